@@ -25,6 +25,8 @@
     grants    names all grants that a caller lacks for a deployment
     answers   the types of what swarmd's own calls return
     messages  where progress and warnings go
+    wording   puts a plan and its progress into the words of the Compose file
+    pool_moves  waits for the stop that a new mirror causes
     git       fetches one commit of a repository
     checkout  confines the project of such a commit
     follower  the process that deploys a followed branch for the leader

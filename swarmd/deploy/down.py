@@ -9,6 +9,7 @@ from swarmd.client.http import ApiError, Client, path
 from swarmd.client.polling import Deadline, poll, retry
 from swarmd.compose import api, model
 from swarmd.compose.containers import volume_name
+from swarmd.compose.notes import Remark
 from swarmd.compose.project.data import Swarm
 from swarmd.compose.project.inheritance import is_taken_over
 from swarmd.compose.project.mounts import (
@@ -25,7 +26,7 @@ from swarmd.errors import ErrorCode, NotPermittedError, UnavailableError
 from swarmd.lib.printable import one_line, quote_word
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.settings import home_service
-from swarmd.model.storage.folders import FILE_SUFFIX
+from swarmd.model.storage.folders import FILE_SUFFIX, is_store
 from swarmd.model.storage.operation import KEPT_SUFFIX
 from swarmd.model.storage.volumes import expand_slot, old_copy_label
 from swarmd.model.storage.volumes import volumes as volumes_of
@@ -148,7 +149,8 @@ def remove_volumes(
     for volume in volumes:
         subject = one_line(f"volume {volume['Name']} on {volume['Hostname']}")
         if volume["Name"].startswith(f"{stack}_{DATA_DIRECTORY}"):
-            messages.progress(f"Keeping {subject}: it is a data directory, which Compose keeps too")
+            line = f"Keeping {subject}: it is a data directory, which Compose keeps too"
+            messages.progress(Remark(line) if is_store(volume["Name"]) else line)
             kept.add(volume["NodeID"])
             continue
         if KEPT_SUFFIX.search(volume["Name"]):

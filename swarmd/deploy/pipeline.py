@@ -15,6 +15,7 @@ import msgspec
 from swarmd import compose
 from swarmd.client.http import Client, Json, path
 from swarmd.client.planned import PlannedClient
+from swarmd.compose.notes import indent
 from swarmd.compose.project.departures import describe_departures
 from swarmd.compose.project.tasks import check_data_nodes
 from swarmd.deploy import answers
@@ -93,13 +94,15 @@ class ProjectPlan(planner.Plan):
             self.volumes.check_replaced(forecast_of(lambda: planned))
         return planned
 
-    def rehearse(self, specs: compose.StackSpecs) -> list[str]:
+    def rehearse(
+        self, specs: compose.StackSpecs, warn: Callable[[str], None] = SILENT.warn
+    ) -> list[str]:
         """Dry-run the specs and raise any refusal, so that no deployment stops half way.
 
         Returns the leader's warnings about the protections that they would end.
         """
         options = replace(self.options, resolve_image="never", lookups={})
-        return self._simulate(specs, options, SILENT).risks
+        return self._simulate(specs, options, SILENT._replace(warn=warn)).risks
 
     def apply(
         self,
@@ -109,13 +112,15 @@ class ProjectPlan(planner.Plan):
         is_build_quiet: bool = False,
         on_accepted: Callable[[], None] | None = None,
         wait: Callable[[Deployment, PendingCopies], None] | None = None,
+        is_rehearsed: bool = False,
     ) -> Deployment:
         """Carry the plan out.  Raises SwarmError; see `repeat_while_outdated`.
 
         `on_accepted` runs before the first change, if the leader has no objection.  `wait` returns
         when the deployment has succeeded.
         """
-        self.rehearse(self.specs)
+        if not is_rehearsed or self.take_over:  # that may have waited for the user's answer
+            self.rehearse(self.specs)
         if on_accepted:
             on_accepted()
         if switch := self._make_switch(messages):
@@ -212,7 +217,7 @@ class ProjectPlan(planner.Plan):
             for line in describe_departures(
                 loaded, data.stack, specs.services, self.specs.services
             ):
-                messages.progress(f"  {line}")
+                messages.progress(indent(line))
         self.volumes.check_replaced(forecast_of(simulate))
         adopt_volumes(self.client, self.volumes, simulate, messages)
         return data

@@ -96,7 +96,7 @@ def _describe_few_managers(view: View, service: Service, slot: int) -> Problem |
     if sum(member is not None and not member.is_learner for member in members) >= _SAFE_MANAGERS:
         return None
     cause = (
-        "with fewer than three managers, the loss of one ends the quorum, and so the slot's lease. "
+        "with fewer than three managers, the loss of one ends the quorum, and a node without it stops such a service. "
         "Run three managers; a small host can be the third: `swarmd node add --witness USER@HOST`"
     )
     return replace(_make_problem(service, slot, "stops if a manager fails", cause), grace=PLANNED)

@@ -140,6 +140,9 @@ def _describe_missing_image(view: View, mirror: Mirror) -> Problem | None:
 
 def _describe_late_mirror(view: View, mirror: Mirror, home: Node) -> Problem:
     copy, target = mirror.copy, view.node(mirror.target)
+    move = find_move_into_pool(view, mirror)
+    is_moving = mirror.needs_move and move is not None and not move.has_ended
+    is_stuck = target is None or (mirror.problem and not is_moving)
     problem = Problem(
         key=f"mirror/{mirror.id}",
         topic=Topic.MIRROR,
@@ -147,7 +150,7 @@ def _describe_late_mirror(view: View, mirror: Mirror, home: Node) -> Problem:
         + (f"has nothing newer than {rfc3339(copy.at)[:19]}Z" if copy else "has no copy yet"),
         cause=_explain_absence(home) or _explain_delay(view, mirror, home, target),
         command=f"swarmd service explain {mirror.service}",
-        grace=BRIEF if copy else SLOW if mirror.problem or target is None else PLANNED,
+        grace=BRIEF if copy else SLOW if is_stuck else PLANNED,
     )
     for node in filter(None, (home, target)):
         if node.status.state is NodeState.DOWN:
@@ -171,7 +174,7 @@ def _explain_delay(view: View, mirror: Mirror, home: Node, target: Node | None) 
     if not mirror.volumes:
         return "it has no named local volume that it writes to: mount one, or remove --mirror"
     if not home.pool:
-        return f"{name_of(home)} has no pool: run {_CREATE_POOL} there, or move the slot"
+        return f"{name_of(home)} has no pool: run {_CREATE_POOL} there, or move the data"
     if target is None:
         return f"no other node that could run it has a pool: run {_CREATE_POOL} on one"
     if why := absence(target):

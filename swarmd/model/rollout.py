@@ -10,6 +10,8 @@ AUTO_ROLLBACK = "swarmd.auto-rollback"
 HEALTH_WAIT = "swarmd.health-wait"
 PORT_WAIT = "swarmd.port-wait"
 PULL_POLICY = "swarmd.pull-policy"
+#: The progress of a service whose update has made no task yet.
+PREPARING = "preparing the update"
 
 
 class PullPolicy(StrEnum):

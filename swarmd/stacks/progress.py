@@ -29,7 +29,7 @@ from swarmd.model.dependencies import awaited_names
 from swarmd.model.ids import ServiceID
 from swarmd.model.names import BUILT, short_image
 from swarmd.model.project import START_DEADLINE, is_compose
-from swarmd.model.rollout import PORT_WAIT, PULL_POLICY, PullPolicy
+from swarmd.model.rollout import PORT_WAIT, PREPARING, PULL_POLICY, PullPolicy
 from swarmd.model.schedule import is_scheduled
 from swarmd.model.service import Awaited, CheckState, Failure, Service
 from swarmd.model.settings import progress_deadline, value
@@ -46,7 +46,7 @@ PATIENCE = 60 * SECOND
 #: Kinds of running images that one line names.
 _IMAGES = 2
 #: True after each write until the leader reacts, so it is only told once it has lasted.
-_NO_TASK = "a slot has no task of this version"
+_NO_TASK = "a replica has no task of this version"
 
 
 class State(StrEnum):
@@ -404,7 +404,7 @@ class _Release:
         elif ready >= slots:
             text = f"verifying, {ready}/{slots} running"
         elif status:
-            text = f"updating, {ready}/{slots} updated"
+            text = f"updating, {ready}/{slots} updated" if self._has_begun() else PREPARING
         else:
             text = f"starting, {ready}/{slots} running"
         retried = next((self._last_end(task) for task in self._wanted if task.tried_since), None)
@@ -415,6 +415,14 @@ class _Release:
             end, seconds = ending(loop.last) if loop.last else "ended", loop.recovery_time // SECOND
             return f"{text}; a task {end}, and the next must run for {seconds} s"
         return f"{text}; a task {ending(retried)}" if retried else text
+
+    def _has_begun(self) -> bool:
+        """Whether the update has made a task that no dependency holds back."""
+        status, view = self._service.update_status, self._view
+        if self._completed or any(task.node_id for task in self._wanted):
+            return True
+        is_waiting = status and waits(view, view.current(self._service), status.started_at)
+        return bool(self._wanted) and not is_waiting
 
     def _describe_fetch(self) -> str:
         """What nodes do to have the image before an update."""

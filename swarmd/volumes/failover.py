@@ -418,7 +418,7 @@ def _check_other_nodes(view: View, service: Service, slot: int, home: Node) -> I
     if 2 * len(survivors) <= len(voters):
         yield (
             f"the managers would have no quorum without {name_of(home)}: run three managers, or "
-            "move the slot to a worker"
+            "move the data to a worker"
         )
     if best_node(view, service, slot, home) is None:
         yield "no other node can run it: add one, or check its constraints"

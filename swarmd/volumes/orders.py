@@ -61,7 +61,7 @@ def order_for(view: View, crypto: Crypto, node_id: str, report: Report) -> Order
         return Order()
     if operation.action is Action.MOVE:
         if (source := view.node(operation.source)) is None:
-            raise PreconditionError("the slot's home was removed from the swarm")
+            raise PreconditionError("the data's home was removed from the swarm")
         versions = list_moving_versions(view, operation) if operation.phase is Phase.ONLINE else ()
         return Order(
             source_address=address_of(source, f"0.0.0.0:{NODE_PORT}"),

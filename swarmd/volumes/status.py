@@ -71,6 +71,8 @@ class ShownMirror(msgspec.Struct, frozen=True, kw_only=True, rename=docker_name)
     text: str
     #: it has no recent copy
     is_late: bool = False
+    #: its volumes have yet to move into the pool
+    needs_move: bool = False
 
 
 class ShownOperation(msgspec.Struct, frozen=True, kw_only=True, rename=docker_name):
@@ -125,6 +127,7 @@ def shown_mirror(view: View, mirror: Mirror, now: Timestamp) -> ShownMirror:
         node=node.hostname if node else "",
         time=rfc3339(copy.at) if copy else "",
         is_late=mirror.is_late(now),
+        needs_move=mirror.needs_move,
         is_newest=bool(newest and newest.is_mirror and node and node.pool),
         text=f"{state}: see `swarmd service explain {mirror.service}`"
         if mirror.is_late(now)

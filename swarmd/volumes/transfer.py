@@ -123,9 +123,9 @@ class Transfers:
             connection.send(pack(request))
             answer = unpack(await connection.receive(), Answer)
             if answer.error:
-                raise PreconditionError(f"the slot's home refuses: {answer.error}")
+                raise PreconditionError(f"the data's home refuses: {answer.error}")
             yield connection, answer
         except ConnectionError as error:
-            raise UnavailableError(f"the connection to the slot's home broke: {error}") from error
+            raise UnavailableError(f"the connection to the data's home broke: {error}") from error
         finally:
             connection.close()

@@ -275,13 +275,13 @@ def test_a_project_keeps_its_image_through_stop_down_and_rollback(site):
 def test_a_deployment_warns_of_the_settings_that_its_file_lacks(site, tmp_path):
     site.run("up")
     site.run("service update -d --follow-image-action notify blog_web")
-    assert "blog_web keeps swarmd.follow-image-action, set by hand" in site.run("up")
+    assert " web keeps swarmd.follow-image-action, set by hand" in site.run("up")
     project = PROJECT | {"services": {"web": {"image": TAG}}}
     (tmp_path / "compose.yml").write_text(json.dumps(project))
-    assert "blog_web no longer follows its tag" in site.run("up")
+    assert " web no longer follows its tag" in site.run("up")
     flags = f"--follow-image @daily --follow-image-action update --image {TAG}@{site.first_digest}"
     assert "the digest lasts only until" in site.run(f"service update -d {flags} blog_web")
-    assert "blog_web keeps swarmd.follow-image" in site.run("up")
+    assert " web keeps swarmd.follow-image" in site.run("up")
 
 
 @pytest.mark.parametrize("is_wanted", [False, True])

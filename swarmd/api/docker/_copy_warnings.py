@@ -23,7 +23,7 @@ def _describe_mirror(view: View, old: ServiceSpec | None, new: ServiceSpec) -> I
             "`swarmd volume pool create --size SIZE` on each"
         )
     if old and not old.labels.get(MIRROR):
-        yield f"each slot of {new.name} stops once, briefly, unless its volumes are in a pool already"
+        yield f"{new.name} stops once, briefly, unless its volumes are in a pool already"
 
 
 def describe_copies(view: View, old: ServiceSpec | None, new: ServiceSpec) -> Iterator[str]:

@@ -35,6 +35,7 @@ from swarmd.errors import (
 from swarmd.health.protection import list_protections
 from swarmd.model.features import ARCHIVES_LEVEL, DRAINS_LEVEL, OPERATIONS_LEVEL
 from swarmd.model.ids import id_from
+from swarmd.model.project import is_compose
 from swarmd.model.settings import home_label
 from swarmd.model.storage.failover import Failover
 from swarmd.model.storage.loss import Loss
@@ -51,6 +52,7 @@ from swarmd.store.view import View
 from swarmd.store.volume_requests import accept_copies
 from swarmd.volumes.lookups import absence
 from swarmd.volumes.phases import failed
+from swarmd.volumes.repository import location_of
 from swarmd.volumes.requests import Request, left_behind, planned, requested
 from swarmd.volumes.slots import (
     assume_moved,
@@ -82,7 +84,11 @@ async def list_operations(call: Call) -> Response:
     ]
     unsaved_services = list_unsaved_services(view) if call.request.flag("unsaved") else ()
     unsaved = [
-        {"Service": service.name, "Stack": stack_of(view.spec(service))}
+        {
+            "Service": service.name,
+            "Stack": stack_of(view.spec(service)),
+            "IsProject": is_compose(view.spec(service)),
+        }
         for service in unsaved_services
         if is_seen(service.name) and stack_of(view.spec(service)) not in view.expiries()
     ]
@@ -99,7 +105,7 @@ async def list_operations(call: Call) -> Response:
             "Silent": call.cluster.silent_nodes(),
             "Problems": [text for one, text in problems(view, now) if is_seen(one.service)],
             **({"Mirrors": mirrors} if mirrors else {}),
-            **({"Unsaved": unsaved} if unsaved else {}),
+            **({"Unsaved": unsaved, "HasRepository": bool(location_of(view))} if unsaved else {}),
         }
     )
 

@@ -1,6 +1,7 @@
 """`swarmd history`: who changed what, what the leader decided and why, and the cluster as it was."""
 
 import json
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import UTC, datetime
 from typing import Any
@@ -122,9 +123,17 @@ def events_table(events: Sequence[Json]) -> str:
     return _table([_HEADING, *(next(_rows(event)) for event in events)])
 
 
+def name_principal(principal: str) -> str:
+    """A user of a host's socket goes by the name alone.  JSON has the whole principal."""
+    if not principal.endswith("@unix"):
+        return principal
+    name = re.sub(r"\(uid=\d+\)$", "", principal.removesuffix("@unix"))
+    return re.sub(r"\buid=0$", "root", name) or "a local user"
+
+
 def _rows(event: Json) -> Iterator[Sequence[str]]:
     why = f", because {event['Reason']['Text']}" if event["Reason"] else ""
-    who = _PRINCIPALS.get(event["Principal"]) or str(event["Principal"])
+    who = _PRINCIPALS.get(event["Principal"]) or name_principal(event["Principal"])
     if event["Kind"] == "node" and who.endswith(event["ID"]):
         who = "the node"
     yield _local(event["Time"]), who, f"{event['Kind']} {event['Name']}", event["Text"] + why

@@ -1,6 +1,7 @@
 """`swarmd up`, `pull` and `down`: their flags and output.  The steps are in `swarmd.deploy`."""
 
 import functools
+import math
 import os
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
@@ -19,9 +20,10 @@ from swarmd.cli.commands.swarms.release import deploy_in_order
 from swarmd.cli.commands.up_git import git_flags
 from swarmd.cli.flags.parse import positive_duration
 from swarmd.cli.flags.project import project_flags
+from swarmd.cli.plan.project import ProjectPrinter, verbose_flag
 from swarmd.cli.registry import auth_header
-from swarmd.client.http import Client
-from swarmd.client.polling import retry
+from swarmd.client.http import Client, Json
+from swarmd.client.polling import Deadline, retry
 from swarmd.compose.relations import name_in
 from swarmd.deploy.commit import repeat_while_outdated
 from swarmd.deploy.down import (
@@ -36,8 +38,9 @@ from swarmd.deploy.down import (
 from swarmd.deploy.facts import fetch_project, look_at
 from swarmd.deploy.generated import list_generated, may_leave_data, remove_generated
 from swarmd.deploy.inputs import describe_undone_edits
-from swarmd.deploy.messages import SILENT
+from swarmd.deploy.messages import SILENT, Messages
 from swarmd.deploy.pipeline import ProjectPlan, plan_project, plan_pull
+from swarmd.deploy.pool_moves import PoolMoves
 from swarmd.deploy.project import Asked, Project, find
 from swarmd.deploy.pulls import Puller
 from swarmd.deploy.remove import remove_app_record
@@ -45,7 +48,8 @@ from swarmd.deploy.request import Request
 from swarmd.deploy.revision import Deployment, terms_of
 from swarmd.deploy.ship.copies import PendingCopies
 from swarmd.deploy.up import addresses, unnamed_volumes
-from swarmd.errors import InvalidArgumentError
+from swarmd.deploy.wording import FileNames
+from swarmd.errors import InvalidArgumentError, SwarmError
 from swarmd.lib.golang import nanoseconds
 from swarmd.lib.printable import in_lines, one_line
 from swarmd.model.project import Source
@@ -116,6 +120,7 @@ def _warn(text: str) -> None:
 @switch("--force-recreate", text="Replace the tasks even if nothing has changed")
 @switch("--quiet-build", text="Print no progress of builds")
 @switch("--quiet-pull", text="Has no effect: nodes pull without printing")
+@verbose_flag
 @git_flags
 def up(session: Session, names: list[str], /, **flags: Any) -> int:
     """Deploy a Compose project as `docker compose up` would run it, and wait for it.
@@ -129,31 +134,39 @@ def up(session: Session, names: list[str], /, **flags: Any) -> int:
     project = _project(flags)
 
     def deploy(session: Session) -> int:
-        return repeat_while_outdated(lambda: _deploy(project, request, flags, session), _warn)
+        printer = ProjectPrinter(FileNames(project.name), is_verbose=flags["verbose"])
+        return repeat_while_outdated(
+            lambda: _deploy(project, request, flags, session, printer), _warn
+        )
 
     return deploy_in_order(session.split(project.pin), project.name, flags, deploy)
 
 
-def _deploy(project: Project, request: Request, flags: Mapping[str, Any], session: Session) -> int:
+def _deploy(
+    project: Project,
+    request: Request,
+    flags: Mapping[str, Any],
+    session: Session,
+    printer: ProjectPrinter,
+) -> int:
     terms = terms_of(flags["message"], is_atomic=False, timeout=0)
     client = session.client
-    plan = plan_project(client, project, _add_source(client, project, request, flags), _warn)
+    plan, outcome = _show_plan(client, project, request, flags, printer)
     is_for_run = flags.get("is_for_run", False)
-    if is_for_run:
-        plan.check_payloads_unchanged()
-    if not is_for_run or _changes_services(plan):
-        _print_plan(plan)
     ttl = TtlPlan(client, project.name, flags["ttl"], is_deployed=bool(plan.data.swarm.services))
     ttl.check(is_take_over=request.take_over)
-    _settle_conflict(plan, flags)
-    _settle_edits(plan, flags)
-    if flags["dry_run"]:
-        return _show_preview(plan, changes_ttl=ttl.is_change)
+    if outcome:
+        return _show_preview(plan, printer.word_outcome(outcome), changes_ttl=ttl.is_change)
+    if not flags["replace"]:
+        _ask_about_conflicts(plan)
     timeout = flags["timeout"] or flags["wait_timeout"] * nanoseconds("1s")
     is_detached = flags["detach"] and not flags["wait"]
     print_addresses_once = functools.cache(lambda: _print_addresses(client, project.name))
+    moves = PoolMoves(client, plan.data.swarm.services, {} if is_detached else plan.specs.services)
+    deadline = functools.cache(lambda: Deadline(timeout / 1e9 or math.inf))
 
     def wait(sent: Deployment, copies: PendingCopies) -> None:
+        deadline()  # it begins now
         if is_for_run:
             copies.leave_to_leader()
 
@@ -168,42 +181,74 @@ def _deploy(project: Project, request: Request, flags: Mapping[str, Any], sessio
             timeout=timeout,
             is_start_enough=is_detached,
             on_started=None if is_for_run or is_detached else on_started,
+            is_brief=not printer.is_verbose,
         )
 
     terms += ttl.terms
     sent = plan.apply(
-        terms, PRINTED, is_build_quiet=flags["quiet_build"], on_accepted=ttl.start, wait=wait
+        terms,
+        printer.messages,
+        is_build_quiet=flags["quiet_build"],
+        on_accepted=ttl.start,
+        wait=wait,
+        is_rehearsed=True,
     )
     ttl.finish()
+    if moves.wait(printer.messages, deadline()):
+        restarted = replace(sent, revision=None)
+        wait_for(client, restarted, is_quiet=True, timeout=timeout, is_brief=not printer.is_verbose)
+        click.echo("The data is in the pool, and the services run again.")
     if sent.revision and plan.volumes:  # of the images that it has seen, the plan has told
-        _warn_of_unnamed_volumes(client, plan.specs, plan.volumes.unknown)
+        _warn_of_unnamed_volumes(client, plan.specs, plan.volumes.unknown, printer)
     if not is_for_run:
         if hint := retry(lambda: describe_missing_backups(client, sent.stack)):
-            click.echo(hint)
+            printer.messages.progress(hint)
         print_addresses_once()
     return 0
 
 
-def _settle_conflict(plan: ProjectPlan, flags: Mapping[str, Any]) -> None:
-    """If Compose and the swarm have both written, only the user may choose."""
-    if not plan.take_over or not (conflict := plan.take_over.describe_conflict()):
-        return
-    if flags["dry_run"] or flags["replace"]:
-        _warn(f"{conflict[0].upper()}{conflict[1:]}")
+def _show_plan(
+    client: Client,
+    project: Project,
+    request: Request,
+    flags: Mapping[str, Any],
+    printer: ProjectPrinter,
+) -> tuple[ProjectPlan, Json | None]:
+    """Plan and rehearse, so that the leader's warnings come first too.  A dry run has an outcome."""
+    request, warnings, outcome = _add_source(client, project, request, flags), list[str](), None
+    plan, title = None, f"Project {project.name}"
+    try:
+        plan = plan_project(client, project, request, warnings.append)
+        if is_for_run := flags.get("is_for_run", False):
+            plan.check_payloads_unchanged()
+        warnings += plan.list_warnings()
+        if flags["dry_run"] or flags["replace"]:  # else the user is asked
+            conflict = plan.take_over.describe_conflict() if plan.take_over else ""
+            warnings[:0] = filter(None, (conflict, one_line(describe_undone_edits(plan))))
+        if flags["dry_run"]:
+            outcome = plan.preview(warnings.append).outcome()
+        else:
+            plan.rehearse(plan.specs, warnings.append)
+    except SwarmError:
+        if plan and not plan.take_over:  # whose lines would read as if Compose had been stopped
+            printer.print_plan(title, plan, warnings)
+        for warning in warnings:  # one of them may explain the refusal
+            printer.warn(warning)
+        raise
+    if not is_for_run or _changes_services(plan):
+        printer.print_plan(title, plan, warnings)
     else:
-        confirm(
-            f"{conflict}. {one_line(plan.take_over.origin.advise_swarm_data())}",
-            "go on with Compose's data",
-            "--replace",
-        )
+        for warning in plan.warnings:
+            printer.warn(warning)
+    return plan, outcome
 
 
-def _settle_edits(plan: ProjectPlan, flags: Mapping[str, Any]) -> None:
-    if not (problem := one_line(describe_undone_edits(plan))):
-        return
-    if flags["dry_run"] or flags["replace"]:
-        _warn(f"{problem[0].upper()}{problem[1:]}")
-    else:
+def _ask_about_conflicts(plan: ProjectPlan) -> None:
+    """Only the user may choose between Compose's and the swarm's data, or drop the console's edits."""
+    if plan.take_over and (conflict := plan.take_over.describe_conflict()):
+        advice = one_line(plan.take_over.origin.advise_swarm_data())
+        confirm(f"{conflict}. {advice}", "go on with Compose's data", "--replace")
+    if problem := one_line(describe_undone_edits(plan)):
         confirm(problem, "deploy your files as they are", "--replace to `swarmd up`")
 
 
@@ -255,11 +300,13 @@ def _read_request(names: list[str], flags: Mapping[str, Any]) -> Request:
     )
 
 
-def _warn_of_unnamed_volumes(client: Client, specs: compose.StackSpecs, names: set[str]) -> None:
+def _warn_of_unnamed_volumes(
+    client: Client, specs: compose.StackSpecs, names: set[str], printer: ProjectPrinter
+) -> None:
     if names:
         specs = replace(specs, services={name: specs.services[name] for name in names})
         for warning in retry(lambda: list(unnamed_volumes(client, specs))):
-            _warn(warning)
+            printer.warn(warning)
 
 
 def _print_addresses(client: Client, stack: str) -> None:
@@ -268,23 +315,14 @@ def _print_addresses(client: Client, stack: str) -> None:
         click.echo(one_line(f"{name:<{max(len(one) for one, _ in found)}}  {address}"))
 
 
-def _show_preview(plan: ProjectPlan, *, changes_ttl: bool = False) -> int:
+def _show_preview(plan: ProjectPlan, outcome: Json, *, changes_ttl: bool = False) -> int:
     from swarmd.cli.plan.run import CHANGES, show  # noqa: PLC0415 - slow to import
 
-    outcome = plan.preview(PRINTED.warn).outcome()
     has_other_changes = changes_ttl or plan.tasks.starts_services
     if has_other_changes and not any(found["Action"] for found in outcome["Differences"]):
         click.echo("Nothing else would change.")
         return CHANGES
     return show(outcome, is_json=False)
-
-
-def _print_plan(plan: ProjectPlan) -> None:
-    for warning in plan.list_warnings():
-        _warn(warning)
-    click.echo(f"Project {plan.project.name}")
-    for line in plan.describe():
-        click.echo(one_line(f"  {line}"))
 
 
 @command("pull", "[SERVICE...]", count=(0, None))
@@ -334,6 +372,7 @@ def pull(session: Session, names: list[str], /, **flags: Any) -> None:
 @switch("--hand-back", text="Let Docker Compose run the project again, with the current data")
 @switch("-y", "--yes", text="Accept the risks that the plan of a hand-back names")
 @switch("--remove-orphans", text="Has no effect: all services of the project are removed")
+@verbose_flag
 def down(session: Session, _args: list[str], /, **flags: Any) -> None:
     """Remove the services, networks, secrets and configs of a Compose project.
 
@@ -356,18 +395,26 @@ def down(session: Session, _args: list[str], /, **flags: Any) -> None:
         _hand_back(client, project.name, external, is_accepted=flags["yes"])
         stop_following(client, project.name)
         return
+    printer = ProjectPrinter(FileNames(project.name), is_verbose=flags["verbose"])
+    messages = PRINTED._replace(progress=printer.messages.progress)
     if not flags["volumes"]:
         stale = describe_stale_folders(client, project.name, loaded)
         stop_following(client, project.name)
-        remove_stacks(session, [project.name], detach=False, purge=False, kept=external)
+        remove_stacks(
+            session, [project.name], detach=False, purge=False, kept=external, messages=messages
+        )
         for line in stale:
             click.echo(line)
         return
-    _remove_with_volumes(session, project, loaded, flags)
+    _remove_with_volumes(session, project, loaded, flags, messages)
 
 
 def _remove_with_volumes(
-    session: Session, project: Project, loaded: compose.Loaded | None, flags: Mapping[str, Any]
+    session: Session,
+    project: Project,
+    loaded: compose.Loaded | None,
+    flags: Mapping[str, Any],
+    messages: Messages,
 ) -> None:
     from swarmd.cli.commands.stack.follow import stop_following  # noqa: PLC0415 - keep `up` lean
     from swarmd.cli.commands.stack.manage import remove_stacks  # noqa: PLC0415 - keep `up` lean
@@ -387,8 +434,10 @@ def _remove_with_volumes(
     stop_following(client, project.name)
     generated = list_generated(client, project.name, external)
     spared = external | {("secret", name) for name in generated}
-    remove_stacks(session, [project.name], detach=False, purge=False, kept=spared)
-    kept, problems = remove_volumes(client, project.name, volumes, PRINTED)
+    remove_stacks(
+        session, [project.name], detach=False, purge=False, kept=spared, messages=messages
+    )
+    kept, problems = remove_volumes(client, project.name, volumes, messages)
     for node in listed["Missing"]:
         kept.add(node["NodeID"])
         name = node["Hostname"] or node["NodeID"]

@@ -90,15 +90,18 @@ def _describe_old_copies(volumes: Sequence[Json], *, is_whole: bool) -> Iterator
 
 def describe_missing_backups(client: Client, stack: str = "") -> str:
     """One line on the data that has no backup, of one stack or of all; empty if there is none."""
-    unsaved = (client.find(OPERATIONS, {"unsaved": "1"}) or {}).get("Unsaved", ())
-    names = [entry["Service"] for entry in unsaved if stack in ("", entry["Stack"])]
+    listed = client.find(OPERATIONS, {"unsaved": "1"}) or {}
+    unsaved = [entry for entry in listed.get("Unsaved", ()) if stack in ("", entry["Stack"])]
+    names = [entry["Service"] for entry in unsaved]
     if not names:
         return ""
     more = f" and {len(names) - _MAX_UNSAVED} more" if len(names) > _MAX_UNSAVED else ""
-    return one_line(
-        f"The data of {', '.join(names[:_MAX_UNSAVED])}{more} has no backup. "
-        "See swarmd volume backup --help."
-    )
+    advice = "See swarmd volume backup --help."
+    if projects := {entry["Stack"] for entry in unsaved if entry.get("IsProject")}:
+        name = projects.pop() if len(projects) == 1 else "PROJECT"
+        location = "" if listed["HasRepository"] else " --backup-to LOCATION"
+        advice = f"To protect it: swarmd protect -p {name}{location}"
+    return one_line(f"The data of {', '.join(names[:_MAX_UNSAVED])}{more} has no backup. {advice}")
 
 
 def _counts(nodes: Sequence[Json], services: Sequence[Json]) -> str:

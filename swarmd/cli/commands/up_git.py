@@ -27,7 +27,7 @@ _OPTIONS = (
 _FOLLOW_FLAGS = {"follow_branch", "follow_interval", "git_secret", "env_secret", "grant"}
 #: The other flags that work with --follow-branch.
 _PROJECT_FLAGS = {"git", "file", "project_name", "project_directory", "profile", "remove_orphans"}
-_COMMAND_FLAGS = {"timeout", "wait", "replace"}
+_COMMAND_FLAGS = {"timeout", "wait", "replace", "verbose"}
 _ALTERNATIVES = {
     "env_file": "store the file with `swarmd secret create`, and name it with --env-secret",
     "ttl": "deploy each commit of a preview with `swarmd up --git URL#BRANCH --ttl DURATION`",

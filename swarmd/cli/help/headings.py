@@ -82,7 +82,7 @@ _SWARM = {
 OPTION_HEADINGS: Mapping[str, Mapping[str, str]] = {
     "": {"Global options": "host swarm version help", "Project options": _PROJECT},
     "up": {
-        "Common options": "dry-run detach message remove-orphans force-recreate no-deps scale",
+        "Common options": "dry-run detach message remove-orphans force-recreate no-deps scale verbose",
         "Project options": _PROJECT,
         "Images": "build no-build pull with-registry-auth quiet-*",
         "Git": "git* follow-* env-secret grant",

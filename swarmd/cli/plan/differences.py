@@ -23,7 +23,8 @@ _NOT_BUILT = re.compile(rf"^({re.escape(BUILT)}[^:]+):\w+-{NOT_BUILT}$")
 _GAP = "  ! For a moment none of its tasks runs."
 GAP = f"{_GAP} With the update order start-first, new tasks run before old ones stop."
 _STAY = "    To keep a task with its data, make the service sticky: --sticky, or the label swarmd.sticky=yes"
-_COPY = "    To move a task with its data, first run: swarmd volume move SLOT NODE"
+_COPY = "    To move a task with its data, first run: swarmd volume move REPLICA NODE"
+_PIN = "    To keep a task with its data, name its node in deploy.placement.constraints"
 #: So many tasks of a service are told one by one.
 _TASKS = 12
 #: The remaining capacity of so many nodes is shown for a service.
@@ -54,11 +55,13 @@ def objects(differences: Sequence[Json]) -> Iterator[Line]:
 
 def _object(one: Json) -> Iterator[Line]:
     sign, colour = _SIGNS.get(one["Action"], (" ", ""))
-    also = "" if one["Action"] else ": tasks move"
+    summary = one.get("Summary") if one["Action"] else "tasks move"
+    also = f": {summary}" if summary else ""
     yield one_line(f"{sign} {one['Kind']} {one['Name']}{also}"), colour
     for change in one["Fields"]:
         yield from _field(change)
-    tasks = [text for task in one["Tasks"] if (text := _task(task))]
+    listed = () if summary and one["Action"] == "create" else one["Tasks"]
+    tasks = [text for task in listed if (text := _task(task))]
     for text in tasks[:_TASKS]:
         yield f"    {text}", ""
     if len(tasks) > _TASKS:
@@ -81,7 +84,13 @@ def _object(one: Json) -> Iterator[Line]:
             one_line(f"  ! Each node has its own volume: {names} does not move with the task."),
             "yellow",
         )
-        yield _COPY if one.get("IsSticky") else _STAY, ""
+        yield _advise_on_volumes(one), ""
+
+
+def _advise_on_volumes(service: Json) -> str:
+    if service.get("IsSticky"):
+        return _COPY
+    return _PIN if service.get("IsOfProject") else _STAY
 
 
 def _capacity(nodes: Sequence[Json]) -> Iterator[Line]:

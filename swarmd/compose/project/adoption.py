@@ -6,6 +6,7 @@ from typing import NamedTuple
 
 from swarmd.compose import api
 from swarmd.compose.convert import StackSpecs
+from swarmd.compose.notes import Remark, Risk
 from swarmd.compose.project.data import Group, Swarm
 from swarmd.compose.project.image_volumes import find_kept, make_source
 from swarmd.compose.project.mounts import DATA_DIRECTORY
@@ -98,9 +99,9 @@ def describe_adoption(stack: str, swarm: Swarm, adoption: Adoption) -> str:
     service, node = old.service.removeprefix(f"{stack}_"), swarm.names({old.node_id})
     what = f"the anonymous volume of {service} at {old.path} on {node}"
     if is_set_aside:
-        return f"if its task is replaced, {what} is set aside as {name}-before-TIME"
+        return Risk(f"if its task is replaced, {what} is set aside as {name}-before-TIME")
     if any(copy["NodeID"] == old.node_id for copy in swarm.copies(name)):
-        return (
+        return Risk(
             f"{what} is set aside as {name}-before-TIME, unless {name} is empty and takes its files"
         )
     return f"{what} becomes {name}, with its files; this replaces the task"
@@ -128,9 +129,14 @@ def describe_empty_volumes(
                 short = service.removeprefix(f"{specs.stack}_")
                 more = f" and {len(new) - 1} more" if len(new) > 1 else ""
                 if gone := swarm.names(_find_removed(swarm, new[0])):
-                    yield f"{short} will wait for its data: volume {new[0]} was removed from {gone}"
+                    yield Risk(
+                        f"{short} will wait for its data: volume {new[0]} was removed from {gone}"
+                    )
                 else:
-                    yield f"{short} starts empty at {volume.target} (volume {new[0]}{more})"
+                    line = f"{short} starts empty at {volume.target} (volume {new[0]}{more})"
+                    is_new = service not in swarm.services
+                    item = f"{volume.target} of {short}"
+                    yield Remark(line, "starts empty", item) if is_new else line
 
 
 def _find_removed(swarm: Swarm, name: str) -> set[str]:

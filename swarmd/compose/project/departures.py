@@ -7,11 +7,15 @@ from collections.abc import Iterator, Mapping
 
 from swarmd.compose import api, model
 from swarmd.compose.load import Loaded
+from swarmd.compose.notes import Remark, Risk
 from swarmd.compose.project.mounts import DATA_DIRECTORY, UNNAMED
 from swarmd.compose.relations import name_in
 from swarmd.model.project import COMPOSE
 from swarmd.model.routes import ROUTE, option
 from swarmd.model.task_api import is_engine_socket
+
+_EDITS = "edits of mounted files arrive only with `up`"
+_WRITES = "writes to mounted folders stay in their volumes"
 
 
 def describe_departures(
@@ -29,9 +33,13 @@ def describe_departures(
                 names = affected.setdefault(text, [])
                 if applies and not earlier.get(text):
                     names.append(short_name)
+    if writers := affected.pop(_WRITES, None):
+        yield Risk(f"{_WRITES}, and do not reach the project's folder: {', '.join(writers)}")
     if any(affected.values()):
-        yield "unlike under Compose:"
-        yield from (f"  {text}: {', '.join(names)}" for text, names in affected.items() if names)
+        yield Remark("unlike under Compose:")
+    for text, names in affected.items():
+        if names:
+            yield Remark(f"  {text}: {', '.join(names)}", text if text == _EDITS else "")
 
 
 def _check_service(stack: str, written: model.Service, spec: api.ServiceSpec) -> dict[str, bool]:
@@ -52,12 +60,8 @@ def _check_service(stack: str, written: model.Service, spec: api.ServiceSpec) ->
         "volumes without a name outlast `down`": any(
             source.startswith(f"{stack}_{UNNAMED}") for source in sources
         ),
-        "edits of mounted files arrive only with `up`": any(
-            source.startswith((directory, f"{stack}_file.")) for source in sources
-        ),
-        "writes to mounted folders stay in their volumes": any(
-            source.startswith(directory) for source in writable
-        ),
+        _EDITS: any(source.startswith((directory, f"{stack}_file.")) for source in sources),
+        _WRITES: any(source.startswith(directory) for source in writable),
         "a failed task restarts even without `restart`": not has_own_policy
         and template.get("RestartPolicy", {}).get("Condition") == "on-failure",
         "an unhealthy task gets no connections, and is replaced": bool(check)

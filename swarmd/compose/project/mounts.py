@@ -19,7 +19,7 @@ from typing import NamedTuple, cast
 from swarmd.compose import model
 from swarmd.compose.document import Place
 from swarmd.compose.load import Loaded
-from swarmd.compose.notes import Severity
+from swarmd.compose.notes import Remark, Severity
 from swarmd.compose.paths import absolute
 from swarmd.compose.payloads import SECTIONS, Kind
 from swarmd.compose.unstartable import check_startable
@@ -302,8 +302,9 @@ class _Carrier:
             is_open = is_open and not self._is_private(path)
             advice = f". {_FOR_WRITES if is_open else _FOR_DATA}; if not, add :ro" if writer else ""
             size = size_text(sum(len(file.data) for file in files))
-            self._lines.append(f"{shown} is uploaded ({size}), and is read-only{advice}")
-            self._lines += [f"  {shown}/{file.name}" for file in files if file.name]
+            line = f"{shown} is uploaded ({size}), and is read-only{advice}"
+            self._lines.append(line if advice else Remark(line, "uploaded, and read-only", shown))
+            self._lines += [Remark(f"  {shown}/{file.name}") for file in files if file.name]
             return None
         if not (is_inside or (is_below_home and writer)):
             raise at.refusal(

@@ -7,7 +7,7 @@ from swarmd.compose import api
 from swarmd.model.routes import ALLOW, AUTH, FORWARD_AUTH, ROUTE
 from swarmd.model.settings import BACKUP
 from swarmd.model.storage.folders import is_store
-from swarmd.model.storage.volumes import FAILOVER_MAX_LOSS, MIRROR, volumes
+from swarmd.model.storage.volumes import FAILOVER_MAX_LOSS, MIRROR, REPLICA_SUFFIX, volumes
 
 _TRAEFIK_RULE = re.compile(r"traefik\.http\.routers\.[^.]+\.rule")
 _TRAEFIK_CHAIN = re.compile(r"traefik\.http\.routers\.[^.]+\.middlewares")
@@ -23,7 +23,7 @@ def describe_unmounted(
     """A sentence for each service of a stack with data that no service mounts afterwards."""
     mounted = {volume.name for spec in after for volume in volumes(spec)}
     for name, spec in sorted(before.items()):
-        if left := sorted(_list_data(spec) - mounted):
+        if left := sorted(v.removesuffix(REPLICA_SUFFIX) for v in _list_data(spec) - mounted):
             yield f"no service mounts volume {', '.join(left)} of {name} any more: its data stays behind"
 
 

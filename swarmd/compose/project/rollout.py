@@ -5,6 +5,7 @@ from dataclasses import replace
 
 from swarmd.compose import api
 from swarmd.compose.convert import StackSpecs
+from swarmd.compose.notes import Remark
 from swarmd.model.container_options import NETWORK_OF, READY
 from swarmd.model.rollout import (
     ANSWER_CHECK,
@@ -83,4 +84,4 @@ def describe_safeguards(
                 )
     for text, found in names.items():
         is_all = len(found) == len(services) and not specs.left_out
-        yield text if is_all else f"{', '.join(found)}: {text}"
+        yield Remark(text if is_all else f"{', '.join(found)}: {text}")

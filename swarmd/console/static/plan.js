@@ -3,7 +3,7 @@ import { call } from "./api.js";
 import { Alert, Badge, count, Dialog, Empty, html, shortenBuilt, useEffect, useFirst, useState } from "./ui.js";
 
 const STAY = "To keep a task with its data, make the service sticky: --sticky, or the label swarmd.sticky=yes";
-const COPY = "To move a task with its data, first run: swarmd volume move SERVICE.N NODE";
+const COPY = "To move a task with its data, first run: swarmd volume move REPLICA NODE";
 
 const withCode = (text) => text.split(/`([^`]+)`/).map((part, index) => (index % 2 ? html`<code>${part}</code>` : part));
 

@@ -7,11 +7,19 @@ from pathlib import Path
 
 from swarmd import compose
 from swarmd.compose.convert import IMAGE_LABEL
+from swarmd.compose.notes import Remark
 from swarmd.compose.project.data import Group, Swarm, groups, tied
 from swarmd.compose.project.finder_files import keep_finder_files
 from swarmd.compose.project.folders import FolderChooser
 from swarmd.compose.project.image_volumes import Paths, add_mounts, label_adopted
-from swarmd.compose.project.mounts import Carried, LocalFile, carried, find_covered, find_uses
+from swarmd.compose.project.mounts import (
+    Carried,
+    LocalFile,
+    carried,
+    find_covered,
+    find_uses,
+    name_anonymous_volume,
+)
 from swarmd.compose.project.private_files import convert_private_configs
 from swarmd.compose.project.protection import keep_protection
 from swarmd.compose.relations import awaited, name_in
@@ -79,7 +87,19 @@ class DataPlan:
             names = [name.removeprefix(f"{self.stack}_") for name in group.services]
             verb = "stay together" if names[1:] else "stays"
             node = self.swarm.names({group.node_id}) if group.node_id else "one node"
-            yield f"{', '.join(names)} {verb} on {node}, with {', '.join(group.data)}"
+            line = f"{', '.join(names)} {verb} on {node}, with "
+            mounted = dict.fromkeys(map(self._name_data, group.data))
+            yield Remark(line + ", ".join(group.data), line + ", ".join(mounted))
+
+    def _name_data(self, volume: str) -> str:
+        """As the file has it.  A volume without a name goes by its path in the container."""
+        short = volume.removeprefix(f"{self.stack}_")
+        for name, service in self.files.loaded.model["services"].items():
+            targets = [mount.get("target", "") for mount in service.get("volumes", ())]
+            for target in (*targets, *self.kept.get(name_in(self.stack, name), ())):
+                if name_anonymous_volume(name, target) == short:
+                    return target
+        return next((f.shown for f in self.files.folders if f.volume == volume), short)
 
     def warnings(self) -> Iterator[str]:
         """Yield warnings about nodes whose volumes are unknown, and about lost data."""

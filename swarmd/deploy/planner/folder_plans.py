@@ -5,6 +5,7 @@ import shlex
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field
 
+from swarmd.compose.notes import Remark
 from swarmd.compose.project.mounts import BIND_KEY, Folder
 from swarmd.compose.project.versions import Scan, Update
 from swarmd.errors import PreconditionError
@@ -98,18 +99,21 @@ def check_complete(item: FolderPlan) -> None:
 
 def describe_volume(item: FolderPlan) -> str:
     """The plan's line on the folder."""
-    folder = item.folder
+    folder, has_changes = item.folder, any(describe_changes(item))
     if not folder.is_written:
-        return f"{folder.shown} cannot be an upload: it is volume {folder.volume}, and is read-only"
+        line = f"{folder.shown} cannot be an upload: it is volume {folder.volume}, and is read-only"
+        return Remark(line, f"{folder.shown} is read-only" if has_changes else "")
     label = "takes writes" if folder.file_name else "is a data directory"
     line = f"{folder.shown} {label}: it is volume {folder.volume}"
     if not item.is_new:
-        return line
+        return Remark(line, f"{folder.shown} {label}" if has_changes else "")
     if item.scan.databases:
-        return f"{line}, and starts as a copy"
-    if item.scan.has_files:
-        return f"{line}. If it is only read, add :ro, and it ties no service to a node"
-    return f"{line}, and is new and empty"
+        more = ", and starts as a copy"
+    elif item.scan.has_files:
+        more = ". If it is only read, add :ro, and it ties no service to a node"
+    else:
+        more = ", and is new and empty"
+    return Remark(line + more, f"{folder.shown} {label}{more}")
 
 
 def describe_exchange(folders: Collection[Folder]) -> Iterator[str]:

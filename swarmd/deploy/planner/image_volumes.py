@@ -11,6 +11,7 @@ from dataclasses import replace
 from swarmd import compose
 from swarmd.compose import api
 from swarmd.compose.convert import IMAGE_LABEL
+from swarmd.compose.notes import Remark, Risk, indent
 from swarmd.compose.project import adoption
 from swarmd.compose.project.data import Swarm, groups
 from swarmd.compose.project.image_volumes import (
@@ -261,7 +262,7 @@ class VolumePlanner:
     def _format_names(self, names: Collection[str]) -> str:
         return ", ".join(sorted(name.removeprefix(f"{self._stack}_") for name in names))
 
-    def _describe(self) -> Iterator[str]:
+    def _describe(self, *, is_late: bool = False) -> Iterator[str]:
         for name, spec in self._services.items():
             short_name, deployed = self._format_names([name]), self._find_kept_mounts(name)
             if paths := ", ".join(self.plan.kept.get(name, ())):
@@ -270,13 +271,16 @@ class VolumePlanner:
                 elif SHARED_HOME not in spec["Labels"]:
                     yield f"each replica of {short_name} stays on its node, with its own {paths}"
             if name in self._stores and name not in self._warnings and _lacks_data_mount(spec):
-                yield (
+                yield Risk(
                     f"{short_name} has no volume, so each restart empties it: if its data counts, "
                     f"save that, and mount a named volume at {UNDECLARED_DATA}"
                 )
             for target in sorted(deployed.keys() - find_kept(self._stack, spec).keys()):
                 volume = expand_slot(deployed[target], 1)
-                yield f"{short_name} no longer mounts {volume} at {target}; the volume stays"
+                # `describe_unmounted` has warned, unless only the pulled image shows it.
+                yield (Risk if is_late else Remark)(
+                    f"{short_name} no longer mounts {volume} at {target}; the volume stays"
+                )
         for item in self._adoptions:
             yield adoption.describe_adoption(self._stack, self._swarm, item)
         yield from adoption.describe_empty_volumes(
@@ -293,7 +297,9 @@ class VolumePlanner:
                 != self._swarm.services.get(name, {}).get("Labels", {}).get(IMAGE_LABEL)
             ]
         ):
-            yield f"not pulled or built yet: {names}. A new VOLUME of an image starts empty, and is kept"
+            yield Remark(
+                f"not pulled or built yet: {names}. A new VOLUME of an image starts empty, and is kept"
+            )
 
     def complete(self, declared: Paths, messages: Messages) -> DataPlan:
         """Plan again with the images that were built or pulled since, and show what that adds."""
@@ -301,8 +307,11 @@ class VolumePlanner:
         self._check_unknown_images()
         for warning in self.warnings():
             messages.warn(one_line(warning))
-        for line in self._select_new([*self.plan.lines(), *self._describe()]):
-            messages.progress(one_line(f"  {line}"))
+        for line in self._select_new([*self.plan.lines(), *self._describe(is_late=True)]):
+            if isinstance(line, Risk):
+                messages.warn(one_line(str(line)))
+            else:
+                messages.progress(indent(line))
         return self.plan
 
     def _check_unknown_images(self) -> None:

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field, replace
 from swarmd import compose
 from swarmd.compose import api
 from swarmd.compose.fixed_options import check_volume_options
+from swarmd.compose.notes import Remark, Severity
 from swarmd.compose.project.backups import describe_backup_stops
 from swarmd.compose.project.binds import Binds
 from swarmd.compose.project.data import Swarm
@@ -92,7 +93,8 @@ class Plan:
         if self.request.is_one_off:
             return
         yield from self.list_risks()
-        yield from map(str, self.data.files.loaded.notes)
+        notes = self.data.files.loaded.notes
+        yield from (note.describe() for note in notes if note.severity is not Severity.LEFT_OUT)
         is_followed = self.request.source is Source.BRANCH
         for line in self.data.files.lines:
             if is_followed and line.endswith(EMPTY_MOUNT):
@@ -126,6 +128,12 @@ class Plan:
 
     def describe(self) -> Iterator[str]:
         """Yield the plan as lines for the user."""
+        return map(str, self.list_lines())
+
+    def list_lines(self) -> Iterator[str]:
+        """As `describe`, but a line may be a `Risk` or a `Remark`, which msgspec cannot encode."""
+        notes = self.data.files.loaded.notes
+        yield from (Remark(str(note)) for note in notes if note.severity is Severity.LEFT_OUT)
         if self.take_over:
             yield from self.take_over.describe()
         if self.shared:
@@ -384,4 +392,4 @@ def _check_home_owners(
         text = f"{name} does not stay with {full}, because {SHARED_HOME} needs that full name"
         if name not in deployed or deployed[name]["Labels"].get(SHARED_HOME) != owner:
             raise PreconditionError(f"{text}: correct the label")
-        warn(f"{text}: see `swarmd volume ls`, and bring their data to one node first")
+        warn(f"{text} (`{full}`): see `swarmd volume ls`, and bring their data to one node first")

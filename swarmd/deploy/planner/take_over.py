@@ -10,6 +10,7 @@ from msgspec import structs
 from swarmd import compose
 from swarmd.compose import api
 from swarmd.compose.convert import IMAGE_LABEL
+from swarmd.compose.notes import Remark
 from swarmd.compose.project.data import Swarm
 from swarmd.compose.project.take_over import Origin, Use, has_handovers
 from swarmd.compose.relations import name_in
@@ -107,9 +108,8 @@ class TakeOver:
             is_edited = written.get("image") != container.image
             note = f"; the next `up` deploys {written.get('image')}" if is_edited else ""
         short_id = image.rpartition(":")[2][:12]
-        self._lines.append(
-            f"{name} keeps the image that ran ({short_image(container.image)}, {short_id}){note}"
-        )
+        line = f"{name} keeps the image that ran ({short_image(container.image)}, {short_id}){note}"
+        self._lines.append(line if note else Remark(line, "keeps the image that ran", name))
         return image
 
     @property
@@ -211,10 +211,12 @@ class TakeOver:
         yield from self._lines
         for use, copy in self._copies:
             if copy.volume == use.mount.source:
-                yield f"{use.title} stays in use, and a copy is kept as {copy.volume}-before-TIME"
+                line = f"{use.title} stays in use, and a copy is kept as {copy.volume}-before-TIME"
+                yield Remark(line, "stays in use, and a copy is kept", use.title)
             else:
-                yield f"{use.title} is copied to volume {copy.volume}"
-        yield from (f"network {name} is replaced by the stack's" for name in self.networks)
+                line = f"{use.title} is copied to volume {copy.volume}"
+                yield Remark(line, "copied to a volume", use.title)
+        yield from (Remark(f"network {name} is replaced by the stack's") for name in self.networks)
         for name in self._names:
             if own_name := self.loaded.written["services"][name].get("container_name"):
                 yield f"scripts with `docker exec {own_name}` need `swarmd -p {self.origin.stack} exec {name}`"

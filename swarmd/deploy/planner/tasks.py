@@ -5,6 +5,7 @@ from dataclasses import dataclass
 
 from swarmd import compose
 from swarmd.compose import api
+from swarmd.compose.notes import Remark
 from swarmd.compose.project import tasks as project_tasks
 from swarmd.compose.project.data import Swarm
 from swarmd.compose.relations import name_in
@@ -83,7 +84,9 @@ class TaskPlan:
                 if services[name]["Labels"].get(label, "") not in ("", "no")
                 if label not in self.swarm.services[name]["Labels"]
             ]:
-                yield f"future tasks of {self._format_names(names)} {change} ({label}); this replaces none"
+                yield Remark(
+                    f"future tasks of {self._format_names(names)} {change} ({label}); this replaces none"
+                )
 
     def warnings(self, specs: compose.StackSpecs) -> Iterator[str]:
         """Yield a warning for each way in which tasks will not behave like Compose's containers."""

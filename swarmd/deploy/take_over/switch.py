@@ -173,13 +173,19 @@ class Switch:
     def _advance_to(self, goal: Phase) -> None:
         """Repeat the order until the node reaches the phase `goal`, reporting its progress."""
         deadline, next_report = Deadline(_STEP_TIMEOUT_S), Deadline(_PROGRESS_INTERVAL_S)
+        shown_bytes = 0  # a node before 0.5 counts each pass anew
         while (status := self._send_order(goal)).phase is not goal:  # the node delays its answer
             if status.error and goal is not Phase.REVERTED:
                 text = f"the take-over failed on {self._origin.host}: {status.error}"
                 raise PreconditionError(one_line(text))
             if goal not in (Phase.COPIED, Phase.STOPPED) and deadline.has_passed:
                 raise UnavailableError(f"the take-over is still {status.phase}: see the node's log")
-            if status.phase is Phase.COPYING and next_report.has_passed:
+            if (
+                status.phase is Phase.COPYING
+                and next_report.has_passed
+                and status.done_bytes > shown_bytes
+            ):
+                shown_bytes = status.done_bytes
                 self._report(
                     f"Copied {size_text(status.done_bytes)} of {size_text(status.total_bytes)}"
                 )

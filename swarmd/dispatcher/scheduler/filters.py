@@ -228,7 +228,7 @@ def _home_filter(view: View, task: Task) -> Filter | None:
     host, label = min(nodes.values()), label_of(view, view.services()[task.service_id], task.slot)
     return Filter(
         passes=lambda c: c.node.id in nodes,
-        explain=lambda _: f"the data of slot {task.slot} is on {host}",
+        explain=lambda _: f"the data of replica {task.slot} is on {host}",
         tell=lambda _: refusals.not_home(
             label, host, _name_uniquely(view, min(nodes, key=nodes.__getitem__))
         ),
@@ -259,7 +259,7 @@ def _old_copy_filter(view: View, task: Task) -> Filter | None:
     return Filter(
         passes=lambda c: c.node.id not in node_ids,
         explain=lambda count: (
-            f"an old copy of the data of slot {task.slot} is on {_format_nodes(count)}"
+            f"an old copy of the data of replica {task.slot} is on {_format_nodes(count)}"
         ),
         tell=lambda c: refusals.old_copy(home_label(*slot), c.node, restore),
     )

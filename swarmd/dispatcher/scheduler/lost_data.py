@@ -40,7 +40,7 @@ def advise_restore(
 
     def format_slots(group: Sequence[Slot]) -> str:
         if hides_names:
-            return "1 slot" if len(group) == 1 else f"{len(group)} slots"
+            return "1 replica" if len(group) == 1 else f"{len(group)} replicas"
         return ", ".join(f"{service}.{number}" for service, number in group)
 
     copies = {slot: copy for slot in slots if (copy := find_newest_copy(view, slot))}
@@ -153,7 +153,7 @@ def _advise_switch(view: View, loss: Loss, target: Node) -> str:
         *(f"`swarmd node update --label-rm {loss.id} {home.id}`" for home in homes),
     ]
     hosts = " and ".join(home.hostname for home in homes)
-    return f"run {', then '.join(commands)}; what the slot has written since stays on {hosts}"
+    return f"run {', then '.join(commands)}; what it has written since stays on {hosts}"
 
 
 def describe_loss(view: View, loss: Loss, now: Timestamp | None) -> str:

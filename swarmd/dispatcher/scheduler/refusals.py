@@ -70,7 +70,7 @@ def not_home(label: str, home: str, reference: str = "") -> Refusal:
     """
     release = shlex.join(("swarmd", "node", "update", "--label-rm", label, reference or home))
     gap = Gap("home", home, "no data", f"start without the data (`{release}`)", 10)
-    return Refusal(text=f"lacks the slot's data, which is on {home}", gaps=(gap,))
+    return Refusal(text=f"lacks the replica's data, which is on {home}", gaps=(gap,))
 
 
 def old_copy(label: str, node: Node, restore: str) -> Refusal:
@@ -78,7 +78,7 @@ def old_copy(label: str, node: Node, restore: str) -> Refusal:
     name = shlex.join(("swarmd", "node", "update", "--label-add", f"{label}=yes", node.id))
     change = restore or f"start on its old copy, or empty if you remove that first (`{name}`)"
     gap = Gap("home", "no old copy", "old copy", change, 10)
-    return Refusal(text="has an old copy of the slot's data", gaps=(gap,))
+    return Refusal(text="has an old copy of the replica's data", gaps=(gap,))
 
 
 def old_volume(command: str) -> Refusal:

@@ -48,7 +48,7 @@ from swarmd.store.volume_records import (
     with_labels,
 )
 
-_IN_USE = "waiting for the slot's previous task to stop"
+_IN_USE = "waiting for the previous task to stop"
 
 
 def label_of(view: View, service: Service, slot: int) -> str:
@@ -106,7 +106,7 @@ def held_back(view: View, service: Service, pending: Sequence[Task]) -> dict[Tas
         for task in pending:
             # Replacements do not wait: a lower slot may need them to become healthy.
             if first and first < task.slot and not (task.not_before or task.replaces):
-                reasons[task.id] = "waiting for the lower slots to run"
+                reasons[task.id] = "waiting for the lower replicas to run"
     if is_sticky(labels):
         reasons |= _explain_writer_waits(view, pending)
         reasons |= {
@@ -118,14 +118,16 @@ def held_back(view: View, service: Service, pending: Sequence[Task]) -> dict[Tas
         if _IN_USE in reasons.values():
             for task in pending:
                 if not homes(view, task):
-                    reasons.setdefault(task.id, "waiting for other slots to return to their nodes")
+                    reasons.setdefault(
+                        task.id, "waiting for other replicas to return to their nodes"
+                    )
         if labels.get(SHARED_HOME) and pending and not homes(view, pending[0]):
             later = sorted(pending, key=lambda task: (task.slot, task.id))[1:]
             reason = "waiting for the first task to choose the home"
             reasons = {task.id: reason for task in later} | reasons
     else:
         reasons |= {
-            task.id: "waiting for the update: this version needs the slot's former home"
+            task.id: "waiting for the update: this version needs its former home"
             for task in pending
             if _needs_former_home(view.spec_of(task), view.spec(service))
         }
@@ -224,7 +226,7 @@ def doubt(view: View, service: Service, slot: int) -> str:
     stay = f"To stay on {name}, run `{format_confirmation(label, home)}`"
     if location.claimant is None:
         return (
-            f"the data of slot {slot} on {name} is old: the slot moved away after the backup. "
+            f"the data of replica {slot} on {name} is old: it moved away after the backup. "
             f"Start the node that it moved to, or join that host again. {stay}"
         )
     other = location.claimant.hostname or location.claimant.id
@@ -237,17 +239,15 @@ def doubt(view: View, service: Service, slot: int) -> str:
                 record.condition is Condition.STAMPED and not record.find_copy(location.claimant.id)
                 for record in records
             )
-            data = f"{'but has not shown' if is_unseen else 'with'} the data of slot {slot}"
+            data = f"{'but has not shown' if is_unseen else 'with'} the data of replica {slot}"
             rejoined = f"{name} has joined again {data}, as {other}"
             return f"{rejoined}. To start there, {go}"
     if _is_earlier_rival(view, label, location.claimant):
         return (
-            f"{other} has an earlier copy of slot {slot}, which may have writes that the one on "
+            f"{other} has an earlier copy of replica {slot}, which may have writes that the one on "
             f"{name} lacks. {stay}. To go back to that copy, {go}"
         )
-    return (
-        f"{other} says that it has newer data of slot {slot} than {name}. To go there, {go}. {stay}"
-    )
+    return f"{other} says that it has newer data of replica {slot} than {name}. To go there, {go}. {stay}"
 
 
 def _is_earlier_rival(view: View, label: str, node: Node) -> bool:
@@ -283,7 +283,7 @@ def _explain_home_wait(view: View, service: Service, task: Task) -> str:
     if nodes and not any(node.is_ready for node in nodes):
         node = nodes[0]
         waiting = (
-            f"waiting for the node with the data of slot {task.slot}: "
+            f"waiting for the node with the data of replica {task.slot}: "
             f"{node.hostname or node.id} ({not_ready(node).text.removeprefix('is ')})"
         )
         if is_lost(view, slot):
@@ -291,7 +291,7 @@ def _explain_home_wait(view: View, service: Service, task: Task) -> str:
         return waiting
     # After a restore, only the node knows whether its data is still the newest.
     if silent := [n for n in nodes if n.is_ready and view.contact.is_silent(n.id)]:
-        return f"waiting for {silent[0].hostname} to report: it has the data of slot {task.slot}"
+        return f"waiting for {silent[0].hostname} to report: it has the data of replica {task.slot}"
     # By name, because the previous task may belong to a service that was removed and created again.
     is_in_use = any(
         other.slot == task.slot

@@ -218,7 +218,7 @@ def describe_removed_volumes(
         return ""
     return (
         f"volume {', '.join(sorted(removed))} was removed, and only its mirror has the data: "
-        f"`swarmd volume restore --mirror {mirror.subject}` sets the slot back to that copy. Only if "
+        f"`swarmd volume restore --mirror {mirror.subject}` sets the data back to that copy. Only if "
         f"the data is no longer wanted, run `swarmd volume accept-loss {mirror.subject}`, and "
         f"remove the labels {MIRROR} and {FAILOVER_MAX_LOSS} until the task has started"
     )

@@ -209,7 +209,7 @@ class SnapshotSender:
         if not self._find_work(work.run, work.source, receiver):
             # A frozen pool has held it up.  This node may be receiving the slot's newer data by now.
             await pool.port.delete(path)
-            raise PreconditionError("the slot has left this node meanwhile")
+            raise PreconditionError("the data has left this node meanwhile")
         # After a restart, it is not known which snapshot another receiver has.
         kept |= set(() if parent else local[-1:])
         await Retention(self._ports, pool, work.subject).prune(kept)
@@ -289,7 +289,7 @@ async def _fetch(
                 )
     except (ConnectionError, TimeoutError) as error:
         reason = str(error) or "it is silent"
-        raise UnavailableError(f"the connection to the slot's home broke: {reason}") from error
+        raise UnavailableError(f"the connection to the data's home broke: {reason}") from error
     finally:
         connection.close()
     await retention.prune([snapshot])
@@ -301,16 +301,16 @@ def _check_answer(source: Source, answer: SnapshotAnswer, known: Sequence[Snapsh
     if answer.needs_move:
         raise OutsidePoolError(answer.error)
     if answer.error:
-        raise RefusedError(f"the slot's home refuses: {answer.error}")
+        raise RefusedError(f"the data's home refuses: {answer.error}")
     snapshot = parse_snapshot(answer.name)
     if answer.is_unchanged:
         is_offered = snapshot in known[-1:]
     else:
         is_offered = snapshot is not None and all(old < snapshot for old in known)
     if snapshot is None or not (answer.present and is_offered):
-        raise PreconditionError("the slot's home has offered no new snapshot")
+        raise PreconditionError("the data's home has offered no new snapshot")
     if others := sorted({*answer.present, *answer.absent} - {*source.volumes}):
-        raise PreconditionError(f"the slot's home has offered another volume, {others[0]}")
+        raise PreconditionError(f"the data's home has offered another volume, {others[0]}")
     return snapshot
 
 

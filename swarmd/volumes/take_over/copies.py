@@ -71,7 +71,7 @@ class Copies:
         self._ports, self._engine, self._files = ports, ports.engine, ports.volume_files
         self._order, self._labels = order, {_RUN_LABEL: order.run}
         self._transfers: list[_Transfer] = []
-        self.done_bytes = self.total_bytes = 0
+        self.done_bytes = self.total_bytes = self._pass_bytes = 0
         #: each volume that stays in use → its copy
         self.kept: dict[str, str] = {}
         #: the swarm's earlier volumes, under the names with which they were set aside
@@ -138,14 +138,14 @@ class Copies:
 
     async def update(self, *, is_live: bool) -> None:
         """Copy what has changed since the last call."""
-        self.done_bytes = 0
+        self._pass_bytes = 0
         for transfer in self._transfers:
             if transfer.container:
                 continue
             await self._files.copy(
                 transfer.source_path,
                 transfer.incoming_path,
-                partial(self._update_progress, self.done_bytes),
+                partial(self._update_progress, self._pass_bytes),
                 is_live=is_live,
                 file_name=transfer.file_name,
             )
@@ -159,7 +159,9 @@ class Copies:
                     await self._files.unpack(transfer.incoming_path, archive)
 
     def _update_progress(self, offset: int, done: int) -> None:
-        self.done_bytes = min(offset + done, self.total_bytes)
+        """A later pass copies only the changes, and takes no progress back."""
+        self._pass_bytes = min(offset + done, self.total_bytes)
+        self.done_bytes = max(self.done_bytes, self._pass_bytes)
 
     async def publish(self) -> None:
         """Move the finished copies into volumes with their final names."""

@@ -43,7 +43,7 @@ def remote(hosts: RealSwarm, tmp_path_factory: pytest.TempPathFactory) -> Iterat
 def test_a_user_deploys_over_ssh_and_the_history_names_her(remote: Remote) -> None:
     create = ("service", "create", "--no-resolve-image", "--update-monitor=1s", "--name=web")
     assert remote("ops", *create, *SLEEP).endswith("converged\n0\n")
-    assert "ops(uid=4321)@unix" in remote("ops", "history", "web")
+    assert "ops(uid=4321)@unix" in remote("ops", "history", "--json", "web")
     assert remote("ops", "exec", "web.1", "sh", "-c", "echo inside; exit 7") == "inside\n7\n"
 
 

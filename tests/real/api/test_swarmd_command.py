@@ -194,7 +194,7 @@ def test_a_service_that_waits_is_explained_and_runs_after_the_command_that_is_ad
     assert f"started on {advice[-1]}" in placed
     assert "because the service had too few tasks" in placed
     assert "+ labels.disk: ssd" in ran(swarm, "history", "--node", advice[-1], by=2).stdout
-    assert re.search(r"uid=0@unix +service picky +created", swarmd(swarm, "history", "picky"))
+    assert re.search(r"root +service picky +created", swarmd(swarm, "history", "picky"))
     # No other node has the label.
     assert "picky: 1 → 0 tasks" in swarmd(swarm, "whatif", "--drain", advice[-1])
     assert "new-1 0 → 1" in swarmd(swarm, "whatif", "--down", advice[-1], "--add", advice[-1])

@@ -61,7 +61,7 @@ def test_a_good_image_goes_live_and_a_bad_one_is_taken_back_for_good(swarm, tmp_
             # Another schedule is checked at once.  The first node has the bad image under the tag.
             write_project(tmp_path, address, "*/1 * * * *")
             run(swarm, tmp_path, "up")
-            assert "safe_bad keeps its image" in run(swarm, tmp_path, "up --pull always")
+            assert "bad keeps its image" in run(swarm, tmp_path, "up --pull always")
             swarm.eventually("a check", lambda: versions("bad")["Following"]["Latest"] == bad)
             assert list_digests("Current") == [good, old]
             assert [swarm.settled(f"safe_{name}", 1) for name in NAMES] == tasks

@@ -113,7 +113,7 @@ class Swarmd(Runner):
     """swarmd, on all hosts."""
 
     def up(self, *flags: str) -> str:
-        return self.run("up", "--pull=never", "--timeout=3m", *flags)
+        return self.run("up", "--verbose", "--pull=never", "--timeout=3m", *flags)
 
     def await_exit(self, service: str) -> None:
         name = f"{PROJECT}_{service}"

@@ -102,12 +102,12 @@ def test_a_project_runs_unchanged_and_keeps_its_data(
         return swarm.engine_docker(task.place, "exec", task.container_id, "sh", "-c", script)
 
     up = ("up", "-p", "site", "--pull", "never")
-    assert "./www/index.html" in said(*up, "--dry-run", status=2)
+    assert "./www/index.html" in said(*up, "--dry-run", "--verbose", status=2)
     shown = said(*up)
     assert "exporting to image" in shown
-    assert "app, setup, worker stay together on one node, with site_media, site_queue" in shown
-    assert "proxy starts empty at /cache (volume site_at.proxy.cache)" in shown
-    assert "service site_proxy: these labels have no effect on a container" in shown
+    assert "app, setup, worker stay together on one node, with media, queue" in shown
+    assert "/cache of proxy" in shown
+    assert "WARNING: proxy: these labels have no effect on a container" in shown
     assert "Nothing had to change" in said(*up)
     assert f"proxy  {swarm.ip(1)}:8472 → 80/tcp" in shown
     assert within("db", 'echo "$TOPIC" | tee /data/row') == "room/{{ .Room }}\n"

@@ -235,7 +235,7 @@ def test_neither_another_stack_nor_a_reused_name_opens_a_repository(site: Site) 
 
 def test_data_without_a_backup_is_mentioned_and_is_no_problem(site: Site) -> None:
     write(db=mount("data"), media=mount("files"), web={})
-    for command in (UP, "swarmd status"):
+    for command in (f"{UP} --verbose", "swarmd status"):
         assert "The data of blog_db, blog_media has no backup." in run(site, command)
     assert "Nothing is wrong" in run(site, "swarmd status")
     assert json.loads(run(site, "swarmd status --json")) == []

@@ -203,7 +203,7 @@ def interfere(monkeypatch: pytest.MonkeyPatch, site: Site, act: Callable[[HttpCl
 
 def test_a_stop_is_no_success_of_a_deployment_or_a_start(site: Site, monkeypatch) -> None:
     write_project(db=DB | {"command": "new"})
-    for command, words in ((UP, "has stopped blog_db"), ("swarmd start", "stopped meanwhile")):
+    for command, words in ((UP, "has stopped db"), ("swarmd start", "stopped meanwhile")):
         interfere(monkeypatch, site, lambda client: client.post("/swarmd/services/blog_db/stop"))
         assert words in run(site, command, 1)
         site.user.wait(2)

@@ -41,7 +41,7 @@ def test_a_rotation_waits_for_a_lost_manager_with_data(
         patch.setattr("swarmd.client.polling.pause", interrupt)
         code, text, _ = site.user.run(first, "swarmd swarm ca --rotate")
     assert code == 130
-    assert re.search(r"restore --lost` restores 1 slot from its backup of \w+ ago", text)
+    assert re.search(r"restore --lost` restores 1 replica from its backup of \w+ ago", text)
     lines, _ = rotation_lines(API.get("/swarm"), API.list("/nodes"))
     site.user.follow(first, lines[-1].text, NODE="h2")
     finish_rotation(site, first)
@@ -140,7 +140,7 @@ def test_a_plan_that_leaves_a_volume_behind_says_how_to_keep_it(site: Site) -> N
     plan = site.user.run(first, "swarmd node rm --force --dry-run h2").out
     (advice,) = re.findall("To move a task.*", plan)
     assert advice in (PRODUCT / "console/static/plan.js").read_text()
-    site.user.follow(first, advice, SLOT="db.1", NODE="h3")
+    site.user.follow(first, advice, REPLICA="db.1", NODE="h3")
     site.user.ok(first, "swarmd node rm --force h2")
     site.check(first, managers=1)
 

@@ -296,10 +296,10 @@ def test_a_ds_store_is_no_edit(blog: Blog, mode: str, was_sent: bool) -> None:
     with pytest.MonkeyPatch.context() as patch:
         for module in ("folder_scans", "project") if was_sent else ():
             patch.setattr(f"swarmd.deploy.{module}.FINDER_FILE", "none")
-        assert (".DS_Store" in blog.up(a="1", **{".DS_Store": "1"})) is was_sent
+        assert (".DS_Store" in blog.up("--verbose", a="1", **{".DS_Store": "1"})) is was_sent
     for text in ("2", None):
-        assert ".DS_Store" not in blog.up("--dry-run", **{".DS_Store": text})
-    assert ".DS_Store" not in blog.up("-d", a="2")
+        assert ".DS_Store" not in blog.up("--dry-run --verbose", **{".DS_Store": text})
+    assert ".DS_Store" not in blog.up("-d --verbose", a="2")
     if mode == "rw":
         assert blog.read() == {"a": "2"} | ({".DS_Store": "1"} if was_sent else {})
     else:

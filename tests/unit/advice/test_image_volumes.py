@@ -106,15 +106,15 @@ def test_redis_keeps_its_volume_when_it_is_no_longer_recognised(site: Site, edit
     run(site, "swarmd up")
     assert read_rows(site, "db") == {"db.1": ["row db.1"]}
     write(db={"image": "redis:8", "tmpfs": ["/data"], **edit})
-    assert "db no longer mounts blog_at.db.data" in run(site, "swarmd up")
+    assert "no service mounts volume blog_at.db.data of db" in run(site, "swarmd up")
 
 
 def test_each_replica_keeps_its_own_through_updates_a_drain_and_down(site: Site) -> None:
     services = {"db": {}, "web": TWO, "pool": TWO | {"volumes": ["data:/d"]}}
     write(**services)
-    assert "not pulled or built yet: db, pool, web" in run(site, "swarmd up --dry-run", 2)
+    assert "not pulled or built yet: db, pool, web" in run(site, "swarmd up --dry-run --verbose", 2)
     assert not site.swarm.first.engine.images
-    shown = run(site, UP)
+    shown = run(site, f"{UP} --verbose")
     assert "pool starts empty at /d (volume blog_data)" in shown
     assert "web starts empty at /v (volume blog_at.web.v and 1 more)" in shown
     assert len({host.name for _, _, host, _ in locate(site, "web")}) == 2
@@ -145,7 +145,7 @@ def test_scaling_a_command_and_another_image_leave_the_data_alone(site: Site) ->
     assert read_rows(site, "db", "once") == rows | {"db.2": [], "db.3": [], "once.1": []}
     write(db={"image": "app:2"})
     shown = run(site, UP)
-    assert "db no longer mounts blog_at.db.v at /v" in shown
+    assert "WARNING: db no longer mounts blog_at.db.v at /v" in shown
     assert "db starts empty at /w" in shown
     write(db={})
     run(site, UP)
@@ -161,7 +161,7 @@ def test_the_anonymous_volumes_of_deployed_tasks_are_adopted(site: Site) -> None
     write(**services, edge=START_FIRST | {"command": "new"})
     shown = run(site, "swarmd up --dry-run", 2)
     assert shown.count("with its files") == len(rows) == 5
-    assert "Each new task of blog_edge starts empty at /v" in shown
+    assert "Each new task of edge starts empty at /v" in shown
     assert "(volume" not in shown
     run(site, UP)
     assert read_rows(site, *services) == rows

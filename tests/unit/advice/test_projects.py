@@ -92,7 +92,7 @@ def test_an_old_copy_is_used_once_it_is_named(site: Site, is_removed: bool) -> N
     else:
         del third.engine.volumes["data"]
     ran = site.user.run(first, UP)
-    assert is_removed or "db will wait for its data: volume data was removed from h3" in ran.out
+    assert is_removed or "db will wait for its data: volume data was removed from h3" in ran.err
     site.user.follow(first, ran.err, NODE="h2")
     site.user.ok(first, UP)
     site.check(first, managers=1)

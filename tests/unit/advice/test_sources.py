@@ -133,7 +133,7 @@ def test_files_that_never_had_a_setting_do_not_remove_it(site: Site, deploy: str
     for number in range(2):
         edit(lambda project, n=number: project["services"]["db"].update(environment={"N": str(n)}))
         said = run(site, deploy)
-        assert "blog_db keeps swarmd.backup, swarmd.route-allow, set by hand" in said
+        assert "db keeps swarmd.backup, swarmd.route-allow, set by hand" in said
         assert {BACKUP, "swarmd.route-allow"} <= read_spec(site).labels.keys()
     (removal,) = (command for command in find_commands(said) if "--label-rm" in command)
     run(site, removal.replace("swarmd service update", UPDATE))
@@ -153,7 +153,7 @@ def test_files_remove_a_setting_that_they_have_had(site: Site) -> None:
     write(db=mount("data", backup="@hourly"))
     run(site, UP)
     write(db=mount("data"))
-    assert "blog_db is no longer backed up" in run(site, UP)
+    assert "WARNING: db is no longer backed up" in run(site, UP)
     assert "WARNING (revision 3): blog_db is no longer backed up" in run(
         site, "swarmd stack history blog"
     )
@@ -229,7 +229,7 @@ def test_each_way_deploys_what_up_would(
     branch = Branch(site, monkeypatch) if way == "branch" else None
     before = read_spec(site)
     edit(change)
-    assert risk in run(site, "swarmd up --dry-run", 2)
+    assert risk.replace("blog_db", "db") in run(site, "swarmd up --dry-run", 2)
     if branch is None:
         assert risk in upload()
     elif risk:

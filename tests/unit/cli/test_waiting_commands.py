@@ -11,7 +11,6 @@ import pytest
 
 from swarmd.client.http import ApiError, Client, Response
 from swarmd.client.polling import MAX_OUTAGE_S
-from swarmd.deploy.messages import SILENT
 from swarmd.sim.workloads import client as simulated
 from swarmd.sim.workloads.data import set_up_backups
 from swarmd.sim.world import Machine
@@ -196,7 +195,7 @@ def test_a_slow_first_pull_shows_progress_and_outlasts_a_late_outage(
     monkeypatch.setattr("tests.advice._MAX_WAIT_S", 120)
     monkeypatch.setattr(Client, "post", pull_slowly)
     monkeypatch.setattr("swarmd.client.progress._INTERVAL_S", 0.01)
-    monkeypatch.setattr("swarmd.cli.commands.project.PRINTED", SILENT._replace(progress=say))
+    monkeypatch.setattr("swarmd.cli.plan.project.ProjectPrinter._print_progress", staticmethod(say))
     site.user.ok(find_leader(site), "swarmd up -d")
     assert not errors
 

@@ -129,7 +129,7 @@ def test_files_do_not_remove_a_guard_that_was_set_by_hand(shop):
         files = write(shop, OPEN, networks=["new"])
         results = [shop(f"stack {verb} {files}") for verb in ("plan", "deploy -d")]
         for result in (*results, up(shop, OPEN, networks=["new"])):
-            assert f"shop_admin keeps {label}, set by hand" in result.out + result.err, result
+            assert f"admin keeps {label}, set by hand" in result.out + result.err, result
         assert f'"{label}": "{value}"' in shop.ok("service inspect shop_admin")
         removal = shop(re.search("`swarmd (service update .*?)`", result.out + result.err)[1])
         assert f"no longer guarded by {label}" in removal.err
@@ -397,10 +397,10 @@ def test_a_new_route_may_not_drop_a_guard_of_traefik(shop, monkeypatch, is_on_co
 
 @pytest.mark.slow
 def test_a_port_that_bypasses_a_guard_is_named_until_it_is_closed_or_accepted(shop):
-    guarded, gap = OPEN | {ALLOW: "192.0.2.7"}, "reaches shop_admin without the guards"
+    guarded, gap = OPEN | {ALLOW: "192.0.2.7"}, "admin without the guards"
     write(shop, guarded, ports=["8080:80"])
     plan = shop(f"up --dry-run --pull never -p shop -f {shop.folder}/shop.yml")
-    assert f"port 8080 {gap}" in plan.err
+    assert f"port 8080 reaches {gap}" in plan.err
     assert "--route-bypass-ports 8080" in plan.err
     label, value = re.search(r'add `(\S+): "(\S+)"`', plan.err).groups()
     for labels, ports, is_open in (

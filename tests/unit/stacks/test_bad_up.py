@@ -135,8 +135,8 @@ def test_other_services_roll_back_beside_one_that_may_have_migrated(shop: Shop) 
     before = shop.specs()["shop_web"]
     for number in (1, 3):
         ran = run(shop, **make_services(f"2.{number}", "broken:2"))
-        assert "shop_db not taken back, because" in ran.err
-        assert f"Taken back to revision {number}: shop_web." in ran.err
+        assert " db not taken back, because" in ran.err
+        assert f"Taken back to revision {number}: web." in ran.err
         assert (ran.code, list_tags(shop)) == (1, ["app:1", f"db:2.{number}"])
         assert shop.specs()["shop_web"] == before
         files = [data for name, data in sorted(shop.state().items()) if "_file." in name]
@@ -303,7 +303,7 @@ def test_a_published_image_can_stand_in_for_a_build(shop: Shop) -> None:
         ("--build", {"pull_policy": "always"}, True),
     ):
         ran = run(shop, f"up --dry-run {flags}", web={"build": ".", **keys})
-        assert (ran.code, "web is built here" in ran.out, "+ image: app:1" in ran.out) == (
+        assert (ran.code, "web is built here" in ran.out, "+ service web: app:1" in ran.out) == (
             2,
             is_built,
             not is_built,

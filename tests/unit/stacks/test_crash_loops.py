@@ -158,7 +158,7 @@ def test_a_first_deployment_shows_the_log_of_a_crash_while_it_waits(shop: Shop) 
         machine.engine.missed_events = 0
     ran = run(shop, "up --timeout 15s", web={"image": "broken:1"})
     assert ran.err.count("web.1 | it is broken") == 1, ran
-    assert "shop_web: its task exited with 1. Retrying for up to 60 s" in ran.err
+    assert "web: its task exited with 1. Retrying for up to 60 s" in ran.err
     assert "--timeout 15s has passed" in ran.err
 
 

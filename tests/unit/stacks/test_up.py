@@ -54,6 +54,8 @@ def test_a_detached_up_reports_a_failure_that_comes_before_all_tasks_run(running
 
 def test_a_dry_run_says_that_a_new_image_is_not_built_yet(shop: Shop) -> None:
     (shop.folder / "Dockerfile").write_text("FROM busybox")
+    assert "+ service web: built here, 2 replicas" in up(shop, "--dry-run", build=".").out
     assert (
-        "+ image: swarmd.invalid/shop/web (not built yet)\n" in up(shop, "--dry-run", build=".").out
+        "+ image: swarmd.invalid/shop/web (not built yet)\n"
+        in up(shop, "--dry-run --verbose", build=".").out
     )

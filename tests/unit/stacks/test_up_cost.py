@@ -37,11 +37,11 @@ def test_the_requests_for_an_unchanged_project(shop: Shop) -> None:
         "GET /swarmd/volumes",
         f"POST {stack}/pull",
         "GET /swarmd/services/shop_web/versions",
-        "GET /swarmd/expiries",
         # the rehearsal
         "GET /services",
         "GET /networks",
         "POST /swarmd/plan",
+        "GET /swarmd/expiries",
         # the deployment, which reads again because a build may have taken long
         "GET /services",
         "GET /networks",

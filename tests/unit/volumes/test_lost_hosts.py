@@ -135,7 +135,7 @@ def test_without_a_backup_each_hint_says_so_and_an_old_copy_must_be_named(story:
         assert "has no backup" in hint, source
         assert RESTORE not in hint
     story.check_waiting()
-    assert "an old copy of the data of slot 1 is on 1 node" in story.read_status()
+    assert "an old copy of the data of replica 1 is on 1 node" in story.read_status()
     assert "old copy" in story.run("swarmd volume ls --no-size")
     assert Client("unix:///simulated").get("/swarmd/volumes")["LostSlots"] == ["db.1"]
     story.scene.checks.forget(1)

@@ -31,7 +31,7 @@ def derive_spec(
     """`args` are the service's short name and the command.  Raises PreconditionError."""
     if settings.is_sticky(spec["Labels"]) and not spec["Labels"].get(SHARED_HOME):
         raise PreconditionError(
-            f"each slot of {args[0]} has a home of its own, which a one-off task cannot share: "
+            f"each replica of {args[0]} has a home of its own, which a one-off task cannot share: "
             f"use `swarmd exec --index 1 {args[0]} COMMAND`"
         )
     has_ports = flags["service_ports"] or flags["publish"]

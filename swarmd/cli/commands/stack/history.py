@@ -9,15 +9,18 @@ import click
 
 from swarmd.cli.advice import restore_streams
 from swarmd.cli.command import Session, command, switch
+from swarmd.cli.commands.history import name_principal
 from swarmd.cli.commands.stack.manage import valid_name
-from swarmd.cli.commands.stack.messages import PRINTED
 from swarmd.cli.commands.stack.wait import wait_for
 from swarmd.cli.format.tables import Json, age, table, utc_now
 from swarmd.cli.plan.differences import objects
+from swarmd.cli.plan.project import ProjectPrinter, verbose_flag
 from swarmd.cli.plan.run import print_lines, show
 from swarmd.cli.registry import auth_header
 from swarmd.client.http import ApiError, Client, path
+from swarmd.deploy.facts import fetch_project
 from swarmd.deploy.revision import announce
+from swarmd.deploy.wording import FileNames
 from swarmd.errors import InvalidArgumentError, PreconditionError
 from swarmd.lib.printable import in_lines, one_line
 from swarmd.model.names import BUILT, built_prefix, short_image
@@ -56,12 +59,12 @@ def _print_warnings(revisions: Sequence[Json]) -> None:
 
 def _row(stack: str, revision: Json, now: float) -> list[str]:
     changed = sorted(revision["Changed"], key=lambda one: one["Kind"] != "service")
-    names = [one["Name"].removeprefix(f"{stack}_") for one in changed]
+    names = [FileNames(stack).shorten(one["Name"]) for one in changed]
     images = [short_image(image) for image in revision.get("Images", ())]
     cells = (
         str(revision["Number"]),
         age(revision["CreatedAt"], now),
-        ", ".join(revision["Principals"]) or "swarmd",
+        ", ".join(map(name_principal, revision["Principals"])) or "swarmd",
         revision["Action"],
         _some(names),
         revision["Outcome"],
@@ -115,6 +118,7 @@ def diff(session: Session, args: list[str], /, **flags: bool) -> None:
 @switch("--no-resolve-image", text="Do not check that the revision's images still exist")
 @switch("--dry-run", text="Show what would change, without changing it")
 @switch("--json", text="With --dry-run: print the plan as JSON")
+@verbose_flag
 def rollback(session: Session, args: list[str], /, **flags: Any) -> int:
     """Return a stack's services, networks, configs and secrets to a revision.
 
@@ -129,13 +133,17 @@ def rollback(session: Session, args: list[str], /, **flags: Any) -> int:
     planned = client.get(target, query)
     if not flags["no_resolve_image"]:
         _check_images(client, stack, planned["Images"])
+    is_brief = not (flags["verbose"] or flags["json"]) and fetch_project(client, stack).is_compose
+    printer = ProjectPrinter(FileNames(stack), is_verbose=not is_brief)
     for warning in planned["Warnings"]:
         click.echo(one_line(warning), err=True)
     if flags["dry_run"]:
-        return show(planned, is_json=flags["json"])
-    sent = announce(stack, client.post(target, query={**query, "to": str(planned["To"])}), PRINTED)
+        return show(printer.word_outcome(planned), is_json=flags["json"])
+    sent = announce(
+        stack, client.post(target, query={**query, "to": str(planned["To"])}), printer.messages
+    )
     if not flags["detach"]:
-        wait_for(client, sent, is_quiet=flags["quiet"])
+        wait_for(client, sent, is_quiet=flags["quiet"], is_brief=is_brief)
     return 0
 
 

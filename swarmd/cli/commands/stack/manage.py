@@ -1,6 +1,7 @@
 """`swarmd stack`: lists and removes stacks."""
 
 from collections.abc import Container, Sequence
+from typing import TYPE_CHECKING
 
 import click
 
@@ -23,6 +24,9 @@ from swarmd.client.polling import poll, retry
 from swarmd.errors import InvalidArgumentError, PreconditionError
 from swarmd.lib.printable import one_line
 from swarmd.model.names import NAMESPACE_LABEL
+
+if TYPE_CHECKING:
+    from swarmd.deploy.messages import Messages
 
 _POLL_S = 0.2
 _HEADINGS = {"Name": "NAME", "Services": "SERVICES", "Expires": "EXPIRES"}
@@ -107,6 +111,7 @@ def remove_stacks(
     detach: bool,
     purge: bool,
     kept: Container[tuple[str, str]] = (),
+    messages: "Messages | None" = None,
 ) -> None:
     """Do what `stack rm` does.  The objects in `kept`, each a kind and a name, stay."""
     from swarmd.cli.commands.stack.messages import PRINTED  # noqa: PLC0415 - keep `ls` lean
@@ -123,7 +128,9 @@ def remove_stacks(
         if not purge and not any(objects for _, objects in found):
             click.echo(f"Nothing found in stack: {stack}", err=True)
             continue
-        failures = [remove_all(client, kind, objects, PRINTED) for kind, objects in found]
+        failures = [
+            remove_all(client, kind, objects, messages or PRINTED) for kind, objects in found
+        ]
         if any(failures):
             problems.append(f"failed to remove some resources from stack: {stack}")
             continue

@@ -19,19 +19,22 @@ from swarmd.client.http import Client, path
 from swarmd.client.polling import Deadline, poll, retry
 from swarmd.client.services import is_scheduled
 from swarmd.deploy.revision import Deployment, fetch_progress
+from swarmd.deploy.wording import FileNames
 from swarmd.errors import PreconditionError, SwarmError
 from swarmd.lib.golang import duration_text
 from swarmd.lib.printable import one_line
+from swarmd.model.rollout import PREPARING
 
 _LOG_LINES, _LOG_CHARS, _LOG_S = 10, 300, 5.0
 #: Pauses between requests.  A leader before 0.4 answers at once, without waiting for a change.
 _LONG_POLL_PAUSE_S, _OLD_LEADER_PAUSE_S = 0.02, 0.1
 _COLOUR = re.compile(r"\x1b\[[0-9;]*m")
+_COUNT = re.compile(r"\w+, \d+/\d+ ")
 _FAILED = ("recovering", "failed")
 _OPEN = ("sending", "watched", "failed")
 
 
-def wait_for(
+def wait_for(  # noqa: PLR0913 - options, by keyword
     client: Client,
     sent: Deployment,
     *,
@@ -39,11 +42,13 @@ def wait_for(
     timeout: int = 0,
     is_start_enough: bool = False,
     on_started: Callable[[], None] | None = None,
+    is_brief: bool = False,
 ) -> None:
     """Return when the deployment has succeeded; `timeout` is in nanoseconds, 0 for none.
 
     With `is_start_enough` it returns when all new tasks run, while the leader still watches them.
     Otherwise it calls `on_started` then, which may print, unless the deployment has already ended.
+    With `is_brief`, services have the names of the Compose file, and their lines do not go back.
 
     Raises:
         PreconditionError: it has failed; the message is the whole report.
@@ -60,6 +65,8 @@ def wait_for(
         is_start_enough=is_start_enough,
         pause_s=_LONG_POLL_PAUSE_S if "Index" in progress else _OLD_LEADER_PAUSE_S,
     )
+    if is_brief:
+        wait.names = FileNames(sent.stack, {service["Name"] for service in progress["Services"]})
     try:
         wait.run(on_started)
     except KeyboardInterrupt:
@@ -123,6 +130,10 @@ class _Wait:
         #: ids of the services whose first crash is still to be shown
         self._unexplained = set(() if is_quiet else sent.service_ids)
         self._board = Board(is_quiet=is_quiet)
+        #: None for the swarm's names
+        self.names: FileNames | None = None
+        #: by service id, the texts that it has had while working; the present one is the last
+        self._texts: dict[str, list[str]] = {}
 
     def run(self, on_started: Callable[[], None] | None) -> None:
         self._poll(self._has_ended, on_started)
@@ -148,7 +159,7 @@ class _Wait:
         self._board.finish(self._lines(), self._summary(self._success()))
         _echo_error(
             [
-                f"{service['Name']}: {service['Warning']}"
+                self._reword(f"{service['Name']}: {service['Warning']}")
                 for service in self._services
                 if service.get("Warning")
             ]
@@ -163,11 +174,12 @@ class _Wait:
     def _poll(
         self, has_ended: Callable[[], bool], on_started: Callable[[], None] | None = None
     ) -> None:
-        self._index = ""
+        self._index, self._texts = "", {}
         for _ in poll(self._look, interval_s=self._pause_s, advice=self.goes_on()):
             if has_ended():
                 return
             if on_started and self._is_only_watching():
+                self._board.show(self._lines())
                 self._board.make_room()
                 on_started()
                 on_started = None
@@ -181,7 +193,7 @@ class _Wait:
                 self._unexplained.remove(service["ID"])
                 log = self._label_log(service, _log_end(self._client, service["TaskID"]))
                 self._board.make_room()
-                _echo_error([f"{service['Name']}: {service['Retry']}", *log])
+                _echo_error([self._reword(f"{service['Name']}: {service['Retry']}"), *log])
 
     def _is_only_watching(self) -> bool:
         unfinished = [service for service in self._services if service["State"] != "done"]
@@ -199,7 +211,7 @@ class _Wait:
         found = self._client.get(path("swarmd", "stacks", self._sent.stack, "progress"), query)
         self._revision, self._index = found["Revision"], str(found.get("Index", ""))
         by_id = {one["ID"]: one for one in found["Services"]}
-        self._services = [by_id[i] for i in self._sent.service_ids if i in by_id]
+        self._services = [self._keep_ahead(by_id[i]) for i in self._sent.service_ids if i in by_id]
         self._shown.update(one["ID"] for one in self._services if one["State"] != "done")
         names = self._changed.union(service["Name"] for service in self._services)
         self._stopping = sorted(names.intersection(found.get("Stopping", ())))
@@ -214,6 +226,17 @@ class _Wait:
                 self._failures[one["ID"]] = (one, lines)
             elif self._atomic_state() in ("watched", "succeeded"):
                 self._failures.pop(one["ID"], None)
+
+    def _keep_ahead(self, service: Json) -> Json:
+        """A setback is told once, with its cause.  Further attempts leave the line as it is."""
+        if self.names is None or service["State"] != "working":
+            self._texts.pop(service["ID"], None)
+            return service
+        text, earlier = service["Text"], self._texts.setdefault(service["ID"], [])
+        is_repeated = text in earlier and _COUNT.match(text) and _COUNT.match(earlier[-1])
+        if not earlier or not (is_repeated or text in (PREPARING, earlier[-1])):
+            earlier.append(text)
+        return {**service, "Text": earlier[-1]}
 
     def _is_overtaken(self, service: Json) -> bool:
         """Whether its state is that of another client's release, and no longer decides this one."""
@@ -266,7 +289,9 @@ class _Wait:
         if self._atomic_state() == "stuck":
             raise PreconditionError(one_line(f"{self._title()} {outcome}.  {more}"))
         target = f"revision {to}" if to else "nothing: it was new"
-        _echo_error([f"{self._title()} {outcome}.  Taking the stack back to {target}."])
+        _echo_error(
+            [f"{self._title()} {self._reword(outcome)}.  Taking the stack back to {target}."]
+        )
         self._shown = set()
         self._await_rollback()
         self._board.finish(self._lines(), "")
@@ -299,10 +324,14 @@ class _Wait:
 
     # ---- words
 
+    def _reword(self, text: str) -> str:
+        return self.names.reword(text) if self.names else text
+
     def _line(self, one: Json) -> str:
-        width = max(len(name) for name in (one["Name"], *(s["Name"] for s in self._services)))
+        width = len(self._reword(max((row["Name"] for row in (one, *self._services)), key=len)))
         failed = f"failed: {one['Cause']}" if one["State"] in _FAILED else ""
-        return one_line(f"{one['Name']:<{width}}  {'; '.join(filter(None, (failed, one['Text'])))}")
+        text = self._reword("; ".join(filter(None, (failed, one["Text"]))))
+        return one_line(f"{self._reword(one['Name']):<{width}}  {text}")
 
     def _lines(self) -> dict[str, str]:
         """Those for standard output, by service id."""
@@ -313,7 +342,9 @@ class _Wait:
             if one["ID"] in self._shown and one not in reported and not self._is_overtaken(one)
         }
         if self._stopping:
-            lines[""] = one_line(f"Waiting for tasks of {', '.join(self._stopping)} to stop")
+            lines[""] = one_line(
+                self._reword(f"Waiting for tasks of {', '.join(self._stopping)} to stop")
+            )
         return lines
 
     def _failure_lines(self) -> list[str]:
@@ -344,7 +375,7 @@ class _Wait:
     def _summary(self, *sentences: str) -> str:
         count = sum(one["ID"] not in self._shown for one in self._services)
         unchanged = f"{count} service{'' if count == 1 else 's'} unchanged." if count else ""
-        return one_line("  ".join(filter(None, (unchanged, *sentences))))
+        return one_line(self._reword("  ".join(filter(None, (unchanged, *sentences)))))
 
     def _next_command(self) -> str:
         failed = [one for one, _ in self._failures.values()]

@@ -46,7 +46,7 @@ async def test_a_removed_service_is_found_with_its_changes_and_tasks(api: Api) -
     ]
     assert await lines(api, object=identity[:12]) == await lines(api, object="web")
     printed = events_text(await history(api, object="web"))
-    assert "uid=0@unix" in printed
+    assert " root " in printed
     assert "~ deploy.replicas: 0 → 1" in printed
 
 

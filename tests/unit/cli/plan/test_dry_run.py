@@ -98,7 +98,7 @@ def test_start_first_is_not_advised_for_a_service_with_data() -> None:
 
 def test_a_sticky_service_is_told_how_to_move_its_data() -> None:
     said = lines(difference(LeftVolumes=["data"], IsSticky=True))
-    assert "    To move a task with its data, first run: swarmd volume move SLOT NODE" in said
+    assert "    To move a task with its data, first run: swarmd volume move REPLICA NODE" in said
 
 
 def test_what_moves_by_itself_is_no_change() -> None:

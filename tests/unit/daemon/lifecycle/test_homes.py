@@ -138,10 +138,10 @@ def test_a_slot_that_moved_to_a_host_which_the_backup_lacks_waits_until_that_joi
 ) -> None:
     async def story() -> None:
         await db.restore_after_a_move()
-        await db.waits(f"the data of slot 1 on {swarm.second.name} is old")
+        await db.waits(f"the data of replica 1 on {swarm.second.name} is old")
         assert swarm.first.daemon is not None
         ((_, finding),) = doubts(swarm.first.daemon.view())
-        assert finding.text.startswith("Service db: the data of slot 1")
+        assert finding.text.startswith("Service db: the data of replica 1")
         await db.leave(swarm.third)
         assert db.hosts() == []
         await swarm.join(swarm.third, Role.WORKER)
@@ -211,7 +211,7 @@ def test_a_slot_returns_to_a_host_that_joined_again(swarm: Swarm, db: Database, 
         with pytest.raises(PreconditionError, match=r"has the data of db\.1, which would start"):
             await db.client.write("node_remove", "DELETE", old)
         await swarm.join(swarm.second, Role.WORKER)
-        await db.waits(f"{swarm.second.name} has joined again with the data of slot 1")
+        await db.waits(f"{swarm.second.name} has joined again with the data of replica 1")
         if way == "label":
             await db.obey("--label-rm")
         else:

@@ -1,0 +1,229 @@
+"""Puts a project's plan and progress into the words of its Compose file.  Pure.
+
+Whatever is not marked as a `Remark` is shown, so that no new warning is hidden by default.
+Commands keep the swarm's names, and so do the volumes in a warning: the user has to type those.
+"""
+
+import re
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, NamedTuple, Self
+
+from swarmd.client.http import Json
+from swarmd.compose.notes import Remark, Risk
+from swarmd.compose.relations import name_in
+from swarmd.model import rollout, settings
+from swarmd.model.names import BUILT, short_image
+from swarmd.model.project import COMPOSE, START_DEADLINE
+from swarmd.model.storage.folders import DATA_DIRECTORY
+from swarmd.model.storage.volumes import REPLICA_SUFFIX, SHARED_HOME, UNNAMED
+
+if TYPE_CHECKING:
+    from swarmd.deploy.planner.plan import Plan
+
+
+#: `up` adds and removes these by itself.
+_OWN_LABELS = (
+    *(COMPOSE, START_DEADLINE, SHARED_HOME, settings.STICKY, settings.PRE_PULL),
+    *(rollout.ANSWER_CHECK, rollout.AUTO_ROLLBACK, rollout.HEALTH_WAIT),
+    *(rollout.PORT_WAIT, rollout.PULL_POLICY),
+)
+_OWN_PREFIX, _LABELS = "io.swarmd.", "deploy.labels."
+#: A quotation, a command, or else a word that may be the name of a service or of its replica.
+_WORD = re.compile(
+    r"""`[^`]*`|"[^"]*"|\b(?:swarmd|docker) [a-z-].*"""
+    r"|(?<![^\s(,])(?<!volume )(?<!secret )(?<!network )(?P<name>[\w.-]+?)(?=(\.\d+)?\.?([\s,;)']|: |$))"
+)
+_ABOUT_SERVICE = re.compile(r"service (\S+): (.*)", re.DOTALL)
+
+
+@dataclass(frozen=True, slots=True)
+class FileNames:
+    """What a project's file calls the swarm's objects."""
+
+    stack: str
+    #: full names
+    services: Collection[str] = ()
+    #: the mounted path that each volume stands for
+    paths: Mapping[str, str] = field(default_factory=dict)
+    #: the `deploy.labels` that the file gives each service
+    labels: Mapping[str, Collection[str]] = field(default_factory=dict)
+
+    @classmethod
+    def from_plan(cls, plan: "Plan") -> Self:
+        """The names of a plan's files."""
+        stack, files = plan.project.name, plan.data.files
+        labels = {
+            name_in(stack, name): service.get("deploy", {}).get("labels", {})
+            for name, service in files.loaded.written["services"].items()
+        }
+        paths = {folder.volume: folder.shown for folder in files.folders}
+        return cls(stack, {*plan.specs.services, *plan.specs.left_out}, paths, labels)
+
+    def shorten(self, name: str) -> str:
+        """The name of a service, network, secret or config."""
+        return self.find_upload(name) or name.removeprefix(f"{self.stack}_")
+
+    def find_upload(self, name: str) -> str:
+        """The name of the mounted file that this secret or config holds; else empty."""
+        found = re.fullmatch(rf"{re.escape(self.stack)}_file\.(.+)\.[0-9a-f]{{8}}", name)
+        return found[1] if found else ""
+
+    def name_volume(self, name: str) -> str:
+        """The source of its mount.  Without the file, only a plain path can be read from the name."""
+        short = name.removeprefix(f"{self.stack}_")
+        plain = re.fullmatch(rf"{re.escape(DATA_DIRECTORY)}([\w-]+(\.[\w-]+)*)(\.\.file)?", short)
+        return self.paths.get(name) or (f"./{plain[1].replace('.', '/')}" if plain else short)
+
+    def reword(self, text: str) -> str:
+        """A message with the short names of services."""
+        return _WORD.sub(
+            lambda word: self.shorten(word[0]) if word["name"] in self.services else word[0],
+            text.replace(REPLICA_SUFFIX, ""),
+        )
+
+    def reword_step(self, text: str) -> str:
+        """A line of progress.  Empty for that of an uploaded file, unless the file has changed."""
+        step = re.fullmatch(r"(\w+) (service|network|secret|config) (\S+)", text)
+        if step is None:
+            return self.reword(text)
+        verb, kind, name = step.groups()
+        if upload := self.find_upload(name):
+            return f"{verb} file {upload}" if verb in ("Updating", "Deployed") else ""
+        return f"{verb} {kind} {self.shorten(name)}"
+
+
+class WordedPlan(NamedTuple):
+    """A plan in the order in which people should read it."""
+
+    risks: list[str]
+    lines: list[str]
+    #: the lines that were left out
+    remarks: list[str]
+
+
+def word_plan(plan: "Plan", warnings: Iterable[str], *, is_verbose: bool = False) -> WordedPlan:
+    """Sort the plan's lines and these warnings, which include those of `plan.list_warnings`."""
+    described, warnings = list(plan.list_lines()), list(warnings)
+    risks = list(dict.fromkeys([*warnings, *(str(t) for t in described if isinstance(t, Risk))]))
+    lines = [line for line in described if not isinstance(line, Risk)]
+    if is_verbose:
+        return WordedPlan(risks, list(map(str, lines)), [])
+    reword = FileNames.from_plan(plan).reword
+    return WordedPlan(
+        [reword(risk) for risk in _merge_services(risks)],
+        [reword(line) for line in abridge(lines)],
+        [str(t) for t in lines if isinstance(t, Remark) and not t.brief],
+    )
+
+
+def abridge(lines: Sequence[str]) -> Iterator[str]:
+    """Replace each remark by its brief form."""
+    items: dict[str, list[str]] = {}
+    for line in lines:
+        if isinstance(line, Remark) and line.item:
+            items.setdefault(line.brief, []).append(line.item)
+    for line in lines:
+        if not isinstance(line, Remark):
+            yield line
+        elif line.brief in items:
+            yield f"{line.brief}: {', '.join(items.pop(line.brief))}"
+        elif line.brief and not line.item:
+            yield line.brief
+
+
+def _merge_services(warnings: Iterable[str]) -> Iterator[str]:
+    """The leader repeats a warning for each service that it concerns."""
+    subjects: dict[str, list[str]] = {}
+    for warning in warnings:
+        if about := _ABOUT_SERVICE.fullmatch(warning):
+            subjects.setdefault(about[2], []).append(about[1])
+        else:
+            subjects.setdefault(warning, [])
+    return (f"{', '.join(names)}: {text}" if names else text for text, names in subjects.items())
+
+
+def word_differences(names: FileNames, differences: Sequence[Json]) -> list[Json]:
+    """A forecast without what swarmd adds to a file.  A `Summary` stands for an object's fields."""
+    shown = [found for found in differences if not _is_implied(names, found)]
+    if not any(found["Action"] for found in shown):
+        shown = list(differences)
+    return [_word_object(names, found) for found in shown]
+
+
+def _is_implied(names: FileNames, found: Json) -> bool:
+    """Whether the plan's lines, or the differences of a service, tell of it."""
+    is_default = (found["Kind"], found["Name"]) == ("network", f"{names.stack}_default")
+    return is_default or found["Kind"] == "node" or bool(names.find_upload(found["Name"]))
+
+
+def _word_object(names: FileNames, found: Json) -> Json:
+    written = names.labels.get(found["Name"], ())
+    fields = [_word_field(names, c) for c in found["Fields"] if not _is_internal(c, written)]
+    worded = {
+        **found,
+        "Name": names.shorten(found["Name"]),
+        "Fields": fields,
+        "Tasks": [{**task, "Task": names.shorten(task["Task"])} for task in found["Tasks"]],
+        "Reason": names.reword(found["Reason"]),
+        "LeftVolumes": list(map(names.name_volume, found["LeftVolumes"])),
+        "IsOfProject": True,
+    }
+    if (found["Kind"], found["Action"]) == ("service", "create"):
+        return worded | {"Summary": _summarize(found), "Fields": [], "Capacity": []}
+    if found["Fields"] and not fields:
+        return worded | {"Summary": "only labels that swarmd manages"}
+    return worded
+
+
+def _summarize(service: Json) -> str:
+    def list_values(key: str) -> list[str]:
+        return [change["After"] for change in service["Fields"] if change["Field"] == key]
+
+    parts = ["built here" if i.startswith(BUILT) else short_image(i) for i in list_values("image")]
+    parts += [f"{count} replicas" for count in list_values("deploy.replicas")]
+    parts += [f"port {port.removesuffix('/tcp')}" for port in list_values("ports")]
+    if hosts := sorted({task["After"] for task in service["Tasks"] if task["After"]}):
+        parts.append(f"on {', '.join(hosts)}")
+    return ", ".join(parts)
+
+
+def _is_internal(change: Json, written: Collection[str]) -> bool:
+    label = change["Field"].removeprefix(_LABELS).removeprefix("labels.")
+    if label in written:
+        return False
+    # Another value means that a file has set the label, or did so before.
+    is_automatic = None in (change["Before"], change["After"]) or label == SHARED_HOME
+    is_record = label.startswith(_OWN_PREFIX) or bool(settings.home_service(label))
+    return is_record or (label in _OWN_LABELS and is_automatic)
+
+
+def _word_field(names: FileNames, change: Json) -> Json:
+    key, _, name = change["Field"].partition(".")
+    values = {side: change[side] for side in ("Before", "After") if change[side]}
+    if key == "volumes":
+        mounts = {side: _word_mount(names, text) for side, text in values.items()}
+        is_distinct = mounts.get("Before") != mounts.get("After")
+        plain = {
+            side: text.replace(REPLICA_SUFFIX, " of each replica") for side, text in values.items()
+        }
+        return change | {"Field": key} | (mounts if is_distinct else plain)
+    if key == "files":
+        return change | {"Field": names.name_volume(name)}
+    if key in ("configs", "secrets", "networks"):
+        upload = names.find_upload(name)
+        return change | {"Field": f"file {upload}" if upload else f"{key}.{names.shorten(name)}"}
+    if change["Field"] == _LABELS + settings.DEPENDS_ON:
+        short = {side: ", ".join(map(names.shorten, t.split(","))) for side, t in values.items()}
+        return change | {"Field": "depends_on"} | short
+    tags = {side: text.partition("@")[0] for side, text in values.items()}
+    return change | tags if key == "image" and tags.get("Before") != tags.get("After") else change
+
+
+def _word_mount(names: FileNames, text: str) -> str:
+    source, _, rest = text.replace(REPLICA_SUFFIX, "").partition(":")
+    if source.startswith(f"{names.stack}_{UNNAMED}"):
+        return rest
+    if source.startswith(f"{names.stack}_{DATA_DIRECTORY}"):
+        rest = rest.partition(" {")[0]  # the options are not the file's
+    return f"{names.name_volume(source)}:{rest}"
