@@ -18,6 +18,7 @@
     background    does optional work in another thread
     progress      reports on a step that takes long
     operations    chooses a backup by its time, and follows moves and restores
+    undo          follows a rollback with data
     files         the bytes of files that a user names
 
 It prints nothing.  Every command imports a part of it, so it uses the standard library only.

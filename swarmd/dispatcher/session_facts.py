@@ -15,12 +15,14 @@ from swarmd.model.ids import NodeID
 from swarmd.model.networking.floating import FloatingPlan, plan_floating
 from swarmd.model.node import Node, Role
 from swarmd.model.settings import is_sticky
+from swarmd.model.stack import stack_in
 from swarmd.model.storage.mirror import Mirror
 from swarmd.model.storage.stamps import ExpectedCopy
 from swarmd.ports import Peer, Timestamp
 from swarmd.store.apply import Touched
 from swarmd.store.entry import Kind
 from swarmd.store.homes import homes_of, recorded_changes
+from swarmd.store.saves import NO_DATA, find_data, list_snapshots
 from swarmd.store.view import View
 from swarmd.store.volume_records import can_stamp
 
@@ -68,6 +70,7 @@ def session_message(
             if node.id in (*mirror.node_ids, *mirror.former_targets)
         ),
         copies=_list_copies(view, node) if can_stamp(view, node) else None,
+        saves=list_snapshots(view, node.id) if node.pool else None,
     )
 
 
@@ -95,7 +98,12 @@ def told_of(view: View, one: Touched) -> Iterable[NodeID]:
         return one.copy_nodes
     if one.kind is Kind.FAILOVER:
         return [node.id for node in homes_of(view, one.id)]
-    if one.kind is Kind.MIRROR:  # the record does not name the nodes that it had before
+    has_saves = one.kind is Kind.STACK and (
+        one.is_deleted or find_data(view, stack_in(one.id)) is not NO_DATA
+    )
+    if (
+        has_saves or one.kind is Kind.MIRROR
+    ):  # the record does not name the nodes that it had before
         return [node.id for node in view.nodes().values() if node.pool]
     service = view.service(one.id) if one.kind is Kind.SERVICE else None
     if service and is_sticky(view.spec(service).labels):  # a label sets its lease

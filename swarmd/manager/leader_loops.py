@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Sequence
 from typing import Protocol
 
+from swarmd.api.writes.saves import advance_saves
 from swarmd.autoscale.loop import Autoscaler
 from swarmd.dispatcher.control.loop import ControlLoop
 from swarmd.dispatcher.server import Dispatcher, DispatcherPorts
@@ -68,7 +69,7 @@ class LeaderLoops:
         self._renewal = Renewal(store, ports)
         contact = Contact(store.now(), self.dispatcher.is_silent)
         self._lazy = make_lazy_loops(store, ports, contact, node.volumes, node)
-        self.operations = Operations(store, ports.crypto, contact)
+        self.operations = Operations(store, ports.crypto, contact, advance_saves)
         #: rung when a loop that has not started may have work
         self._need = Bell()
         self.routes = RouteFeed(store, ports.crypto, self._need.ring)

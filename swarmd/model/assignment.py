@@ -87,6 +87,8 @@ class SessionMessage(Record, frozen=True, kw_only=True):
     mirrors: tuple[Mirror, ...] = ()
     #: its copies of kept volumes; None while the swarm keeps no records of those
     copies: tuple[ExpectedCopy, ...] | None = None
+    #: the saves that it keeps (`SavedHome.snapshot`); None until it has reported a pool
+    saves: tuple[str, ...] | None = None
 
     def __repr__(self) -> str:
         return redacted(self, "gossip_keys")

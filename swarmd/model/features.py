@@ -210,6 +210,8 @@ AUTH_CALLBACKS_LEVEL = 10
 HANDOVER_LEVEL = 10
 #: A node makes its pool on request, and a trial starts a project on its copy.
 PROTECTION_LEVEL = 10
+#: A stack's data is saved before a release, and can be rolled back with it.
+SAVES_LEVEL = 10
 
 
 keep_old_names(__name__)

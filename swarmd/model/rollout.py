@@ -2,7 +2,7 @@
 
 from enum import StrEnum
 
-from swarmd.model.features import ANSWER_CHECK_LEVEL, ROLLOUT_LEVEL
+from swarmd.model.features import ANSWER_CHECK_LEVEL, ROLLOUT_LEVEL, SAVES_LEVEL
 from swarmd.model.setting_types import DURATION, YES_NO, Setting, one_of
 
 ANSWER_CHECK = "swarmd.answer-check"
@@ -10,6 +10,7 @@ AUTO_ROLLBACK = "swarmd.auto-rollback"
 HEALTH_WAIT = "swarmd.health-wait"
 PORT_WAIT = "swarmd.port-wait"
 PULL_POLICY = "swarmd.pull-policy"
+SAVE_BEFORE_RELEASE = "swarmd.save-before-release"
 #: The progress of a service whose update has made no task yet.
 PREPARING = "preparing the update"
 
@@ -66,6 +67,13 @@ _ROWS = (
         'When a node asks the registry for the image ("always", "missing", "never")',
         default=PullPolicy.ALWAYS.value,
         level=ROLLOUT_LEVEL,
+    ),
+    Setting(
+        SAVE_BEFORE_RELEASE,
+        YES_NO,
+        "Save the stack's data before an image changes; the default of apps and protected projects",
+        level=SAVES_LEVEL,
+        has_flag=False,
     ),
 )
 #: Rows of `settings.SETTINGS`.

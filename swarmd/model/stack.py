@@ -13,6 +13,7 @@ from swarmd.model.ids import NodeID
 from swarmd.model.network import NetworkSpec
 from swarmd.model.payload import Config, Secret
 from swarmd.model.service import StoredSpec
+from swarmd.model.storage.saves import StackData
 from swarmd.ports import Timestamp
 
 #: The action of the revision that removes a stack at the end of its TTL.
@@ -125,6 +126,8 @@ class StackRevision(Record, frozen=True, kw_only=True):
     source: str = ""
     #: what its client was warned of; likewise
     warnings: tuple[str, ...] = ()
+    #: see `store.saves`; from `features.SAVES_LEVEL` on
+    data: StackData | None = None
 
     @property
     def id(self) -> str:

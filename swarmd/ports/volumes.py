@@ -232,7 +232,7 @@ class Archive(Protocol):
     async def prune(self, repository: Repository, host: str, keep: Mapping[str, int]) -> None:
         """Delete the host's snapshots, except those of its last day and those that `keep` counts.
 
-        Its keys are last, hourly, daily, weekly, monthly and yearly.
+        Its keys are last, hourly, daily, weekly, monthly and yearly, and `within` for more days than one.
         """
         ...
 

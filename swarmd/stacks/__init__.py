@@ -20,6 +20,7 @@ premises   the same for the plan of a project, which its client keeps
 uploads    the mounted files of `swarmd up` that nothing needs
 guard      what takes a deployment of `swarmd up` back, and which services object
 partial_rollback  which services then stay, while the others are taken back
+saves      which writes wait for the data to be saved, or for an undo
 surplus    the containers that a deployment has yet to stop
 health_wait  when an unhealthy update has kept its service down for too long
 """

@@ -342,6 +342,8 @@ class _Release:
         for one in waits(view, view.current(self._service), self._judge.now):
             if one.failure or (one.service and self._judge.of(one.service).has_failed):
                 return Failure(cause=f"{one.name} {one.failure or 'failed'}")
+            if one.is_for_save:
+                return None
         is_moving = any(_is_in_transit(view, task) for task in self._all)
         if is_moving or any(
             self._judge.of(other).state in (State.WORKING, State.WAITING)

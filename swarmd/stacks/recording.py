@@ -35,6 +35,7 @@ from swarmd.stacks.content import (
     revisions,
 )
 from swarmd.stacks.outcome import outcome
+from swarmd.stacks.saves import is_saved, track_data
 from swarmd.store.entry import (
     Change,
     Delete,
@@ -49,6 +50,7 @@ from swarmd.store.entry import (
     level_of,
 )
 from swarmd.store.rows import ROW_OF_PUT
+from swarmd.store.saves import NO_DATA, find_data
 from swarmd.store.view import View
 
 #: Changes without a deployment id that are closer than this belong to one revision.
@@ -109,6 +111,9 @@ def recorded(
                 revision = change.record
         # The store copies each object as it is at that point of the entry.
         changes = [*first, *changes, PutStackRevision(record=revision), *_versions(revision, ids)]
+    for stack in dict.fromkeys(stack for stack, _ in touched):
+        if find_data(view, stack) != NO_DATA or is_saved(after, stack):
+            changes = [*changes, *track_data(view, changes, now, stack, author.action)]
     return changes
 
 

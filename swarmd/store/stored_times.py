@@ -26,6 +26,7 @@ from swarmd.model.storage.failover import Failover, LostWrites
 from swarmd.model.storage.handover import Handover
 from swarmd.model.storage.mirror import MirrorCopy
 from swarmd.model.storage.operation import Backup, Operation
+from swarmd.model.storage.saves import Save, SavedHome, Undo
 from swarmd.model.task import Task, TaskStatus
 from swarmd.model.time_reset import TimeReset
 from swarmd.model.user import Token
@@ -52,6 +53,9 @@ _EVENTS: Mapping[type, str] = {
     Atomic: "failed_at",
     Expiry: "counted_at created_at",
     Handover: "since",
+    Save: "since",
+    SavedHome: "at",
+    Undo: "since",
     Operation: "queued_at since owed_since",
     Failover: "served_until cold_start_at pool_failed_at",
     LostWrites: "copied_at down_at fenced_at",

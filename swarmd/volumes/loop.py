@@ -5,6 +5,7 @@ import logging
 from collections.abc import Callable, Sequence
 from functools import partial
 
+from swarmd.dispatcher.control.draft import Draft
 from swarmd.errors import NotFoundError, SwarmError
 from swarmd.lib.bell import Bell
 from swarmd.lib.tasks import log_bug
@@ -13,11 +14,14 @@ from swarmd.model.node import Node
 from swarmd.model.service import Service
 from swarmd.model.settings import failover_max_loss, home_service, mirror_interval
 from swarmd.model.spec import SECOND
+from swarmd.model.stack import stack_in
 from swarmd.model.storage.homes import LeaseRenewal
+from swarmd.model.storage.saves import UndoState
 from swarmd.model.storage.stamps import StampReport
 from swarmd.ports import Crypto, Peer, Seconds, Timestamp
 from swarmd.store.apply import Touched, touches
 from swarmd.store.entry import Change, Kind
+from swarmd.store.saves import NO_DATA, find_data
 from swarmd.store.sequencer import Write, nothing
 from swarmd.store.store import Store
 from swarmd.store.view import Contact, View
@@ -40,13 +44,26 @@ _MINUTE = 60 * SECOND
 _MIN_PASS_INTERVAL_S: Seconds = 0.05
 _RETRY_INTERVAL_S: Seconds = 0.5
 _FULL_CONTACT = Contact()
+_Decide = Callable[[View, Timestamp], Sequence[Change]]
 _PlanDeparture = Callable[[View, Node, str, Timestamp], tuple[Departure, list[Change]]]
 
 
 class Operations:
-    """Drives volume operations during one leadership term.  The operations outlast it."""
+    """Drives volume operations during one leadership term.  The operations outlast it.
 
-    def __init__(self, store: Store, crypto: Crypto, contact: Contact = _FULL_CONTACT) -> None:
+    `advance_saves` sees each step in the commit that makes it.
+    """
+
+    def __init__(
+        self,
+        store: Store,
+        crypto: Crypto,
+        contact: Contact = _FULL_CONTACT,
+        advance_saves: _Decide = nothing,
+    ) -> None:
+        self._advance_saves = advance_saves
+        #: an undo is open, which also waits for tasks
+        self._is_undoing = False
         self._store, self._crypto, self._contact = store, crypto, contact
         self._bell = Bell()
         #: when the schedules are checked next
@@ -78,14 +95,17 @@ class Operations:
             or any(_concerns_copies(self._store.glance(), change) for change in touched or ())
         ):
             self._due_at = 0
-        if not self._due_at or self._store.glance().open_operations():
+        if not self._due_at or self._is_undoing or self._store.glance().open_operations():
             self._bell.ring()
 
     async def _reconcile(self) -> None:
         """Advance open operations, then plan the backups, mirrors and fail-overs that are due."""
         now = self._store.now()
+        view = self._store.glance()
+        undos = (find_data(view, stack).undo for stack in view.stacks())
+        self._is_undoing = any(undo and undo.state is UndoState.RESTORING for undo in undos)
         # This comes first, so that a crash in the schedules keeps no slot stopped.
-        if self._store.glance().open_operations() and self._advance(self._store.view(), now):
+        if self._advance(self._store.view(), now):
             await self._commit(self._advance)
         if now >= self._due_at:
             if due(self._store.view(), now):
@@ -112,9 +132,11 @@ class Operations:
         time.cold_start_at = 0
 
     def _advance(self, view: View, now: Timestamp) -> Sequence[Change]:
-        return advance(view, now, NodeID(self._store.node_id))
+        draft = Draft(view, now)
+        draft.add(changes := advance(view, now, NodeID(self._store.node_id)))
+        return [*changes, *self._advance_saves(draft.after, now)]
 
-    async def _commit(self, decide: Callable[[View, Timestamp], Sequence[Change]]) -> None:
+    async def _commit(self, decide: _Decide) -> None:
         await self._store.write(
             Write(request_id=RequestID(""), principal=_PRINCIPAL, decide=decide)
         )
@@ -188,7 +210,9 @@ class Operations:
 
 
 def _concerns_copies(view: View, change: Touched) -> bool:
-    """Whether a mirror or a fail-over may have to change.  Most rounds of a mirror change neither."""
+    """Whether a mirror, a fail-over or a save may have to change.  Most rounds change none."""
+    if change.kind is Kind.STACK:
+        return find_data(view, stack_in(change.id)) != NO_DATA
     if change.kind is Kind.MIRROR:
         mirror, failover = view.mirrors().get(change.id), view.failovers().get(change.id)
         lacks_lease = failover and not (failover.lease and failover.is_for_mirror)

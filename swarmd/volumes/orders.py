@@ -16,16 +16,18 @@ from swarmd.dispatcher.images import list_mirrored_versions, list_moving_version
 from swarmd.dispatcher.swarm_logins import header, login_of
 from swarmd.errors import NotPermittedError, PreconditionError
 from swarmd.lib.printable import one_line
-from swarmd.model.features import DUMP_FILES_LEVEL, FAILOVER_LEVEL, FORMER_NAMES_LEVEL
+from swarmd.model.features import DUMP_FILES_LEVEL, FAILOVER_LEVEL, FORMER_NAMES_LEVEL, SAVES_LEVEL
 from swarmd.model.names import NAMESPACE_LABEL, registry_of
 from swarmd.model.node import Node, Role
 from swarmd.model.service import StoredSpec
 from swarmd.model.settings import BACKUP_COMMAND, BACKUP_KEEP, RESTORE_COMMAND, value
 from swarmd.model.storage.operation import Action, Backup, Mode, Operation, Phase
+from swarmd.model.storage.saves import KEPT_DAYS
 from swarmd.peers.pool import address_of
 from swarmd.ports import Crypto, Timestamp
 from swarmd.store.entry import Change, PutOperation, level_of
 from swarmd.store.losses import find_last_backup
+from swarmd.store.saves import find_data
 from swarmd.store.view import View
 from swarmd.volumes.former_names import find_former_names
 from swarmd.volumes.lookups import name_of
@@ -57,7 +59,7 @@ def order_for(view: View, crypto: Crypto, node_id: str, report: Report) -> Order
         raise NotPermittedError("this node has no such work")
     if operation.phase is Phase.SWITCHING or operation.has_archive:
         return Order()
-    if operation.reads_mirror or operation.is_in_place:
+    if operation.reads_mirror or operation.is_in_place or operation.stays_on_node:
         return Order()
     if operation.action is Action.MOVE:
         if (source := view.node(operation.source)) is None:
@@ -71,11 +73,14 @@ def order_for(view: View, crypto: Crypto, node_id: str, report: Report) -> Order
     labels = view.spec(service).labels if service else {}
     command = BACKUP_COMMAND if operation.action is Action.BACKUP else RESTORE_COMMAND
     last = find_last_backup(view, (operation.service, operation.slot))
+    keep, stack = value(labels, BACKUP_KEEP), labels.get(NAMESPACE_LABEL, "")
+    if find_data(view, stack).saves and node.feature_level >= SAVES_LEVEL:
+        keep = {**keep, "within": KEPT_DAYS + 1}
     return Order(
         repository=repository_of(view, crypto, operation.service),
         command=value(labels, command) or (),
-        keep=_KEEP_ALL if operation.is_check_only else value(labels, BACKUP_KEEP),
-        stack=labels.get(NAMESPACE_LABEL, ""),
+        keep=_KEEP_ALL if operation.is_check_only else keep,
+        stack=stack,
         dumped=list_dumped_volumes(view, service, operation.slot, node) if service else (),
         keeps_warnings=level_of(view.cluster) >= DUMP_FILES_LEVEL,
         former=_list_former_repositories(view, crypto, operation, node),

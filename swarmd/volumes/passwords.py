@@ -10,8 +10,8 @@ from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.payload import Secret, payload_ids
 from swarmd.model.storage.operation import Action, Operation, Phase, operation_id
 from swarmd.store.view import View
+from swarmd.volumes._turns import TurnError
 from swarmd.volumes.repository import last_good
-from swarmd.volumes.requests import WaitError
 
 _STATE_BACKUP_ID = operation_id("", 0, Action.BACKUP)
 
@@ -26,7 +26,7 @@ def check_passwords_saved(view: View, operation: Operation) -> None:
             "its generated secrets are in no backup, because that of the swarm's state has failed: "
             "`swarmd status` tells an administrator why"
         )
-    raise WaitError("the swarm's state is saved first, because it has new generated secrets")
+    raise TurnError("the swarm's state is saved first, because it has new generated secrets")
 
 
 def are_passwords_due(view: View, state: Operation) -> bool:

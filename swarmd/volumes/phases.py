@@ -6,7 +6,7 @@
     trial restore   online → (a dump: loading → unloading) → (if asked: starting)
     prune           online
     import          online → stopping → switching
-    export          as a backup
+    export, snapshot  as a backup
 
 A node fills only new volumes, and the home changes in the commit that ends the last phase.  So an
 operation that fails leaves the slot on the data that it had.  The exception is `must_finish`.
@@ -49,6 +49,13 @@ from swarmd.store.homes import relabelled
 from swarmd.store.losses import end_loss, record_new_home
 from swarmd.store.view import View
 from swarmd.volumes import scratch, trial
+from swarmd.volumes._turns import (
+    TurnError,
+    are_one_undo,
+    check_undo,
+    has_waited_too_long,
+    may_overtake,
+)
 from swarmd.volumes.archive_requests import check_unmounted
 from swarmd.volumes.drains import continue_drain
 from swarmd.volumes.failover import record_lost_writes
@@ -91,6 +98,8 @@ def advance(view: View, now: Timestamp, leader: NodeID) -> list[Change]:
             changes = list(_advance_operation(draft.after, operation, now, leader))
         except WaitError as error:
             changes = [PutOperation(record=replace(operation, problem=str(error)))]
+            if has_waited_too_long(operation, error, now):
+                changes = failed(draft.after, operation, str(error), now)
         except _InterruptedError as error:
             changes = retry_or_fail(draft.after, operation, str(error), now)
         except SwarmError as error:
@@ -129,11 +138,13 @@ def fail_or_hold(view: View, operation: Operation, why: str, now: Timestamp) -> 
 def retry_or_fail(view: View, operation: Operation, why: str, now: Timestamp) -> list[Change]:
     """Queue interrupted work of a schedule again, unless each attempt is an outage."""
     is_spent = operation.retries >= _MAX_RETRIES or level_of(view.cluster) < OPERATION_RETRIES_LEVEL
-    if operation.is_requested or operation.has_stopped or is_spent:
+    if (operation.is_requested and not operation.is_save) or operation.has_stopped or is_spent:
         return fail_or_hold(view, operation, why, now)
     run = id_from("retry", operation.run, now)
     retry = queued(view, operation.action, operation.service, operation.slot, run, now)
     retry = replace(retry, backup=retry.backup or operation.backup, retries=operation.retries + 1)
+    if operation.is_save:
+        retry = replace(retry, is_requested=True, revision=operation.revision, mode=operation.mode)
     return [*_delete_scratch(view, operation), PutOperation(record=retry)]
 
 
@@ -186,6 +197,7 @@ def _is_moot(view: View, operation: Operation) -> bool:
 def _begin(view: View, operation: Operation, leader: NodeID, now: Timestamp) -> Operation:
     """Assign the operation's nodes and phases."""
     running = [other for other in view.open_operations().values() if other.is_under_way]
+    running = [other for other in running if not are_one_undo(operation, other)]
     for other in running:
         if _excludes(view, other, operation, now):
             raise _make_wait_error(operation, other)
@@ -202,7 +214,7 @@ def _begin(view: View, operation: Operation, leader: NodeID, now: Timestamp) -> 
         shares_node = {other.node_id, other.source} & {operation.node_id, operation.source} - {""}
         # A client sets the pace of an archive, so no other service waits for one.
         # A mirror's copy is restored within a second, while clients wait.
-        if other.has_archive or operation.reads_mirror:
+        if other.has_archive or operation.reads_mirror or operation.stays_on_node:
             continue
         runs_command = other.mode is Mode.DUMP or other.phase is Phase.LOADING
         if runs_command and now - other.since >= _MAX_COMMAND_WAIT:
@@ -216,6 +228,8 @@ def _excludes(view: View, running: Operation, operation: Operation, now: Timesta
     """A service and its repository run one operation at a time, and the swarm one prune."""
     if running.service != operation.service:
         return running.action is operation.action is Action.PRUNE
+    if may_overtake(operation, running):
+        return False
     # A prune and its check may take hours, and a mirror's copy needs no repository.
     if running.action is Action.PRUNE and operation.action is Action.RESTORE:
         return not _plan(view, operation, now).reads_mirror
@@ -241,7 +255,7 @@ def _make_wait_error(operation: Operation, other: Operation) -> WaitError:
     It names no other service, because callers and receivers limited to a stack read it.
     """
     title = f"the {other.title}" if other.service == operation.service else "another operation"
-    return WaitError(f"{title} comes first")
+    return TurnError(f"{title} comes first")
 
 
 def _list_phases(operation: Operation) -> tuple[Phase, ...]:
@@ -253,6 +267,7 @@ def _list_phases(operation: Operation) -> tuple[Phase, ...]:
         Action.RESTORE: (*loads, Phase.STOPPING, Phase.SWITCHING),
         Action.TRIAL: (*loads, Phase.STARTING) if operation.starts_services else loads,
         Action.PRUNE: (),
+        Action.SNAPSHOT: copies if operation.mode is Mode.STOPPED else (),
         Action.IMPORT: (Phase.STOPPING, Phase.SWITCHING),
         Action.EXPORT: copies if operation.mode is Mode.STOPPED else (),
     }
@@ -360,6 +375,8 @@ def _has_stopped(view: View, operation: Operation) -> bool:
 
 def _enter_next_phase(view: View, operation: Operation, now: Timestamp) -> Iterator[Change]:
     """Yield the changes that end the current phase and begin the next."""
+    if operation.is_undo:
+        check_undo(view, operation)
     phase, *ahead = operation.ahead or (Phase.DONE,)
     if phase is Phase.LOADING:
         yield from scratch.created(view, operation, find_slot(view, operation.subject)[0])
@@ -424,7 +441,7 @@ def _stop_slot(
     is_restored = operation.action is Action.RESTORE and service.name == operation.service
     for task in placed:
         yield PatchTask(id=task.id, desired_state=TaskState.SHUTDOWN, reason=reason)
-    if is_one_off(view.spec(service).labels):
+    if is_one_off(view.spec(service).labels) or operation.is_undo:
         return
     if placed and len(placed) == len(wanted):
         old = max(placed, key=lambda task: task.created_at)

@@ -110,6 +110,8 @@ def requested(view: View, request: Request, run: str, now: Timestamp) -> Operati
     """Validate a request and return its operation.  Raises SwarmError with the remedy."""
     if request.action in (Action.IMPORT, Action.EXPORT):
         return _request_archive(view, request, run, now)
+    if request.action is Action.SNAPSHOT:
+        raise InvalidArgumentError("only a release takes a snapshot: ask for a backup")
     if request.volume or request.undeployed:
         raise InvalidArgumentError(
             f"a {request.action} takes all volumes of a deployed slot: name only that"
@@ -232,11 +234,14 @@ def planned(view: View, operation: Operation) -> Operation:
     service, slot = find_slot(view, operation.subject)
     if operation.reads_mirror:
         operation = _plan_mirror_restore(view, operation)
-    elif operation.action is not Action.MOVE and not location_of(view):
+    elif operation.action is not Action.MOVE and not (operation.stays_on_node or location_of(view)):
         raise PreconditionError(NO_REPOSITORY)
     home = _find_home(view, operation, service)
     node = _choose_node(view, operation, service, home)
-    mode = backup_mode(view, service) if operation.action is Action.BACKUP else None
+    mode = backup_mode(view, service) if operation.action is Action.BACKUP else operation.mode
+    running = [t for t in tasks_in(view, service, slot) if t.is_wanted and t.is_running]
+    if mode is Mode.DUMP and operation.is_save and not running:
+        mode = Mode.STOPPED  # the release may be what gets it to run
     operation = msgspec.structs.replace(
         operation,
         source=home.id if home else NO_NODE,
@@ -246,7 +251,6 @@ def planned(view: View, operation: Operation) -> Operation:
         is_pooled=_is_pooled(view, operation, service),
     )
     if mode is Mode.DUMP:
-        running = [t for t in tasks_in(view, service, slot) if t.is_wanted and t.is_running]
         if not (running and running[0].status.container):
             raise WaitError(f"{operation.subject} does not run, and a dump needs its task")
         container_id = running[0].status.container.container_id
@@ -294,7 +298,7 @@ def _use_snapshots(view: View, operation: Operation, service: Service) -> Operat
         return msgspec.structs.replace(operation, uses_snapshots=is_possible)
     if operation.mode is Mode.STOPPED and view.spec(service).labels.get(BACKUP_MODE):
         return operation  # the user wants the files of a database that was shut down
-    if operation.mode in (Mode.STOPPED, Mode.LIVE):
+    if operation.action is Action.BACKUP and operation.mode in (Mode.STOPPED, Mode.LIVE):
         return msgspec.structs.replace(operation, mode=Mode.LIVE, uses_snapshots=True)
     return operation
 

@@ -300,7 +300,9 @@ class Restic:
     async def prune(self, repository: Repository, host: str, keep: Mapping[str, int]) -> None:
         """See `Archive`."""
         _check(repository, await self._quick(repository, OPEN_S, "unlock"))
-        words = ("forget", "--prune", f"--host={host}", "--group-by=host", "--keep-within=1d")
+        keep = dict(keep)
+        within = f"--keep-within={keep.pop('within', 1)}d"
+        words = ("forget", "--prune", f"--host={host}", "--group-by=host", within)
         counts = (f"--keep-{period}={count}" for period, count in keep.items())
         _check(repository, await self._run(repository, *words, *counts))
 

@@ -87,6 +87,7 @@ class Runner:
     def follow_session(self, message: SessionMessage) -> None:
         """Pass the leader's latest message on to all that works on this node's volumes."""
         self.on_session(message.operations)
+        self.mirrors.saves = message.saves
         self.mirrors.on_session(message.mirrors, message.operations)
         self.stamps.on_session(message)
 

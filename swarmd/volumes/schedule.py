@@ -169,7 +169,7 @@ def _needs_check(view: View, service: str, slot: int, now: Timestamp) -> bool:
         return False
     latest = (_find_latest(view, service, slot, action) for action in (Action.BACKUP, Action.PRUNE))
     return has_only_manual_backups(view, service, slot) and all(
-        operation.has_ended and now - operation.queued_at > _DAY
+        operation.has_ended and (operation.is_save or now - operation.queued_at > _DAY)
         for operation in filter(None, latest)
     )
 

@@ -171,6 +171,8 @@ def status_text(operation: Operation) -> str:
     text = _ACTION_TEXTS.get((operation.action, phase)) or _PHASE_TEXTS.get(phase) or phase.value
     if phase is Phase.ONLINE and operation.is_check_only:
         return "reading a part of the repository"
+    if phase in (Phase.ONLINE, Phase.OFFLINE) and operation.stays_on_node:
+        text = "reading the snapshot" if operation.snapshot else "saving in the pool"
     if phase is Phase.ONLINE and operation.reads_mirror:
         return "taking the mirror's copy"
     if phase is Phase.ONLINE and operation.mode is Mode.STOPPED and not operation.has_archive:

@@ -18,6 +18,7 @@ from swarmd.errors import DamagedRepositoryError, NotInBackupError, Precondition
 from swarmd.model.storage.coverage import COVERS_NONE
 from swarmd.model.storage.folders import STORE_SUFFIX, is_store
 from swarmd.model.storage.operation import CHECK_PARTS, Action, Backup, Mode, Operation, Phase
+from swarmd.model.storage.saves import KEPT_SAVES
 from swarmd.model.storage.volumes import DUMP_COVERS
 from swarmd.ports import Seconds
 from swarmd.ports.bundle import Ports
@@ -26,6 +27,7 @@ from swarmd.volumes import archives
 from swarmd.volumes.local import LocalVolumes
 from swarmd.volumes.messages import Order, Report
 from swarmd.volumes.mirrors.pool import LocalPool, check_move_in_place
+from swarmd.volumes.mirrors.saves import omit_new_volumes, restore_from_pool, save_in_pool
 from swarmd.volumes.repository import (
     SNAPSHOT_TAG,
     WITH_FILES_TAG,
@@ -50,6 +52,8 @@ _SHORT_COPY_S: Seconds = 30.0
 _MAX_COPIES = 3
 #: An import checks the room again after so many bytes: its client may not know its size.
 _ROOM_CHECK_BYTES = 8 << 20
+#: Without a schedule, only backups with this tag are pruned.  Some are of saves that have failed.
+_RELEASE_TAG, _KEPT_RELEASES = "release", 2 * KEPT_SAVES
 
 
 class Step:
@@ -80,9 +84,13 @@ class Step:
 
     async def run(self, order: Order) -> None:
         """Do this node's work for the operation's current phase.  Raises SwarmError or OSError."""
+        self._operation = await omit_new_volumes(self._ports, self._operation)
         operation, repository = self._operation, order.repository
         if operation.phase is Phase.SWITCHING:
             self.update(kept=await self._local.switch(operation))
+        elif operation.stays_on_node:
+            work = restore_from_pool if operation.snapshot else save_in_pool
+            self.update(warnings=await work(self._ports, operation, self._track_progress()) or ())
         elif operation.action is Action.IMPORT:
             await self._import_archive()
         elif operation.action is Action.EXPORT:
@@ -190,6 +198,7 @@ class Step:
         tags = tags_of(backup.mode, order.stack, self.report.total_bytes or backup.total_bytes)
         undumped = self._select_undumped(paths, order) if backup.mode is Mode.DUMP else {}
         tags += [WITH_FILES_TAG] if undumped else []
+        tags += [_RELEASE_TAG] if backup.is_save else []
         artifacts = SavedArtifacts()
         if self._artifacts:  # first, so that no saved state waits for its images
             artifacts = await self._artifacts.save(repository, self._track_progress)
@@ -269,6 +278,10 @@ class Step:
         if self._operation.check_part:  # first, since a prune can make damage worse
             await self._check(repository, snapshots)
         if self._operation.is_check_only:
+            own = [s.id for s in snapshots if s.host == host and _RELEASE_TAG in s.tags]
+            if old := own[:-_KEPT_RELEASES]:
+                rest = [snapshot for snapshot in snapshots if snapshot.id not in old]
+                await self._archive.delete(repository, [*old, *find_fragments(rest, host)])
             return
         # Do this first too: a dump without its files must not count as a complete backup.
         await self._delete_fragments(repository, snapshots, host)

@@ -17,6 +17,7 @@ from swarmd.api.writes.atomic import failed
 from swarmd.api.writes.levels import check_level
 from swarmd.api.writes.payload import remove as remove_payload
 from swarmd.api.writes.rollback import RollbackDecision
+from swarmd.api.writes.undo import UndoDecision, find_save, show_undo
 from swarmd.errors import BadRequestError, ConflictError, InvalidArgumentError, NotFoundError
 from swarmd.model.features import DEPLOYMENTS_LEVEL, STACKS_LEVEL
 from swarmd.model.ids import Version
@@ -42,6 +43,7 @@ from swarmd.stacks.recording import Author, catch_up, limit_files, limit_warning
 from swarmd.stacks.surplus import list_stopping_services
 from swarmd.stacks.uploads import find_unneeded, is_upload
 from swarmd.store.entry import Change, Kind, PutStackRevision
+from swarmd.store.saves import find_data
 from swarmd.store.view import View
 from swarmd.wire.codec import to_docker
 from swarmd.wire.templates import without_values
@@ -128,7 +130,10 @@ async def plan_rollback(call: Call) -> Response:
     """What a rollback would do, or its refusal.  Nothing is written."""
     now, view = await call.time(), call.view
     target, decision = _rollback(call, view, now)
-    found, is_exact = await forecast_of(view, now, call.permitted(view, decision.decide(), now))
+    changes, data = call.permitted(view, decision.decide(), now), {}
+    if isinstance(decision, UndoDecision):
+        changes, data = decision.lasting, {"Data": decision.restored}
+    found, is_exact = await forecast_of(view, now, changes)
     return respond.json(
         {
             "To": target.number,
@@ -136,6 +141,7 @@ async def plan_rollback(call: Call) -> Response:
             "IsExact": is_exact,
             "Images": sorted(set(decision.images)),
             "Warnings": decision.warnings,
+            **data,
         }
     )
 
@@ -162,9 +168,12 @@ async def rollback(call: Call) -> Response:
 def _rollback(call: Call, view: View, now: Timestamp) -> tuple[StackRevision, RollbackDecision]:
     stack, given = call.request.params["id"], call.request.query.get("to", "")
     view = _current(view, stack)
+    decision = RollbackDecision
+    if call.request.flag("with-data"):
+        decision, given = UndoDecision, given or str(find_save(view, stack).revision)
     target = _named(view, stack, given) if given else _previous(view, stack)
     keeps_secrets = call.request.flag("keep-secrets")
-    return target, RollbackDecision(view, now, target, call.request_id, keeps_secrets=keeps_secrets)
+    return target, decision(view, now, target, call.request_id, keeps_secrets=keeps_secrets)
 
 
 def _previous(view: View, stack: str) -> StackRevision:
@@ -287,6 +296,7 @@ async def progress(call: Call) -> Response:
             "Superseded": list_superseded(view, stack, base),
             "Stopping": list_stopping_services(view, stack),
             "Revision": revision and _summary(view, revision, call.rights),
+            **show_undo(view, stack),
         }
     )
 
@@ -341,6 +351,7 @@ def _made_by(view: View, stack: str, deployment: str) -> StackRevision | None:
 
 def _summary(view: View, revision: StackRevision, rights: Rights) -> Mapping[str, object]:
     changed = changed_in(view, revision)
+    saved = {save.revision for save in find_data(view, revision.stack).saves}
     return {
         "Number": revision.number,
         "CreatedAt": rfc3339(revision.created_at),
@@ -355,6 +366,7 @@ def _summary(view: View, revision: StackRevision, rights: Rights) -> Mapping[str
         **({"Source": revision.source} if revision.source else {}),
         # A warning may quote a file.
         **({"Warnings": revision.warnings} if revision.warnings and rights.may_deploy else {}),
+        **({"HasData": True} if revision.number in saved else {}),
         **({"IsEmpty": True} if _is_empty(view, revision) else {}),
     }
 

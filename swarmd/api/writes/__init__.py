@@ -19,6 +19,8 @@ _deployments                what differs when an update comes from a stack's fil
 route_guards                refuses what would leave a route open by mistake
 traefik                     updates services when the swarm begins or ceases to read Traefik's labels
 rollback                    returns a whole stack to one of its revisions
+saves                       saves its data before a release
+undo                        returns it to a revision with that data
 verdict                     promotes or aborts a canary by its figures; fails an update by its answers
 atomic                      ends an atomic deployment, or takes it back
 cleanup                     deletes old plans, revisions and retired networks

@@ -54,6 +54,7 @@ from swarmd.stacks.protection import find_protection, protect_specs
 from swarmd.stacks.uploads import find_mounted, is_upload
 from swarmd.store.entry import Change, Delete, Kind, PutService, PutSpec, level_of
 from swarmd.store.find import find_newest
+from swarmd.store.saves import advise_undo
 from swarmd.store.stacks import network_names
 from swarmd.store.view import View
 
@@ -134,13 +135,18 @@ class RollbackDecision:
                 f"{self._target.number}, and nothing was changed:{lines}"
             )
         risks = find_risks(self._before, self._view, self._target.stack)
-        self.warnings += map(to_warning, risks.values())
+        for risk in risks.values():
+            self._warn_of_migration(risk)
         for job in self._before.services_in(self._target.stack):
             restored = None if job.name in risks else self._view.service_named(job.name)
             former = restored and self._view.current(restored)
             if former and (risk := describe_completed_job(self._before, job, former)):
-                self.warnings.append(to_warning(f"{risk}, on which its former image runs again"))
+                self._warn_of_migration(f"{risk}, on which its former image runs again")
         return self._write.changes
+
+    def _warn_of_migration(self, risk: str) -> None:
+        advice = advise_undo(self._before, self._target.stack, self._target.number)
+        self.warnings.append(to_warning(risk, advice))
 
     def _check_data(self) -> None:
         """The leader's own rollback has the check of `stacks.guard`."""
@@ -156,7 +162,7 @@ class RollbackDecision:
                 self._problems.append(why)
             is_removed = self._view.service_named(name) is None
             if is_removed and (risk := describe_migration(latest[name], former)):
-                self.warnings.append(to_warning(risk))
+                self._warn_of_migration(risk)
 
     def _new_id(self, one: StackObject) -> RequestID:
         return RequestID(id_from(self._request_id, one.kind, one.name))

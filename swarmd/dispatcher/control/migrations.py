@@ -11,6 +11,7 @@ from swarmd.model.settings import is_one_off
 from swarmd.model.storage.migration import find_adopted_path, find_written_data, is_same_image
 from swarmd.model.storage.volumes import REPLICA_SUFFIX
 from swarmd.model.task import Task, TaskState
+from swarmd.store.saves import advise_undo
 from swarmd.store.view import View
 
 
@@ -19,7 +20,8 @@ def list_data_warnings(view: View, service: Service | None, to: StoredSpec | Non
     if not (service and to):
         return []
     risk = describe_service_risk(view, service, to) or _describe_awaited_job(view, service, to)
-    return [to_warning(risk)] if risk else []
+    stack = to.spec.labels.get(NAMESPACE_LABEL, "")
+    return [to_warning(risk, advise_undo(view, stack))] if risk else []
 
 
 def _describe_awaited_job(view: View, service: Service, target: StoredSpec) -> str:
@@ -51,9 +53,10 @@ def describe_completed_job(view: View, job: Service, former: StoredSpec) -> str:
     )
 
 
-def to_warning(risk: str) -> str:
+def to_warning(risk: str, advice: str = "") -> str:
     """The warning of a rollback that goes on despite this risk."""
-    return f"{risk}. If the former version cannot use it, deploy the new one or restore a backup"
+    usual = ". If the former version cannot use it, deploy the new one or restore a backup"
+    return risk + (advice or usual)
 
 
 def describe_service_risk(view: View, service: Service, target: StoredSpec) -> str:

@@ -30,7 +30,7 @@ from swarmd.dispatcher.control.versions import missing, way_back
 from swarmd.dispatcher.scheduler.readiness import cycle_problem
 from swarmd.legacy.hook import keep_old_names
 from swarmd.model.autoscale import policy_of
-from swarmd.model.names import registry_of
+from swarmd.model.names import NAMESPACE_LABEL, registry_of
 from swarmd.model.project import is_compose
 from swarmd.model.rollout import AUTO_ROLLBACK
 from swarmd.model.routes import reads_traefik
@@ -45,6 +45,7 @@ from swarmd.model.service import (
 )
 from swarmd.model.storage.migration import explain_empty_start
 from swarmd.ports import Timestamp
+from swarmd.store.saves import advise_undo
 from swarmd.store.view import View
 
 BY_REQUEST = "manually requested rollback"
@@ -91,10 +92,13 @@ def judge_rollback(
             return Ruling(objection=why)
         assert to is not None, "that is an obstacle"
         risk = describe_service_risk(view, service, to)
+    undo = advise_undo(view, view.spec(service).labels.get(NAMESPACE_LABEL, ""))
     if risk and (is_guarded or is_compose(view.spec(service))):
-        advice = ". Correct the cause and deploy again: the former image may need a backup"
+        advice = ". Correct the cause and deploy again" + (
+            undo or ": the former image may need a backup"
+        )
         return Ruling(objection=risk + advice if to else risk)
-    return Ruling(warning=risk and to_warning(risk), to=to)
+    return Ruling(warning=risk and to_warning(risk, undo), to=to)
 
 
 def _describe_untried(view: View, service: Service, to: StoredSpec | None) -> str:

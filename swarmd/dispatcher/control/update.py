@@ -270,7 +270,7 @@ class _Update:
             progress_deadline(self._view.spec(self._service).labels),
             self._monitor.tasks,
         )
-        if deadline is None or self._is_suspended:
+        if deadline is None or self._is_suspended or any(w.is_for_save for w in self._waits):
             return None
         waiting = [task.created_at for task in watched if not has_run(task)]
         if work.dirty_count and not self._status.awaits:

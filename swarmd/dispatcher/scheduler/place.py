@@ -58,6 +58,7 @@ from swarmd.model.task import COUNTED_NODES, Choice, Task, TaskState, TaskStatus
 from swarmd.model.usage import Usage
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, PatchTask, PutTask, level_of
+from swarmd.store.saves import find_awaited_save
 from swarmd.store.tables import Tables
 from swarmd.store.view import View
 
@@ -104,7 +105,8 @@ def place(
     waiting = [task for task in tasks if task.status.state is pending and task.is_wanted]
     if not waiting:
         return
-    if any(dependencies(stored.spec) for stored in view.specs_of(service.id).values()):
+    versions = view.specs_of(service.id).values()
+    if any(dependencies(stored.spec) or find_awaited_save(view, stored) for stored in versions):
         errors = _dependency_errors(view, service, waiting, now)
         changes = _take_new(view, errors.values(), most)
         yield from changes

@@ -19,14 +19,18 @@ from swarmd.model.dependencies import Condition, awaited_names, dependencies
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.node import NodeState
 from swarmd.model.project import is_compose
+from swarmd.model.rollout import SAVE_BEFORE_RELEASE
 from swarmd.model.schedule import is_scheduled
 from swarmd.model.service import Service, StoredSpec
 from swarmd.model.settings import SCHEDULE
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.task import Task, TaskState
 from swarmd.ports import Timestamp
+from swarmd.store.saves import find_awaited_save
 from swarmd.store.view import View
 
+#: In place of a service's name.
+_DATA = "the data"
 _GOALS = {
     Condition.STARTED: "start",
     Condition.HEALTHY: "be healthy",
@@ -44,8 +48,14 @@ class Wait(NamedTuple):
     #: why it cannot be met without intervention, such as "failed"; empty while it still can
     failure: str = ""
 
+    @property
+    def is_for_save(self) -> bool:
+        """Whether a release waits until its stack's data is saved, however long that takes."""
+        return self.name == _DATA
+
     def __str__(self) -> str:
         goal = _GOALS[self.condition] if self.service else "be created"
+        goal = "be saved" if self.is_for_save else goal
         return f"{self.name} to {goal}" + (f", but it {self.failure}" if self.failure else "")
 
 
@@ -61,6 +71,12 @@ def waiting_for(found: Sequence[Wait]) -> str:
 
 def waits(view: View, stored: StoredSpec, since: Timestamp) -> list[Wait]:
     """The unmet conditions of a task of this version, which has waited `since` then."""
+    if save := find_awaited_save(view, stored):
+        problem = save.problem and (
+            f"could not be saved ({save.problem}). Correct that and deploy again, or do without by "
+            f"the service label {SAVE_BEFORE_RELEASE}=no"
+        )
+        return [Wait(_DATA, None, Condition.COMPLETED, problem)]
     unmet_waits = []
     for name, condition in dependencies(stored.spec).items():
         dependency = view.service_named(name)

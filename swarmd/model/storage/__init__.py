@@ -15,6 +15,7 @@ Modules:
     pool       the layout of the btrfs file system that holds such volumes
     writers    containers outside the swarm that write to a task's data
     operation  a move, backup or restore of a slot's data
+    saves      a stack's data from before its releases
     take_over  the messages of a take-over from Docker Compose
     handover   the leader's record of a take-over or a hand-back
     folders    the volumes of a project's folders, and how to tell a database

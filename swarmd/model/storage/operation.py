@@ -37,6 +37,8 @@ class Action(StrEnum):
     #: of one volume, from or to a client's archive; from `features.ARCHIVES_LEVEL` on
     IMPORT = "import"
     EXPORT = "export"
+    #: into the home's pool, before a release; from `features.SAVES_LEVEL` on
+    SNAPSHOT = "snapshot"
 
 
 class Phase(StrEnum):
@@ -192,6 +194,25 @@ class Operation(Record, frozen=True, kw_only=True):
     has_found_damage: bool = False
     #: a prune: the slot has no schedule, so its backups are checked and all of them stay; likewise
     is_check_only: bool = False
+    #: the revision of its stack whose data it saves or restores; from `features.SAVES_LEVEL` on
+    revision: int = 0
+    #: a restore: the `run` of the snapshot that it takes from its node's pool; likewise
+    snapshot: str = ""
+
+    @property
+    def is_undo(self) -> bool:
+        """Whether it is a part of a rollback with data."""
+        return bool(self.revision) and self.action is Action.RESTORE
+
+    @property
+    def is_save(self) -> bool:
+        """Whether it was queued for a release, which waits for it."""
+        return bool(self.revision) and not self.is_undo
+
+    @property
+    def stays_on_node(self) -> bool:
+        """Whether it saves data in its node's pool, or takes it from there."""
+        return self.action is Action.SNAPSHOT or bool(self.snapshot)
 
     @property
     def reads_mirror(self) -> bool:

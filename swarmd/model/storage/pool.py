@@ -4,6 +4,7 @@
     ROOT/volumes-pool/live/TREE/NAME/_data
     ROOT/volumes-pool/snapshots/SLOT/SNAPSHOT/data/NAME/_data
     ROOT/volumes-pool/frozen/SLOT/snapshot/data/NAME/_data    while a backup reads it
+    ROOT/volumes-pool/saved/RUN/data/NAME/_data               from before a release
 
 A tree is one subvolume with all volumes of a home, so that one snapshot covers them.  While the
 pool is not mounted the links lead nowhere, and the engine starts no container with them.
@@ -15,7 +16,7 @@ from typing import NamedTuple
 
 #: The engine removes a volume with what its link leads to, if that path begins with `ROOT/volumes`.
 POOL_NAME = "volumes-pool"
-LIVE, SNAPSHOTS, FROZEN = "live", "snapshots", "frozen"
+LIVE, SNAPSHOTS, FROZEN, SAVED = "live", "snapshots", "frozen", "saved"
 #: The subvolume in a snapshot's directory.  Only that directory can be renamed.
 SUBVOLUME = "data"
 #: Beside that subvolume, if another node has sent it: a directory with the names of its volumes.

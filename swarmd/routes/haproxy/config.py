@@ -64,6 +64,17 @@ core.register_action("await_begin", {"http-req"}, function(txn)
 end)
 """
 
+_RETRY_AFTER_S = 15
+#: What a visitor sees while no task can answer.  It is one line of the configuration.
+_AWAY_PAGE = (
+    '<!doctype html><html lang="en"><meta charset="utf-8">'
+    '<meta name="viewport" content="width=device-width,initial-scale=1">'
+    '<meta name="color-scheme" content="light dark"><title>503 Service Unavailable</title>'
+    '<body style="font:1.1rem/1.5 system-ui,sans-serif;max-width:30rem;margin:20vh auto;'
+    'padding:0 1.5rem"><h1>Back soon</h1>'
+    "<p>This site is temporarily unavailable. Please try again in a moment.</p></body></html>"
+)
+
 _START = """\
 # Written by swarmd, which ignores changes.
 global
@@ -102,7 +113,8 @@ defaults
     timeout client {client_s}s
     timeout client-fin 30s
     timeout tunnel 1h
-    http-error status 503 content-type text/plain string "503 Service Unavailable\\n"
+    http-error status 503 content-type text/html string '{away_page}' \
+hdr Retry-After {retry_s} hdr Cache-Control no-store
 """
 
 _FINDING = """\
@@ -251,6 +263,8 @@ def _build_shared_sections(
             socket=WORKER_SOCKET,
             client_s=limits.find_client_timeout(table.routes),
             load_lua=load_lua,
+            away_page=_AWAY_PAGE,
+            retry_s=_RETRY_AFTER_S,
             source=source_address and f" source {source_address}",
             buffer_bytes=table.max_header_bytes + 2 * _SPARE_BYTES + cookie_bytes,
             spare_bytes=_SPARE_BYTES + cookie_bytes,

@@ -6,5 +6,6 @@ streams    both ends of the transfer of one snapshot
 retention  deletes snapshots, and keeps a volume's last copy as an old copy
 _pool_health  finds out whether a pool still takes writes, and scrubs it
 keeper     a node makes the rounds that its session names, and serves moves and restores from them
+saves      keeps a home's data from before a release
 starts     small volumes enter the pool before a task starts with them
 """

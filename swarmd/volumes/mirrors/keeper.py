@@ -22,7 +22,7 @@ from swarmd.model.node import PoolState
 from swarmd.model.spec import SECOND
 from swarmd.model.storage.mirror import Mirror
 from swarmd.model.storage.operation import Action, Operation, Phase
-from swarmd.model.storage.pool import SNAPSHOTS
+from swarmd.model.storage.pool import PARTIAL_SUFFIX, SAVED, SNAPSHOTS
 from swarmd.peers import methods
 from swarmd.peers.pool import ConnectionPool
 from swarmd.ports import Connection, Seconds
@@ -80,6 +80,8 @@ class MirrorKeeper:
         #: None before the first session
         self._mirrors: Sequence[Mirror] | None = None
         self._operations: Sequence[Operation] = ()
+        #: see `SessionMessage.saves`
+        self.saves: Sequence[str] | None = None
         self._info: PoolInfo | None = None
         self._sender = SnapshotSender(ports, lambda: (*(self._mirrors or ()), *self._operations))
         self._health = PoolHealth(ports, self._find_used_pool, self._sender.is_struggling)
@@ -204,10 +206,26 @@ class MirrorKeeper:
             if not self._get_lock(subject).locked():
                 async with self._get_lock(subject):
                     await self._end_mirror(pool, subject)
+        await self._delete_saves(pool)
         async with self.rearranging:
             await pool.tidy(
                 lambda subject: self.is_busy(subject) or self._get_lock(subject).locked()
             )
+
+    async def _delete_saves(self, pool: LocalPool) -> None:
+        """Delete those that the leader has forgotten.  In a full pool the oldest gives way too."""
+        names = await pool.port.list_names(f"{pool.path}/{SAVED}")
+        if self.saves is None:
+            return
+        used = {run for op in self._operations for run in (op.run, op.snapshot)}
+        idle = [name for name in names if name.removesuffix(PARTIAL_SUFFIX) not in used]
+        is_full = self.pool_state is PoolState.FULL
+        obsolete = [name for name in idle if name not in self.saves]
+        for name in obsolete or [run for run in self.saves if is_full and run in idle][:1]:
+            await pool.port.delete(pool.locate_save(name))
+            if is_full:
+                log.warning("the pool is full, and gives up data from before a release")
+                await pool.port.reclaim(pool.path)
 
     async def _end_mirror(self, pool: LocalPool, subject: str) -> None:
         """Give up the slot's snapshots, unless this node still has a part in copying it."""

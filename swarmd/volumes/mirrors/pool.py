@@ -14,6 +14,7 @@ from swarmd.model.storage.pool import (
     ID_CHARS,
     LIVE,
     PARTIAL_SUFFIX,
+    SAVED,
     SNAPSHOTS,
     SUBVOLUME,
     Snapshot,
@@ -77,6 +78,10 @@ class LocalPool:
         """The path of one of a slot's snapshots."""
         return f"{self.path}/{SNAPSHOTS}/{subject}/{snapshot}"
 
+    def locate_save(self, run: str) -> str:
+        """The path of the snapshot that an operation has taken before a release."""
+        return f"{self.path}/{SAVED}/{run}"
+
     async def list_snapshots(self, subject: str) -> list[Snapshot]:
         """List a slot's complete snapshots, oldest first.
 
@@ -119,14 +124,15 @@ class LocalPool:
         # The links come first, so that the engine removes whatever a crash leaves.
         for path, volume in zip(paths, incoming.values(), strict=True):
             await self.port.link(volume.path, path)
-        if snapshot:
+        source = operation.snapshot and self.locate_save(operation.snapshot)
+        source = self.locate_snapshot(operation.subject, snapshot) if snapshot else source
+        if source:
             await self.port.delete(tree)
-            source = self.locate_snapshot(operation.subject, snapshot)
             await self.port.clone(source, tree, list(incoming))
         else:
             await self.port.create_tree(tree)
         for path in paths:
-            if not snapshot:
+            if not source:
                 await self.port.delete(posixpath.dirname(path))
             await self.port.add_volume(path, f"id-{self.make_id()}")
         return paths

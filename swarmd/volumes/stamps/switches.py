@@ -37,7 +37,7 @@ from swarmd.store.volume_records import (
 from swarmd.store.volume_requests import accept_copies
 
 _SWITCHING = (Action.MOVE, Action.RESTORE, Action.IMPORT)
-_READING = (Action.MOVE, Action.BACKUP, Action.EXPORT)
+_READING = (Action.MOVE, Action.BACKUP, Action.EXPORT, Action.SNAPSHOT)
 
 
 def _list_kept(view: View, operation: Operation) -> list[KeptVolume]:

@@ -2,13 +2,14 @@
 
 import json
 import sys
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 import click
 
 from swarmd.cli.advice import restore_streams
 from swarmd.cli.command import Session, command, switch
+from swarmd.cli.commands._replacing import confirm
 from swarmd.cli.commands.history import name_principal
 from swarmd.cli.commands.stack.manage import valid_name
 from swarmd.cli.commands.stack.wait import wait_for
@@ -18,8 +19,9 @@ from swarmd.cli.plan.project import ProjectPrinter, verbose_flag
 from swarmd.cli.plan.run import print_lines, show
 from swarmd.cli.registry import auth_header
 from swarmd.client.http import ApiError, Client, path
+from swarmd.client.undo import GOES_ON, await_undo, describe_loss
 from swarmd.deploy.facts import fetch_project
-from swarmd.deploy.revision import announce
+from swarmd.deploy.revision import Deployment, announce
 from swarmd.deploy.wording import FileNames
 from swarmd.errors import InvalidArgumentError, PreconditionError
 from swarmd.lib.printable import in_lines, one_line
@@ -114,6 +116,8 @@ def diff(session: Session, args: list[str], /, **flags: bool) -> None:
 @command("rollback", "STACK [REVISION]", count=(1, 2))
 @switch("-d", "--detach", text="Exit immediately instead of waiting for the services to converge")
 @switch("-q", "--quiet", text="Suppress progress output")
+@switch("--with-data", text="Also return to the data that was saved before the release")
+@switch("-y", "--yes", text="With --with-data: do not ask")
 @switch("--keep-secrets", text="Leave all secrets as they are now")
 @switch("--no-resolve-image", text="Do not check that the revision's images still exist")
 @switch("--dry-run", text="Show what would change, without changing it")
@@ -123,13 +127,14 @@ def rollback(session: Session, args: list[str], /, **flags: Any) -> int:
     """Return a stack's services, networks, configs and secrets to a revision.
 
     The default is the revision before the last change, skipping those without services.  Objects that
-    were added since are removed.
+    were added since are removed.  With --with-data, it is the revision before the last new image.
     """
     if flags["json"] and not flags["dry_run"]:
         raise InvalidArgumentError("--json requires --dry-run")
     client, stack = session.client, valid_name(args[0])
     target = path("swarmd", "stacks", stack, "rollback")
     query = {"to": "".join(args[1:]), "keep-secrets": str(int(flags["keep_secrets"]))}
+    query |= {"with-data": "1"} if flags["with_data"] else {}
     planned = client.get(target, query)
     if not flags["no_resolve_image"]:
         _check_images(client, stack, planned["Images"])
@@ -137,14 +142,47 @@ def rollback(session: Session, args: list[str], /, **flags: Any) -> int:
     printer = ProjectPrinter(FileNames(stack), is_verbose=not is_brief)
     for warning in planned["Warnings"]:
         click.echo(one_line(warning), err=True)
+    if flags["with_data"]:
+        loss = one_line(describe_loss(planned))
+        if flags["yes"] or flags["dry_run"]:
+            click.echo(f"{loss[0].upper()}{loss[1:]}.", err=True)
+        else:
+            confirm(loss, "roll back", "--yes")
     if flags["dry_run"]:
         return show(printer.word_outcome(planned), is_json=flags["json"])
-    sent = announce(
-        stack, client.post(target, query={**query, "to": str(planned["To"])}), printer.messages
-    )
+    answer = client.post(target, query={**query, "to": str(planned["To"])})
+    if flags["with_data"]:
+        _follow_undo(client, stack, answer, flags, is_brief=is_brief)
+        return 0
+    sent = announce(stack, answer, printer.messages)
     if not flags["detach"]:
         wait_for(client, sent, is_quiet=flags["quiet"], is_brief=is_brief)
     return 0
+
+
+def _follow_undo(client: Client, stack: str, answer: Any, flags: Mapping[str, Any], *, is_brief: bool) -> None:
+    if flags["detach"]:
+        click.echo(GOES_ON)
+        return
+    seen: set[str] = set()
+
+    def show_new(lines: Sequence[str]) -> None:
+        for line in (line.partition(" (")[0] for line in lines if not flags["quiet"]):
+            if line not in seen:
+                seen.add(line)
+                click.echo(one_line(line))
+
+    try:
+        notes = await_undo(client, stack, show_new)
+    except KeyboardInterrupt:
+        click.echo(GOES_ON, err=True)
+        raise
+    for note in notes:
+        click.echo(one_line(note))
+    services = client.get(path("swarmd", "stacks", stack, "progress"))["Services"]
+    started = [service["ID"] for service in services if not service.get("IsStopped")]
+    sent = Deployment(stack=stack, service_ids=started, revision=answer["Revision"])
+    wait_for(client, sent, is_quiet=flags["quiet"], is_brief=is_brief)
 
 
 def check_built(client: Client, stack: str, image: str) -> None:

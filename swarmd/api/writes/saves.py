@@ -1,0 +1,137 @@
+"""The leader saves a stack's homes while a release waits, and forgets old saves.  Pure."""
+
+import contextlib
+from collections.abc import Iterator
+
+from msgspec.structs import replace
+
+from swarmd.api.writes.transaction import Transaction
+from swarmd.api.writes.undo import advance_undo
+from swarmd.dispatcher.control.versions import last_good
+from swarmd.errors import PreconditionError
+from swarmd.model.cluster import HOUR
+from swarmd.model.features import SAVES_LEVEL
+from swarmd.model.ids import id_from
+from swarmd.model.node import Node
+from swarmd.model.service import Service
+from swarmd.model.settings import home_label, mirror_interval
+from swarmd.model.storage.operation import Action, Mode, Operation, Phase, operation_id
+from swarmd.model.storage.saves import KEPT_DAYS, KEPT_SAVES, Save, SavedHome, StackData, UndoState
+from swarmd.model.storage.stamps import Condition
+from swarmd.ports import Timestamp
+from swarmd.stacks.saves import list_members, wake_services
+from swarmd.store.entry import Change, PutOperation
+from swarmd.store.losses import find_last_backup
+from swarmd.store.saves import find_data, put_data
+from swarmd.store.view import View
+from swarmd.volumes.lookups import homes_of, sharers
+from swarmd.volumes.repository import location_of
+from swarmd.volumes.requests import queued
+from swarmd.volumes.slots import bound_slots, slot_volumes
+
+
+def advance_saves(view: View, now: Timestamp) -> list[Change]:
+    """The next step of each stack's save or undo."""
+    write = Transaction(view, now)
+    for stack in view.stacks():
+        data = find_data(view, stack)
+        if data.undo and data.undo.state is UndoState.RESTORING:
+            write.add(advance_undo(write.view, stack, data.undo, now))
+        elif data.pending and not data.pending.problem:
+            write.add(_advance_save(write.view, stack, data, data.pending, now))
+        elif not (data.undo and data.undo.holds_stack):
+            kept = tuple(save for save in data.saves if _is_kept(view, stack, save, now))
+            if kept != data.saves:
+                write.add(put_data(view, stack, replace(data, saves=kept)))
+    return list(write.changes)
+
+
+def _is_kept(view: View, stack: str, save: Save, now: Timestamp) -> bool:
+    """Whoever removes a stack with its volumes wants no snapshot to stay."""
+    has_data = view.services_in(stack) or any(homes_of(view, h.service, h.slot) for h in save.homes)
+    has_revision = any(kept.number == save.revision for kept in view.stacks()[stack].values())
+    return bool(has_data) and has_revision and now - save.since < KEPT_DAYS * 24 * HOUR
+
+
+def _list_homes(view: View, stack: str) -> Iterator[tuple[Service, int, Node]]:
+    """The homes with volumes, but not those of slots that were scaled away."""
+    members = {service.id for service in list_members(view, stack)}
+    for service, slot, node in bound_slots(view):
+        is_used = service.id in members and slot <= max(view.spec(service).replicas, 1)
+        if is_used and _may_have_data(view, service, slot):
+            with contextlib.suppress(PreconditionError):  # nothing could save such a volume
+                if slot_volumes(view, service, slot, node, writable_only=True, skip_binds=True):
+                    yield service, slot, node
+
+
+def _may_have_data(view: View, service: Service, slot: int) -> bool:
+    records = view.volumes_of_home(home_label(service.name, slot))
+    return any(record.condition is not Condition.NEW for record in records) or any(
+        last_good(view, member) for member in sharers(view, service, slot)
+    )
+
+
+def _advance_save(
+    view: View, stack: str, data: StackData, save: Save, now: Timestamp
+) -> list[Change]:
+    changes: list[Change] = []
+    saved, is_open = {(home.service, home.slot) for home in save.homes}, False
+    for service, slot, node in _list_homes(view, stack):
+        if (service.name, slot) in saved:
+            continue
+        if (operation := _choose_operation(view, save, service, slot, node, now)) is None:
+            continue
+        if operation.phase is Phase.DONE:
+            save = replace(save, homes=(*save.homes, _to_saved_home(view, data, operation)))
+        elif operation.phase is Phase.FAILED:
+            save = replace(save, problem=f"the {operation.title} failed: {operation.problem}")
+        else:
+            is_open = True
+            if view.operations().get(operation.id) != operation:
+                changes.append(PutOperation(record=operation))
+    if save.problem:
+        data = replace(data, pending=replace(save, homes=()))
+    elif is_open:
+        return [*changes, *put_data(view, stack, replace(data, pending=save))]
+    else:
+        saves = (*data.saves, replace(save, held={})) if save.homes else data.saves
+        data = replace(data, pending=None, saves=saves[-KEPT_SAVES:])
+    return [*wake_services(view, save, now), *put_data(view, stack, data)]
+
+
+def _choose_operation(
+    view: View, save: Save, service: Service, slot: int, home: Node, now: Timestamp
+) -> Operation | None:
+    """What saves a home, or must end first.  None if there is neither a pool nor a repository."""
+
+    def find_or_queue(action: Action, mode: Mode | None) -> Operation:
+        last = view.operations().get(operation_id(service.name, slot, action))
+        if last and (last.is_under_way or (last.is_requested and not last.has_ended)):
+            return last
+        is_recent = last and last.has_ended and last.queued_at >= save.since
+        if last and is_recent and (last.revision or last.phase is Phase.DONE):
+            return last
+        run = id_from("save", action, service.name, slot, now)
+        operation = queued(view, action, service.name, slot, run, now)
+        return replace(operation, is_requested=True, revision=save.revision, mode=mode)
+
+    has_pool = home.pool and home.feature_level >= SAVES_LEVEL
+    if has_pool and mirror_interval(view.spec(service).labels):
+        snapshot = find_or_queue(Action.SNAPSHOT, Mode.LIVE)
+        if snapshot.phase is not Phase.FAILED or not location_of(view):
+            return snapshot
+    if location_of(view):
+        return find_or_queue(Action.BACKUP, None)
+    return find_or_queue(Action.SNAPSHOT, Mode.STOPPED) if has_pool else None
+
+
+def _to_saved_home(view: View, data: StackData, operation: Operation) -> SavedHome:
+    home = SavedHome(service=operation.service, slot=operation.slot, at=operation.queued_at)
+    if operation.backup:
+        return replace(home, at=operation.backup.at, backup=operation.backup)
+    backup = find_last_backup(view, (home.service, home.slot))
+    # An earlier backup has the data of other images, or may be pruned before the save ends.
+    times = (record.since for record in (*data.saves, data.undo) if record)
+    if backup and backup.at <= max([home.at - 24 * HOUR, *times]):
+        backup = None
+    return replace(home, snapshot=operation.run, node_id=operation.node_id, backup=backup)

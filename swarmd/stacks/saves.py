@@ -1,0 +1,167 @@
+"""What a write means for a stack's saved data.  Pure.
+
+Every write of a stack's services passes here, so no way of changing an image forgets to save.
+`api.writes.saves` carries out what is recorded.
+"""
+
+from collections.abc import Sequence
+
+from msgspec.structs import replace
+
+from swarmd.errors import ConflictError
+from swarmd.model.features import SAVES_LEVEL
+from swarmd.model.names import APP_RECORD_LABEL, NAMESPACE_LABEL
+from swarmd.model.rollout import SAVE_BEFORE_RELEASE
+from swarmd.model.sameness import is_same_work
+from swarmd.model.service import Order, Service, StoredSpec
+from swarmd.model.settings import is_one_off, is_sticky
+from swarmd.model.storage.migration import is_same_image
+from swarmd.model.storage.saves import Save, StackData, Undo, UndoState
+from swarmd.model.storage.volumes import PROTECTED
+from swarmd.ports import Timestamp
+from swarmd.stacks.content import AUTOMATIC_ROLLBACK, ROLLBACK, content_at, forked, revisions
+from swarmd.store.entry import Change, PutOperation, PutService, level_of
+from swarmd.store.saves import NO_DATA, find_data, put_data
+from swarmd.store.view import View
+
+
+def is_saved(view: View, stack: str) -> bool:
+    """Whether the stack's data is to be saved before a release."""
+    labels = [view.spec(service).labels for service in view.services_in(stack)]
+    if level_of(view.cluster) < SAVES_LEVEL or not any(map(is_sticky, labels)):
+        return False
+    if choices := {own.get(SAVE_BEFORE_RELEASE) for own in labels} & {"yes", "no"}:
+        return "no" not in choices
+    return any(own.get(PROTECTED) for own in labels) or any(
+        APP_RECORD_LABEL in config.spec.labels and config.spec.labels.get(NAMESPACE_LABEL) == stack
+        for config in view.configs().values()
+    )
+
+
+def list_versions(view: View, stack: str, revision: int) -> dict[str, StoredSpec]:
+    """The services of a revision, by their names."""
+    content = content_at(view, stack, revision).values()
+    return {member.name: member.service for member in content if member.service}
+
+
+def has_other_image(new: StoredSpec, old: StoredSpec | None) -> bool:
+    """Whether `new` may run another image.  A forced update takes a node's rebuilt one."""
+    if old is None or (old.service_id, old.version) == (new.service_id, new.version):
+        return old is None
+    is_forced = old.spec.task_template.force_update != new.spec.task_template.force_update
+    may_be_rebuilt = is_forced and not (new.image_digest or new.spec.mode.kind.is_job)
+    return may_be_rebuilt or not is_same_image(new, old)
+
+
+def list_members(view: View, stack: str) -> list[Service]:
+    """The stack's services, without one-off commands."""
+    return [s for s in view.services_in(stack) if not is_one_off(view.spec(s).labels)]
+
+
+def track_data(
+    view: View, changes: Sequence[Change], now: Timestamp, stack: str, action: str
+) -> list[Change]:
+    """What follows a write that has its revisions.  Raises ConflictError during an undo."""
+    after, old = forked(view, changes, now), find_data(view, stack)
+    if stack not in after.stacks():
+        return []
+    is_rollback = action.startswith((ROLLBACK, AUTOMATIC_ROLLBACK))
+    data, more, undo = old, [], old.undo
+    if undo and undo.holds_stack:
+        if not list_members(after, stack) or (is_rollback and undo.state is UndoState.STUCK):
+            data = replace(data, undo=None)
+            more = resume_services(after, stack, undo)
+        elif any(view.service(service.id) != service for service in after.services_in(stack)):
+            raise ConflictError(describe_hold(stack, undo))
+    if begun := _find_undo(view, after, changes, stack, now):
+        return put_data(after, stack, replace(data, pending=None, undo=begun))
+    pending = data.pending or (None if is_rollback else _begin_save(view, after, stack, data, now))
+    pending = pending and _hold_release(after, stack, pending, now)
+    if old.pending and (pending is None or old.pending.problem):
+        more += wake_services(after, old.pending, now)
+    data = replace(data, pending=pending)
+    return [] if old == data == NO_DATA else [*more, *put_data(after, stack, data)]
+
+
+def describe_hold(stack: str, undo: Undo) -> str:
+    """Why an undo keeps its stack from being changed."""
+    if undo.state is UndoState.RESTORING:
+        return f"stack {stack} is being rolled back with its data: wait, and see `swarmd volume ps`"
+    return (
+        f"stack {stack} stays stopped, because its data may not fit its images: {undo.problem}. "
+        f"Correct that, and run `swarmd stack rollback --with-data {stack} {undo.revision}`. "
+        "A rollback without --with-data starts it on the data as it is"
+    )
+
+
+def _find_undo(
+    view: View, after: View, changes: Sequence[Change], stack: str, now: Timestamp
+) -> Undo | None:
+    """The undo whose restores the write queues."""
+    operations = (change.record for change in changes if isinstance(change, PutOperation))
+    if not (restores := [op for op in operations if op.is_undo and not op.has_ended]):
+        return None
+    newest, last = revisions(after, stack)[-1], find_data(view, stack).undo
+    undo = Undo(
+        revision=restores[0].revision,
+        former=newest.number - 1 if newest.created_at == now else newest.number,
+        since=now,
+        restores={restore.id: restore.run for restore in restores},
+        idle=tuple(service.name for service in view.services_in(stack) if service.is_stopped),
+    )
+    if last and last.holds_stack:
+        return replace(undo, former=last.former, idle=last.idle, has_switched=last.has_switched)
+    return undo
+
+
+def _begin_save(
+    view: View, after: View, stack: str, data: StackData, now: Timestamp
+) -> Save | None:
+    """The save of the revision before this one, if the write has a new spec and none exists."""
+    members = list_members(after, stack)
+    written = [s for s in members if view.stored_spec(s.id, s.spec_version) is None]
+    if not written or not is_saved(after, stack):
+        return None
+    *earlier, newest = revisions(after, stack)
+    numbers = (revision.number for revision in reversed(earlier))
+    base = next((number for number in numbers if list_versions(after, stack, number)), 0)
+    is_continued = newest.created_at < now and any(save.revision == base for save in data.saves)
+    if not base or is_continued or newest.changed_at < now:
+        return None
+    # A followed tag has made its own backup since it began to wait.
+    states = (former.following for s in written if (former := view.service(s.id)))
+    since = max((state.pending_since for state in states if state), default=0)
+    return Save(revision=base, since=since if since > earlier[-1].changed_at else now)
+
+
+def _hold_release(view: View, stack: str, save: Save, now: Timestamp) -> Save | None:
+    """The save with all that waits for it; None if no image is new.  A failed one begins again."""
+    former = list_versions(view, stack, save.revision)
+    pairs = [(view.current(s), former.get(s.name)) for s in list_members(view, stack)]
+    if not (is_saved(view, stack) and any(has_other_image(new, old) for new, old in pairs)):
+        return None
+    held = {
+        new.service_id: min(new.version, save.held.get(new.service_id, new.version))
+        for new, old in pairs
+        if old is None or has_other_image(new, old) or not is_same_work(new.spec, old.spec)
+    }
+    return replace(Save(revision=save.revision, since=now) if save.problem else save, held=held)
+
+
+def wake_services(view: View, save: Save, now: Timestamp) -> list[Change]:
+    """Have the leader look at what has waited.  The wait counts towards no deadline."""
+    changes: list[Change] = []
+    for service in filter(None, map(view.service, save.held)):
+        status = service.update_status and replace(service.update_status, resumed_at=now)
+        changes.append(PutService(record=replace(service, update_status=status)))
+    return changes
+
+
+def resume_services(view: View, stack: str, undo: Undo) -> list[Change]:
+    """Start what an undo has stopped."""
+    return [
+        PutService(
+            record=replace(service, order=Order.STOP if service.name in undo.idle else Order.START)
+        )
+        for service in list_members(view, stack)
+    ]

@@ -1,0 +1,52 @@
+"""When the operations of a release or of its undo wait.  Pure."""
+
+from swarmd.dispatcher.control.restart import may_run
+from swarmd.model.cluster import HOUR
+from swarmd.model.storage.operation import Action, Mode, Operation, Phase
+from swarmd.model.storage.volumes import SHARED_HOME
+from swarmd.ports import Timestamp
+from swarmd.store.view import View
+from swarmd.volumes.requests import WaitError
+
+#: The longest that a release or a stopped stack waits for a home.  A fail-over takes less.
+_MAX_STACK_WAIT = HOUR // 30
+
+
+class TurnError(WaitError):
+    """Another operation comes first."""
+
+
+def has_waited_too_long(operation: Operation, error: WaitError, now: Timestamp) -> bool:
+    """Whether a stack waits for the operation, and that for something which may never come."""
+    is_stuck = operation.phase in (Phase.QUEUED, Phase.ONLINE) and not isinstance(error, TurnError)
+    return bool(operation.revision) and is_stuck and now - operation.since > _MAX_STACK_WAIT
+
+
+def may_overtake(operation: Operation, running: Operation) -> bool:
+    """Whether a snapshot, or its restore, need not wait for an operation of its service."""
+    if not operation.stays_on_node:
+        return False
+    if running.slot != operation.slot or running.action in (Action.PRUNE, Action.TRIAL):
+        return True
+    return operation.mode is Mode.LIVE and running.action in (Action.BACKUP, Action.EXPORT)
+
+
+def check_undo(view: View, undo: Operation) -> None:
+    """Raise TurnError while it must not enter its next phase.  No home switches until all can."""
+    if undo.phase is Phase.QUEUED:
+        # A service that the rollback has removed is no sharer, but may still use the volumes.
+        removed = (i for i in view.services_with_tasks() if view.service(i) is None)
+        for task in (task for i in removed for task in view.tasks_of(i).values()):
+            if may_run(view, task) and view.spec_of(task).labels.get(SHARED_HOME) == undo.service:
+                raise TurnError("a task of the later release is stopping")
+    elif undo.ahead[:1] == (Phase.SWITCHING,):
+        for other in view.operations().values():
+            is_ready = other.holds_slot or other.phase is Phase.DONE
+            if are_one_undo(undo, other) and not is_ready:
+                raise TurnError("another home of its stack is not restored yet")
+
+
+def are_one_undo(first: Operation, second: Operation) -> bool:
+    """Whether one rollback has queued both.  Each would wait for the other's end in vain."""
+    keys = {(operation.revision, operation.queued_at) for operation in (first, second)}
+    return first.is_undo and second.is_undo and len(keys) == 1

@@ -1,0 +1,64 @@
+"""A node saves a home in its pool before a release, and fills new volumes from that.
+
+Every function raises SwarmError or OSError.
+"""
+
+from msgspec.structs import replace
+
+from swarmd.errors import PreconditionError
+from swarmd.model.storage.operation import Mode, Operation, Phase
+from swarmd.model.storage.pool import SUBVOLUME, make_volume_path
+from swarmd.ports.bundle import Ports
+from swarmd.ports.volumes import Progress
+from swarmd.volumes.local import LocalVolumes
+from swarmd.volumes.mirrors.pool import LocalPool
+
+
+async def omit_new_volumes(ports: Ports, save: Operation) -> Operation:
+    """The operation; a save without the volumes that only its release will create."""
+    if not save.is_save:
+        return save
+    known = {volume.name for volume in await ports.engine.list_volumes()}
+    known |= {stamp.name for stamp in save.source_stamps}
+    known |= set(save.backup.filled if save.backup else ())
+    return replace(save, volumes=tuple(volume for volume in save.volumes if volume.name in known))
+
+
+async def save_in_pool(ports: Ports, save: Operation, progress: Progress) -> None:
+    """Take a snapshot, or copy volumes that are outside the pool: first live, and then stopped."""
+    local, pool = LocalVolumes(ports), await LocalPool.open(ports)
+    volumes = await local.own(save, may_run=None if save.holds_slot else ("",))
+    path, is_live = pool.locate_save(save.run), save.phase is Phase.ONLINE
+    if is_live:
+        await pool.port.delete(path)
+    if save.mode is Mode.LIVE and volumes:
+        await local.check_room(f"{pool.path}/", 0)
+        await pool.port.take_snapshot(pool.locate_tree(await pool.find_tree(volumes)), path)
+        return
+    if is_live:
+        await local.check_room(f"{pool.path}/", await local.size(save))
+        await pool.port.create_tree(f"{path}/{SUBVOLUME}")
+    for volume in volumes:
+        copy = make_volume_path(f"{path}/{SUBVOLUME}", volume.name)
+        await pool.port.add_volume(copy, f"id-{pool.make_id()}")
+        await ports.volume_files.copy(volume.path, copy, progress, is_live=is_live)
+
+
+async def restore_from_pool(ports: Ports, undo: Operation, progress: Progress) -> tuple[str, ...]:
+    """Make the restore's new volumes.  Returns warnings."""
+    local, pool, files = LocalVolumes(ports), await LocalPool.open(ports), ports.volume_files
+    tree = f"{pool.locate_save(undo.snapshot)}/{SUBVOLUME}"
+    if not (saved := await pool.port.list_names(tree)):
+        raise PreconditionError(
+            "the pool has given up the snapshot, as it does when it is full: choose from "
+            f"`swarmd volume backups {undo.subject}`"
+        )
+    names = [volume.name for volume in undo.volumes]
+    # In the pool, the new volumes are clones.
+    sources = {n: make_volume_path(tree, n) for n in names if n in saved and not undo.is_pooled}
+    size = sum([await files.size(source) for source in sources.values()])
+    paths = await local.prepare(undo, size, may_run=undo.task_prefixes)
+    for name, path in zip(names, paths, strict=True):
+        if name in sources:
+            await files.copy(sources[name], path, progress, is_live=False)
+    return tuple(f"Volume {n} did not exist then, and is empty." for n in names if n not in saved)
