@@ -34,7 +34,8 @@ _COMMAND_S = 300.0
 #: "crash": the web app ends at its start with a KeyError.  "migration": the migration fails.
 #: "orders": the web app is ready, but takes no order.
 #: "500": it answers all orders with that status.  "on demand": see `shop_switches`.
-Fault = Literal["", "crash", "migration", "orders", "500", "on demand"]
+#: "drop": the migration drops the orders.
+Fault = Literal["", "crash", "migration", "orders", "500", "on demand", "drop"]
 _APPS = {"500": "switches:fail_orders", "on demand": "switches:application"}
 _ENV = {"crash": ("env", "-u", "DATABASE_URL"), "orders": ("env", "DATABASE_URL=host=db user=typo")}
 
@@ -97,7 +98,9 @@ class Shop:
         files = {f"/app/{file.relative_to(app)}": file.read_text() for file in sorted(sources)}
         table = "misspelt" if fault == "migration" else "orders"
         change = f'ALTER TABLE {table} ADD COLUMN "since_{version}" text;\n'
-        files[f"/app/migrations/002_{version}.sql"] = change
+        files[f"/app/migrations/002_{version}.sql"] = (
+            "DROP TABLE orders;" if fault == "drop" else change
+        )
         if fault in _APPS:
             files["/app/switches.py"] = Path(__file__).with_name("shop_switches.py").read_text()
         image = bases.python().derived(

@@ -96,7 +96,10 @@ EXAMPLES: Mapping[str, tuple[str, ...]] = {
     "stack services": ("swarmd stack services shop",),
     "stack logs": ("swarmd stack logs --since 10m shop",),
     "stack diff": ("swarmd stack diff shop 3 5",),
-    "stack rollback": ("swarmd stack rollback --dry-run shop 3",),
+    "stack rollback": (
+        "swarmd stack rollback --dry-run shop 3",
+        "swarmd stack rollback --with-data shop",
+    ),
     "stack limit": ("swarmd stack limit --cpus 4 --memory 8G shop",),
     "stack follow": ("swarmd stack follow shop", "swarmd stack follow --resume shop"),
     "stack ttl": ("swarmd stack ttl pr-12 7d", "swarmd stack ttl pr-12 none"),

@@ -316,6 +316,8 @@ class _Wait:
             f"`swarmd stack rollback {self._sent.stack}` brings the former one back.  Otherwise "
             "that needs a backup of the data."
         )
+        if "--with-data" in self._revision["Outcome"]:  # the leader has named that way back
+            advice = "Or correct the cause, and deploy again."
         self._fail("  ".join((*sentences, advice)))
 
     def _await_rollback(self) -> None:
