@@ -6,7 +6,7 @@
     trial restore   online → (a dump: loading → unloading) → (if asked: starting)
     prune           online
     import          online → stopping → switching
-    export, snapshot  as a backup
+    export          as a backup, and so is a snapshot
 
 A node fills only new volumes, and the home changes in the commit that ends the last phase.  So an
 operation that fails leaves the slot on the data that it had.  The exception is `must_finish`.

@@ -127,6 +127,7 @@ def _choose_operation(
 
 def _to_saved_home(view: View, data: StackData, operation: Operation) -> SavedHome:
     home = SavedHome(service=operation.service, slot=operation.slot, at=operation.queued_at)
+    home = replace(home, sharers=operation.sharers)
     if operation.backup:
         return replace(home, at=operation.backup.at, backup=operation.backup)
     backup = find_last_backup(view, (home.service, home.slot))

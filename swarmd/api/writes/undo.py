@@ -18,6 +18,7 @@ from swarmd.model.ids import RequestID, id_from
 from swarmd.model.names import NAMESPACE_LABEL, short_image
 from swarmd.model.service import Order
 from swarmd.model.settings import is_one_off
+from swarmd.model.storage.homes import volumes_of
 from swarmd.model.storage.operation import Action, Operation, Phase
 from swarmd.model.storage.saves import KEPT_DAYS, KEPT_SAVES, Save, SavedHome, Undo, UndoState
 from swarmd.model.task import Task
@@ -28,11 +29,11 @@ from swarmd.stacks.saves import describe_hold, list_members, list_versions, resu
 from swarmd.store.entry import Change, PutOperation, PutService, PutSpec
 from swarmd.store.saves import find_data, put_data
 from swarmd.store.view import View
-from swarmd.volumes.lookups import name_of
+from swarmd.volumes.lookups import name_of, sharers
 from swarmd.volumes.phases import failed
 from swarmd.volumes.repository import location_of
 from swarmd.volumes.requests import left_behind, planned, queued
-from swarmd.volumes.slots import bound_slots
+from swarmd.volumes.slots import bound_slots, find_slot
 from swarmd.volumes.status import status_text
 from swarmd.wire.times import rfc3339
 
@@ -102,6 +103,15 @@ class UndoDecision(RollbackDecision):
             is_switch = other.action in (Action.RESTORE, Action.MOVE, Action.IMPORT)
             if is_switch and other.subject == restore.subject:
                 raise ConflictError(f"the {other.title} has not ended yet: wait for it")
+        # The volumes of a service that has joined the home since would come back empty.
+        for service in sharers(view, *find_slot(view, restore.subject)):
+            is_new = service.name not in (home.service, *home.sharers)
+            has_data = volumes_of(view.spec(service)) and not is_one_off(view.spec(service).labels)
+            if is_new and has_data and self._before.service_named(service.name):
+                raise PreconditionError(
+                    f"the data was saved before {service.name} and {home.service} got one home: "
+                    "choose from `swarmd volume backups`"
+                )
         problem = "it is in the swarm's former repository"
         if home.snapshot:
             from_pool = replace(restore, snapshot=home.snapshot, node_id=home.node_id)

@@ -17,6 +17,8 @@ class SavedHome(Record, frozen=True, kw_only=True):
 
     service: str
     slot: int
+    #: see `Operation.sharers`
+    sharers: tuple[str, ...] = ()
     #: it has every write from before this time
     at: Timestamp
     #: the `run` of the operation that has saved it in the pool of `node_id`; else empty

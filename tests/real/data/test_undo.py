@@ -35,8 +35,8 @@ def order(shop: Shop) -> tuple[int, dict]:
         return thread.submit(ask, shop.swarm.ip(1), "POST", "tea").result()
 
 
-def drop_and_undo(shop: Shop, source: str) -> float:
-    """Returns how many seconds the release has waited for its data to be saved."""
+def drop_and_undo(shop: Shop, source: str) -> None:
+    """Prints how many seconds the release has waited for its data to be saved."""
     shop.swarm.eventually("the shop takes an order", lambda: "id" in order(shop)[1])
     orders, get = shop.orders(), shop.swarm.daemons[1].get
     released = shop.deploy("2")
@@ -51,7 +51,7 @@ def drop_and_undo(shop: Shop, source: str) -> float:
     assert shop.orders() == orders
     assert order(shop)[1]["version"] == "1"
     began, ended = map(datetime.fromisoformat, (revision["CreatedAt"], save["Since"]))
-    return (ended - began).total_seconds()
+    print(f"the {source} took {(ended - began).total_seconds():.2f} s")  # noqa: T201
 
 
 def check_away_page(shop: Shop) -> None:
@@ -69,6 +69,7 @@ def check_away_page(shop: Shop) -> None:
     run(shop, "stop", "-p", "shop", "web")
     with outside(shop.swarm) as thread:
         assert thread.submit(visit).result() == (503, "text/html", "15", True)
+    run(shop, "start", "-p", "shop", "web")
 
 
 def test_one_command_undoes_a_dropped_table(hosts: RealSwarm, tmp_path: Path) -> None:
@@ -80,14 +81,12 @@ def test_one_command_undoes_a_dropped_table(hosts: RealSwarm, tmp_path: Path) ->
             run_on(hosts, number, "swarmd volume pool create --size 1500M")
         shop.push("1")
         shop.push("2", "drop")
-        deploy(shop, {})
-        waits = {"copy": drop_and_undo(shop, "snapshot")}
-        run(shop, "secret", "create", "store", str(store.secret_file))
-        run(shop, "swarm", "update", "--backup-to", store.location, "--backup-secret=store")
-        waits["backup"] = drop_and_undo(shop, "backup")
         deploy(shop, {MIRROR: "10s"})
-        await_copies(hosts, 1)
-        waits["snapshot"] = drop_and_undo(shop, "snapshot")
-        print(f"seconds that the release has waited: {waits}")  # noqa: T201
+        drop_and_undo(shop, "snapshot")
         await_copies(hosts, 1)
         check_away_page(shop)
+        deploy(shop, {})
+        drop_and_undo(shop, "snapshot")  # without a mirror, that is a copy
+        run(shop, "secret", "create", "store", str(store.secret_file))
+        run(shop, "swarm", "update", "--backup-to", store.location, "--backup-secret=store")
+        drop_and_undo(shop, "backup")

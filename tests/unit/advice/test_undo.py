@@ -327,3 +327,22 @@ def test_an_app_is_saved_and_an_ordinary_project_is_not(blog: Blog) -> None:
     blog.expect(3, "app:2", "app:3")
     blog.run(f"{UNDO} -y blog")
     blog.expect(2, "app:2")
+
+
+@given("backup")
+def test_a_followed_tag_stops_the_database_once_and_stays_undone(blog: Blog) -> None:
+    blog.world.registry.push("postgres:16")
+    blog.run(f"{UPDATE} --backup @yearly --follow-image '* * * * *' blog_db")
+    blog.run("swarmd service update -d --pull-policy always --image postgres:16 blog_db")
+    blog.user.wait(40)
+    (old,) = blog.list_running("db")
+    backups = sum("blog_db" in saved for saved in blog.world.storage.contents.values())
+    blog.world.registry.push("postgres:16")
+    blog.user.wait(130)
+    assert blog.list_running("db")[0].image != old.image
+    assert sum("blog_db" in s for s in blog.world.storage.contents.values()) == backups + 1
+    blog.write("after")
+    blog.run(f"{UNDO} -y blog")
+    blog.user.wait(70)
+    blog.expect(1)
+    assert blog.list_running("db")[0].image == old.image
