@@ -14,7 +14,7 @@ Decide (no I/O):
     renewals    renews leases outside a session
     departure   what becomes of the slots of a node that leaves the swarm
     phases      takes each operation through its phases
-    _turns      when the operations of a release or its undo wait
+    _turns      which operations wait for others
     scratch     the service into which a dump is loaded
     trial       starts a project's services on the volumes of a trial
     protection  plans and judges the protection of a whole project

@@ -1,4 +1,4 @@
-"""When the operations of a release or of its undo wait.  Pure."""
+"""Which operations wait for others, and for how long.  Pure."""
 
 from swarmd.dispatcher.control.restart import may_run
 from swarmd.model.cluster import HOUR
@@ -10,10 +10,31 @@ from swarmd.volumes.requests import WaitError
 
 #: The longest that a release or a stopped stack waits for a home.  A fail-over takes less.
 _MAX_STACK_WAIT = HOUR // 30
+_ACTION_ORDER = list(Action)
 
 
 class TurnError(WaitError):
     """Another operation comes first."""
+
+
+def make_wait_error(operation: Operation, other: Operation) -> WaitError:
+    """Build the error with which an operation waits for `other`.
+
+    It names no other service, because callers and receivers limited to a stack read it.
+    """
+    title = f"the {other.title}" if other.service == operation.service else "another operation"
+    return TurnError(f"{title} comes first")
+
+
+def priority_key(operation: Operation) -> tuple[bool, bool, int, Timestamp, str]:
+    """Sorts operations in the order in which they advance."""
+    return (
+        not operation.is_under_way,
+        not operation.is_requested,
+        _ACTION_ORDER.index(operation.action),
+        operation.queued_at,
+        operation.id,
+    )
 
 
 def has_waited_too_long(operation: Operation, error: WaitError, now: Timestamp) -> bool:

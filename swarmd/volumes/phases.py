@@ -50,11 +50,12 @@ from swarmd.store.losses import end_loss, record_new_home
 from swarmd.store.view import View
 from swarmd.volumes import scratch, trial
 from swarmd.volumes._turns import (
-    TurnError,
     are_one_undo,
     check_undo,
     has_waited_too_long,
+    make_wait_error,
     may_overtake,
+    priority_key,
 )
 from swarmd.volumes.archive_requests import check_unmounted
 from swarmd.volumes.drains import continue_drain
@@ -81,7 +82,6 @@ _PHASE_TIMEOUT, _START_TIMEOUT = 24 * HOUR, HOUR // 4
 _MAX_COMMAND_WAIT = HOUR // 60
 #: Longer than the leader takes to notice a silent host.  A later silence may be a reboot that mends it.
 _MAX_SILENCE_WAIT = 15 * SECOND
-_ACTION_ORDER = list(Action)
 _MAX_RETRIES = 3
 replace = msgspec.structs.replace
 
@@ -93,7 +93,7 @@ class _InterruptedError(PreconditionError):
 def advance(view: View, now: Timestamp, leader: NodeID) -> list[Change]:
     """Take each open operation one step further, if it can go.  Requests come before schedules."""
     draft = Draft(view, now)
-    for operation in sorted(view.open_operations().values(), key=_priority_key):
+    for operation in sorted(view.open_operations().values(), key=priority_key):
         try:
             changes = list(_advance_operation(draft.after, operation, now, leader))
         except WaitError as error:
@@ -109,16 +109,6 @@ def advance(view: View, now: Timestamp, leader: NodeID) -> list[Change]:
         draft.add(change for change in changes if change != PutOperation(record=operation))
         draft.add(list(continue_drain(draft.after, operation.id, now)))
     return draft.changes()
-
-
-def _priority_key(operation: Operation) -> tuple[bool, bool, int, Timestamp, str]:
-    return (
-        not operation.is_under_way,
-        not operation.is_requested,
-        _ACTION_ORDER.index(operation.action),
-        operation.queued_at,
-        operation.id,
-    )
 
 
 def failed(view: View, operation: Operation, why: str, now: Timestamp) -> list[Change]:
@@ -200,7 +190,7 @@ def _begin(view: View, operation: Operation, leader: NodeID, now: Timestamp) -> 
     running = [other for other in running if not are_one_undo(operation, other)]
     for other in running:
         if _excludes(view, other, operation, now):
-            raise _make_wait_error(operation, other)
+            raise make_wait_error(operation, other)
     if not operation.service:
         return replace(operation, node_id=leader, mode=Mode.DUMP, ahead=(Phase.ONLINE,))
     operation = _plan(view, operation, now)
@@ -220,7 +210,7 @@ def _begin(view: View, operation: Operation, leader: NodeID, now: Timestamp) -> 
         if runs_command and now - other.since >= _MAX_COMMAND_WAIT:
             continue
         if shares_node and other.service and (is_same_kind or not operation.is_requested):
-            raise _make_wait_error(operation, other)
+            raise make_wait_error(operation, other)
     return replace(with_stamps(view, operation, now), ahead=_list_phases(operation))
 
 
@@ -247,15 +237,6 @@ def _plan(view: View, operation: Operation, now: Timestamp) -> Operation:
             f"{error}: bring its swarmd and engine back, which keeps all data. If that host is "
             "beyond repair, switch it off, and try again"
         ) from error
-
-
-def _make_wait_error(operation: Operation, other: Operation) -> WaitError:
-    """Build the error with which an operation waits for `other`.
-
-    It names no other service, because callers and receivers limited to a stack read it.
-    """
-    title = f"the {other.title}" if other.service == operation.service else "another operation"
-    return TurnError(f"{title} comes first")
 
 
 def _list_phases(operation: Operation) -> tuple[Phase, ...]:

@@ -99,19 +99,7 @@ class UndoDecision(RollbackDecision):
         view, run = self._view, id_from(self._request_id, home.service, home.slot)
         restore = queued(view, Action.RESTORE, home.service, home.slot, run, self._write.now)
         restore = replace(restore, is_requested=True, revision=self._target.number)
-        for other in view.open_operations().values():
-            is_switch = other.action in (Action.RESTORE, Action.MOVE, Action.IMPORT)
-            if is_switch and other.subject == restore.subject:
-                raise ConflictError(f"the {other.title} has not ended yet: wait for it")
-        # The volumes of a service that has joined the home since would come back empty.
-        for service in sharers(view, *find_slot(view, restore.subject)):
-            is_new = service.name not in (home.service, *home.sharers)
-            has_data = volumes_of(view.spec(service)) and not is_one_off(view.spec(service).labels)
-            if is_new and has_data and self._before.service_named(service.name):
-                raise PreconditionError(
-                    f"the data was saved before {service.name} and {home.service} got one home: "
-                    "choose from `swarmd volume backups`"
-                )
+        self._check_home(home, restore)
         problem = "it is in the swarm's former repository"
         if home.snapshot:
             from_pool = replace(restore, snapshot=home.snapshot, node_id=home.node_id)
@@ -132,6 +120,22 @@ class UndoDecision(RollbackDecision):
             self.warnings.append(f"an earlier backup takes the place of the snapshot: {problem}")
         planned(view, restore := replace(restore, backup=home.backup))
         return restore
+
+    def _check_home(self, home: SavedHome, restore: Operation) -> None:
+        view = self._view
+        for other in view.open_operations().values():
+            is_switch = other.action in (Action.RESTORE, Action.MOVE, Action.IMPORT)
+            if is_switch and other.subject == restore.subject:
+                raise ConflictError(f"the {other.title} has not ended yet: wait for it")
+        # The volumes of a service that has joined the home since would come back empty.
+        for service in sharers(view, *find_slot(view, restore.subject)):
+            is_new = service.name not in (home.service, *home.sharers)
+            has_data = volumes_of(view.spec(service)) and not is_one_off(view.spec(service).labels)
+            if is_new and has_data and self._before.service_named(service.name):
+                raise PreconditionError(
+                    f"the data was saved before {service.name} and {home.service} got one home: "
+                    "choose from `swarmd volume backups`"
+                )
 
     def _describe_gaps(self, save: Save) -> Iterator[str]:
         view, stack = self._view, self._target.stack
