@@ -40,6 +40,7 @@ from swarmd.ports import Timestamp
 from swarmd.stacks.crashes import Crashes, find_crashes, group_by_slot, has_ended_by_itself
 from swarmd.stacks.health_wait import find_unhealthy_update
 from swarmd.stacks.stopped import find_stopped_servers
+from swarmd.store.saves import is_saving
 from swarmd.store.view import View
 
 PATIENCE = 60 * SECOND
@@ -336,14 +337,12 @@ class _Release:
     def _blocked(self) -> Failure | None:
         """A dependency has failed, or nothing has moved for a long time."""
         view, obstacle = self._view, self._obstacle()
-        if not obstacle:
+        if not obstacle or is_saving(view, self._spec):
             return None
         others = list(filter(None, map(view.service_named, awaited_names(self._spec))))
         for one in waits(view, view.current(self._service), self._judge.now):
             if one.failure or (one.service and self._judge.of(one.service).has_failed):
                 return Failure(cause=f"{one.name} {one.failure or 'failed'}")
-            if one.is_for_save:
-                return None
         is_moving = any(_is_in_transit(view, task) for task in self._all)
         if is_moving or any(
             self._judge.of(other).state in (State.WORKING, State.WAITING)

@@ -78,7 +78,7 @@ def track_data(
     pending = data.pending or (None if is_rollback else _begin_save(view, after, stack, data, now))
     pending = pending and _hold_release(after, stack, pending, now)
     if old.pending and (pending is None or old.pending.problem):
-        more += wake_services(after, old.pending, now)
+        more += wake_services(after, stack, now)
     data = replace(data, pending=pending)
     return [] if old == data == NO_DATA else [*more, *put_data(after, stack, data)]
 
@@ -148,10 +148,10 @@ def _hold_release(view: View, stack: str, save: Save, now: Timestamp) -> Save | 
     return replace(Save(revision=save.revision, since=now) if save.problem else save, held=held)
 
 
-def wake_services(view: View, save: Save, now: Timestamp) -> list[Change]:
+def wake_services(view: View, stack: str, now: Timestamp) -> list[Change]:
     """Have the leader look at what has waited.  The wait counts towards no deadline."""
     changes: list[Change] = []
-    for service in filter(None, map(view.service, save.held)):
+    for service in list_members(view, stack):
         status = service.update_status and replace(service.update_status, resumed_at=now)
         changes.append(PutService(record=replace(service, update_status=status)))
     return changes

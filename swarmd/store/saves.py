@@ -4,6 +4,7 @@ from msgspec.structs import replace
 
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.service import StoredSpec
+from swarmd.model.spec import ServiceSpec
 from swarmd.model.storage.saves import Save, StackData
 from swarmd.store.entry import Change, PutStackRevision
 from swarmd.store.view import View
@@ -28,6 +29,12 @@ def find_awaited_save(view: View, stored: StoredSpec) -> Save | None:
     save = find_data(view, stored.spec.labels.get(NAMESPACE_LABEL, "")).pending
     first = save.held.get(stored.service_id) if save else None
     return save if first is not None and stored.version >= first else None
+
+
+def is_saving(view: View, spec: ServiceSpec) -> bool:
+    """Whether the service's stack is being saved, which may keep any of its tasks waiting."""
+    save = find_data(view, spec.labels.get(NAMESPACE_LABEL, "")).pending
+    return save is not None and not save.problem
 
 
 def list_snapshots(view: View, node_id: str) -> tuple[str, ...]:

@@ -96,7 +96,7 @@ def _advance_save(
     else:
         saves = (*data.saves, replace(save, held={})) if save.homes else data.saves
         data = replace(data, pending=None, saves=saves[-KEPT_SAVES:])
-    return [*wake_services(view, save, now), *put_data(view, stack, data)]
+    return [*wake_services(view, stack, now), *put_data(view, stack, data)]
 
 
 def _choose_operation(

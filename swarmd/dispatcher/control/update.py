@@ -77,6 +77,7 @@ from swarmd.model.spec import FailureAction, UpdateOrder
 from swarmd.model.task import UNPLACED_STATES, Task, TaskState
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, PatchTask, PutService, PutTask, level_of
+from swarmd.store.saves import is_saving
 from swarmd.store.view import View
 
 
@@ -266,11 +267,9 @@ class _Update:
 
         The time begins anew with a new leader, and when a host has stopped a task.
         """
-        deadline, watched = (
-            progress_deadline(self._view.spec(self._service).labels),
-            self._monitor.tasks,
-        )
-        if deadline is None or self._is_suspended or any(w.is_for_save for w in self._waits):
+        spec = self._view.spec(self._service)
+        deadline, watched = progress_deadline(spec.labels), self._monitor.tasks
+        if deadline is None or self._is_suspended or is_saving(self._view, spec):
             return None
         waiting = [task.created_at for task in watched if not has_run(task)]
         if work.dirty_count and not self._status.awaits:

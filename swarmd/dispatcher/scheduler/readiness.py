@@ -48,14 +48,9 @@ class Wait(NamedTuple):
     #: why it cannot be met without intervention, such as "failed"; empty while it still can
     failure: str = ""
 
-    @property
-    def is_for_save(self) -> bool:
-        """Whether a release waits until its stack's data is saved, however long that takes."""
-        return self.name == _DATA
-
     def __str__(self) -> str:
         goal = _GOALS[self.condition] if self.service else "be created"
-        goal = "be saved" if self.is_for_save else goal
+        goal = "be saved" if self.name == _DATA else goal
         return f"{self.name} to {goal}" + (f", but it {self.failure}" if self.failure else "")
 
 

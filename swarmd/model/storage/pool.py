@@ -4,7 +4,7 @@
     ROOT/volumes-pool/live/TREE/NAME/_data
     ROOT/volumes-pool/snapshots/SLOT/SNAPSHOT/data/NAME/_data
     ROOT/volumes-pool/frozen/SLOT/snapshot/data/NAME/_data    while a backup reads it
-    ROOT/volumes-pool/saved/RUN/data/NAME/_data               from before a release
+    ROOT/volumes-pool/saved/RUN/snapshot/data/NAME/_data      from before a release
 
 A tree is one subvolume with all volumes of a home, so that one snapshot covers them.  While the
 pool is not mounted the links lead nowhere, and the engine starts no container with them.

@@ -22,7 +22,7 @@ from swarmd.model.node import PoolState
 from swarmd.model.spec import SECOND
 from swarmd.model.storage.mirror import Mirror
 from swarmd.model.storage.operation import Action, Operation, Phase
-from swarmd.model.storage.pool import PARTIAL_SUFFIX, SAVED, SNAPSHOTS
+from swarmd.model.storage.pool import SAVED, SNAPSHOTS
 from swarmd.peers import methods
 from swarmd.peers.pool import ConnectionPool
 from swarmd.ports import Connection, Seconds
@@ -218,11 +218,11 @@ class MirrorKeeper:
         if self.saves is None:
             return
         used = {run for op in self._operations for run in (op.run, op.snapshot)}
-        idle = [name for name in names if name.removesuffix(PARTIAL_SUFFIX) not in used]
+        idle = [name for name in names if name not in used]
         is_full = self.pool_state is PoolState.FULL
         obsolete = [name for name in idle if name not in self.saves]
         for name in obsolete or [run for run in self.saves if is_full and run in idle][:1]:
-            await pool.port.delete(pool.locate_save(name))
+            await pool.port.delete(f"{pool.path}/{SAVED}/{name}")
             if is_full:
                 log.warning("the pool is full, and gives up data from before a release")
                 await pool.port.reclaim(pool.path)

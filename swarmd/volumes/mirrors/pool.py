@@ -80,7 +80,7 @@ class LocalPool:
 
     def locate_save(self, run: str) -> str:
         """The path of the snapshot that an operation has taken before a release."""
-        return f"{self.path}/{SAVED}/{run}"
+        return f"{self.path}/{SAVED}/{run}/snapshot"
 
     async def list_snapshots(self, subject: str) -> list[Snapshot]:
         """List a slot's complete snapshots, oldest first.

@@ -3,6 +3,8 @@
 Every function raises SwarmError or OSError.
 """
 
+import posixpath
+
 from msgspec.structs import replace
 
 from swarmd.errors import PreconditionError
@@ -37,6 +39,7 @@ async def save_in_pool(ports: Ports, save: Operation, progress: Progress) -> Non
         return
     if is_live:
         await local.check_room(f"{pool.path}/", await local.size(save))
+        await pool.port.create_tree(posixpath.dirname(path))
         await pool.port.create_tree(f"{path}/{SUBVOLUME}")
     for volume in volumes:
         copy = make_volume_path(f"{path}/{SUBVOLUME}", volume.name)

@@ -114,6 +114,7 @@ def blog(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch) -> Iterato
     for machine in swarm.world.machines:
         machine.engine.has_pool = "mirror" in means or "pool" in means
         machine.engine.missed_events = 0
+        machine.engine.images.update(("app:2", "app:3"))
     try:
         swarm.loop.run_until_complete(swarm.found())
         with terminal(swarm) as user:
