@@ -66,10 +66,10 @@ def check_away_page(shop: Shop) -> None:
             is_decent = b"<h1>Back soon</h1>" in page.read()
             return page.status, page.headers["Content-Type"], page.headers["Retry-After"], is_decent
 
-    run(shop, "stop", "-p", "shop", "web")
+    run(shop, "-p", "shop", "stop", "web")
     with outside(shop.swarm) as thread:
         assert thread.submit(visit).result() == (503, "text/html", "15", True)
-    run(shop, "start", "-p", "shop", "web")
+    run(shop, "-p", "shop", "start", "web")
 
 
 def test_one_command_undoes_a_dropped_table(hosts: RealSwarm, tmp_path: Path) -> None:
