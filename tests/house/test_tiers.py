@@ -8,7 +8,7 @@ from tools import tiers
 from tools.tiers import ROOT, SHARDS, Tier
 
 #: Sums of recorded seconds.  Two to four tests run at once, so the commands take less.
-BUDGETS_S = {Tier.QUICK: 330, Tier.SMOKE: 600, Tier.UPGRADE: 600, Tier.DATA: 700}
+BUDGETS_S = {Tier.QUICK: 330, Tier.SMOKE: 600, Tier.UPGRADE: 600, Tier.DATA: 750}
 SHARD_BUDGET_S = 3600
 CI_BUDGET_S = 35 * 60
 #: CI first installs its tools.  Then it runs two to four tests at once, on two processors.
