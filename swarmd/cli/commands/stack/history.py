@@ -160,7 +160,9 @@ def rollback(session: Session, args: list[str], /, **flags: Any) -> int:
     return 0
 
 
-def _follow_undo(client: Client, stack: str, answer: Any, flags: Mapping[str, Any], *, is_brief: bool) -> None:
+def _follow_undo(
+    client: Client, stack: str, answer: Any, flags: Mapping[str, Any], *, is_brief: bool
+) -> None:
     if flags["detach"]:
         click.echo(GOES_ON)
         return
