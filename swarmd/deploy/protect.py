@@ -50,7 +50,12 @@ def apply_protection(
             progress(f"Moving {home.title}")
             _check(home, _run_operation(client, home, Action="move", Node=node))
     client.post(_locate(stack), msgspec.to_builtins(plan.settings))
-    return _await_copies(client, stack, progress)
+    requested = set[tuple[str, str]]()
+    for home in _await_copies(client, stack, progress, requested).homes:
+        if home.slot in plan.backups and (home.slot, "backup") not in requested:
+            progress(f"{home.title}: making a backup")
+            _check(home, _run_operation(client, home, Action="backup"))
+    return _await_copies(client, stack, progress, requested)
 
 
 def end_protection(client: Client, stack: str) -> Status:
@@ -72,9 +77,11 @@ def _create_repository(client: Client, stack: str, options: Options) -> None:
     client.post("/swarm/update", spec, {"version": str(swarm["Version"]["Index"])})
 
 
-def _await_copies(client: Client, stack: str, progress: _Progress) -> Status:
+def _await_copies(
+    client: Client, stack: str, progress: _Progress, requested: set[tuple[str, str]]
+) -> Status:
+    """Each operation is requested once, and added to `requested` by its slot and action."""
     deadline, shown = Deadline(_STALL_TIMEOUT_S), set[str]()
-    requested = set[tuple[str, str]]()
     statuses = poll(
         lambda: fetch_status(client, stack), interval_s=_POLL_INTERVAL_S, advice=_GOES_ON
     )

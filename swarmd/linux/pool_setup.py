@@ -78,6 +78,15 @@ def create_on_device(engine_root: Path, device: Path) -> None:
         undo.pop_all()
 
 
+def _check_kernel(*, needs_loop: bool) -> None:
+    with contextlib.suppress(ProgramError):  # it may be built in
+        _run("modprobe", "btrfs")
+    if "btrfs" not in Path("/proc/filesystems").read_text().split():
+        raise PreconditionError("its kernel lacks btrfs: install that module")
+    if needs_loop and not Path("/dev/loop-control").exists():
+        raise PreconditionError("it has no loop devices: name a disk with --pool-device")
+
+
 class HostPoolMaker:
     """See `ports.pool.PoolMaker`."""
 
@@ -92,6 +101,7 @@ class HostPoolMaker:
     def _check(self, engine_root: Path, device: str) -> int:
         with self._lock:
             _check_absent(engine_root)
+        _check_kernel(needs_loop=not device)
         if not device:
             return 0
         _check_device(Path(device))

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from swarmd.dispatcher.control.slots import new_task
 from swarmd.errors import PreconditionError
 from swarmd.model import container_options as options
+from swarmd.model.capabilities import capabilities
 from swarmd.model.dependencies import dependencies
 from swarmd.model.features import PROTECTION_LEVEL
 from swarmd.model.ids import NetworkID, ServiceID, id_from
@@ -43,6 +44,9 @@ from swarmd.wire.container import hostname_of
 #: On a trial's service: the name of the service that it copies.
 _ORIGIN_LABEL = "io.swarmd.trial-of"
 _KEPT_OPTIONS = (options.READY, options.COMMAND_SECRETS, options.SHM_SIZE, options.RUNTIME)
+_HOST_CAPABILITIES = capabilities(
+    ("SYS_ADMIN", "SYS_BOOT", "SYS_MODULE", "SYS_RAWIO", "SYS_TIME", "DAC_READ_SEARCH")
+)
 #: An application may exit until its database answers.
 _RESTARTS = RestartPolicy(condition=RestartCondition.ANY, delay=10 * SECOND, max_attempts=3)
 #: A server that cannot read its files exits within this time.
@@ -129,6 +133,11 @@ def _isolate(
         container,
         labels={key: text for key, text in container.labels.items() if key in _KEPT_OPTIONS},
         mounts=tuple(mount for mount in container.mounts if _is_own(trial, mount)),
+        capability_add=tuple(
+            name
+            for name in capabilities(container.capability_add)
+            if name not in ("ALL", *_HOST_CAPABILITIES)
+        ),
         # Some programs file their data under it.
         hostname=hostname_of(task, origin, view.nodes()[trial.node_id]),
     )
@@ -184,15 +193,13 @@ def judge(view: View, trial: Operation, owner: Service, now: Timestamp) -> Verdi
     prefix = f"{view.spec(owner).labels.get(NAMESPACE_LABEL)}_"
     if members.isdisjoint(copies):
         raise PreconditionError("none of its services is a server that could be started")
-    waiting, warnings, unchecked, started_at = list[str](), [], [], trial.since
+    waiting, warnings, started_at = list[str](), [], trial.since
     for name in sorted(copies, key=lambda name: (name not in members, name)):
         short, tasks = name.removeprefix(prefix), view.tasks_of(copies[name].id).values()
         ready = next((task for task in tasks if task.is_wanted and task.is_ready), None)
         if ready and now - ready.running_at >= _STEADY_TIME:
             if name in members:
                 started_at = max(started_at, ready.running_at)
-            if not _has_check(view.spec(copies[name])):
-                unchecked.append(short)
             continue
         is_late = now - trial.since > _START_TIMEOUT
         if name not in members and not waiting:
@@ -200,12 +207,30 @@ def judge(view: View, trial: Operation, owner: Service, now: Timestamp) -> Verdi
         if not (failure := _describe_failure(view, copies[name], is_late=is_late)):
             waiting.append(short)
         elif name in members:
-            raise PreconditionError(f"{short} {failure}")
+            raise PreconditionError(f"{short}{_describe_withheld(view, name, copies)} {failure}")
         else:
             warnings.append(f"{short} may need what a trial withholds, and {failure}")
-    if unchecked:
-        warnings.append(f"A healthcheck of {', '.join(unchecked)} would show more than a start.")
+    warnings += _describe_gaps(view, members, copies)
     return Verdict(f"watching {', '.join(waiting)}" if waiting else "", tuple(warnings))
+
+
+def _describe_gaps(view: View, members: set[str], copies: Mapping[str, Service]) -> Iterator[str]:
+    """Say what the trial has not shown of the services with data."""
+    for spec in map(view.spec, filter(None, map(view.service_named, sorted(members)))):
+        if spec.name not in copies:
+            yield f"{short_name(spec)} was not started: it is a one-shot, or uses another's network."
+        elif not _has_check(spec):
+            yield f"A healthcheck of {short_name(spec)} would show more than a start."
+
+
+def _describe_withheld(view: View, name: str, copies: Mapping[str, Service]) -> str:
+    """A clause on the services and mounts without which a good copy may fail."""
+    if (origin := view.service_named(name)) is None:
+        return ""
+    spec, kept = view.spec(origin), {mount.target for mount in view.spec(copies[name]).mounts}
+    lacking = [other for other in dependencies(spec) if other not in copies]
+    lacking += [mount.target for mount in spec.mounts if mount.target not in kept]
+    return f", which had to do without {', '.join(lacking)}," if lacking else ""
 
 
 def _has_check(spec: ServiceSpec) -> bool:

@@ -69,7 +69,6 @@ class ProtectionHandlers:
             probe = repository_of(view, self._ports.crypto, _PROBE)
         elif options.location:
             await self._check_unused(options)
-            probe = _locate(options, _PROBE, is_new=True)
         hosts = await self._survey(view, homes, options, probe)
         sizes = {
             home.subject: sum(hosts[home.node.id].sizes.get(name, 0) for name in home.volumes)
@@ -78,14 +77,15 @@ class ProtectionHandlers:
         return respond.json(Planner(view, stack, options, Survey(hosts, sizes)).plan(homes))
 
     async def _create_repository(self, request: Request) -> Response:
-        """Only once it exists can the nodes tell whether their directory is the same one."""
+        """The nodes get new keys only now that the user has agreed."""
         view = self._view()
         options, homes = _read_options(view, request), list_homes(view, request.params["id"])
         if not options.location:
             raise BadRequestError("name a Location")
         await self._check_unused(options)
+        await self._survey(view, homes, options, _locate(options, _PROBE, is_new=True))
         await self._ports.archive.open(_locate(options, "", is_new=True), creates=True)
-        if options.location.startswith("/"):
+        if options.location.startswith("/"):  # only its files show whether all have the same one
             await self._survey(view, homes, options, _locate(options, _PROBE, is_new=False))
         return respond.empty()
 
@@ -164,7 +164,7 @@ def _read_options(view: View, request: Request) -> Options:
             f"the swarm keeps the backups of all its projects at {location_of(view)}: leave out "
             "--backup-to"
         )
-    if options.pool_bytes < 0:
+    if options.pool_bytes and options.pool_bytes < 0:
         raise BadRequestError("a pool's size cannot be negative")
     devices = {find_node(view, name).id: device for name, device in options.devices.items()}
     return replace(options, location=location, devices=devices)

@@ -11,6 +11,8 @@ from swarmd.model.storage.volumes import DUMP_COVERS, volumes
 
 #: The value of `DUMP_COVERS` for a dump that holds only a part of a volume.
 COVERS_NONE = "none"
+#: Many files mount them without `:ro`.
+_TIME_ZONE_FILES = ("/etc/localtime", "/etc/timezone")
 
 
 def list_data_mounts(spec: ServiceSpec) -> list[Mount]:
@@ -20,6 +22,7 @@ def list_data_mounts(spec: ServiceSpec) -> list[Mount]:
         for mount in spec.mounts
         if mount.type in ("bind", "volume")
         and not (mount.read_only or mount.source.endswith(".sock"))
+        and mount.source not in _TIME_ZONE_FILES
     ]
 
 

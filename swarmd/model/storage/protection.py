@@ -103,8 +103,8 @@ class Options(_Message, frozen=True, kw_only=True):
     #: for the swarm's first repository: where, and the text of its secret
     location: str = ""
     credentials: str = ""
-    #: of each new pool's file; 0 lets the plan choose
-    pool_bytes: int = 0
+    #: of each new pool's file; None lets the plan choose, and with 0 it makes none
+    pool_bytes: int | None = None
     #: by node: the empty device that is to become its pool
     devices: Mapping[str, str] = {}
 
@@ -136,6 +136,8 @@ class Plan(_Message, frozen=True, kw_only=True):
     #: slot → node
     moves: Mapping[str, str] = {}
     settings: Settings = Settings()
+    #: the slots whose last backup, if any, may be of other data or long ago
+    backups: Sequence[str] = ()
 
 
 class HomeStatus(_Message, frozen=True, kw_only=True):

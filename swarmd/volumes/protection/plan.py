@@ -8,10 +8,12 @@ from swarmd.errors import PreconditionError
 from swarmd.lib.golang import size_text
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Node
-from swarmd.model.settings import BACKUP, BACKUP_COMMAND, BACKUP_MODE, home_label
+from swarmd.model.settings import BACKUP, home_label
+from swarmd.model.storage.operation import Mode
 from swarmd.model.storage.protection import NewPool, Options, Plan, Settings, format_policy
 from swarmd.model.storage.volumes import FAILOVER_MAX_LOSS, MIRROR
 from swarmd.ports.meters import DiskSpace
+from swarmd.store.losses import find_last_backup
 from swarmd.store.marks import MANAGING
 from swarmd.store.view import View
 from swarmd.volumes.hosts import HostFacts
@@ -26,6 +28,7 @@ from swarmd.volumes.protection.homes import (
     name_homes,
 )
 from swarmd.volumes.repository import location_of
+from swarmd.volumes.requests import backup_mode
 from swarmd.volumes.slots import assume_moved, refusal
 
 _GIB = 1 << 30
@@ -92,8 +95,8 @@ class Planner:
         pools = [self._plan_pool(n) for n in nodes.values() if not self._survey.hosts[n.id].pool]
         pools.sort(key=lambda pool: pool.hostname)
         is_first = bool(self._location) and not location_of(self._view)
-        lines = [f"Create the swarm's repository for backups at {self._location}."]
-        lines = [*(lines if is_first else ()), *_describe_pools(pools)]
+        lines = list(_describe_repository(self._location)) if is_first else []
+        lines += _describe_pools(pools)
         costs = [cost for unit in units for cost in self._describe_costs(unit)]
         if any(not pool.device for pool in pools):
             costs.append(
@@ -107,6 +110,7 @@ class Planner:
             pools=pools,
             moves={home.subject: unit.node.id for unit in units for home in _list_moved(unit)},
             settings=self._collect_settings(units),
+            backups=[unit.homes[0].subject for unit in units if self._needs_backup(unit)],
         )
 
     def _form_units(self, homes: Sequence[Home]) -> Iterator[_Unit]:
@@ -114,7 +118,7 @@ class Planner:
         while waiting:
             unit = self._place([waiting.pop(0)])
             if unit.problem:
-                raise PreconditionError(unit.problem)
+                raise PreconditionError(f"{unit.problem} (--pool-size 0 does without new pools)")
             for home in list(waiting):
                 if can_join(self._view, unit.homes, home):
                     joined = self._place([*unit.homes, home])
@@ -131,16 +135,21 @@ class Planner:
             return _Unit(homes, homes[0].node, (), "no node can run them all")
         node = max(places, key=lambda n: self._measure([h for h in homes if h.node.id == n.id]))
         others = [other for other in places if other.id != node.id]
+        if self._options.pool_bytes == 0:
+            others = list(filter(self._needs_no_file, others)) if self._needs_no_file(node) else []
         if not others:
             return _Unit(homes, node, ())
-        hosts, size = self._survey.hosts, self._count_new(homes)
-        others.sort(key=lambda n: not (hosts[n.id].pool or n.id in self._options.devices))
+        size = self._count_new(homes)
+        others.sort(key=lambda other: not self._needs_no_file(other))
         fitting = [other for other in others if not self._check_room(other, size, 0)]
         arriving = self._measure([home for home in homes if home.node.id != node.id])
         problem = self._check_room(node, size, arriving)
         if not (problem or fitting):
             problem = self._check_room(others[0], size, 0)
         return _Unit(homes, node, [node, *fitting][:_POOLS_PER_UNIT], problem)
+
+    def _needs_no_file(self, node: Node) -> bool:
+        return bool(self._survey.hosts[node.id].pool) or node.id in self._options.devices
 
     def _can_run_all(self, homes: Sequence[Home], node: Node) -> bool:
         """Each may fit the node alone, but not beside the others."""
@@ -173,10 +182,10 @@ class Planner:
             remedy = "run `sudo swarmd volume pool grow` there"
         elif node.id in self._options.devices:
             room, remedy = facts.device_bytes, "name a larger device"
-        elif 0 < self._options.pool_bytes < max(needed, _GIB):
+        elif self._options.pool_bytes and self._options.pool_bytes < max(needed, _GIB):
             return f"a pool needs {size_text(max(needed, _GIB))} for this data: raise --pool-size"
         else:
-            needed = max(needed, _GIB, self._options.pool_bytes)
+            needed = max(needed, _GIB, self._options.pool_bytes or 0)
             room = max(_count_free(facts.disk) - _DISK_RESERVE_BYTES - arriving, 0)
             remedy = f"free some space, or give it an empty disk with --pool-device {name}=DEVICE"
         if room >= needed:
@@ -202,6 +211,13 @@ class Planner:
         # A host that is drained or down today must not end what an earlier run has set.
         labels = self._view.spec(unit.homes[0].owner).labels
         return policy | {key for key in (MIRROR, FAILOVER_MAX_LOSS) if labels.get(key)}
+
+    def _needs_backup(self, unit: _Unit) -> bool:
+        """A service that was created since its last backup may have new volumes."""
+        owner = unit.homes[0].owner
+        last = find_last_backup(self._view, (owner.name, unit.homes[0].slot))
+        is_current = last and last.at > owner.meta.created_at and not unit.homes[1:]
+        return bool(self._location) and not (is_current and BACKUP in self._view.spec(owner).labels)
 
     def _collect_settings(self, units: Sequence[_Unit]) -> Settings:
         """A service without data gets all that any unit has, for the day when it has some."""
@@ -239,13 +255,19 @@ class Planner:
             yield f"There is a short stop of {title} {count} as the data enters the pool."
         if FAILOVER_MAX_LOSS in policy - labels.keys():
             yield f"While most managers are unreachable, {title} will stop, so as never to run twice."
-        has_own_way = not labels.keys().isdisjoint((BACKUP, BACKUP_COMMAND, BACKUP_MODE))
-        if BACKUP in policy and MIRROR not in policy and not has_own_way:
-            yield f"Without a mirror, each backup stops {title} while it copies."
+        is_stopped = backup_mode(self._view, unit.homes[0].owner) is Mode.STOPPED
+        if self._needs_backup(unit) and MIRROR not in policy and is_stopped:
+            yield f"Without a mirror, each backup stops {title} while it copies: daily, and before each new image."
 
 
 def _list_moved(unit: _Unit) -> list[Home]:
     return [home for home in unit.homes if home.node.id != unit.node.id]
+
+
+def _describe_repository(location: str) -> Iterator[str]:
+    yield f"Create the swarm's repository for backups at {location}."
+    if location.startswith("s3:"):
+        yield "Give the hosts the key in $AWS_ACCESS_KEY_ID, which should open only that bucket."
 
 
 def _describe_pools(pools: Sequence[NewPool]) -> Iterator[str]:

@@ -116,7 +116,10 @@ def test_one_host_gets_backups_and_more_hosts_get_the_rest(one_host: Blog) -> No
 def test_a_hosts_folder_is_named_and_costs_the_others_nothing(one_host: Blog) -> None:
     blog = one_host
     blog.grow()
-    blog.deploy(web=WEB | {"volumes": ["files:/files", "/srv/scans:/scans"]})
+    blog.deploy(
+        db=DB | {"volumes": [*DB["volumes"], "/etc/localtime:/etc/localtime"]},
+        web=WEB | {"volumes": ["files:/files", "/srv/scans:/scans"]},
+    )
     said = blog.run("swarmd protect -y")
     assert "another host starts db after" in said
     assert "/scans of web (/srv/scans) has no copy" in said
@@ -146,6 +149,8 @@ def test_each_refusal_comes_before_any_change(blog: Blog, monkeypatch: pytest.Mo
     assert not any(machine.engine.has_pool for machine in blog.world.machines)
     assert not blog.view.secrets()
     assert not list(blog.folder.glob("swarmd/backups-*"))
+    assert "since the last backup" in blog.run(f"{PROTECT} --pool-size 0")
+    assert not any(machine.engine.has_pool for machine in blog.world.machines)
 
 
 def test_an_interrupted_run_is_finished_by_the_next(
@@ -196,3 +201,16 @@ def test_the_password_file_rebuilds_the_only_host(
     (file,) = blog.folder.glob("swarmd/backups-*.env")
     blog.user.follow(new, outcome, LOCATION=PROTECT.split()[-1], FILE=str(file))
     assert "a row" in new.engine.directories[new.engine.locate("blog_data")]
+
+
+def test_an_earlier_backup_does_not_pass_for_the_first(one_host: Blog) -> None:
+    blog = one_host
+    blog.up(db=DB, web=WEB)
+    blog.run(PROTECT)
+    blog.run("swarmd protect --off -y")
+    blog.write("db", "data", "a later row")
+    blog.run("swarmd protect -y")
+    assert "a later row" in str(blog.world.storage.contents)
+    blog.run("swarmd down --volumes")
+    blog.run(UP)
+    assert "--allow-empty" in blog.run("swarmd protect -y", 1)

@@ -8,7 +8,10 @@ from tests.unit.protection.conftest import DB, PROTECT, WEB, Blog
 
 pytestmark = [pytest.mark.slow, pytest.mark.data]
 
-PROXY = {"volumes": ["/var/run/docker.sock:/var/run/docker.sock:ro", "/etc/ssl:/etc/ssl:ro"]}
+PROXY = {
+    "cap_add": ["SYS_TIME"],
+    "volumes": ["/var/run/docker.sock:/var/run/docker.sock:ro", "/etc/ssl:/etc/ssl:ro"],
+}
 
 
 def begin_trial(blog: Blog) -> None:
@@ -52,6 +55,7 @@ def test_it_has_only_its_clones_and_its_network(blog: Blog) -> None:
             "-incoming-" in mount.source for mount in spec.task_template.container_spec.mounts
         )
         assert not spec.ports
+        assert not spec.task_template.container_spec.capability_add
         assert "swarmd.route" not in spec.labels
     blog.run("swarmd volume cancel db")
     check_nothing_is_left(blog)

@@ -46,7 +46,9 @@ def _print_section(heading: str, lines: Sequence[str]) -> None:
     help='Where the swarm is to keep backups, if it has no place yet ("s3:URL", "sftp:HOST:/DIR", "/DIR")',
 )
 @click.option(
-    "--pool-size", type=Parsed("bytes", size_bytes), help='Size of each new pool\'s file ("50G")'
+    "--pool-size",
+    type=Parsed("bytes", size_bytes),
+    help='Size of each new pool\'s file ("50G"); with 0, none is made',
 )
 @click.option(
     "--pool-device", multiple=True, help='Format an empty device as a pool ("host1=/dev/sdb")'
@@ -91,7 +93,7 @@ def _turn_on(client: Client, stack: str, flags: Mapping[str, Any]) -> None:
     options = Options(
         location=location,
         credentials=_make_credentials(file, location) if is_first else "",
-        pool_bytes=flags["pool_size"] or 0,
+        pool_bytes=flags["pool_size"],
         devices=dict(map(_parse_device, flags["pool_device"])),
     )
     plan = steps.plan_protection(client, stack, options)
