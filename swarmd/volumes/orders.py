@@ -132,7 +132,7 @@ def accepted(view: View, node_id: str, report: Report, now: Timestamp) -> Sequen
         return ()
     if report.error:
         reason = f"on {name_of(node)}: {one_line(report.error)}"[:_MAX_PROBLEM_CHARS]
-        if report.has_found_damage and operation.check_part:
+        if report.has_found_damage and (operation.check_part or operation.snapshot):
             operation = msgspec.structs.replace(operation, has_found_damage=True)
         if report.is_interrupted or _has_lost_task(view, operation):
             return retry_or_fail(view, operation, reason, now)

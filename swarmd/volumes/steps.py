@@ -15,10 +15,11 @@ from collections.abc import (
 import msgspec
 
 from swarmd.errors import DamagedRepositoryError, NotInBackupError, PreconditionError, WireError
+from swarmd.model.cluster import HOUR
 from swarmd.model.storage.coverage import COVERS_NONE
 from swarmd.model.storage.folders import STORE_SUFFIX, is_store
 from swarmd.model.storage.operation import CHECK_PARTS, Action, Backup, Mode, Operation, Phase
-from swarmd.model.storage.saves import KEPT_SAVES
+from swarmd.model.storage.saves import KEPT_DAYS
 from swarmd.model.storage.volumes import DUMP_COVERS
 from swarmd.ports import Seconds
 from swarmd.ports.bundle import Ports
@@ -52,8 +53,8 @@ _SHORT_COPY_S: Seconds = 30.0
 _MAX_COPIES = 3
 #: An import checks the room again after so many bytes: its client may not know its size.
 _ROOM_CHECK_BYTES = 8 << 20
-#: Without a schedule, only backups with this tag are pruned.  Some are of saves that have failed.
-_RELEASE_TAG, _KEPT_RELEASES = "release", 2 * KEPT_SAVES
+#: Without a schedule, only backups with this tag are pruned.
+_RELEASE_TAG = "release"
 
 
 class Step:
@@ -89,8 +90,7 @@ class Step:
         if operation.phase is Phase.SWITCHING:
             self.update(kept=await self._local.switch(operation))
         elif operation.stays_on_node:
-            work = restore_from_pool if operation.snapshot else save_in_pool
-            self.update(warnings=await work(self._ports, operation, self._track_progress()) or ())
+            await self._use_pool()
         elif operation.action is Action.IMPORT:
             await self._import_archive()
         elif operation.action is Action.EXPORT:
@@ -107,6 +107,17 @@ class Step:
             await self._load_dump(order)
         else:
             await self._restore(order)
+
+    async def _use_pool(self) -> None:
+        operation, progress = self._operation, self._track_progress()
+        if not operation.snapshot:
+            await save_in_pool(self._ports, operation, progress)
+            return
+        try:
+            self.update(warnings=await restore_from_pool(self._ports, operation, progress))
+        except NotInBackupError:
+            self.update(has_found_damage=True)
+            raise
 
     def _make_dump_command(self, order: Order) -> Command:
         if not order.command:
@@ -278,8 +289,8 @@ class Step:
         if self._operation.check_part:  # first, since a prune can make damage worse
             await self._check(repository, snapshots)
         if self._operation.is_check_only:
-            own = [s.id for s in snapshots if s.host == host and _RELEASE_TAG in s.tags]
-            if old := own[:-_KEPT_RELEASES]:
+            own = [s for s in snapshots if s.host == host and _RELEASE_TAG in s.tags]
+            if old := [s.id for s in own if own[-1].at - s.at > (KEPT_DAYS + 1) * 24 * HOUR]:
                 rest = [snapshot for snapshot in snapshots if snapshot.id not in old]
                 await self._archive.delete(repository, [*old, *find_fragments(rest, host)])
             return

@@ -372,9 +372,10 @@ class _Check:
             self._refuse("change more of a node than its availability", UserRole.ADMINISTER)
 
     def _operation(self, operation: Operation) -> None:
-        service = self._before.service_named(operation.service)
+        view = self._after if operation.is_undo else self._before  # it may bring the service back
+        service = view.service_named(operation.service)
         if service is not None:
-            self._deploys(Kind.SERVICE, self._before.spec(service))
+            self._deploys(Kind.SERVICE, view.spec(service))
         if operation.is_unmounted:
             volume = operation.volumes[0].name
             self._check_unmounted_volume(f"the {operation.title}", operation.service, volume)

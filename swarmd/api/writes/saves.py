@@ -19,6 +19,7 @@ from swarmd.model.storage.operation import Action, Mode, Operation, Phase, opera
 from swarmd.model.storage.saves import KEPT_DAYS, KEPT_SAVES, Save, SavedHome, StackData, UndoState
 from swarmd.model.storage.stamps import Condition
 from swarmd.ports import Timestamp
+from swarmd.stacks.content import revisions
 from swarmd.stacks.saves import list_members, wake_services
 from swarmd.store.entry import Change, PutOperation
 from swarmd.store.losses import find_last_backup
@@ -94,9 +95,19 @@ def _advance_save(
     elif is_open:
         return [*changes, *put_data(view, stack, replace(data, pending=save))]
     else:
-        saves = (*data.saves, replace(save, held={})) if save.homes else data.saves
-        data = replace(data, pending=None, saves=saves[-KEPT_SAVES:])
+        save = replace(save, held={}, release=revisions(view, stack)[-1].number)
+        data = replace(
+            data, pending=None, saves=_add_save(data, save) if save.homes else data.saves
+        )
     return [*wake_services(view, stack, now), *put_data(view, stack, data)]
+
+
+def _add_save(data: StackData, new: Save) -> tuple[Save, ...]:
+    """The first save of the last day stays: attempts at a fix must not push out the good data."""
+    saves = [*data.saves, new]
+    if len(saves) > KEPT_SAVES:
+        del saves[1 if new.since - saves[0].since < 24 * HOUR else 0]
+    return tuple(saves)
 
 
 def _choose_operation(

@@ -20,7 +20,15 @@ from swarmd.model.service import Order
 from swarmd.model.settings import is_one_off
 from swarmd.model.storage.homes import volumes_of
 from swarmd.model.storage.operation import Action, Operation, Phase
-from swarmd.model.storage.saves import KEPT_DAYS, KEPT_SAVES, Save, SavedHome, Undo, UndoState
+from swarmd.model.storage.saves import (
+    KEPT_DAYS,
+    KEPT_SAVES,
+    Save,
+    SavedHome,
+    StackData,
+    Undo,
+    UndoState,
+)
 from swarmd.model.task import Task
 from swarmd.ports import Timestamp
 from swarmd.stacks.content import AUTOMATIC_ROLLBACK, find_revision, forked
@@ -53,11 +61,21 @@ def find_save(view: View, stack: str, revision: int = 0) -> Save:
             f"stack {stack} has no data from before a release. A protected project keeps that of its "
             f"last {KEPT_SAVES} for {KEPT_DAYS} days. For backups, see `swarmd volume backups`"
         )
+    numbers = ", ".join(str(save.revision) for save in data.saves)
+    if not revision and _has_unsaved_release(view, stack, data.saves[-1]):
+        raise PreconditionError(
+            f"nothing was saved before the last release: to go further back, name one of {numbers}"
+        )
     for save in reversed(data.saves):
         if revision in (0, save.revision):
             return save
-    numbers = ", ".join(str(save.revision) for save in data.saves)
     raise PreconditionError(f"the data of revision {revision} is not saved: name one of {numbers}")
+
+
+def _has_unsaved_release(view: View, stack: str, last: Save) -> bool:
+    contents = (list_versions(view, stack, number) for number in (last.revision, last.release))
+    images = {stored.spec.image for content in contents for stored in content.values()}
+    return any(view.spec(service).image not in images for service in list_members(view, stack))
 
 
 class UndoDecision(RollbackDecision):
@@ -100,7 +118,7 @@ class UndoDecision(RollbackDecision):
         restore = queued(view, Action.RESTORE, home.service, home.slot, run, self._write.now)
         restore = replace(restore, is_requested=True, revision=self._target.number)
         self._check_home(home, restore)
-        problem = "it is in the swarm's former repository"
+        problem = "its snapshot is gone" if home.node_id else "it is in a former repository"
         if home.snapshot:
             from_pool = replace(restore, snapshot=home.snapshot, node_id=home.node_id)
             try:
@@ -116,7 +134,7 @@ class UndoDecision(RollbackDecision):
                 f"the saved data of {restore.subject} is out of reach: {problem}. Correct that, or "
                 f"choose from `swarmd volume backups {restore.subject}`"
             )
-        if home.snapshot:
+        if home.node_id:
             self.warnings.append(f"an earlier backup takes the place of the snapshot: {problem}")
         planned(view, restore := replace(restore, backup=home.backup))
         return restore
@@ -140,6 +158,9 @@ class UndoDecision(RollbackDecision):
     def _describe_gaps(self, save: Save) -> Iterator[str]:
         view, stack = self._view, self._target.stack
         members, saved = list_members(view, stack), {(h.service, h.slot) for h in save.homes}
+        numbers = (other.revision for other in find_data(view, stack).saves)
+        if earlier := ", ".join(str(number) for number in numbers if number < save.revision):
+            yield f"if an earlier release did the damage, name one of the revisions {earlier}"
         if self.restored[1:]:
             yield "the homes were not saved at one instant, so their data may not agree"
         for service, slot, _ in bound_slots(view):
@@ -164,7 +185,7 @@ def _list_live_tasks(view: View, stack: str) -> Iterator[Task]:
 def advance_undo(view: View, stack: str, undo: Undo, now: Timestamp) -> Sequence[Change]:
     """Note the restores that have ended, and after the last one start the stack."""
     write, data = Transaction(view, now), find_data(view, stack)
-    undo = _note_restores(view, undo)
+    data, undo = _forget_lost_snapshots(view, data, undo), _note_restores(view, undo)
     for restore in (view.operations()[key] for key in undo.restores if undo.problem):
         if restore.phase is not Phase.SWITCHING:
             write.add(failed(view, restore, "another home of its stack cannot be restored", now))
@@ -180,6 +201,18 @@ def advance_undo(view: View, stack: str, undo: Undo, now: Timestamp) -> Sequence
         write.add(resume_services(write.view, stack, undo))
     write.add(put_data(write.view, stack, replace(data, undo=undo)))
     return write.changes
+
+
+def _forget_lost_snapshots(view: View, data: StackData, undo: Undo) -> StackData:
+    """Then the next attempt takes a backup, or is refused before it stops anything."""
+    restores = filter(None, map(view.operations().get, undo.restores))
+    lost = {restore.snapshot for restore in restores if restore.has_found_damage}
+
+    def forget(home: SavedHome) -> SavedHome:
+        return replace(home, snapshot="") if home.snapshot in lost else home
+
+    saves = (replace(save, homes=tuple(map(forget, save.homes))) for save in data.saves)
+    return replace(data, saves=tuple(saves))
 
 
 def _note_restores(view: View, undo: Undo) -> Undo:

@@ -190,7 +190,8 @@ class Operation(Record, frozen=True, kw_only=True):
     #: a prune: the part of the repository that it reads first, from 1; 0 before
     #: `features.REPOSITORY_CHECKS_LEVEL`
     check_part: int = 0
-    #: a prune: a check has found damage, and no prune has succeeded since; likewise
+    #: a prune: a check has found damage, and no prune has succeeded since; likewise.
+    #: A restore: its `snapshot` is gone
     has_found_damage: bool = False
     #: a prune: the slot has no schedule, so its backups are checked and all of them stay; likewise
     is_check_only: bool = False

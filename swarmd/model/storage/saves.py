@@ -33,6 +33,8 @@ class Save(Record, frozen=True, kw_only=True):
 
     revision: int
     since: Timestamp
+    #: the newest revision when it was complete
+    release: int = 0
     homes: tuple[SavedHome, ...] = ()
     #: until it is complete: the first version of each service that may not start
     held: Mapping[ServiceID, Version] = {}

@@ -7,7 +7,7 @@ import posixpath
 
 from msgspec.structs import replace
 
-from swarmd.errors import PreconditionError
+from swarmd.errors import NotInBackupError
 from swarmd.model.storage.operation import Mode, Operation, Phase
 from swarmd.model.storage.pool import SUBVOLUME, make_volume_path
 from swarmd.ports.bundle import Ports
@@ -52,16 +52,23 @@ async def restore_from_pool(ports: Ports, undo: Operation, progress: Progress) -
     local, pool, files = LocalVolumes(ports), await LocalPool.open(ports), ports.volume_files
     tree = f"{pool.locate_save(undo.snapshot)}/{SUBVOLUME}"
     if not (saved := await pool.port.list_names(tree)):
-        raise PreconditionError(
-            "the pool has given up the snapshot, as it does when it is full: choose from "
-            f"`swarmd volume backups {undo.subject}`"
+        raise NotInBackupError(
+            "the pool has given up the snapshot, as it does when it is full: another attempt "
+            "offers a backup, if one fits"
         )
     names = [volume.name for volume in undo.volumes]
     # In the pool, the new volumes are clones.
     sources = {n: make_volume_path(tree, n) for n in names if n in saved and not undo.is_pooled}
+    # Such as the volume of a service that the release has removed.
+    present = await ports.engine.list_volumes() if undo.source == undo.node_id else ()
+    sources |= {v.name: v.path for v in present if v.name in names and v.name not in saved}
     size = sum([await files.size(source) for source in sources.values()])
     paths = await local.prepare(undo, size, may_run=undo.task_prefixes)
     for name, path in zip(names, paths, strict=True):
         if name in sources:
             await files.copy(sources[name], path, progress, is_live=False)
-    return tuple(f"Volume {n} did not exist then, and is empty." for n in names if n not in saved)
+    return tuple(
+        f"Volume {n} was not saved, and {'stays as it was' if n in sources else 'is empty'}."
+        for n in names
+        if n not in saved
+    )

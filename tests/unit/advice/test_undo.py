@@ -181,7 +181,7 @@ def test_the_data_can_follow_a_plain_rollback(blog: Blog) -> None:
     blog.release(2)
     blog.run("swarmd stack rollback blog")
     assert blog.misfits.pop() == "app:1"
-    blog.run(f"{UNDO} -y blog")
+    assert "Nothing had to change" not in blog.run(f"{UNDO} -y blog")
     blog.expect(1)
 
 
@@ -190,9 +190,10 @@ def test_saves_are_bounded_and_end_with_the_volumes(blog: Blog) -> None:
         blog.release(version)
     blog.user.wait(10)
     assert len(blog.list_saved()) == KEPT_SAVES
-    assert "name one of 3, 4, 5, 6, 7" in blog.run(f"{UNDO} -y blog 2", 1)
-    blog.run(f"{UNDO} -y blog 3")
-    blog.expect(3, "app:2", "app:3")
+    assert "name one of 1, 4, 5, 6, 7" in blog.run(f"{UNDO} -y blog 2", 1)
+    assert "name one of the revisions 1, 4, 5, 6" in blog.run(f"{UNDO} blog", 1)
+    blog.run(f"{UNDO} -y blog 1")
+    blog.expect(1)
     assert len(blog.list_saved()) == 1
     blog.run("swarmd down --volumes --yes")
     blog.user.wait(90)
@@ -264,6 +265,7 @@ def test_if_one_home_cannot_go_back_none_does(blog: Blog) -> None:
     for path in [path for path in directories if lost.snapshot in path]:
         del directories[path]
     assert "keeps its release and its data" in blog.run(f"{UNDO} -y blog", 1)
+    assert "its snapshot is gone" in blog.run(f"{UNDO} --dry-run blog", 1)
     blog.expect(2, "app:2")
 
 
@@ -347,3 +349,24 @@ def test_a_followed_tag_stops_the_database_once_and_stays_undone(blog: Blog) -> 
     blog.user.wait(70)
     blog.expect(1)
     assert blog.list_running("db")[0].image == old.image
+
+
+def test_the_default_skips_no_release(blog: Blog) -> None:
+    blog.release(2)
+    blog.labels[SAVE_BEFORE_RELEASE] = "no"
+    blog.release(3)
+    assert "nothing was saved before the last release" in blog.run(f"{UNDO} -y blog", 1)
+
+
+@given("pool")
+def test_a_volume_that_the_save_lacks_keeps_its_files(blog: Blog) -> None:
+    worker = {"image": "busybox", "volumes": ["db:/d", "new:/n"]}
+    edit(lambda project: project["services"].update(worker=worker))
+    blog.run(f"{UP} --wait")
+    engine = blog.find_home().engine
+    engine.directories[engine.locate("blog_new")] += ("a file",)
+    blog.release(2)
+    for path in [path for path in engine.directories if re.search("/saved/.*/blog_new/", path)]:
+        del engine.directories[path]
+    assert "blog_new was not saved, and stays" in blog.run(f"{UNDO} -y blog")
+    assert blog.read(volume="blog_new") == ["a file"]

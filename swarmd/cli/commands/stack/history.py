@@ -148,6 +148,8 @@ def rollback(session: Session, args: list[str], /, **flags: Any) -> int:
             click.echo(f"{loss[0].upper()}{loss[1:]}.", err=True)
         else:
             confirm(loss, "roll back", "--yes")
+            if client.get(target, query)["Data"] != planned["Data"]:
+                raise PreconditionError("other writes would go by now: run the command again")
     if flags["dry_run"]:
         return show(printer.word_outcome(planned), is_json=flags["json"])
     answer = client.post(target, query={**query, "to": str(planned["To"])})
@@ -183,7 +185,9 @@ def _follow_undo(
         click.echo(one_line(note))
     services = client.get(path("swarmd", "stacks", stack, "progress"))["Services"]
     started = [service["ID"] for service in services if not service.get("IsStopped")]
-    sent = Deployment(stack=stack, service_ids=started, revision=answer["Revision"])
+    # After a rollback without data, no spec has changed.
+    revision = answer["Revision"] or client.list(path("swarmd", "stacks", stack, "revisions"))[-1]
+    sent = Deployment(stack=stack, service_ids=started, revision=revision)
     wait_for(client, sent, is_quiet=flags["quiet"], is_brief=is_brief)
 
 
