@@ -66,7 +66,9 @@ def drain(blog: Blog) -> None:
 
 def protect(blog: Blog) -> None:
     blog.follow("Protect it")
+    blog.check_content()
     blog.address = blog.floating_address
+    blog.swarm.awaited("a host holds the address", lambda: blog.request("/readme.html", "-m5"))
     await_fences(blog, 1)
 
 

@@ -16,6 +16,7 @@ from swarmd.cli.help.headings import COMMAND_HEADINGS, OPTION_HEADINGS
 from swarmd.cli.help.page import DURATION_NOTE, group_commands, group_options, list_examples
 from swarmd.cli.main import root
 from swarmd.model.settings import check_settings
+from tests.guide import GUIDE
 
 MAX_ENTRIES_WITHOUT_HEADING = 16
 #: These can lose data or the quorum.
@@ -130,3 +131,18 @@ def test_help_and_commands_do_not_import_each_other(cli, args, unneeded):
     argv = [sys.executable, "-c", code, "-H", cli.canned.host, *args.split()]
     modules = subprocess.check_output(argv, text=True).splitlines()[-1].split()
     assert [name for name in modules if name.startswith(unneeded)] == []
+
+
+@pytest.mark.parametrize(
+    "page",
+    [GUIDE.parents[1] / "README.md", *sorted(GUIDE.glob("*.md"))],
+    ids=lambda page: page.name,
+)
+def test_the_commands_of_the_guide_parse_also_those_in_its_sentences(cli, monkeypatch, page):
+    monkeypatch.setattr(Command, "invoke", lambda *_: None)
+    commands = re.findall(r"(?m)(?:`|^    (?:\$ |host\d# )?)swarmd ([^`\n]+)", page.read_text())
+    assert commands
+    for command in commands:
+        assert cli(*shlex.split(re.sub(r" > [\w.]+$", "", command), comments=True)).code == 0, (
+            command
+        )
