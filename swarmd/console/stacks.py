@@ -72,6 +72,12 @@ class StackRollback(StackChange, frozen=True, kw_only=True):
     """A return to an earlier revision."""
 
     to: int
+    with_data: bool = False
+
+    @property
+    def query(self) -> dict[str, str]:
+        """For the API."""
+        return {"to": str(self.to), **({"with-data": "1"} if self.with_data else {})}
 
 
 async def _run_upload(
@@ -125,7 +131,10 @@ async def deploy(client: Client, user: User, planned: StackChange) -> None:
 
 async def plan_rollback(client: Client, user: User, asked: StackRollback) -> Json:
     """What the rollback would change.  Raises HttpError if one of its images is gone."""
-    found = await client.get(f"/swarmd/stacks/{asked.stack}/rollback", {"to": str(asked.to)})
+    found = await client.get(f"/swarmd/stacks/{asked.stack}/rollback", asked.query)
+    data = found.get("Data", [])
+    if asked.with_data and not data:
+        raise HttpError(409, "The leader cannot roll back data. Upgrade swarmd on all managers.")
     images = [
         note for one in found["Images"] if (note := await _check_image(client, user, asked, one))
     ]
@@ -135,7 +144,8 @@ async def plan_rollback(client: Client, user: User, asked: StackRollback) -> Jso
     return {
         "differences": found["Differences"],
         "notes": "\n".join([*found["Warnings"], *images]),
-        "version": hashlib.sha256(msgspec.json.encode(changes)).hexdigest(),
+        "data": data,
+        "version": hashlib.sha256(msgspec.json.encode([changes, data])).hexdigest(),
     }
 
 
@@ -185,7 +195,7 @@ async def roll_back(client: Client, user: User, asked: StackRollback) -> None:
     if (await plan_rollback(client, user, asked))["version"] != asked.version:
         raise HttpError(409, "The stack has changed since this plan. Cancel and start again.")
     path = f"/swarmd/stacks/{asked.stack}/rollback"
-    await client.post(path, query={"to": str(asked.to)})
+    await client.post(path, query=asked.query)
     log.info("%s rolled the stack %s back to revision %d", user.name, asked.stack, asked.to)
 
 

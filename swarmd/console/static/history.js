@@ -66,13 +66,18 @@ export function Outcome({ revision: { Outcome: full }, isFull }) {
   return html`<div><${Badge} text=${text} tone=${tone} /> ${isFull && full !== text && full.replace(/^failed: /, "")}</div>`;
 }
 
+const drawLoss = ({ data }) => html`${data.map(({ Slot, Source, Time }) =>
+  html`<p class="alert">${Slot} will lack all that was written since its ${Source} of ${time(Time)}.</p>`)}
+  <p>The stack stops meanwhile. The present data is set aside.</p>`;
+
 export function Revisions({ stack, stamp, may }) {
   const { data, error } = useLoaded(`/stacks/${stack}/revisions`, { stamp, everyMs: 10000 });
-  const [to, setTo] = useState();
+  const [{ to, withData }, setTarget] = useState({});
   const [rows, more] = useFirst(data?.toReversed() ?? [], 6);
   if (!data) return html`<${Loading} error=${error} />`;
   const rollback = (one) => one !== rows[0] && one.Action !== "remove" && !one.IsEmpty &&
-    html`<button class="link" onClick=${() => setTo(one.Number)}>Roll back to ${one.Number}</button>`;
+    html`<div class="links"><button class="link" onClick=${() => setTarget({ to: one.Number })}>Roll back to ${one.Number}</button>
+      ${one.HasData && html`<button class="link" onClick=${() => setTarget({ to: one.Number, withData: true })}>Roll back with data</button>`}</div>`;
   return html`<${Table} rows=${rows} empty="No revisions are recorded." columns=${{
       Revision: (one) => `${one.Number}: ${one.Action}`,
       Outcome: (one) => html`<${Outcome} revision=${one} isFull />`,
@@ -85,6 +90,6 @@ export function Revisions({ stack, stamp, may }) {
       Images: (one) => one.Images?.length > 0 && html`<div>${one.Images.map((image) => html`<p><code>${shortenBuilt(image.split("@")[0])}</code></p>`)}</div>`,
       ...(may("deploy") && { Action: rollback }),
     }} />${more}
-    ${to && html`<${Change} title="Roll ${stack} back to revision ${to}" verb="Roll back"
-      endpoint="/api/revert" build=${() => ({ stack, to })} onClose=${() => setTo()} />`}`;
+    ${to && html`<${Change} title="Roll ${stack} back to revision ${to}" verb="Roll back" isDangerous=${withData} effect=${withData && drawLoss}
+      endpoint="/api/revert" build=${() => ({ stack, to, with_data: withData })} onClose=${() => setTarget({})} />`}`;
 }

@@ -5,6 +5,7 @@ Each page has to fit a phone too.  The test's folder gets pictures of both width
 
 import re
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -12,14 +13,16 @@ from playwright.sync_api import Browser, Page, expect
 
 from tests.browser import checked_page, confirm, console, follow, press, sees
 from tests.real.pools import cleaning_pools, run_on
+from tests.real.registry import ADDRESS, PASSWORD, USER, registry
 from tests.real.s3 import s3
 from tests.real.swarm import LONGEST_S, RealSwarm
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(1800)]
 
+IMAGE = f"{ADDRESS}/blog:2.4"
 COMPOSE = """services:
   web:
-    image: busybox
+    image: IMAGE
     command: /serve.sh
     init: true
     restart: always
@@ -30,7 +33,7 @@ COMPOSE = """services:
     secrets: [key]
     volumes: ["./serve.sh:/serve.sh:ro"]
   db:
-    image: busybox
+    image: IMAGE
     command: sh -c 'echo ready for queries; exec sleep 1000000'
     init: true
     restart: always
@@ -39,10 +42,10 @@ volumes:
   data:
 secrets:
   key: {environment: KEY}
-"""
+""".replace("IMAGE", IMAGE)
 SERVE = """#!/bin/sh
 echo "serving ${TITLE:?the title is empty}"
-echo "$TITLE $(cat /run/secrets/key)" > /var/www/index.html
+echo "$TITLE $(cat /run/secrets/key) $BUILD" > /var/www/index.html
 exec httpd -f -p 80 -h /var/www
 """
 OVERFLOWS = (
@@ -72,6 +75,18 @@ class Week:
     def type(self, command: str, status: int = 0) -> str:
         return run_on(self.swarm, 1, f"cd {self.folder}/blog && {command}", status)
 
+    def push(self, build: str) -> None:
+        docker = partial(self.swarm.docker, 1)
+        docker("login", "-u", USER, "-p", PASSWORD, ADDRESS)
+        container = docker("create", "busybox").strip()
+        docker("commit", "-c", f"ENV BUILD={build}", container, IMAGE)
+        docker("rm", container)
+        docker("push", "-q", IMAGE)
+
+    def await_post(self) -> None:
+        listing = "swarmd exec -T db ls /data || true"
+        self.swarm.eventually("the post is back", lambda: "post" in self.type(listing), 180)
+
     def await_page(self, text: str) -> None:
         curl = f"curl -sm 5 --noproxy '*' {self.swarm.ip(1)}:8080 || true"
         self.swarm.eventually(f"the site says {text}", lambda: text in self.type(curl))
@@ -93,7 +108,7 @@ class Week:
 def look_around(week: Week) -> None:
     page, address = week.page, f"{week.swarm.ip(1)}:8080"
     card = page.get_by_role("region", name="blog", exact=True)
-    expect(card).to_have_text(re.compile("healthy.*busybox:latest.*no backup"))
+    expect(card).to_have_text(re.compile("healthy.*blog:2.4.*no backup"))
     expect(card.get_by_role("link", name=address)).to_have_attribute("href", f"http://{address}")
     backups = page.get_by_role("region", name="Last backups")
     expect(backups).to_contain_text("blog_dbno backup")
@@ -177,8 +192,22 @@ def protect_and_restore(week: Week) -> None:
     expect(page.get_by_role("dialog")).to_contain_text("ago")
     press(page, "Show plan")
     week.agree("This replaces the data", "Restore")
-    listing = "swarmd exec -T db ls /data || true"
-    week.swarm.eventually("the post is back", lambda: "post" in week.type(listing), 180)
+    week.await_post()
+
+
+def pull_and_undo(week: Week) -> None:
+    week.push("second")
+    follow(week.page, "Status")
+    press(week.page, "Pull and deploy")
+    week.agree("image", "Pull and deploy")
+    week.await_page("second")
+    pulled = week.page.get_by_role("row").filter(has_text="pulled in the console")
+    expect(pulled.locator(".good")).to_be_visible()
+    week.type("swarmd exec -T db rm /data/post")
+    press(week.page, "Roll back with data")
+    week.agree("will lack all that was written", "Roll back")
+    week.await_post()
+    week.await_page("first")
 
 
 def remove(week: Week) -> None:
@@ -199,6 +228,7 @@ def test_a_week_needs_no_shell(hosts: RealSwarm, browser: Browser, tmp_path: Pat
     (project / "serve.sh").chmod(0o755)
     with (
         cleaning_pools(hosts),
+        registry(hosts, tmp_path),
         s3(hosts, tmp_path) as store,
         console(hosts.daemons[2].url) as served,
         checked_page(browser, 2 * LONGEST_S) as page,
@@ -207,6 +237,8 @@ def test_a_week_needs_no_shell(hosts: RealSwarm, browser: Browser, tmp_path: Pat
         page.goto(served.url)
         week.type(f"swarmd secret create store {store.secret_file}")
         week.type(f"swarmd swarm update --backup-to {store.location} --backup-secret store")
+        week.push("first")
+        week.type(f"echo {PASSWORD} | swarmd registry login -u {USER} --password-stdin {ADDRESS}")
         week.type("swarmd up")
         for chore in (
             look_around,
@@ -215,6 +247,7 @@ def test_a_week_needs_no_shell(hosts: RealSwarm, browser: Browser, tmp_path: Pat
             edit_the_file,
             stop_and_start,
             protect_and_restore,
+            pull_and_undo,
             remove,
         ):
             chore(week)
