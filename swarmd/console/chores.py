@@ -24,6 +24,7 @@ from swarmd.deploy.request import Request
 from swarmd.deploy.revision import DeploymentClient, terms_of
 from swarmd.deploy.sources import DeployedProject
 from swarmd.deploy.stored import Edit, load_stored, plan_stored
+from swarmd.deploy.wording import FileNames, word_differences, word_plan
 from swarmd.errors import PreconditionError
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.project import Source
@@ -91,10 +92,11 @@ def _plan_deployment(client: Client, chore: Chore) -> _Plan:
         for need in outcome["Needs"]
     )
     message = "edited in the console" if is_edit else "pulled in the console"
+    worded = word_plan(plan, [*plan.list_warnings(), *warnings])
     return _Plan(
-        risks=[*plan.list_warnings(), *warnings],
-        lines=list(plan.describe()),
-        differences=differences,
+        risks=worded.risks,
+        lines=worded.lines,
+        differences=word_differences(FileNames.from_plan(plan), differences),
         terms=compute_version(differences),
         apply=lambda: plan.apply(terms_of(message, is_atomic=False, timeout=0), SILENT),
     )
