@@ -7,6 +7,7 @@ from playwright.sync_api import Page, expect
 
 from swarmd.health.problem import Problem, Topic
 from swarmd.model.cluster import HOUR
+from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.storage.mirror import Mirror, MirrorCopy
 from swarmd.model.storage.operation import Action, Phase
 from swarmd.model.task import VACATED
@@ -125,3 +126,18 @@ def test_a_failed_backup_is_repeated_and_a_good_one_restored(swarm: Simulated, p
     press(page, "Show plan")
     confirm(page, "This replaces the data of db.2 (volume data-2) with the backup of", "Restore")
     assert list_open_operations(swarm) == ["db.1/backup", "db.2/restore"]
+
+
+def test_a_followed_project_points_to_its_repository(swarm: Simulated, page: Page) -> None:
+    branch = {"name": "main", "link": "https://git.test/shop"}
+    page.route(
+        "**/source", lambda route: route.fulfill(json={"source": "branch", "branch": branch})
+    )
+    swarm.run(swarm.api.create(service("shop_web", 1) | {"Labels": {NAMESPACE_LABEL: "shop"}}))
+    follow(page, "shop")
+    follow(page, "Files")
+    sees(page, "shop follows branch main of git.test/shop. To change it, commit there.")
+    expect(page.get_by_role("link", name="git.test/shop").first).to_have_attribute(
+        "href", branch["link"]
+    )
+    expect(page.get_by_role("button", name="Pull and deploy")).to_have_count(0)
