@@ -13,8 +13,8 @@ export const count = (n, noun) => `${n.toLocaleString("en")} ${noun}${n === 1 ? 
 export const href = (...parts) => `#/${parts.map(encodeURIComponent).join("/")}`;
 
 const BUILT_IMAGE = /^swarmd\.invalid\/[^/]+\/([^:]+:)\w+-(\w{12})\w{52}$/;
-/** An image that swarmd has built becomes its service and twelve digits. Other texts stay. */
-export const shortenBuilt = (text) => text.replace(BUILT_IMAGE, "$1$2");
+/** An image that swarmd has built becomes its service and twelve digits, and a digest twelve digits too. Other texts stay. */
+export const shortenBuilt = (text) => text.replace(BUILT_IMAGE, "$1$2").replace(/@sha256:(\w{12})\w{52}$/, "@$1");
 
 export function bytes(value) {
   const power = Math.min(4, Math.floor(Math.log2(Math.max(1, value)) / 10));
