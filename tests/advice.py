@@ -13,6 +13,7 @@ import re
 import shlex
 import time
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping
+from hashlib import sha256
 from types import SimpleNamespace
 from urllib.parse import urlencode
 
@@ -173,7 +174,9 @@ def _describe_image(machine: Machine, image: str) -> dict[str, object]:
     if registry.lookup_error:
         raise registry.lookup_error
     return {
-        "Descriptor": {"digest": registry.tags.get(image, "sha256:" + "0" * 64)},
+        "Descriptor": {
+            "digest": registry.tags.get(image) or f"sha256:{sha256(image.encode()).hexdigest()}"
+        },
         "Platforms": [],
     }
 
