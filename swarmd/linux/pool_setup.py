@@ -17,7 +17,15 @@ from pathlib import Path
 from swarmd.errors import InvalidArgumentError, PreconditionError, ProgramError
 from swarmd.lib.golang import size_text
 from swarmd.linux.pool import NO_PROGRAM, allocate, bypass_page_cache, is_btrfs, locate_file
-from swarmd.model.storage.pool import LIVE, POOL_NAME, SNAPSHOTS, UNMOUNTED_MARK, resolve_link
+from swarmd.model.storage.pool import (
+    LIVE,
+    POOL_NAME,
+    SAVED,
+    SNAPSHOTS,
+    UNMOUNTED_MARK,
+    resolve_link,
+)
+from swarmd.model.storage.saves import KEPT_DAYS
 
 FSTAB = Path("/etc/fstab")
 MIN_BYTES = 1 << 30
@@ -169,6 +177,10 @@ def remove(engine_root: Path, *, is_in_swarm: bool = True) -> None:
             "`btrfs subvolume delete`, and then that directory"
         )
         raise PreconditionError(f"the pool has the mirror of {', '.join(slots)}: {advice}")
+    if is_in_swarm and any(path.glob(f"{SAVED}/*")):
+        raise PreconditionError(
+            f"the pool has data from before a release, which stays for {KEPT_DAYS} days: try again then"
+        )
     _unmount(path)
     _write_fstab(path, "")
     _remove_mount_point(path)

@@ -20,7 +20,7 @@ from swarmd.ports import Timestamp
 from swarmd.stacks.branches import add_suspensions
 from swarmd.stacks.content import REMOVE, forked, members
 from swarmd.stacks.recording import Author, recorded
-from swarmd.store.entry import Change, Delete, Kind, PutHandover, PutService
+from swarmd.store.entry import Change, Delete, Kind, PutHandover, PutOperation, PutService
 from swarmd.store.view import View
 from swarmd.store.volume_records import find_record_on, list_kept_mounts
 from swarmd.volumes.lookups import absence, name_of
@@ -63,7 +63,19 @@ def claim_data(view: View, record: Handover, now: Timestamp) -> list[Change]:
     for copy in record.order.copies:
         ownership.claim(copy.volume)
     ownership.set_homes(record.homes)
-    return [*ownership.list_changes(), *enter(view, record, Stage.SWITCHING, now)]
+    changes = [*ownership.list_changes(), *_outdate_backups(view, record)]
+    return [*changes, *enter(view, record, Stage.SWITCHING, now)]
+
+
+def _outdate_backups(view: View, record: Handover) -> Iterator[Change]:
+    """A backup from before a hand-back is of older data.  It must not make the next one fail."""
+    assert record.order is not None
+    names = {copy.volume for copy in record.order.copies}
+    for operation in view.operations().values():
+        backup = operation.backup if operation.action is Action.BACKUP else None
+        if backup and names & set(backup.filled) and not view.service_named(operation.service):
+            outdated = replace(backup, filled=(), empty=())
+            yield PutOperation(record=replace(operation, backup=outdated))
 
 
 def _list_placed_tasks(view: View, stack: str) -> Iterator[Task]:

@@ -6,7 +6,7 @@ from swarmd.compose import api
 from swarmd.compose.convert import StackSpecs
 from swarmd.model.settings import BACKUP, BACKUP_COMMAND, BACKUP_MODE, value
 from swarmd.model.storage.operation import Mode
-from swarmd.model.storage.volumes import MIRROR, SHARED_HOME
+from swarmd.model.storage.volumes import MIRROR, PROTECTED, SHARED_HOME
 
 
 def describe_backup_stops(
@@ -22,7 +22,8 @@ def describe_backup_stops(
         if own.get(BACKUP) and not (is_copied_live or has_snapshots):
             names = sorted(name for name in owners if owners[name] == owner)
             short_names = ", ".join(name.removeprefix(f"{specs.stack}_") for name in names)
+            when = f"{own[BACKUP]}, and before a new image" if PROTECTED in own else own[BACKUP]
             yield (
-                f"each backup ({own[BACKUP]}) stops {short_names} while it copies. To avoid that, "
+                f"each backup ({when}) stops {short_names} while it copies. To avoid that, "
                 f"set {BACKUP_COMMAND}, or {BACKUP_MODE}=live if the data is no database"
             )

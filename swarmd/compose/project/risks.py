@@ -35,7 +35,10 @@ def describe_unprotected(
         heirs = [new for new in after.values() if _list_data(new) & _list_data(spec)]
         labels = (key for key in (BACKUP, MIRROR, FAILOVER_MAX_LOSS) if spec["Labels"].get(key))
         lost = [key for key in labels if not any(key in heir["Labels"] for heir in heirs)]
-        if heirs and lost:
+        if heirs and lost and PROTECTED in spec["Labels"]:
+            if PROTECTED not in heirs[0]["Labels"]:
+                yield f"the data of {heirs[0]['Name']} is no longer protected: run `swarmd protect`"
+        elif heirs and lost:
             lines = ", ".join(f'`{key}: "{spec["Labels"][key]}"`' for key in lost)
             heir = heirs[0]["Name"]
             data = "its former data" if heir == name else f"the data of {name}"

@@ -221,7 +221,7 @@ class Switch:
                 )
             if phase is not Phase.REVERTED:
                 self._report(self._texts[Stage.REVERTING])
-                self._advance_to(Phase.REVERTED)
+                self._revert(was_committed=phase.is_committed)
         except SwarmError as error:
             is_late = phase.is_committed or phase is Phase.STOPPED
             state = (
@@ -234,6 +234,13 @@ class Switch:
                 f"`docker compose ps --all` on {host}."
             )
         return f"Compose's installation on {host} is as it was."
+
+    def _revert(self, *, was_committed: bool) -> None:
+        """The leader is told too, or a rollback would start the failed stack without its data."""
+        self._advance_to(Phase.REVERTED)
+        if was_committed and self._answer:
+            target = path("swarmd", "stacks", self._origin.stack, "handover", "release")
+            retry(lambda: self._client.post(target, {}, self._node_query))
 
     def _remove_unused_stack(self) -> bool:
         """Remove the stack unless one of its tasks may have written; return whether it is gone."""

@@ -62,7 +62,7 @@ HANDOVERS = (
     ("hand_back HOST", range(9, 16)),
     ("take_over", range(16, 19)),
 )
-#: Every fifth seed protects its project early, and later takes one of these steps.
+#: Every fifth seed protects its project early, later undoes a release, and takes one of these steps.
 PROTECTIONS = ("protect", "protect --trial", "protect --off")
 LENGTH = 16
 _MAX_TRIES = 10
@@ -87,6 +87,7 @@ def draw(seed: int) -> list[str]:
     if seed % 5 == 0:
         steps.insert(chance.randrange(4), "protect")
         steps.insert(chance.randrange(4, 18), chance.choice(PROTECTIONS))
+        steps.insert(chance.randrange(4, 12), "undo")
     return steps
 
 

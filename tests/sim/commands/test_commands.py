@@ -33,6 +33,10 @@ _SCALE_AWAY = "swarmd service scale --detach blog_{db}=0"
 _RUN = "swarmd run -d --pull never --name once {db} migrate"
 #: What other seeds have found, shrunk, each with a seed that shows it.
 FOUND = {
+    "a protected project is handed back, and moves in again": (
+        30,
+        f"protect;hand_back other;take_over;protect;undo;{_ROLLBACK}",
+    ),
     "a waiting server starts in the other's move": (
         1,
         f"rename keep;swarmd {{up}};{_ROLLBACK};move db",

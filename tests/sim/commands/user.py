@@ -200,6 +200,18 @@ class User:
             self._world.registry.push(tag)
         self._terminal.wait(70)
 
+    def do_undo(self) -> None:
+        """A release is undone with its data, which must have all rows from before it."""
+        rows = {volume: set(self.judge.required[volume]) for volume in (DATA, FILES)}
+        view = self._manager.daemon.view()
+        revision = max((kept.number for kept in view.stacks().get("blog", {}).values()), default=1)
+        self._edits += 1
+        self.type(f"service update -d --no-resolve-image --image web:1.{self._edits} blog_web")
+        self._terminal.wait(20)
+        for volume, floor in rows.items():
+            self.judge.accept(volume, floor)
+        self.type(f"stack rollback --with-data --yes --no-resolve-image blog {revision}")
+
     def do_rename(self, how: str) -> None:
         """`keep` leaves the former service there, stopped."""
         self.type(f"-p blog stop {(name := self._find_name())}")

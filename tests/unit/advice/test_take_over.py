@@ -201,6 +201,8 @@ def test_a_failed_deployment_goes_back_only_before_a_task_has_started(blog: Blog
     blog.write_file(deploy={"placement": {"constraints": ["node.labels.disk==ssd"]}})
     assert "is as it was" in blog.user.refused(blog.manager, f"{TAKE_OVER} --timeout 5s")
     blog.check_is_back()
+    rollback = "swarmd stack rollback --detach --no-resolve-image blog 1"
+    assert "Docker Compose has the data" in blog.user.refused(blog.manager, rollback)
     blog.write_file()
     unplaceable = {
         "image": "busybox",

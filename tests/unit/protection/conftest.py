@@ -29,13 +29,16 @@ class Blog(Site):
         print(f"$ {command}\n{ran.out}{ran.err}")  # noqa: T201 - shown with a failure
         return ran.out + ran.err
 
-    def up(self, **services: dict) -> str:
+    def write_file(self, **services: dict) -> None:
         project = {
             "name": "blog",
             "services": {name: {"image": "busybox", **keys} for name, keys in services.items()},
             "volumes": {"data": {}, "files": {}, "more": {}},
         }
         Path("compose.yaml").write_text(json.dumps(project))
+
+    def up(self, **services: dict) -> str:
+        self.write_file(**services)
         return self.run(UP)
 
     def grow(self, role: str = "manager") -> None:

@@ -3,6 +3,7 @@
 import pytest
 
 from swarmd.model.rollout import SAVE_BEFORE_RELEASE
+from tests.sim.commands import ways
 from tests.unit.protection.conftest import DB, PROTECT, WEB, Blog
 
 pytestmark = pytest.mark.slow
@@ -25,3 +26,29 @@ def test_only_what_was_saved_since_the_homes_were_joined_goes_back(one_host: Blo
     assert "a later row" not in blog.read("db", "data")
     assert "a row" in blog.read("db", "data")
     assert "an upload" in blog.read("web", "files")
+
+
+@pytest.mark.parametrize("way", ["console", "branch", "app"])
+def test_each_way_of_a_release_saves_the_data(one_host: Blog, way: str) -> None:
+    blog = one_host
+
+    def release(image: str) -> None:
+        blog.write_file(db=DB | {"image": image})
+        if way == "app":
+            ways.install("blog", lambda line: blog.user.run(blog.swarm.first, f"swarmd {line}"), "")
+        else:
+            blog.user.turn_to(blog.swarm.first)
+            assert (ways.upload if way == "console" else ways.push)("blog").code == 0
+        blog.user.wait(60)
+
+    if way == "console":  # an upload of a new name makes a plain stack
+        blog.up(db=DB)
+    release("mariadb:1")
+    blog.run(PROTECT)
+    if way == "app":  # the repository is enough
+        blog.run("swarmd protect --off -y")
+    blog.write("db", "data", "a row")
+    release("mariadb:2")
+    blog.write("db", "data", "damage")
+    blog.run("swarmd stack rollback --with-data --yes blog")
+    assert {"a row", "damage"} & set(blog.read("db", "data")) == {"a row"}
