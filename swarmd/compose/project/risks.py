@@ -7,7 +7,13 @@ from swarmd.compose import api
 from swarmd.model.routes import ALLOW, AUTH, FORWARD_AUTH, ROUTE
 from swarmd.model.settings import BACKUP
 from swarmd.model.storage.folders import is_store
-from swarmd.model.storage.volumes import FAILOVER_MAX_LOSS, MIRROR, REPLICA_SUFFIX, volumes
+from swarmd.model.storage.volumes import (
+    FAILOVER_MAX_LOSS,
+    MIRROR,
+    PROTECTED,
+    REPLICA_SUFFIX,
+    volumes,
+)
 
 _TRAEFIK_RULE = re.compile(r"traefik\.http\.routers\.[^.]+\.rule")
 _TRAEFIK_CHAIN = re.compile(r"traefik\.http\.routers\.[^.]+\.middlewares")
