@@ -39,8 +39,8 @@ _REPEAT_S: Seconds = 3600.0
 #: The same for the commands of a token, which is a person's or a job's.
 _REPEAT_OF_TOKEN_S: Seconds = 10.0
 #: Of one caller's different refusals, the history gets this many in `_REPEAT_S`.
-_MOST_REFUSALS = 20
-_MOST_KNOWN = 4096
+_MAX_REFUSALS = 20
+_MAX_KNOWN = 4096
 _TEXT_CHARS = 1000
 _RECORD_S: Seconds = 1.0
 
@@ -59,9 +59,13 @@ def planned_refusal(route: str, response: Response) -> Response | None:
     if route != "plan" or response.status != HTTPStatus.OK:
         return None
     refused = (
-        one for one in answered(response, _Planned).answers if one.status == HTTPStatus.FORBIDDEN
+        answer
+        for answer in answered(response, _Planned).answers
+        if answer.status == HTTPStatus.FORBIDDEN
     )
-    return next((respond.encoded(bytes(one.body), status=one.status) for one in refused), None)
+    return next(
+        (respond.encoded(bytes(answer.body), status=answer.status) for answer in refused), None
+    )
 
 
 def container_access(path: str) -> tuple[str, str]:
@@ -117,7 +121,7 @@ class Trace:
         )
         log.warning("a request was refused", extra={"client": _client(request), "reason": text})
         recent = sum(self._is_repeated(*key) for key in self._recorded if key[0] == name)
-        if recent < _MOST_REFUSALS and not self._is_repeated(name, text):
+        if recent < _MAX_REFUSALS and not self._is_repeated(name, text):
             self._remember(name, text)
             await self._record(request, Cause.REFUSAL, self._own_id(), text)
 
@@ -128,7 +132,7 @@ class Trace:
     def _remember(self, client: str, what: str) -> None:
         self._recorded.pop((client, what), None)
         self._recorded[client, what] = self._now()
-        if len(self._recorded) > _MOST_KNOWN:
+        if len(self._recorded) > _MAX_KNOWN:
             del self._recorded[next(iter(self._recorded))]
 
     async def _record(self, request: Request, cause: Cause, object_id: str, text: str = "") -> bool:

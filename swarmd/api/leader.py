@@ -258,10 +258,10 @@ class Forwarder:
 
     async def _ask(self, name: str, request: Request, request_id: RequestID) -> Answered:
         if self._leadership.is_leader():
-            return await self._here(name, request, request_id)
+            return await self._answer_locally(name, request, request_id)
         self._refuse_newer(name, request)
         try:
-            answered = await self._there(name, request, request_id)
+            answered = await self._forward_to_leader(name, request, request_id)
         except NotFoundError as error:
             if error.kind == _HANDLER:
                 error.args = (_OLD_LEADER,)  # still a 404, on which clients fall back
@@ -287,7 +287,7 @@ class Forwarder:
                 pass  # the leader has confirmed the write, and this node answers no more reads
             return
 
-    async def _here(
+    async def _answer_locally(
         self, name: str, request: Request, request_id: RequestID, witness: Witness | None = None
     ) -> Answered:
         if not (
@@ -313,7 +313,9 @@ class Forwarder:
             # A retry gets its first answer, even if the object is gone.  No object has this id.
             return msgspec.structs.replace(request, params={**request.params, "id": ""})
 
-    async def _there(self, name: str, request: Request, request_id: RequestID) -> Answered:
+    async def _forward_to_leader(
+        self, name: str, request: Request, request_id: RequestID
+    ) -> Answered:
         asked = ForwardedRequest(
             name=name,
             request_id=request_id,
@@ -353,7 +355,9 @@ class Forwarder:
             raise NoLeaderError
         if asked.name not in self._parts:
             raise NotFoundError(_HANDLER, asked.name)
-        answered = await self._here(asked.name, asked.restored(), asked.request_id, asked.witness)
+        answered = await self._answer_locally(
+            asked.name, asked.restored(), asked.request_id, asked.witness
+        )
         if answered.index:
             self._leadership.announce_commit()
         response, whole = answered.response, b""

@@ -171,7 +171,7 @@ class RemoteApi:
         return RemoteConnection(self._context, self)
 
     def _renew(self, cluster: Cluster, settings: Wanted) -> None:
-        clients = "".join(f"{one.certificate}\n" for one in cluster.tokens if one.certificate)
+        clients = "".join(f"{token.certificate}\n" for token in cluster.tokens if token.certificate)
         now = datetime.fromtimestamp(self._manager.now() / SECOND, UTC)
         advertised = self._manager.standing().node_address
         made_from = (settings, cluster.signing_root, cluster.chain, clients, advertised, now.date())

@@ -45,7 +45,7 @@ log = logging.getLogger(__name__)
 #: Largest body that swarmd's own routes accept; well above a config of 1000 KiB in base64.
 MAX_BODY_BYTES = 16 * 1024 * 1024
 #: A swarm's whole state is as large as a snapshot may be.
-_MOST_BYTES = {"restore": 1 << 30}
+_MAX_BYTES = {"restore": 1 << 30}
 #: Routes whose handlers get an `Upload`.
 UPLOADS = ("stack_image", "archive_upload")
 #: X-Registry-Config and filters are long; Go takes heads of up to 1 MiB.
@@ -91,7 +91,9 @@ class Server:
         self._guards = guards
         self._held = tuple(held)
         self._hosts = [
-            host for host in hosts if not any(listen.is_same(host, one.host) for one in held)
+            host
+            for host in hosts
+            if not any(listen.is_same(host, inherited.host) for inherited in held)
         ]
         self._front = front
         self._upstream, self._elsewhere = upstream, elsewhere
@@ -116,7 +118,7 @@ class Server:
         async with contextlib.AsyncExitStack() as stack:
             protocols = self.protocols
             stack.push_async_callback(self._finish, protocols)
-            sockets = [one.listener for one in self._held]
+            sockets = [inherited.listener for inherited in self._held]
             for host in self._hosts:
                 sockets.append(listen.bind(host))
                 stack.callback(listen.release, host, sockets[-1])
@@ -292,7 +294,7 @@ class Server:
             if route in UPLOADS:
                 call = Upload(**asdict(call), chunks=_chunks(request))
             elif request.body_exists:
-                body = await _whole_body(request, _MOST_BYTES.get(route, MAX_BODY_BYTES))
+                body = await _whole_body(request, _MAX_BYTES.get(route, MAX_BODY_BYTES))
                 call = replace(call, body=body)
             response = await self._front.answer(route, call)
             if response.status == HTTPStatus.OK:
@@ -458,10 +460,10 @@ async def _whole_body(request: web.BaseRequest, most: int) -> bytes:
 async def _chunks(request: web.BaseRequest) -> AsyncGenerator[bytes, None]:
     await _invite_body(request)
     while request.can_read_body:
-        yield request.content.read_nowait() or await _more_of(request)
+        yield request.content.read_nowait() or await _read_next_chunk(request)
 
 
-async def _more_of(request: web.BaseRequest) -> bytes:
+async def _read_next_chunk(request: web.BaseRequest) -> bytes:
     """What of the body has come next; it may be nothing but the end."""
     try:
         async with asyncio.timeout(_SILENCE_S):

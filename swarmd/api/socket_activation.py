@@ -22,7 +22,7 @@ FRONT = "front"
 _FIRST = 3
 _VARIABLES = ("LISTEN_PID", "LISTEN_FDS", "LISTEN_FDNAMES")
 #: Of the number of sockets: no unit has a thousand.
-_MOST_DIGITS = 3
+_MAX_DIGITS = 3
 #: Longest wait for a request of a client that is turned away.
 _REQUEST_S = 0.2
 _REQUEST_BYTES = 65536
@@ -42,7 +42,7 @@ def descriptors(environment: Mapping[str, str], pid: int) -> Mapping[int, str]:
     if environment.get("LISTEN_PID") != str(pid):
         return {}
     given = environment.get("LISTEN_FDS", "")
-    if not given.isdecimal() or len(given) > _MOST_DIGITS:
+    if not given.isdecimal() or len(given) > _MAX_DIGITS:
         raise StateError(f"LISTEN_FDS={given}: systemd gives the number of its sockets there")
     names = environment.get("LISTEN_FDNAMES", "").split(":")
     names += ["unknown"] * int(given)
@@ -91,11 +91,11 @@ def turn_away(held: Iterable[Inherited], reason: str) -> None:
         f"{ERROR_CODE_HEADER}: {ErrorCode.NOT_RUNNING}\r\n"
         f"Content-Length: {len(body)}\r\nConnection: close\r\n\r\n"
     )
-    for one in held:
+    for inherited in held:
         # None is left, or the server had begun and closed our end.
         with contextlib.suppress(OSError):
             while True:
-                client, _ = one.listener.accept()
+                client, _ = inherited.listener.accept()
                 with client, contextlib.suppress(OSError):
                     client.settimeout(_REQUEST_S)
                     client.recv(_REQUEST_BYTES)

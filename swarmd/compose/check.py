@@ -33,7 +33,7 @@ class Part:
         if self.taken:
             lines.append(f"  taken     {', '.join(self.taken)}")
         lines += [f"  moved     {key} → {to}" for key, to in self.moved.items()]
-        lines += [f"  {_kind(note):9} {_said(note)}" for note in self.notes]
+        lines += [f"  {_kind(note):9} {_format_note(note)}" for note in self.notes]
         return "\n".join(lines)
 
 
@@ -91,6 +91,6 @@ def _kind(note: Note) -> str:
     return "note" if note.severity in _TAKEN_ALL_THE_SAME else "left out"
 
 
-def _said(note: Note) -> str:
+def _format_note(note: Note) -> str:
     key = f"{note.key}: " if note.key and note.severity is not Severity.LEFT_OUT else ""
     return f"{key}{note.text} ({note.file}:{note.line})"

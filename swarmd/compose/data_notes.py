@@ -40,7 +40,7 @@ def _bind_notes(specs: StackSpecs) -> Iterator[Note]:
     services = specs.services
     for name, spec in services.items():
         mounts = spec["TaskTemplate"]["ContainerSpec"].get("Mounts", ())
-        paths = [one["Source"] for one in mounts if one["Type"] == "bind"]
+        paths = [mount["Source"] for mount in mounts if mount["Type"] == "bind"]
         own = [path for path in paths if f"{path}/".startswith(f"{specs.folder}/")]
         if own and specs.folder and not pins(spec):
             yield _note(
@@ -61,7 +61,7 @@ def writer_notes(specs: StackSpecs) -> list[Note]:
 
 
 def _warning(stack: str, volume: str, services: Mapping[str, api.ServiceSpec]) -> Iterator[str]:
-    is_pinned = bool(set.intersection(*(set(pins(one)) for one in services.values())))
+    is_pinned = bool(set.intersection(*(set(pins(service)) for service in services.values())))
     name = volume.removeprefix(f"{stack}_")
     first, *others = (service.removeprefix(f"{stack}_") for service in services)
     spec = next(iter(services.values()))
@@ -84,7 +84,7 @@ def _constraints(spec: api.ServiceSpec) -> list[str]:
 def pins(spec: api.ServiceSpec) -> dict[tuple[str, str], str]:
     """The constraints that tie a spec to a node, by their key and value."""
     found = (_PIN.fullmatch(text.strip()) for text in _constraints(spec))
-    return {(one[1].lower(), one[2].strip().lower()): one[0] for one in found if one}
+    return {(match[1].lower(), match[2].strip().lower()): match[0] for match in found if match}
 
 
 def _follows(spec: api.ServiceSpec) -> bool:

@@ -23,7 +23,7 @@ _VARIABLES = (
 _TOLD = frozenset({"depends_on", "tmpfs", "security_opt"})
 #: Whose order counts.
 _ORDERED = frozenset({"command", "entrypoint", "test"})
-_MOST_NAMES = 5
+_MAX_NAMES = 5
 
 
 def with_differences(loaded: Loaded, as_compose: Callable[[], Loaded]) -> Loaded:
@@ -60,20 +60,20 @@ def _difference(key: str, ours: Any, theirs: Any) -> str:
     if key == "environment":
         ours, theirs = ours or {}, theirs or {}
         names = [name for name in theirs if name in ours and ours[name] != theirs[name]]
-        more = " and others" if len(names) > _MOST_NAMES else ""
-        return _VARIABLES.format(", ".join(names[:_MOST_NAMES]) + more) if names else ""
+        more = " and others" if len(names) > _MAX_NAMES else ""
+        return _VARIABLES.format(", ".join(names[:_MAX_NAMES]) + more) if names else ""
     if key == "entrypoint" and theirs == []:
         return 'an empty one is dropped, and does not clear the entrypoint: write [""]'
-    if key.startswith("x-") or _essence(key, ours) == _essence(key, theirs):
+    if key.startswith("x-") or _normalize(key, ours) == _normalize(key, theirs):
         return ""
     return _LINE if key in _ORDERED and theirs else _MERGED
 
 
-def _essence(key: str, value: Any) -> object:
+def _normalize(key: str, value: Any) -> object:
     """The value without zeros, repetitions, and an order that means nothing."""
     if isinstance(value, dict):
-        items = ((name, _essence(name, value[name])) for name in sorted(value))
+        items = ((name, _normalize(name, value[name])) for name in sorted(value))
         return [item for item in items if item[1] and item[0] not in DERIVED_MOUNT_KEYS] or None
     if isinstance(value, list) and key not in _ORDERED:
-        return sorted({repr(_essence("", item)) for item in value}) or None
+        return sorted({repr(_normalize("", item)) for item in value}) or None
     return value or None

@@ -130,7 +130,7 @@ def _compose_value(text: str, at: int) -> tuple[tuple[bool, str], int]:
         return (True, single[1].replace("\\'", "'")), single.end()
     if double := _DOUBLE.match(text, at):
         escapes = _COMPOSE_ESCAPES | {"\\": "\\", '"': '"'}
-        content = re.sub(r"\\(.)", lambda one: escapes.get(one[1], one[0]), double[1])
+        content = re.sub(r"\\(.)", lambda match: escapes.get(match[1], match[0]), double[1])
         return (False, content), double.end()
     bare = _BARE.match(text, at)
     assert bare is not None  # it matches the empty string

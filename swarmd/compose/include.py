@@ -22,7 +22,7 @@ def without_erased(documents: Sequence[Document]) -> tuple[Document, ...]:
     found: list[Document] = []
     for document in documents:
         for path in document.erased:
-            Place(document, path).spend(sum(1 + _copy_steps(one.values) for one in found))
+            Place(document, path).spend(sum(1 + _copy_steps(included.values) for included in found))
             found = [
                 replace(earlier, values=shapes.mapped(erased(earlier.values, path), Place(earlier)))
                 for earlier in found

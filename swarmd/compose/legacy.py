@@ -58,7 +58,7 @@ def translate_rules(one: Translation) -> None:
         rule = name if value is None else f"{name}={value}"
         match = _CONSTRAINT.fullmatch(rule)
         if match is None or match[1] in _UNKNOWN_KEYS:
-            one.locate("environment", rule).note(Severity.UNSUPPORTED, _why_not(rule))
+            one.locate("environment", rule).note(Severity.UNSUPPORTED, _explain_unsupported(rule))
             continue
         key = _NODE_KEYS.get(match[1], f"engine.labels.{match[1]}")
         constraint = _constraint(key, match[2], match[3])
@@ -74,7 +74,7 @@ def _constraint(key: str, operator: str, value: str) -> str:
     return f"{key} {'=~' if operator == '==' else '!~'} {pattern}"
 
 
-def _why_not(rule: str) -> str:
+def _explain_unsupported(rule: str) -> str:
     if rule.startswith("reschedule:"):
         return "the tasks of a failed node are always rescheduled"
     return "it is not translated: write it under deploy.placement.constraints"
@@ -92,20 +92,20 @@ def translate_single_host(services: Services, *, is_honoured: bool) -> None:
         "shm_size": (_shm, Severity.UNSUPPORTED, "mount a tmpfs with a size on /dev/shm instead"),
     }
     for key, (translate, severity, advice) in keys.items():
-        for one in services.values():
-            value = one.written(key)
+        for translation in services.values():
+            value = translation.written(key)
             if not value or str(value).startswith("service:"):  # see `relations`
                 continue
             if key == "links" and ":" not in str(value) and not is_honoured:
                 continue  # services of a network reach each other by name anyway
-            with one.leniently(key) as at:
+            with translation.leniently(key) as at:
                 if is_honoured:
-                    one.moved[key] = translate(one, value, at)
+                    translation.moved[key] = translate(translation, value, at)
                 else:
                     at.note(severity, advice)
 
 
-def _network_mode(one: Translation, value: Json, at: Place) -> str:
+def _network_mode(translation: Translation, value: Json, at: Place) -> str:
     mode = str(value)
     if at.is_compose and mode in ("bridge", "default"):
         at.note(Severity.DIFFERENT, "the service joins the project's default network")
@@ -114,9 +114,9 @@ def _network_mode(one: Translation, value: Json, at: Place) -> str:
         raise InvalidArgumentError("use `swarmd up`, or a network with `internal: true`")
     if mode not in _WITHOUT_PORTS:
         raise InvalidArgumentError(_NETWORK_MODE)
-    one.service["sole_network"] = mode
-    if one.service.pop("ports", None):
-        one.leave_out("ports", _WITHOUT_PORTS[mode])
+    translation.service["sole_network"] = mode
+    if translation.service.pop("ports", None):
+        translation.leave_out("ports", _WITHOUT_PORTS[mode])
     return f"networks ({mode})"
 
 
@@ -130,7 +130,7 @@ def _links(value: Json, at: Place, services: Services) -> str:
     return "network aliases of the linked services"
 
 
-def _tmpfs(one: Translation, value: Json, at: Place) -> str:
+def _tmpfs(translation: Translation, value: Json, at: Place) -> str:
     for entry in shapes.strings(value, at):
         target, _, options = entry.partition(":")
         found: model.TmpfsOptions = {}
@@ -144,21 +144,23 @@ def _tmpfs(one: Translation, value: Json, at: Place) -> str:
                 found["options"] = [option]
             elif option not in ("rw", "noexec", "nosuid", "nodev"):  # the engine's defaults
                 at.note(Severity.UNSUPPORTED, f"{target} is mounted without the option {option}")
-        _mount_tmpfs(one, target, found)
+        _mount_tmpfs(translation, target, found)
     return "volumes"
 
 
-def _shm(one: Translation, value: Json, at: Place) -> str:
+def _shm(translation: Translation, value: Json, at: Place) -> str:
     size = shapes.bytes_count(value, at)
-    if at.is_compose and one.written("ipc") not in (None, "", "private"):
-        one.set_options("shm_size", {SHM_SIZE: str(size)})  # a mount would hide the shared memory
-        return one.moved["shm_size"]
-    _mount_tmpfs(one, SHARED_MEMORY, {"size": size})
+    if at.is_compose and translation.written("ipc") not in (None, "", "private"):
+        translation.set_options(
+            "shm_size", {SHM_SIZE: str(size)}
+        )  # a mount would hide the shared memory
+        return translation.moved["shm_size"]
+    _mount_tmpfs(translation, SHARED_MEMORY, {"size": size})
     return "volumes"
 
 
-def _mount_tmpfs(one: Translation, target: str, options: model.TmpfsOptions) -> None:
-    mounts = one.service.setdefault("volumes", [])
+def _mount_tmpfs(translation: Translation, target: str, options: model.TmpfsOptions) -> None:
+    mounts = translation.service.setdefault("volumes", [])
     if all(mount.get("target") != target for mount in mounts):
         mounts.append({"type": "tmpfs", "target": target, "tmpfs": options})
 

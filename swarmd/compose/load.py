@@ -88,7 +88,11 @@ def load(  # noqa: PLR0913 - all that the outcome depends on
         raise InvalidArgumentError("Specify a Compose file (with --compose-file)")
     budget = Budget()
     documents = without_erased(
-        [one for name, text in files for one in parse(name, text, budget, is_compose=is_compose)]
+        [
+            document
+            for name, text in files
+            for document in parse(name, text, budget, is_compose=is_compose)
+        ]
     )
     version = DEFAULT_VERSION if is_compose else _version(documents)
     is_version_3 = any(document.major_version == "3" for document in documents)
@@ -110,12 +114,15 @@ def load(  # noqa: PLR0913 - all that the outcome depends on
     written = cast("Model", model)
     services = _translated(written, documents, has_rules=not (is_version_3 or is_compose))
     return Loaded(
-        model={**written, "services": {name: one.service for name, one in services.items()}},
+        model={
+            **written,
+            "services": {name: translation.service for name, translation in services.items()},
+        },
         notes=_notes(documents, left_out),
         documents=documents,
         environment=variables,
         written=written,
-        moved={name: one.moved for name, one in services.items()},
+        moved={name: translation.moved for name, translation in services.items()},
         left_out=left_out,
         folder=reader.folder.path,
     )
@@ -129,21 +136,21 @@ def _translated(written: Model, documents: Sequence[Document], *, has_rules: boo
         name: Translation(name, copy.deepcopy(service), partial(locate, name))
         for name, service in written["services"].items()
     }
-    for one in services.values():
-        translate_host_access(one)
-        legacy.translate_limits(one)
+    for translation in services.values():
+        translate_host_access(translation)
+        legacy.translate_limits(translation)
         if has_rules:
-            legacy.translate_rules(one)
+            legacy.translate_rules(translation)
     is_compose = documents[0].is_compose
     if is_compose:
-        for one in services.values():
-            single_host.translate(one, services)
+        for translation in services.values():
+            single_host.translate(translation, services)
     translate_relations(services)
     is_honoured = is_compose or written["version"].startswith("2")
     legacy.translate_single_host(services, is_honoured=is_honoured)
     if is_compose:
-        for one in services.values():
-            single_host.add_name(one, services)
+        for translation in services.values():
+            single_host.add_name(translation, services)
     return services
 
 

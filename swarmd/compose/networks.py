@@ -56,7 +56,9 @@ def creation_of(name: str) -> str:
 
 def used_networks(compose: model.Model) -> Sequence[str]:
     """Names of the networks in which some service takes part, sorted."""
-    return sorted({name for one in compose["services"].values() for name in _networks_of(one)})
+    return sorted(
+        {name for service in compose["services"].values() for name in _networks_of(service)}
+    )
 
 
 def attachments(loaded: Loaded, stack: str, service_name: str) -> list[Json]:

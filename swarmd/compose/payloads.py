@@ -113,7 +113,7 @@ def references(loaded: Loaded, stack: str, service_name: str, kind: Kind) -> lis
             "Mode": use.get("mode", 0o444),
         }
         found.append((name, {"File": file, f"{noun}Name": name}))
-    return [reference for _, reference in sorted(found, key=lambda one: one[0])]
+    return [reference for _, reference in sorted(found, key=lambda pair: pair[0])]
 
 
 def _uses(service: model.Service, kind: Kind) -> Sequence[model.Reference]:

@@ -25,7 +25,7 @@ def left_out(
     if not any(profiles.values()):
         return ()
     given = asked or environment.get(VARIABLE, "").replace(" ", "").split(",")
-    wanted = [*given, *(one for name in named for one in profiles.get(name, ()))]
+    wanted = [*given, *(profile for name in named for profile in profiles.get(name, ()))]
     return tuple(
         name
         for name, found in profiles.items()

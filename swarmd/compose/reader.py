@@ -80,12 +80,15 @@ class Reader:
     def _service(self, service: Json, at: Place, above: Sequence[_Base] = ()) -> dict[str, Json]:
         """`above` are the services that extend this one."""
         found = dict(shapes.mapped(service, at))
-        own = self._filled(shapes.mapped(found.get("environment", {}), at), at)
+        own = self._fill_variables(shapes.mapped(found.get("environment", {}), at), at)
         at.spend(value_steps(own) - len(own))  # the client's values may be long
         inner = self.folder.inner if at.is_compose else ""
-        entries = (shapes.mapped(one, at) for one in shapes.listed(found.get("env_file", []), at))
+        entries = (
+            shapes.mapped(entry, at) for entry in shapes.listed(found.get("env_file", []), at)
+        )
         files = [
-            {**one, "path": posixpath.join(inner, str(one.get("path", "")))} for one in entries
+            {**entry, "path": posixpath.join(inner, str(entry.get("path", "")))}
+            for entry in entries
         ]
         labels = self._file_labels(found.pop("label_file", []), at / "label_file")
         read: dict[str, Json] = {"environment": own, "env_file": files, "label_file": labels}
@@ -111,7 +114,7 @@ class Reader:
         name, file = str(entry["service"]), entry.get("file")
         reader, document = self, at.document
         if file is not None:
-            reader, document = self._beside(str(file), name, where)
+            reader, document = self._open_extended(str(file), name, where)
         above = (*above, (at.document.name, at.service))
         if (document.name, name) in above:
             raise where.refusal(f"{name} extends itself, directly or indirectly")
@@ -131,7 +134,7 @@ class Reader:
         _refuse_forbidden(document, {name: value})
         return reader._service(SERVICE(reader._interpolated(value, base), base), base, above)  # noqa: SLF001 - its own class
 
-    def _beside(self, path: str, name: str, at: Place) -> tuple["Reader", Document]:
+    def _open_extended(self, path: str, name: str, at: Place) -> tuple["Reader", Document]:
         """Another file, and who reads it; of its documents the last that has the service."""
         key = (self.folder.inner, path)
         if key not in self.extended:
@@ -191,11 +194,11 @@ class Reader:
             raise
         except InvalidArgumentError as error:
             raise at.refusal(f"invalid env file: {error}") from error
-        return self._filled(
+        return self._fill_variables(
             {key: value for key, value in lines if value is not None or key in self.environment}, at
         )
 
-    def _filled(self, variables: Mapping[str, Json], at: Place) -> dict[str, Json]:
+    def _fill_variables(self, variables: Mapping[str, Json], at: Place) -> dict[str, Json]:
         """Variables without value take the client's, if there is one.
 
         So do empty ones in Docker's stacks; but what is emptied on purpose is not filled by a file.

@@ -34,21 +34,21 @@ _DEPENDENCY = shapes.fields(
 
 def translate_relations(services: Services) -> None:
     """Translate the relations of all services.  Raises ComposeError."""
-    for one in services.values():
-        with one.leniently("depends_on") as at:
-            for name, entry in _entries(one.written("depends_on"), at):
-                _depend(one, name, entry, services)
-        _share_network(one, services)
-        if one.locate().is_compose:
-            _share_processes(one, services)
-        _share_volumes(one, services)
-        _add_implied(one, services)
+    for translation in services.values():
+        with translation.leniently("depends_on") as at:
+            for name, entry in _entries(translation.written("depends_on"), at):
+                _depend(translation, name, entry, services)
+        _share_network(translation, services)
+        if translation.locate().is_compose:
+            _share_processes(translation, services)
+        _share_volumes(translation, services)
+        _add_implied(translation, services)
     _check_cycles(services)
-    for one in services.values():
-        if one.service.get("waits_for"):
-            one.moved["depends_on"] = f"deploy.labels.{DEPENDS_ON}"
-        if "network_of" in one.service:
-            network_owner(one, services).add_alias(one.name)
+    for translation in services.values():
+        if translation.service.get("waits_for"):
+            translation.moved["depends_on"] = f"deploy.labels.{DEPENDS_ON}"
+        if "network_of" in translation.service:
+            network_owner(translation, services).add_alias(translation.name)
 
 
 def name_in(stack: str, name: str) -> str:
@@ -137,8 +137,10 @@ def _entries(value: Json, at: Place) -> Iterator[tuple[str, Mapping[str, Json]]]
             yield name, {}
 
 
-def _depend(one: Translation, name: str, entry: Mapping[str, Json], services: Services) -> None:
-    at = one.at("depends_on")
+def _depend(
+    translation: Translation, name: str, entry: Mapping[str, Json], services: Services
+) -> None:
+    at = translation.at("depends_on")
     if name not in services:
         at.note(Severity.IGNORED, f"{name} is not part of this deployment")
         return
@@ -148,32 +150,32 @@ def _depend(one: Translation, name: str, entry: Mapping[str, Json], services: Se
     if entry.get("restart"):
         (at / name / "restart").note(Severity.IGNORED, f"tasks keep running when {name} is updated")
     condition = _CONDITIONS[str(entry.get("condition", "service_started"))]
-    one.service.setdefault("waits_for", {})[name] = condition.value
+    translation.service.setdefault("waits_for", {})[name] = condition.value
     if condition is Condition.COMPLETED:
-        _let_finish(services[name], f"{one.name} waits for it to complete")
+        _let_finish(services[name], f"{translation.name} waits for it to complete")
         services[name].service["is_one_shot"] = _runs_once(services[name].service)
 
 
-def _add_implied(one: Translation, services: Services) -> None:
+def _add_implied(translation: Translation, services: Services) -> None:
     """In Compose, a service starts after those that it links to, or shares something with."""
-    with one.leniently("links") as at:
-        links = shapes.texts(one.written("links") or [], at) if at.is_compose else []
+    with translation.leniently("links") as at:
+        links = shapes.texts(translation.written("links") or [], at) if at.is_compose else []
         if at.is_compose:
-            for link in [*links, *_shared(one.service)]:
+            for link in [*links, *_shared(translation.service)]:
                 if (name := link.partition(":")[0]) in services:
-                    one.service.setdefault("waits_for", {}).setdefault(
+                    translation.service.setdefault("waits_for", {}).setdefault(
                         name, Condition.STARTED.value
                     )
 
 
-def _let_finish(one: Translation, why: str) -> None:
+def _let_finish(translation: Translation, why: str) -> None:
     """A swarm restarts a container that exits with 0, unless told otherwise.  Compose does not."""
-    deploy = one.service.setdefault("deploy", {})
-    is_decided = "restart_policy" in deploy or one.service.get("restart", "no") != "no"
+    deploy = translation.service.setdefault("deploy", {})
+    is_decided = "restart_policy" in deploy or translation.service.get("restart", "no") != "no"
     if not is_decided and not deploy.get("mode", "").endswith("-job"):
-        condition = "none" if "restart" in one.service else "on-failure"
+        condition = "none" if "restart" in translation.service else "on-failure"
         deploy["restart_policy"] = {"condition": condition}
-        one.moved["restart"] = f"deploy.restart_policy ({condition}, because {why})"
+        translation.moved["restart"] = f"deploy.restart_policy ({condition}, because {why})"
 
 
 def _runs_once(service: model.Service) -> bool:
@@ -186,9 +188,9 @@ def _runs_once(service: model.Service) -> bool:
     return is_once and not deploy.get("mode", "").endswith("-job")
 
 
-def _partner(one: Translation, key: str, services: Services) -> str:
+def _partner(translation: Translation, key: str, services: Services) -> str:
     """The NAME of `key: service:NAME`; empty for other values.  Raises InvalidArgumentError."""
-    kind, _, name = str(one.written(key)).partition(":")
+    kind, _, name = str(translation.written(key)).partition(":")
     if kind == "service" and name not in services:
         raise InvalidArgumentError(
             f"{name} is not part of this deployment: add that service, or enable its profile"
@@ -196,59 +198,63 @@ def _partner(one: Translation, key: str, services: Services) -> str:
     return name if kind == "service" else ""
 
 
-def _share_processes(one: Translation, services: Services) -> None:
-    with one.leniently("pid"):
-        if name := _partner(one, "pid", services):
-            one.service["pid_of"], one.moved["pid"] = name, f"labels.{PID_OF}"
-    with one.leniently("ipc"):
-        if name := _partner(one, "ipc", services):
+def _share_processes(translation: Translation, services: Services) -> None:
+    with translation.leniently("pid"):
+        if name := _partner(translation, "pid", services):
+            translation.service["pid_of"], translation.moved["pid"] = name, f"labels.{PID_OF}"
+    with translation.leniently("ipc"):
+        if name := _partner(translation, "ipc", services):
             _check_shareable(services[name])
-            one.service["ipc_of"], one.moved["ipc"] = name, f"labels.{IPC_OF}"
+            translation.service["ipc_of"], translation.moved["ipc"] = name, f"labels.{IPC_OF}"
 
 
-def _check_shareable(one: Translation) -> None:
+def _check_shareable(translation: Translation) -> None:
     """The engine would refuse to start the container that joins it."""
-    mode = one.written("ipc")
+    mode = translation.written("ipc")
     if mode in (None, "", "private", "none"):
         raise InvalidArgumentError(
-            f"{one.name} does not share its IPC namespace: give it `ipc: shareable`"
+            f"{translation.name} does not share its IPC namespace: give it `ipc: shareable`"
         )
-    mounts = [mount.get("target") for mount in one.service.get("volumes", [])]
+    mounts = [mount.get("target") for mount in translation.service.get("volumes", [])]
     mounts += [
         entry.partition(":")[0]
-        for entry in shapes.texts(one.written("tmpfs") or [], one.at("tmpfs"))
+        for entry in shapes.texts(translation.written("tmpfs") or [], translation.at("tmpfs"))
     ]
     if mode == "shareable" and SHARED_MEMORY in mounts:
         raise InvalidArgumentError(
-            f"{one.name} cannot share a mount on {SHARED_MEMORY}: give it `shm_size` instead"
+            f"{translation.name} cannot share a mount on {SHARED_MEMORY}: give it `shm_size` instead"
         )
 
 
-def _share_network(one: Translation, services: Services) -> None:
-    with one.leniently("network_mode"):
-        if not (name := _partner(one, "network_mode", services)):
+def _share_network(translation: Translation, services: Services) -> None:
+    with translation.leniently("network_mode"):
+        if not (name := _partner(translation, "network_mode", services)):
             return
-        if own := [key for key in ("networks", "ports") if one.service.get(key)]:
+        if own := [key for key in ("networks", "ports") if translation.service.get(key)]:
             raise InvalidArgumentError(f"move the service's {' and '.join(own)} to {name} first")
-        one.service["network_of"] = name
-        one.moved["network_mode"] = f"labels.{NETWORK_OF}"
+        translation.service["network_of"] = name
+        translation.moved["network_mode"] = f"labels.{NETWORK_OF}"
         for key in ("hostname", "extra_hosts", "dns", "dns_opt", "dns_search"):
-            if one.service.pop(key, None):  # type: ignore[misc]  # each is a key of Service
-                one.leave_out(key, f"the container uses the network of {name}: set it there")
+            if translation.service.pop(key, None):  # type: ignore[misc]  # each is a key of Service
+                translation.leave_out(
+                    key, f"the container uses the network of {name}: set it there"
+                )
 
 
-def _share_volumes(one: Translation, services: Services) -> None:
-    entries = [entry.removeprefix("service:") for entry in one.service.get("volumes_from", [])]
+def _share_volumes(translation: Translation, services: Services) -> None:
+    entries = [
+        entry.removeprefix("service:") for entry in translation.service.get("volumes_from", [])
+    ]
     for entry in entries:
         name, colon, mode = entry.partition(":")
         if name not in services or (colon and mode not in ("ro", "rw")):
-            raise one.at("volumes_from").refusal(
+            raise translation.at("volumes_from").refusal(
                 f'"{entry}" is invalid: write SERVICE or SERVICE:ro, for a service of this stack'
             )
-        _let_finish(services[name], f"{one.name} uses its volumes")
+        _let_finish(services[name], f"{translation.name} uses its volumes")
     if entries:
-        one.service["volumes_from"] = list(dict.fromkeys(entries))
-        one.moved["volumes_from"] = f"labels.{VOLUMES_FROM}"
+        translation.service["volumes_from"] = list(dict.fromkeys(entries))
+        translation.moved["volumes_from"] = f"labels.{VOLUMES_FROM}"
 
 
 def _check_cycles(services: Services) -> None:
@@ -265,14 +271,14 @@ def _check_cycles(services: Services) -> None:
             raise (
                 services[cycle[0]].locate().refusal(f"{problem}. Remove one of these dependencies")
             )
-        for one, other in listed:
-            del one.service["waits_for"][other]
-            one.leave_out("depends_on", f"{problem}. Tasks do not wait for {other}")
+        for translation, other in listed:
+            del translation.service["waits_for"][other]
+            translation.leave_out("depends_on", f"{problem}. Tasks do not wait for {other}")
 
 
 def _cycle(services: Services) -> list[str]:
     try:
-        in_start_order({name: one.service for name, one in services.items()})
+        in_start_order({name: translation.service for name, translation in services.items()})
     except graphlib.CycleError as error:
         return list(reversed(error.args[1]))
     return []

@@ -40,15 +40,21 @@ def only(loaded: Loaded, names: Collection[str]) -> Loaded:
     others = [name for name in loaded.model["services"] if name not in names]
     if not others:
         return loaded
-    services = {name: one for name, one in loaded.model["services"].items() if name in names}
+    services = {
+        name: service for name, service in loaded.model["services"].items() if name in names
+    }
     written = {name: loaded.written["services"][name] for name in services}
     model: Model = {**loaded.model, "services": services}
     for section in SECTIONS.values():
-        used = {use.get("source") for one in services.values() for use in one.get(section, ())}
+        used = {
+            use.get("source") for service in services.values() for use in service.get(section, ())
+        }
         used |= {
             get_key_name(entry) for name, entry in loaded.model[section].items() if name in used
         }
-        model[section] = {name: one for name, one in loaded.model[section].items() if name in used}
+        model[section] = {
+            name: entry for name, entry in loaded.model[section].items() if name in used
+        }
     return replace(
         loaded,
         model=model,

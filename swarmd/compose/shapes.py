@@ -112,7 +112,7 @@ def boolean(value: Json, at: Place) -> bool:
     if isinstance(value, str) and value.lower() in _TRUE + _FALSE:
         return value.lower() in _TRUE
     if isinstance(value, Substituted):
-        raise _miscast(at, f"invalid boolean: {value}")
+        raise _make_cast_error(at, f"invalid boolean: {value}")
     if not isinstance(value, bool):
         raise at.mismatch("must be a boolean")
     return value
@@ -230,7 +230,9 @@ def hosts(value: Json, at: Place) -> list[str]:
     """`name:address`, also from `name=address` and from a mapping; brackets of IPv6 removed."""
     if isinstance(value, dict):
         lines = [
-            f"{name}:{one}" for name in sorted(value) for one in strings(value[name], at / name)
+            f"{name}:{address}"
+            for name in sorted(value)
+            for address in strings(value[name], at / name)
         ]
     else:
         lines = unique(value, at, "must be a mapping or list")
@@ -240,8 +242,8 @@ def hosts(value: Json, at: Place) -> list[str]:
         if not separator:
             raise (at if isinstance(value, dict) else at / index).refusal(f"bad format: {line!r}")
         addresses = address.split(",") if at.is_compose else [address]
-        for one in addresses:
-            bare = one[1:-1] if one.startswith("[") and one.endswith("]") else one
+        for part in addresses:
+            bare = part[1:-1] if part.startswith("[") and part.endswith("]") else part
             found.append(f"{name}:{bare}")
     return found
 
@@ -397,10 +399,10 @@ def _cast(read: Callable[[str], T], value: str, at: Place, expected: str, reader
     except ValueError as error:
         if not isinstance(value, Substituted):
             raise at.mismatch(expected) from error
-        raise _miscast(at, f"{reader} {golang.quoted(value)}: invalid syntax") from error
+        raise _make_cast_error(at, f"{reader} {golang.quoted(value)}: invalid syntax") from error
 
 
-def _miscast(at: Place, problem: str) -> Exception:
+def _make_cast_error(at: Place, problem: str) -> Exception:
     return at.error(
         f"error while interpolating {at.dotted}: failed to cast to expected type: {problem}"
     )

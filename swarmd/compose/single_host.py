@@ -55,7 +55,7 @@ def _hook(written: dict[str, Any]) -> dict[str, Any]:
     return {**kept, "command": shlex.join(written.get("command", ()))}
 
 
-def _name_services(one: Translation, services: Services) -> None:
+def _name_services(translation: Translation, services: Services) -> None:
     """Replace `container:NAME` by the service that has this `container_name`."""
 
     def named(key: str, value: str) -> str:
@@ -65,7 +65,7 @@ def _name_services(one: Translation, services: Services) -> None:
         for other in services.values():
             if other.written("container_name") == name:
                 return f"service:{other.name}{colon}{mode}"
-        raise one.at(key).refusal(
+        raise translation.at(key).refusal(
             f"no service of this deployment has the container_name {name}, and a task cannot join "
             "other containers: make that one a service, and write service:NAME"
         )
@@ -73,11 +73,11 @@ def _name_services(one: Translation, services: Services) -> None:
     changed: dict[str, Any] = {
         key: named(key, value)
         for key in ("network_mode", "pid", "ipc")
-        if isinstance(value := one.written(key), str)
+        if isinstance(value := translation.written(key), str)
     }
-    if sources := one.service.get("volumes_from"):
+    if sources := translation.service.get("volumes_from"):
         changed["volumes_from"] = [named("volumes_from", entry) for entry in sources]
-    one.service.update(cast("model.Service", changed))
+    translation.service.update(cast("model.Service", changed))
 
 
 def add_name(one: Translation, services: Services) -> None:

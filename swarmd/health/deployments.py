@@ -96,8 +96,12 @@ def of_stack(view: View, stack: str, now: Timestamp) -> Iterator[Finding]:
     if open_deployment(view, stack):
         yield Undecided(stack_key(stack))
         return
-    asked = (one for one in revisions(view, stack) if not one.action.startswith(AUTOMATIC_ROLLBACK))
-    last = max(asked, key=lambda one: one.number, default=None)
+    asked = (
+        revision
+        for revision in revisions(view, stack)
+        if not revision.action.startswith(AUTOMATIC_ROLLBACK)
+    )
+    last = max(asked, key=lambda revision: revision.number, default=None)
     if last is None or last.atomic is None:
         return
     is_stuck = last.atomic.state is AtomicState.STUCK

@@ -73,7 +73,7 @@ def find(view: View, facts: Facts, crypto: Crypto, now: Timestamp) -> Found:
             problem, cause=cause, grace=grace, follows="" if root == key else root
         )
     for problem in [problem for problem in problems.values() if problem.follows]:
-        problems[problem.follows] = _worsened(problems[problem.follows], problem)
+        problems[problem.follows] = _raise_severity(problems[problem.follows], problem)
 
     def order(problem: Problem) -> tuple[bool, str, str, bool, str]:
         root = problems[problem.follows or problem.key]
@@ -85,7 +85,9 @@ def find(view: View, facts: Facts, crypto: Crypto, now: Timestamp) -> Found:
             problem.title,
         )
 
-    at_zero = (key for key, one in view.services().items() if view.scaled_spec(one).slots == 0)
+    at_zero = (
+        key for key, service in view.services().items() if view.scaled_spec(service).slots == 0
+    )
     return Found(
         {problem.key: problem for problem in sorted(problems.values(), key=order)},
         unresolved,
@@ -169,7 +171,7 @@ def _root(key: str, causes: Mapping[str, str]) -> str:
     return root
 
 
-def _worsened(root: Problem, effect: Problem) -> Problem:
+def _raise_severity(root: Problem, effect: Problem) -> Problem:
     """An incident is as bad as its worst effect.  A drained node is missed once it has one."""
     severity = Severity.CRITICAL if effect.severity is Severity.CRITICAL else root.severity
     if effect.grace == IMMEDIATE:

@@ -45,7 +45,9 @@ def findings(view: View, facts: Facts, now: Timestamp | None = None) -> Iterator
     for node in nodes:
         yield from _outage(view, node, facts, now)
         yield from _disk(node, facts)
-    yield from _managers([one for one in nodes if one.member and not one.member.is_learner], facts)
+    yield from _managers(
+        [node for node in nodes if node.member and not node.member.is_learner], facts
+    )
 
 
 def has_expired(node: Node, now: Timestamp | None) -> bool:

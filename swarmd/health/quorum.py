@@ -32,7 +32,9 @@ def find_lost_quorum(
     """`reached` are the Raft members to which this manager has a connection, and itself."""
     members = ((node, node.member) for node in view.nodes().values() if node.member)
     voters = [(node, member) for node, member in members if not member.is_learner]
-    away = sorted(node.hostname or node.id for node, one in voters if one.raft_id not in reached)
+    away = sorted(
+        node.hostname or node.id for node, voter in voters if voter.raft_id not in reached
+    )
     own, left = view.node(own_id), len(voters) - len(away)
     lack = "has no leader" if 2 * left > len(voters) else "has lost the quorum"
     names = ", ".join(away[:_MAX_NAMES]) + (" and others" if away[_MAX_NAMES:] else "")
@@ -82,5 +84,5 @@ def list_alarms(view: View, found: Found, now: Timestamp) -> Sequence[Receiver]:
     """The receivers that want to know, with only these incidents and their notices."""
     watch = Watch(now)
     watch.look(found, now)
-    blank = (replace(one, incidents={}, outbox=()) for one in view.receivers().values())
-    return [told for one in blank if (told := watch.advanced(view, one)).outbox]
+    blank = (replace(receiver, incidents={}, outbox=()) for receiver in view.receivers().values())
+    return [told for receiver in blank if (told := watch.advanced(view, receiver)).outbox]

@@ -70,7 +70,11 @@ class Examiner:
         view, tasks = self._view, self._view.tasks_of(service.id).values()
         slots = group_by_slot(tasks)
         ready = {key_of(task) for task in tasks if task.is_wanted and task.is_ready}
-        lacking = [one for key, one in slots.items() if key not in ready and one[0].is_wanted]
+        lacking = [
+            attempts
+            for key, attempts in slots.items()
+            if key not in ready and attempts[0].is_wanted
+        ]
         wanted = view.scaled_spec(service).slots
         wanted = len(ready) + len(lacking) if wanted is None else wanted
         base = Problem(
@@ -80,10 +84,14 @@ class Examiner:
             title=f"{service.name} has {len(ready)} of {wanted} replicas",
             command=f"swarmd service explain {service.name}",
         )
-        loops = list(filter(None, (self._loop(service, base, one) for one in slots.values())))
-        problem = next((one for one in loops if isinstance(one, Problem)), None)
+        loops = list(
+            filter(None, (self._loop(service, base, attempts) for attempts in slots.values()))
+        )
+        problem = next((loop for loop in loops if isinstance(loop, Problem)), None)
         if problem is None and len(ready) < wanted and not self._is_moving(service):
-            problem = self.waiting(service, base) or self._lack(service, base, lacking)
+            problem = self.waiting(service, base) or self._describe_shortfall(
+                service, base, lacking
+            )
         if problem or loops or len(ready) < wanted:
             yield problem or Undecided(base.key)
         if problem := self._find_unattended(service, base):
@@ -164,7 +172,9 @@ class Examiner:
         verb = f"and {len(waiting) - 1} more wait" if waiting[1:] else "waits"
         cause = f"{called(view, first)} {verb}: {phrase(nodes) or first.status.err}"
         left, spec = self._node_left_by(first), view.spec(service)
-        is_held = any(one.service == service.name for one in view.open_operations().values())
+        is_held = any(
+            operation.service == service.name for operation in view.open_operations().values()
+        )
         # It may wait for something that is on its way, such as a dependency.
         grace = BRIEF if self._judge.of(service).has_failed else SLOW
         follows = node_key(left.id) if left and left.status.state is NodeState.DOWN else ""
@@ -201,12 +211,12 @@ class Examiner:
     def _node_left_by(self, task: Task) -> Node | None:
         """The node that is down or drained, and has the slot's data or had its last task."""
         tasks = self._view.tasks_of(task.service_id).values()
-        placed = (one for one in tasks if one.node_id and key_of(one) == key_of(task))
-        last = max(placed, key=lambda one: one.created_at, default=None)
+        placed = (entry for entry in tasks if entry.node_id and key_of(entry) == key_of(task))
+        last = max(placed, key=lambda task: task.created_at, default=None)
         nodes = (*homes(self._view, task), self._view.node(last.node_id) if last else None)
         return next((node for node in nodes if node and node.is_invalid), None)
 
-    def _lack(
+    def _describe_shortfall(
         self, service: Service, base: Problem, lacking: Sequence[Sequence[Task]]
     ) -> Problem | None:
         """Why slots that do not wait for a node have no ready task."""

@@ -9,7 +9,7 @@ from swarmd.explain.service import NodeSays
 
 def phrase(nodes: Sequence[NodeSays]) -> str:
     """The resources or the constraint that the nodes lack; empty for other causes."""
-    gaps = [[gap for one in node.refusals for gap in one.gaps] for node in nodes]
+    gaps = [[gap for refusal in node.refusals for gap in refusal.gaps] for node in nodes]
     if not gaps or not all(gaps):
         return ""
     short = [own for own in gaps if all(gap.resource for gap in own)]

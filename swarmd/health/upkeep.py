@@ -27,23 +27,23 @@ _SOON = 14 * DAY
 
 def backups(view: View, now: Timestamp) -> Iterator[Problem]:
     """Scheduled backups, trials and prunes that have failed, and overdue backups."""
-    for one, text in status.problems(view, now):
-        is_late = not one.has_ended and status.overdue(one, now)
-        homes = homes_of(view, one.service, one.slot)  # one that waits has no node yet
+    for operation, text in status.problems(view, now):
+        is_late = not operation.has_ended and status.overdue(operation, now)
+        homes = homes_of(view, operation.service, operation.slot)  # one that waits has no node yet
         problem = Problem(
-            key=f"backup/{one.id}",
+            key=f"backup/{operation.id}",
             topic=Topic.BACKUP,
-            severity=Severity.WARNING if one.action is Action.PRUNE else Severity.CRITICAL,
-            title=f"the {one.title} {'is overdue' if is_late else 'failed'}",
-            cause=text if is_late else one.failure,
+            severity=Severity.WARNING if operation.action is Action.PRUNE else Severity.CRITICAL,
+            title=f"the {operation.title} {'is overdue' if is_late else 'failed'}",
+            cause=text if is_late else operation.failure,
             command="swarmd volume ps",
-            since=one.owed_since,
+            since=operation.owed_since,
             grace=CERTAIN,
-            follows=node_key(one.node_id or next((home.id for home in homes), "")),
+            follows=node_key(operation.node_id or next((home.id for home in homes), "")),
         )
-        if one.has_found_damage:
-            problem = _describe_damage(one, problem)
-        service = view.service_named(one.service)
+        if operation.has_found_damage:
+            problem = _describe_damage(operation, problem)
+        service = view.service_named(operation.service)
         yield of_service(view, service, problem) if service else problem
 
 
@@ -118,20 +118,18 @@ def routes(view: View, crypto: Crypto, now: Timestamp) -> Iterator[Problem]:
                 stack=entry.stack,
                 service_id=service_id,
             )
-        if not entry.is_served or (one := hosts.pop(host, None)) is None:
+        if not entry.is_served or (certificate := hosts.pop(host, None)) is None:
             continue
-        is_soon = one.expires_at and one.expires_at - now < _SOON
+        is_soon = certificate.expires_at and certificate.expires_at - now < _SOON
         # An ACME certificate may live for less than that, and has a problem if it is not renewed.
-        if one.problem or (is_soon and host in found.certificates):
-            expires = (
-                f"it expires on {rfc3339(one.expires_at)[:10]}: put a new one into {one.issuer}"
-            )
+        if certificate.problem or (is_soon and host in found.certificates):
+            expires = f"it expires on {rfc3339(certificate.expires_at)[:10]}: put a new one into {certificate.issuer}"
             yield Problem(
                 key=f"certificate/{host}",
                 topic=Topic.CERTIFICATE,
-                severity=Severity.CRITICAL if one.problem and is_soon else Severity.WARNING,
+                severity=Severity.CRITICAL if certificate.problem and is_soon else Severity.WARNING,
                 title=f"{host} needs a new certificate",
-                cause=one.problem or expires,
+                cause=certificate.problem or expires,
                 command="swarmd route ls",
                 grace=SLOW,
                 stack=entry.stack,
@@ -157,13 +155,13 @@ def find_leftover_txt_records(view: View) -> Iterator[Problem]:
 
 def logins(view: View) -> Iterator[Problem]:
     """Logins whose program fails."""
-    for one in view.logins().values():
-        if one.problem:
+    for login in view.logins().values():
+        if login.problem:
             yield Problem(
-                key=f"login/{one.scope}",
+                key=f"login/{login.scope}",
                 topic=Topic.LOGIN,
-                title=f"the login for {one.scope} is not renewed",
-                cause=one.problem,
+                title=f"the login for {login.scope} is not renewed",
+                cause=login.problem,
                 command="swarmd registry ls",
                 grace=SLOW,
             )
@@ -171,13 +169,13 @@ def logins(view: View) -> Iterator[Problem]:
 
 def receivers(view: View) -> Iterator[Problem]:
     """Receivers that cannot be reached.  The others are told."""
-    for one in view.receivers().values():
-        if one.problem:
+    for receiver in view.receivers().values():
+        if receiver.problem:
             yield Problem(
-                key=f"receiver/{one.name}",
+                key=f"receiver/{receiver.name}",
                 topic=Topic.RECEIVER,
-                title=f"the receiver {one.name} misses messages",
-                cause=one.problem,
-                command=f"swarmd notify test {one.name}",
+                title=f"the receiver {receiver.name} misses messages",
+                cause=receiver.problem,
+                command=f"swarmd notify test {receiver.name}",
                 grace=SLOW,
             )

@@ -16,7 +16,7 @@ from swarmd.routes.dns_zones import LexiconZones
 
 T = TypeVar("T")
 _CHECK_S: Seconds = 5.0
-_MOST_ADDRESSES = 16
+_MAX_ADDRESSES = 16
 
 
 class AcmeClient:
@@ -88,17 +88,17 @@ class AcmeClient:
                 async with session.get(url, allow_redirects=False) as answer:
                     secure = [f"https://{host}{port}{path}" for port in ("", ":443")]
                     if answer.headers.get("Location") not in secure:
-                        return await _says(answer, owed)
+                        return await _has_body(answer, owed)
                 # The CA does not verify that certificate either.
                 async with session.get(
                     f"https://{place}{path}", allow_redirects=False, ssl=False, server_hostname=host
                 ) as answer:
-                    return await _says(answer, owed)
+                    return await _has_body(answer, owed)
         except (aiohttp.ClientError, OSError):
             return None
 
 
-async def _says(answer: aiohttp.ClientResponse, owed: bytes) -> bool:
+async def _has_body(answer: aiohttp.ClientResponse, owed: bytes) -> bool:
     try:
         return answer.status == 200 and await answer.content.readexactly(len(owed)) == owed
     except asyncio.IncompleteReadError:
@@ -110,7 +110,7 @@ async def _addresses(host: str) -> list[str]:
         found = await asyncio.get_running_loop().getaddrinfo(host, None, type=socket.SOCK_STREAM)
     except OSError:
         return []
-    return list(dict.fromkeys(str(one[4][0]) for one in found))[:_MOST_ADDRESSES]
+    return list(dict.fromkeys(str(info[4][0]) for info in found))[:_MAX_ADDRESSES]
 
 
 async def _in_thread(call: Callable[[ModuleType], T]) -> T:

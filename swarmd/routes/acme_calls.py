@@ -107,7 +107,9 @@ def _known_account(client: ClientV2, email: str) -> str:
         try:
             client.update_registration(known, messages.Registration.from_data(email=email))
         except messages.Error as error:
-            log.warning("the CA keeps the account's old address", extra={"reason": _words(error)})
+            log.warning(
+                "the CA keeps the account's old address", extra={"reason": _describe_error(error)}
+            )
     return str(known.uri)
 
 
@@ -151,7 +153,7 @@ def finish(
                 for authorization in body.authorizations:
                     _authorize(client, authorization, answered, by_dns)
                 if body.status != messages.STATUS_PENDING:
-                    raise AcmeError(f"the CA has given up the order: {_words(body.error)}")
+                    raise AcmeError(f"the CA has given up the order: {_describe_error(body.error)}")
             # The header says when it will have issued.  ZeroSSL names a day if it cannot verify.
             pause_s = max(
                 1.0, 0 if body.status == messages.STATUS_PENDING else _retry_after(answer)
@@ -213,7 +215,7 @@ def _authorize(client: ClientV2, url: str, answered: set[str], by_dns: bool) -> 
             challenge = client.answer_challenge(challenge, response).body
     # A failure need not end the authorization (RFC 8555, 8.2).  With step-ca it stays pending.
     if challenge.error or body.status != messages.STATUS_PENDING:
-        raise AcmeError(f"the CA could not verify its name: {_words(challenge.error)}")
+        raise AcmeError(f"the CA could not verify its name: {_describe_error(challenge.error)}")
 
 
 def _read(client: ClientV2, url: str) -> requests.Response:
@@ -257,12 +259,14 @@ def _failure(account: Account, error: Exception, last: requests.Response | None)
         what = "does not answer as an ACME directory" if last.ok else f"answers {last.status_code}"
         return AcmeError(f"{ca} {what}", is_down=True, wait_s=wait_s)
     if error.code == "rateLimited" and last.status_code < 500:  # with 503 it is only busy
-        return AcmeError(f"{ca} limits this swarm: {_words(error)}", wait_s=wait_s or 3600.0)
+        return AcmeError(
+            f"{ca} limits this swarm: {_describe_error(error)}", wait_s=wait_s or 3600.0
+        )
     is_down = last.status_code >= 500 or error.code in _OF_ACCOUNT
-    return AcmeError(f"{ca} refuses: {_words(error)}", is_down=is_down, wait_s=wait_s)
+    return AcmeError(f"{ca} refuses: {_describe_error(error)}", is_down=is_down, wait_s=wait_s)
 
 
-def _words(error: messages.Error | None) -> str:
+def _describe_error(error: messages.Error | None) -> str:
     text = (error.detail or error.typ) if error else "it names no reason"
     return one_line(str(text)[:_TEXT_CHARS]).rstrip(". ")
 
@@ -284,5 +288,7 @@ def _until(moment: datetime) -> Seconds:
 def _issuer(chain: str) -> str:
     name = x509.load_pem_x509_certificate(chain.encode()).issuer
     kinds = (NameOID.ORGANIZATION_NAME, NameOID.COMMON_NAME)
-    found = (str(one.value) for kind in kinds for one in name.get_attributes_for_oid(kind))
+    found = (
+        str(attribute.value) for kind in kinds for attribute in name.get_attributes_for_oid(kind)
+    )
     return one_line(next(found, "ACME")[:64])

@@ -127,7 +127,11 @@ def wish_of(view: View, crypto: Crypto) -> tuple[Wish | None, str]:
 
 def records_of(view: View) -> dict[str, Certificate]:
     """By host.  One whose key was destroyed, such as in a copy of a disk, counts as absent."""
-    return {one.host: one for one in view.certificates().values() if one.key}
+    return {
+        certificate.host: certificate
+        for certificate in view.certificates().values()
+        if certificate.key
+    }
 
 
 def hosts_of(found: Routes) -> dict[str, str]:
@@ -210,7 +214,7 @@ def failed(record: Certificate, wish: Wish, error: AcmeError, now: Timestamp) ->
     """A host's record after a failure.  While the CA is down, only the account counts failures."""
     if error.is_down:
         return _paused(record, wish, str(error), now)
-    after = _backed_off(record, wish, error, now, _REFUSED)
+    after = _record_backoff(record, wish, error, now, _REFUSED)
     return replace(after, url="")
 
 
@@ -219,7 +223,7 @@ def account_failed(
 ) -> Certificate:
     """The account's record after a failure.  It registers again, in case the CA has lost it."""
     if error.is_down or not account.url:
-        return replace(_backed_off(account, wish, error, now, _DOWN), url="")
+        return replace(_record_backoff(account, wish, error, now, _DOWN), url="")
     return _paused(account, wish, "", now + _LIMITED) if error.wait_s else mended(account)
 
 
@@ -228,7 +232,7 @@ def mended(record: Certificate) -> Certificate:
     return replace(record, problem="", failures=0, retry_at=0, settings="")
 
 
-def _backed_off(
+def _record_backoff(
     record: Certificate, wish: Wish, error: AcmeError, now: Timestamp, pauses: tuple[int, int]
 ) -> Certificate:
     failures = record.failures if record.settings == wish.digest else 0
@@ -249,34 +253,34 @@ def tidied(
     records = records_of(view)
     names = {wish.name_for(host) if wish else host for host in hosts}
     names |= {issued.host for host in hosts if (issued := find_issued(host, records, wish))}
-    for one in view.certificates().values():
+    for certificate in view.certificates().values():
         # Without renewals, a certificate serves until it expires.
-        is_wanted = is_on and (wish is None or wish.covers(one.host))
-        is_used = one.host in names and (is_wanted or now < one.expires_at)
-        if not one.key or one.host == ACCOUNT:
-            if not (one.key and is_on):
-                yield one, None
-        elif is_used or one.challenges:
-            if one.unused_since:
-                yield one, replace(one, unused_since=0)
-        elif (not one.url and now >= max(one.expires_at, one.retry_at)) or (
-            one.unused_since and now >= one.unused_since + KEEP_UNUSED
+        is_wanted = is_on and (wish is None or wish.covers(certificate.host))
+        is_used = certificate.host in names and (is_wanted or now < certificate.expires_at)
+        if not certificate.key or certificate.host == ACCOUNT:
+            if not (certificate.key and is_on):
+                yield certificate, None
+        elif is_used or certificate.challenges:
+            if certificate.unused_since:
+                yield certificate, replace(certificate, unused_since=0)
+        elif (not certificate.url and now >= max(certificate.expires_at, certificate.retry_at)) or (
+            certificate.unused_since and now >= certificate.unused_since + KEEP_UNUSED
         ):
-            yield one, None
-        elif not one.unused_since:
-            yield one, replace(one, unused_since=now)
+            yield certificate, None
+        elif not certificate.unused_since:
+            yield certificate, replace(certificate, unused_since=now)
 
 
 def problem_of(host: str, records: Records, wish: Wish, now: Timestamp) -> str:
     """Why a host that needs a certificate has not got it; empty if nothing has failed."""
     name = wish.name_for(host)
     record, account = records.get(name), account_of(records, wish)
-    failing = [one for one in (record, account) if one and one.problem]
+    failing = [entry for entry in (record, account) if entry and entry.problem]
     if not (failing and due([name], records, wish, now)):
         return ""
     what = "it has no certificate from the CA yet"
     if issued := find_issued(host, records, wish):
         what = "its certificate " + ("is not renewed" if now < issued.expires_at else "has expired")
-    until = max(paused_until(one, wish) for one in failing)
+    until = max(paused_until(certificate, wish) for certificate in failing)
     again = f"; the next attempt is at {rfc3339(until - until % SECOND)}" if until > now else ""
     return f"{what}: {failing[0].problem}{again}"

@@ -101,7 +101,7 @@ class RouteFeed:
         self._on_change(None)
 
     def _on_change(self, touched: Sequence[Touched] | None) -> None:
-        if touched is None or any(one.kind in _KINDS for one in touched):
+        if touched is None or any(change.kind in _KINDS for change in touched):
             self._is_stale = True
             self._changed.notify()
 

@@ -122,7 +122,7 @@ class ProxyLoop:
             return
         self.is_needed = True
         had_routes = bool(self._servers)
-        self._servers = {i: one for i, one in self._servers.items() if i not in gone} | come
+        self._servers = {i: servers for i, servers in self._servers.items() if i not in gone} | come
         self._versions = {i: versions.get(i, self._versions.get(i, {})) for i in self._servers}
         self._update_targets()
         if had_routes != bool(self._servers):
@@ -241,7 +241,7 @@ class ProxyLoop:
             found = await self._proxy.counts(self._routes)
         except OSError:  # `run` reports that
             return {}
-        return {address: (one.requests, one.errors) for (_, address), one in found.items()}
+        return {address: (counts.requests, counts.errors) for (_, address), counts in found.items()}
 
     async def answer_samples(self, _peer: Peer, payload: bytes) -> bytes:
         """Answer the leader with `samples`."""
@@ -273,7 +273,9 @@ class ProxyLoop:
     async def waiting(self) -> Mapping[ServiceID, int]:
         """For each service at zero, a number that grows while a request waits.  Raises OSError."""
         asleep = [
-            one for one in self._routes if one.waits and not self._servers.get(one.service_id)
+            route
+            for route in self._routes
+            if route.waits and not self._servers.get(route.service_id)
         ]
         totals: Counter[ServiceID] = Counter()
         for (service_id, _), counts in (await self._proxy.counts(asleep)).items():
@@ -424,7 +426,10 @@ class ProxyLoop:
 
     async def _user_of(self, port: int) -> str:
         for service in (self._plane or DataPlane()).services:
-            if any((one.protocol, one.published_port) == ("tcp", port) for one in service.ports):
+            if any(
+                (config.protocol, config.published_port) == ("tcp", port)
+                for config in service.ports
+            ):
                 return f"service {service.name} publishes it"
         users = await self._kernel.port_users("tcp", port)
         return f"{users[0]} has it" if users else ""
@@ -455,9 +460,9 @@ class ProxyLoop:
 def _servers_in(plane: DataPlane) -> dict[str, Tasks]:
     return {
         service.id: {
-            address: one.canary_share
-            for one in part.backends
-            for address in one.addresses
+            address: backend.canary_share
+            for backend in part.backends
+            for address in backend.addresses
             if ":" not in address
         }
         for service in plane.services

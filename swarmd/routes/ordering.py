@@ -91,7 +91,7 @@ class Ordering:
     def _on_change(self, touched: Sequence[Touched] | None) -> None:
         view = self._store.glance()
         is_on = view.certificates() or (view.cluster and view.cluster.spec.labels.get(ACME_EMAIL))
-        if is_on and (touched is None or any(one.kind in _KINDS for one in touched)):
+        if is_on and (touched is None or any(change.kind in _KINDS for change in touched)):
             if not self.is_needed:
                 self.is_needed = True
                 self._on_need()
@@ -125,8 +125,8 @@ class Ordering:
         self._publish()  # with the challenges of all that are due by `now`
         if wish is None or account is None:
             return now + HOUR
-        self._checks = {host: one for host, one in self._checks.items() if host in self._hosts}
-        turns = {host: self._turn(host, records, wish) for host in hosts}
+        self._checks = {host: check for host, check in self._checks.items() if host in self._hosts}
+        turns = {host: self._next_attempt_at(host, records, wish) for host in hosts}
         free_at = certificates.paused_until(account, wish)
         if free_at > now:
             return min(free_at, now + HOUR)
@@ -145,7 +145,7 @@ class Ordering:
         }
         return await self._challenges.remove_unused(wanted, wish.dns if wish else DnsSettings())
 
-    def _turn(self, host: str, records: certificates.Records, wish: Wish) -> Timestamp:
+    def _next_attempt_at(self, host: str, records: certificates.Records, wish: Wish) -> Timestamp:
         record, checked = records.get(host), self._checks.get(host, (0, 0))[0]
         due_at = certificates.due_at(record, wish)
         return max(due_at, certificates.paused_until(record, wish), checked)
@@ -327,8 +327,10 @@ class Ordering:
     ) -> Timestamp:
         """Returns when to ask again.  A hint is stored only if it matters before then."""
         now, account = self._store.now(), self._credentials(wish, own)
-        self._hints = {one.id: self._hints.get(one.id, now) for one in records}
-        waiting = [one for one in records if self._hints[one.id] <= now]
+        self._hints = {
+            certificate.id: self._hints.get(certificate.id, now) for certificate in records
+        }
+        waiting = [certificate for certificate in records if self._hints[certificate.id] <= now]
         for record in waiting[:BATCH]:
             chain = opened(self._crypto, record).pem.partition("-----BEGIN PRIVATE")[0]
             try:
@@ -337,7 +339,7 @@ class Ordering:
                 )
             except AcmeError as error:
                 log.info("the CA gave no hint for renewals", extra={"reason": str(error)})
-                self._hints |= {one.id: now + HOUR for one in waiting}
+                self._hints |= {certificate.id: now + HOUR for certificate in waiting}
                 self._hints[record.id] = now + 6 * HOUR  # the CA may know all but this one
                 break
             ask_at = self._hints[record.id] = now + int(min(max(again_s, 60), 86_400) * SECOND)

@@ -127,8 +127,8 @@ def row(
     """A route with its tasks, its certificate and the sums of the nodes' counters."""
     route, told = entry.route, reports.values() if entry.is_served else ()
     certificate, address = hosts[route.host] if entry.is_served else Certified(), route.key[1]
-    counts = [one.counts.get(address, (0, 0)) for one in told]
-    refusals = (one.refusals.get(key) for one in told for key in (address, route.host))
+    counts = [report.counts.get(address, (0, 0)) for report in told]
+    refusals = (report.refusals.get(key) for report in told for key in (address, route.host))
     problem = entry.problem or next(filter(None, refusals), certificate.problem)
     tasks = list(view.tasks_of(route.service_id).values())
     if route.is_preview:

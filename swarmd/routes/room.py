@@ -17,7 +17,7 @@ def left_out(stacks: Mapping[str, Mapping[_Key, int]], free: int = TABLE_BYTES) 
     Each stack is sure of an equal share, and larger ones get what smaller ones leave.  A host goes
     as a whole: otherwise an open route could get the requests of a guarded one.
     """
-    for number, hosts in enumerate(sorted(stacks.values(), key=lambda one: sum(one.values()))):
+    for number, hosts in enumerate(sorted(stacks.values(), key=lambda sizes: sum(sizes.values()))):
         share = free // (len(stacks) - number)
         for host, size in hosts.items():
             if size > share:

@@ -113,7 +113,7 @@ class Growth:
             own = (sample for sample in samples if sample.service_id == self._service_id)
             last = self._last.get(node_id, {})
             self._last[node_id] = {
-                (sample.slot, sample.address): _figures(sample) for sample in own
+                (sample.slot, sample.address): _to_figures(sample) for sample in own
             }
             for (slot, address), now in self._last[node_id].items():
                 step = plus(now, last.get((slot, address), now), -1)
@@ -125,7 +125,7 @@ class Growth:
         return grown
 
 
-def _figures(sample: Sample) -> Figures:
+def _to_figures(sample: Sample) -> Figures:
     times = sample.times[: len(ANSWER_TIMES_MS) + 1]
     return Figures(
         requests=sample.requests,

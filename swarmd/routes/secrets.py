@@ -15,7 +15,7 @@ from swarmd.ports import Crypto
 from swarmd.store.view import View
 
 #: Over 1,000 users.  The table of routes has them once for each route.
-_MOST_KIB = 128
+_MAX_KIB = 128
 _USER = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.@+-]{0,127}")
 #: A thread of the proxy serves nobody else while it computes a hash.  So costs are low.
 #: That of SHA-2 grows tenfold with a long password, which any client can send.
@@ -52,8 +52,8 @@ def secret_text(view: View, crypto: Crypto, stack: str, name: str) -> str:
 
 def users_in(text: str, source: str) -> tuple[tuple[str, str], ...]:
     """(user, hash) of each line of an htpasswd file.  Raises InvalidArgumentError."""
-    if len(text) > _MOST_KIB << 10:
-        raise InvalidArgumentError(f"{source} has over {_MOST_KIB} KiB: remove some users")
+    if len(text) > _MAX_KIB << 10:
+        raise InvalidArgumentError(f"{source} has over {_MAX_KIB} KiB: remove some users")
     found = {}
     for number, line in enumerate(map(str.strip, text.splitlines()), 1):
         if not line or line.startswith("#"):

@@ -42,7 +42,7 @@ _ANY_HOST = "*"
 #: By stack and host.
 _Shadows = Mapping[tuple[str, str], Sequence[tuple[Service, Shadow]]]
 #: Beyond this, a canary may need a new start of the proxy.
-_MOST_ROOM = 512
+_MAX_ROOM = 512
 #: A certificate of the swarm's CA has less, with its key.
 _ISSUED_BYTES = 1500
 _NO_ROOM = (
@@ -132,9 +132,9 @@ def all_routes(view: View, crypto: Crypto) -> Routes:
             )
     if shadows:
         entries += _for_any_host(stacks, owners, shadows)
-        entries = [_in_shadow(entry, shadows) for entry in entries]
+        entries = [_apply_shadows(entry, shadows) for entry in entries]
     entries = _link_auth_services(view, list(_separate_cookies(entries)))
-    return _fitted(view, Routes(tuple(_note_old_nodes(view, entries)), certificates))
+    return _fit_to_limits(view, Routes(tuple(_note_old_nodes(view, entries)), certificates))
 
 
 def _find_host_owners(
@@ -212,7 +212,7 @@ def _link_auth_services(view: View, entries: Sequence[Entry]) -> list[Entry]:
     ]
 
 
-def _fitted(view: View, found: Routes) -> Routes:
+def _fit_to_limits(view: View, found: Routes) -> Routes:
     """Without the hosts for which the table has no room, and the passwords that take too long."""
     slow_hosts, slow_users = start_budget.find_excess(
         [(entry.stack, entry.route) for entry in found.entries if entry.is_served]
@@ -289,14 +289,14 @@ def _for_any_host(
 ) -> Iterator[Entry]:
     """A router without a host closes its path on each host of its stack."""
     for host, stack in stacks.items():
-        paths = {one.path: (service, one) for service, one in shadows.get((stack, ""), ())}
+        paths = {route.path: (service, route) for service, route in shadows.get((stack, ""), ())}
         for path, (service, shadow) in paths.items():
             if host + path not in taken:
                 why = f"it is closed: {shadow.takes(path, None)}"
                 yield _closed(service, stack, host, path, why)
 
 
-def _in_shadow(entry: Entry, shadows: _Shadows) -> Entry:
+def _apply_shadows(entry: Entry, shadows: _Shadows) -> Entry:
     if entry.is_served and not entry.route.is_closed:
         for host in (entry.route.host, ""):
             for _, shadow in shadows.get((entry.stack, host), ()):
@@ -319,8 +319,8 @@ def _of_service(
     except InvalidArgumentError as error:
         common, fault = ProxyRoute(service_id=service.id, host="", port=0), str(error)
     found: list[tuple[ProxyRoute, Router | None, str]] = [
-        (_own_route(common, one, routes.preview_of(spec.labels)), None, "")
-        for one in routes_of(spec)
+        (_own_route(common, route, routes.preview_of(spec.labels)), None, "")
+        for route in routes_of(spec)
     ]
     if _has_traefik(view, spec):
         found = list(traefik.translated(spec, common, middlewares))
@@ -362,18 +362,18 @@ def _list_identity_headers(siblings: Iterable[ProxyRoute]) -> tuple[str, ...] | 
     return tuple(sorted({name for auth in auths for name in auth.headers})) if auths else None
 
 
-def _own_route(common: ProxyRoute, one: routes.Route, preview: str) -> ProxyRoute:
-    if one.redirect_to:
+def _own_route(common: ProxyRoute, entry: routes.Route, preview: str) -> ProxyRoute:
+    if entry.redirect_to:
         common = ProxyRoute(
             service_id=common.service_id,
             host="",
             port=0,
-            redirect_to=one.redirect_to,
+            redirect_to=entry.redirect_to,
             redirects=common.redirects,
             response_headers=common.response_headers,
         )
-    route = replace(common, host=one.host, path=one.path, port=one.port)
-    return replace(route, is_preview=True, waits=False) if one.host == preview else route
+    route = replace(common, host=entry.host, path=entry.path, port=entry.port)
+    return replace(route, is_preview=True, waits=False) if entry.host == preview else route
 
 
 def _certificate(
@@ -421,7 +421,7 @@ def _canary_room(replicas: int, labels: Mapping[str, str]) -> int:
     """Each slot may run two versions, and replace one.  Most scaling changes nothing."""
     if settings.value(labels, settings.CANARY) is None:
         return 0
-    return min(1 << (3 * max(replicas, 5)).bit_length(), _MOST_ROOM)
+    return min(1 << (3 * max(replicas, 5)).bit_length(), _MAX_ROOM)
 
 
 def trusted_proxies(view: View) -> tuple[str, ...]:

@@ -59,7 +59,7 @@ def shadows(spec: ServiceSpec, defined: Defined) -> Iterator[Shadow]:
 def unserved(spec: ServiceSpec, defined: Defined) -> Iterator[str]:
     """A sentence for each router that names no host."""
     for router in traefik_labels(spec).routers:
-        reasons = [one.problem for one in router.targets if not one.host]
+        reasons = [target.problem for target in router.targets if not target.host]
         if (reasons or not router.targets) and not _only_redirects(router, defined):
             why = reasons[0] if reasons else router.problem
             yield f"Traefik's router {router.name:.80} is not served: {why}"
@@ -127,7 +127,7 @@ def _serves_http(
     labels: Mapping[str, str],
 ) -> bool:
     """Whether plain HTTP has a router, with the very rules of HTTPS.  Otherwise it is redirected."""
-    for router in (one for one in routers if one.is_plain):
+    for router in (candidate for candidate in routers if candidate.is_plain):
         try:
             plain = _route(replace(bare, port=router.port), router, read_rules, labels)
             rules = read_rules(router.middlewares)
@@ -144,7 +144,7 @@ def _route(
     bare: ProxyRoute, router: Router, read_rules: _ReadRules, labels: Mapping[str, str]
 ) -> ProxyRoute:
     """Raises InvalidArgumentError.  The service's own password and networks replace the router's."""
-    vague = (one.problem for one in router.targets if one[:2] == (bare.host, bare.path))
+    vague = (target.problem for target in router.targets if target[:2] == (bare.host, bare.path))
     if problem := next(filter(None, vague), router.problem):
         raise InvalidArgumentError(problem)
     rules = read_rules(router.middlewares)

@@ -22,7 +22,7 @@ LEAST_REQUESTS = 100
 #: That each side needs for any comparison.
 FEW_REQUESTS = 20
 #: Fewer errors or slow answers are always put down to chance.
-_LEAST_BAD = 5
+_MIN_BAD = 5
 #: In standard deviations.  An early look needs more, because there are many of them.
 _DOUBT, _EARLY_DOUBT = 2.0, 4.0
 #: The canaries may have this multiple of the old tasks' proportion, and these margins on top.
@@ -131,7 +131,7 @@ def _is_worse(
     new: tuple[int, int], old: tuple[int, int], margin: float, doubt: float, factor: float = _FACTOR
 ) -> bool:
     """Each side is (bad ones, all)."""
-    if new[0] < _LEAST_BAD or not old[1]:
+    if new[0] < _MIN_BAD or not old[1]:
         return False
     return _bound(*new, -doubt) > _bound(*old, doubt) * factor + margin
 

@@ -12,10 +12,10 @@ from swarmd.wire.service import with_defaults
 
 def is_routine(old: ServiceSpec, new: ServiceSpec) -> bool:
     """Whether only the replicas differ, or the tasks are to restart with the newest files."""
-    return old.mode.kind is new.mode.kind and _essence(old) == _essence(new)
+    return old.mode.kind is new.mode.kind and _normalize(old) == _normalize(new)
 
 
-def _essence(spec: ServiceSpec) -> object:
+def _normalize(spec: ServiceSpec) -> object:
     spec = in_one_order(with_ids(with_defaults(spec), dict.fromkeys(payload_ids(spec), "")))
     template, endpoint = spec.task_template, spec.endpoint_spec or EndpointSpec()
     # A client's spec has only what the client knows of a network.

@@ -87,7 +87,7 @@ _NARROWER_GRANTS = {
 #: A probe stays in the task's network, and the host's network needs a grant of its own.
 _FREE_OPTIONS = frozenset((options.READY, options.LIVE, options.SHM_SIZE, options.COMMAND_SECRETS))
 #: `_routes` judges their hosts and secrets.
-_ROUTING = frozenset(label for label, one in routes.SETTINGS.items() if one.of == "service")
+_ROUTING = frozenset(label for label, setting in routes.SETTINGS.items() if setting.of == "service")
 _SLOT = "-{{.Task.Slot}}"
 #: Without it, a pattern would lift the limits on the objects of a stack.
 _MAX_MATCHES = 100
@@ -325,7 +325,7 @@ def _is_own(view: View, rights: Rights, spec: Spec, name: str) -> bool:
     fixed = fixed.rstrip()  # as `{{-` does
     if not rights.owns(stack_of_name(view, fixed, (stack_of(spec), *rights.stacks))):
         return False
-    longer = (one for one in known_stacks(view) if f"{one}_".startswith(fixed))
+    longer = (known for known in known_stacks(view) if f"{known}_".startswith(fixed))
     return not is_template or all(map(rights.owns, longer))
 
 
@@ -346,11 +346,13 @@ def _is_own_volume(view: View, rights: Rights, spec: ServiceSpec, source: str) -
 
 
 def _references(view: View, rights: Rights, spec: ServiceSpec) -> Iterator[Need]:
-    for one in payload_references(spec.task_template.container_spec):
-        found = live(view, (one.kind, one.name))
+    for reference in payload_references(spec.task_template.container_spec):
+        found = live(view, (reference.kind, reference.name))
         if not (found and rights.owns(found.stack)):
             yield Need(
-                f"{_CONTAINER}.{one.kind.capitalize()}s", f"{one.kind}={one.name}", not found
+                f"{_CONTAINER}.{reference.kind.capitalize()}s",
+                f"{reference.kind}={reference.name}",
+                not found,
             )
     labels = (spec.task_template.container_spec or ContainerSpec()).labels
     sharing = list(filter(labels.get, options.PARTNER_LABELS))
@@ -469,7 +471,7 @@ def _may_answer_to(
     others = (stack for stack in stacks if stack and not rights.owns(stack))
     if _is_own(view, rights, spec, name):
         return lowered not in (taken or ())
-    if any(lowered.startswith(f"{one.lower()}_") for one in others):
+    if any(lowered.startswith(f"{other.lower()}_") for other in others):
         return False
     plain = lowered.removesuffix(_SLOT.lower())
     return taken is None or not (lowered in taken or "." in plain or "{{" in plain)

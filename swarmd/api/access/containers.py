@@ -44,7 +44,7 @@ from swarmd.store.find import find_container
 STREAMS = frozenset({"container_logs", "container_stats", "exec_start"})
 #: The routes that lead to a task by its id, for root too.
 TASK_STREAMS = frozenset({"task_attach", "task_forward", "task_resize"})
-_MOST_COMMANDS = 4096
+_MAX_COMMANDS = 4096
 _JSON = ("Content-Type", "application/json")
 
 
@@ -209,6 +209,6 @@ class CallerContainers:
         answer = await there.upstream.ask("POST", there.path, headers=[_JSON], body=body)
         if answer.status == HTTPStatus.CREATED:
             self._commands.setdefault((caller, answered(answer, _Made).id), there.task.node_id)
-            if len(self._commands) > _MOST_COMMANDS:
+            if len(self._commands) > _MAX_COMMANDS:
                 del self._commands[next(iter(self._commands))]
         return answer

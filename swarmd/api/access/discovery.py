@@ -54,7 +54,7 @@ _KEYS = ("filters", "all", "limit", "since", "until", "status", "scope", "insert
 _NAME = re.compile(r"\w[\w.-]*", re.ASCII)
 _CALLER = Caller(name="task", rights=Rights(role=UserRole.DISCOVER))
 #: Of one node, streams included.
-_MOST_CALLS = 64
+_MAX_CALLS = 64
 #: Longer than a manager waits for its leader.
 _MANAGER_S = REQUEST_S + 5
 
@@ -116,7 +116,7 @@ class Discovery:
         """Answer a task's question on one of `ROUTES`.  Raises SwarmError."""
         match question.route:
             case "info":
-                return _as_active(await self._here(question))
+                return _as_active(await self._answer_locally(question))
             case "network_list":
                 return await self._network_list(question)
             case "network_inspect":
@@ -126,14 +126,14 @@ class Discovery:
             case route if route in _OF_CLUSTER:
                 return await self._of_cluster(question)
             case _:
-                return await self._here(question)
+                return await self._answer_locally(question)
 
-    async def _here(self, question: Question) -> Response:
+    async def _answer_locally(self, question: Question) -> Response:
         return await self._front.answer(question.route, question.request())
 
     async def _network_list(self, question: Question) -> Response:
         filters = parse_filters(question.query.get("filters", ""))
-        here = await self._here(question)
+        here = await self._answer_locally(question)
         if here.status != HTTPStatus.OK:
             return here
         local = [n for n in listed(answered(here, list[msgspec.Raw])) if n.seen.scope != "swarm"]
@@ -141,7 +141,7 @@ class Discovery:
         return respond.json([network.document for network in (*shared, *local)])
 
     async def _network(self, question: Question) -> Response:
-        here = await self._here(question)
+        here = await self._answer_locally(question)
         if here.status == HTTPStatus.OK and answered(here, Seen).scope != "swarm":
             return here
         found = resolve(question.id, await self._cluster_networks(question))
@@ -155,7 +155,7 @@ class Discovery:
 
     async def _events(self, question: Question) -> Response:
         """This engine's events and the cluster's.  Past events are sorted only within each."""
-        here = await self._here(question)
+        here = await self._answer_locally(question)
         if isinstance(here.body, bytes) or not _wants_cluster_events(question):
             return here
         there = await self._of_cluster(question)
@@ -195,14 +195,14 @@ class Discovery:
             )
         elif question.route not in _OF_CLUSTER:
             raise NotPermittedError(f"a node may not ask a manager for {question.route}")
-        return await self._here(question)
+        return await self._answer_locally(question)
 
     async def serve(self, peer: Peer, payload: bytes) -> AsyncGenerator[bytes, None]:
         """Question → the status, then the body in pieces.  Raises SwarmError."""
         self._check(peer)
         pacer = self._pacers.setdefault(peer.node_id, Pacer())
         question = unpack(payload, Question)
-        with pacer.holding(_MOST_CALLS):
+        with pacer.holding(_MAX_CALLS):
             response = await pacer.answer(lambda: self._as_manager(question))
             yield pack(int(response.status))
             if isinstance(body := response.body, bytes):
@@ -248,16 +248,16 @@ async def _interleaved(
     try:
         while reads:
             done, _ = await asyncio.wait(reads, return_when=asyncio.FIRST_COMPLETED)
-            for one in done:
-                stream = reads.pop(one)
-                if chunk := one.result():
+            for reading in done:
+                stream = reads.pop(reading)
+                if chunk := reading.result():
                     yield chunk
                     reads[next_of(stream)] = stream
                 elif is_endless:
                     return
     finally:
-        for one in reads:
-            one.cancel()
+        for reading in reads:
+            reading.cancel()
         await asyncio.gather(*reads, return_exceptions=True)  # noqa: TID251 - as above
         for stream in streams:
             await stream.aclose()

@@ -16,7 +16,7 @@ from swarmd.model.names import familiar_image, registry_of
 from swarmd.model.user import Rights, UserRole
 from swarmd.store.view import View
 
-_MOST_NAMED = 12
+_MAX_NAMED = 12
 
 
 def may_be_id(image: str) -> bool:
@@ -50,10 +50,10 @@ def check_deployers(view: View, scope: str) -> None:
     """Raises ConflictError if a new login would serve a spec whose deployer lacks the grant."""
     assert view.cluster is not None
     callers = [
-        *(("user", one.name, one.rights) for one in view.cluster.users),
-        *(("token", one.name, one.rights) for one in view.cluster.tokens),
+        *(("user", user.name, user.rights) for user in view.cluster.users),
+        *(("token", token.name, token.rights) for token in view.cluster.tokens),
     ]
-    specs = (one.spec for one in view.all_specs() if is_in_scope(one.spec.image, scope))
+    specs = (stored.spec for stored in view.all_specs() if is_in_scope(stored.spec.image, scope))
     needs = sorted({(stack_of(spec), _grant(spec.image)) for spec in specs})
     lines = [
         f"\n  swarmd {kind} update --grant-add {shlex.quote(grant)} {name}    # for stack {stack}"
@@ -63,9 +63,9 @@ def check_deployers(view: View, scope: str) -> None:
         if grant and rights.owns(stack) and not covers(rights.grants, grant)
     ]
     if lines:
-        more = f"\n  and {len(lines) - _MOST_NAMED} more" if len(lines) > _MOST_NAMED else ""
+        more = f"\n  and {len(lines) - _MAX_NAMED} more" if len(lines) > _MAX_NAMED else ""
         raise ConflictError(
             f"services of limited callers would pull with a login for {scope}. Give them the images "
             f"that they may have, or log in for a path such as {scope}/TEAM:"
-            f"{''.join(lines[:_MOST_NAMED])}{more}"
+            f"{''.join(lines[:_MAX_NAMED])}{more}"
         )

@@ -90,7 +90,9 @@ def sees_event(view: View, rights: Rights, event: Event) -> bool:
     subject = event.subject
     if subject.kind not in (Kind.TASK, *KINDS):
         return False
-    specs = [spec for one in (event.before, event.after) if (spec := getattr(one, "spec", None))]
+    specs = [
+        spec for summary in (event.before, event.after) if (spec := getattr(summary, "spec", None))
+    ]
     if specs:
         return all(rights.sees(stack_of(spec)) for spec in specs)
     service = view.service(subject.service_id or subject.id)

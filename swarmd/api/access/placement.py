@@ -50,5 +50,7 @@ def placement_needs(view: View, spec: ServiceSpec) -> Iterator[Need]:
 
 def _terms(spec: ServiceSpec) -> set[tuple[str, str, str]]:
     """Those that must hold; not the alternatives of `||`."""
-    alone = (terms[0] for one in spec.constraints if len(terms := parse(one).terms) == 1)
+    alone = (
+        terms[0] for constraint in spec.constraints if len(terms := parse(constraint).terms) == 1
+    )
     return {(term.key.lower(), term.operator, term.value.lower()) for term in alone}

@@ -48,7 +48,7 @@ class _Variables(list[str]):
     """The variables that the caller may see: at most `_ROUTING`."""
 
 
-def _only(whole: str, **parts: Any) -> Any:
+def _define_subset(whole: str, **parts: Any) -> Any:
     """The type of a JSON object with the fields in `whole` as they are, and `parts` by their types."""
     fields = dict.fromkeys(whole.split(), msgspec.Raw) | {n: t | None for n, t in parts.items()}
     return TypedDict("Only", fields, total=False)  # type: ignore[operator]
@@ -63,62 +63,64 @@ def _map(value: Any) -> Any:
 
 
 _META = "ID Version CreatedAt UpdatedAt"
-_TASK_SPEC = _only(
+_TASK_SPEC = _define_subset(
     "Resources RestartPolicy Placement ForceUpdate Runtime",
-    ContainerSpec=_only("Image Hostname TTY", Labels=_Labels),
-    Networks=_list(_only("Target Aliases")),
+    ContainerSpec=_define_subset("Image Hostname TTY", Labels=_Labels),
+    Networks=_list(_define_subset("Target Aliases")),
 )
-_SERVICE_SPEC = _only(
+_SERVICE_SPEC = _define_subset(
     "Name Mode UpdateConfig RollbackConfig EndpointSpec",
     Labels=_Labels,
     TaskTemplate=_TASK_SPEC,
-    Networks=_list(_only("Target Aliases")),
+    Networks=_list(_define_subset("Target Aliases")),
 )
-_ATTACHED_NETWORK = _only(
+_ATTACHED_NETWORK = _define_subset(
     _META,
-    Spec=_only("Name Internal Attachable Ingress Scope", Labels=_Labels),
-    DriverState=_only("Name"),
-    IPAMOptions=_only("Configs"),
+    Spec=_define_subset("Name Internal Attachable Ingress Scope", Labels=_Labels),
+    DriverState=_define_subset("Name"),
+    IPAMOptions=_define_subset("Configs"),
 )
-_NETWORK = _only(
+_NETWORK = _define_subset(
     "Name Id Created Scope Driver EnableIPv4 EnableIPv6 Internal Attachable Ingress ConfigFrom "
     "ConfigOnly Containers Peers",
-    IPAM=_only("Driver Config"),
+    IPAM=_define_subset("Driver Config"),
     Labels=_Labels,
 )
 _ADDRESSES = (
     "EndpointID Gateway IPAddress IPPrefixLen IPv6Gateway GlobalIPv6Address GlobalIPv6PrefixLen "
     "MacAddress"
 )
-_NETWORK_SETTINGS = _only(
-    f"Ports {_ADDRESSES}", Networks=_map(_only(f"NetworkID Aliases DNSNames {_ADDRESSES}"))
+_NETWORK_SETTINGS = _define_subset(
+    f"Ports {_ADDRESSES}", Networks=_map(_define_subset(f"NetworkID Aliases DNSNames {_ADDRESSES}"))
 )
-_CONTAINER_SUMMARY = _only(
+_CONTAINER_SUMMARY = _define_subset(
     "Id Names Image ImageID Created Ports State Status",
     Labels=_Labels,
-    Health=_only("Status FailingStreak"),
-    HostConfig=_only("NetworkMode"),
+    Health=_define_subset("Status FailingStreak"),
+    HostConfig=_define_subset("NetworkMode"),
     NetworkSettings=_NETWORK_SETTINGS,
 )
-_CONTAINER = _only(
+_CONTAINER = _define_subset(
     "Id Created Name Image RestartCount Platform",
-    State=_only(
+    State=_define_subset(
         "Status Running Paused Restarting OOMKilled Dead ExitCode StartedAt FinishedAt",
-        Health=_only("Status FailingStreak"),
+        Health=_define_subset("Status FailingStreak"),
     ),
-    Config=_only("Hostname Domainname Image ExposedPorts Tty", Labels=_Labels, Env=_Variables),
-    HostConfig=_only("NetworkMode"),
+    Config=_define_subset(
+        "Hostname Domainname Image ExposedPorts Tty", Labels=_Labels, Env=_Variables
+    ),
+    HostConfig=_define_subset("NetworkMode"),
     NetworkSettings=_NETWORK_SETTINGS,
 )
-_VERSION = _only(
+_VERSION = _define_subset(
     "Platform Components Version ApiVersion MinAPIVersion GitCommit GoVersion Os Arch "
     "KernelVersion Experimental BuildTime"
 )
-_CLUSTER = _only(
+_CLUSTER = _define_subset(
     f"{_META} TLSInfo RootRotationInProgress DataPathPort DefaultAddrPool SubnetSize",
-    Spec=_only(
+    Spec=_define_subset(
         "Name Orchestration Raft Dispatcher EncryptionConfig",
-        CAConfig=_only("NodeCertExpiry ForceRotate"),
+        CAConfig=_define_subset("NodeCertExpiry ForceRotate"),
     ),
 )
 _INFO = (
@@ -127,11 +129,11 @@ _INFO = (
     "Architecture NCPU MemTotal ServerVersion SystemTime ExperimentalBuild LiveRestoreEnabled"
 )
 _SWARM = "NodeID NodeAddr LocalNodeState ControlAvailable Error RemoteManagers Nodes Managers"
-_EVENT = _only(
+_EVENT = _define_subset(
     "status id from scope time timeNano",
     Type=str,
     Action=str,
-    Actor=_only("ID", Attributes=_Attributes),
+    Actor=_define_subset("ID", Attributes=_Attributes),
 )
 
 
@@ -141,30 +143,32 @@ def _shapes(*, with_reasons: bool) -> dict[str, Any]:
     def reasons(names: str) -> str:
         return names if with_reasons else ""
 
-    service = _only(
+    service = _define_subset(
         f"{_META} Endpoint JobStatus",
         Spec=_SERVICE_SPEC,
-        UpdateStatus=_only(f"State StartedAt CompletedAt {reasons('Message')}"),
-        ServiceStatus=_only("RunningTasks DesiredTasks CompletedTasks JobState"),
+        UpdateStatus=_define_subset(f"State StartedAt CompletedAt {reasons('Message')}"),
+        ServiceStatus=_define_subset("RunningTasks DesiredTasks CompletedTasks JobState"),
     )
-    task = _only(
+    task = _define_subset(
         f"{_META} ServiceID Slot NodeID DesiredState JobIteration",
         Labels=_Labels,
         Spec=_TASK_SPEC,
-        Status=_only(f"Timestamp State Message ContainerStatus PortStatus {reasons('Err')}"),
-        NetworksAttachments=_list(_only("Addresses", Network=_ATTACHED_NETWORK)),
+        Status=_define_subset(
+            f"Timestamp State Message ContainerStatus PortStatus {reasons('Err')}"
+        ),
+        NetworksAttachments=_list(_define_subset("Addresses", Network=_ATTACHED_NETWORK)),
     )
-    node = _only(
+    node = _define_subset(
         f"{_META} Status ManagerStatus",
-        Spec=_only("Name Role Availability", Labels=_Labels),
-        Description=_only(
+        Spec=_define_subset("Name Role Availability", Labels=_Labels),
+        Description=_define_subset(
             "Hostname Platform Resources TLSInfo",
-            Engine=_only("EngineVersion Plugins", Labels=_Labels),
+            Engine=_define_subset("EngineVersion Plugins", Labels=_Labels),
         ),
     )
     return {
         "version": _VERSION,
-        "info": _only(_INFO, Swarm=_only(_SWARM, Cluster=_CLUSTER)),
+        "info": _define_subset(_INFO, Swarm=_define_subset(_SWARM, Cluster=_CLUSTER)),
         "events": _EVENT,
         "container_list": _CONTAINER_SUMMARY,
         "container_inspect": _CONTAINER,
@@ -178,7 +182,7 @@ def _shapes(*, with_reasons: bool) -> dict[str, Any]:
 def _shown(kind: type, found: Any, *, with_labels: bool) -> Any:
     """What the caller may see of labels, attributes or variables."""
     if kind is _Variables:
-        return kind(one for one in found if with_labels and one.partition("=")[0] in _ROUTING)
+        return kind(entry for entry in found if with_labels and entry.partition("=")[0] in _ROUTING)
     if with_labels:
         return kind(pair for pair in found.items() if not pair[0].startswith("swarmd."))
     facts = _FACTS if kind is _Attributes else ()

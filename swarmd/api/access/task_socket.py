@@ -75,7 +75,7 @@ class TaskSocket:
         reader, writer = await asyncio.open_unix_connection(sock=connection, limit=MOST_HEAD_BYTES)
         writer.transport.set_write_buffer_limits(0)  # after `drain`, closing loses nothing
         try:
-            await self._converse(reader, writer)
+            await self._serve_connection(reader, writer)
         except* (OSError, asyncio.IncompleteReadError, SwarmError) as error:
             log.debug("a task's request ended early", extra={"reason": repr(error)})
         except* Exception:
@@ -83,7 +83,9 @@ class TaskSocket:
         finally:
             writer.transport.abort()
 
-    async def _converse(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def _serve_connection(
+        self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+    ) -> None:
         method, is_chunked = "GET", False
         with contextlib.ExitStack() as stack:
             try:

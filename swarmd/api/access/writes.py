@@ -167,7 +167,11 @@ class _Check:
 
     def changes(self, changes: Sequence[Change]) -> None:
         """Check each change."""
-        scratch = {scratch_id(one.record) for one in changes if isinstance(one, entry.PutOperation)}
+        scratch = {
+            scratch_id(change.record)
+            for change in changes
+            if isinstance(change, entry.PutOperation)
+        }
         for change in changes:
             if not isinstance(change, entry.Delete):
                 self._put(change)
@@ -176,7 +180,7 @@ class _Check:
                     old := by_id(self._before, change.kind, change.id)
                 ):
                     self._deploys(change.kind, old.spec)
-                    self._gives_up(change.kind, old.spec)
+                    self._check_removal(change.kind, old.spec)
                     self._others_secret(change.kind, old.spec)
             elif change.kind is Kind.LOSS:
                 self._loss(self._before.losses()[change.id])
@@ -234,7 +238,10 @@ class _Check:
             )
             needs += [need for node in homes for need in self._node_needs(node.id)]
         specs = map(view.spec, view.services_in(stack_of(spec)) if spec.ports else ())
-        if sum(not port.published_port for one in specs for port in one.ports) > MOST_CHOSEN_PORTS:
+        if (
+            sum(not port.published_port for spec in specs for port in spec.ports)
+            > MOST_CHOSEN_PORTS
+        ):
             needs.append(
                 Need(f"EndpointSpec.Ports (over {MOST_CHOSEN_PORTS} without a number)", "")
             )
@@ -323,7 +330,7 @@ class _Check:
         spec, view = payload.spec, self._after
         if old := live(self._before, (kind, spec.name)):
             self._deploys(kind, old.spec)
-            self._gives_up(kind, old.spec)
+            self._check_removal(kind, old.spec)
         self._deploys(kind, spec)
         users = {key[0] for identity in view.revisions(payload) for key in view.users(identity)}
         for service in filter(None, map(view.service, sorted(users))):
@@ -347,10 +354,10 @@ class _Check:
                 for _, name in named_secrets(stored.spec)
                 for view in (self._before, after)
             )
-            if any(one and one.spec.name == spec.name for one in found):
+            if any(member and member.spec.name == spec.name for member in found):
                 self._deploys(Kind.SERVICE, after.spec(service))
 
-    def _gives_up(self, kind: Kind, spec: Spec) -> None:
+    def _check_removal(self, kind: Kind, spec: Spec) -> None:
         """Without the secret `shop_tls`, the routes of `shop` would get anybody's secret `tls`."""
         before, after, needs_of = self._before, self._after, admission.route_secret_needs
         if kind is not Kind.SECRET:

@@ -74,7 +74,7 @@ class EventLog:
         self._listeners: dict[Listener, None] = {}
         #: (kind, id) → its facts as last seen, of the store that is followed
         self._facts: dict[tuple[Kind, str], Facts] = {}
-        self._stop: Callable[[], None] = _nothing
+        self._stop: Callable[[], None] = _no_op
         self._store: Followed | None = None
         self._task_listeners: dict[Listener, None] = {}
         #: None while nobody listens to tasks
@@ -129,7 +129,7 @@ class EventLog:
         before, after = self._facts.get((kind, identity)), _FACTS[kind](view, identity)
         if after is None:
             self._facts.pop((kind, identity), None)
-            is_news = is_news and not (before and _lives_on(view, kind, before))
+            is_news = is_news and not (before and _has_successor(view, kind, before))
         else:
             self._facts[kind, identity] = after
             for older in after.older:
@@ -168,7 +168,7 @@ class EventLog:
         return stop
 
 
-def _nothing() -> None:
+def _no_op() -> None:
     """There is no store yet to stop following."""
 
 
@@ -199,7 +199,7 @@ def _event(
     )
 
 
-def _lives_on(view: View, kind: Kind, gone: Facts) -> bool:
+def _has_successor(view: View, kind: Kind, gone: Facts) -> bool:
     """Whether a later revision has the name of what is gone."""
     now = _FACTS[kind](view, view.id_by_name(kind, gone.name) or "")
     return now is not None and now.revision > gone.revision

@@ -59,7 +59,7 @@ def _is_another(cluster: Cluster, wish: Wish, certificate: str) -> bool:
     known = [cluster.root_certificate]
     if cluster.rotation is not None:
         known.append(cluster.rotation.certificate)
-    return not any(is_same(certificate, one) for one in known)
+    return not any(is_same(certificate, authority) for authority in known)
 
 
 async def _require(call: Call, cluster: Cluster, root: str, which: str) -> None:

@@ -172,10 +172,10 @@ def _of_stack(view: View, stack: str) -> _Source:
 
     def services(view: View) -> list[Service]:
         found = view.services().values()
-        return [one for one in found if view.spec(one).labels.get(NAMESPACE_LABEL) == stack]
+        return [entry for entry in found if view.spec(entry).labels.get(NAMESPACE_LABEL) == stack]
 
     def select(view: View) -> Iterable[Task]:
-        return (task for one in services(view) for task in view.tasks_of(one.id).values())
+        return (task for service in services(view) for task in view.tasks_of(service.id).values())
 
     if not services(view):
         raise NotFoundError("stack", stack)
@@ -225,7 +225,7 @@ class _Reading:
                 async with contextlib.aclosing(batches):
                     async for batch in batches:
                         if messages := self._in_time(batch):
-                            yield b"".join(self._piece(m, is_tty=is_tty) for m in messages)
+                            yield b"".join(self._encode_message(m, is_tty=is_tty) for m in messages)
                         self._note(batch)
                         if self._is_done() or (not messages and await self._is_late()):
                             break
@@ -240,15 +240,17 @@ class _Reading:
         until = self._asked.until
         if until is None:
             return batch.messages
-        self._ended.update(one.task_id for one in batch.messages if one.timestamp > until)
-        return [one for one in batch.messages if one.timestamp <= until]
+        self._ended.update(
+            message.task_id for message in batch.messages if message.timestamp > until
+        )
+        return [message for message in batch.messages if message.timestamp <= until]
 
     async def _is_late(self) -> bool:
         """Whether a follower's `until` has passed."""
         until, follows = self._asked.until, self._asked.options.follow
         return follows and until is not None and await self._call.time() > until + _LATE
 
-    def _piece(self, message: LogMessage, *, is_tty: bool) -> bytes:
+    def _encode_message(self, message: LogMessage, *, is_tty: bool) -> bytes:
         task = self._tasks.get(message.task_id) or self._cluster.view().task(message.task_id)
         asked = self._asked
         line = wire.line(message, task, timestamps=asked.timestamps, details=asked.options.details)

@@ -29,7 +29,9 @@ async def list_(call: Call) -> Response:
     """
     version = call.request.version
     networks = (
-        one for one in call.view.networks().values() if sees(call.rights, "network", one.spec)
+        network
+        for network in call.view.networks().values()
+        if sees(call.rights, "network", network.spec)
     )
     found = (encode(network, version, _members(call, network)) for network in networks)
     cluster = call.view.cluster
@@ -102,7 +104,7 @@ class ForwardedNetworks:
                 raise
             return [encode(as_told(network), request.version) for network in here]
         assert isinstance(answer.body, bytes)
-        return [bytes(one) for one in msgspec.json.decode(answer.body, type=list[msgspec.Raw])]
+        return [bytes(raw) for raw in msgspec.json.decode(answer.body, type=list[msgspec.Raw])]
 
     async def create(self, request: Request) -> Response:
         """As `ClusterNetworks.create`."""

@@ -60,7 +60,7 @@ class Payloads:
         """201 with the id, which follows from the request."""
         asked = self._read(call)
         decide_payload.check(self._kind, asked)
-        created = self._made(call, asked)
+        created = self._build_payload(call, asked)
         await self._write(call, created, partial(decide_payload.create, self._kind))
         return respond.json({"ID": created.id}, status=201)
 
@@ -74,7 +74,7 @@ class Payloads:
         version = self._version(call)
         asked = self._read(call)
         decide_payload.check_update(self._kind, asked)
-        wanted = self._made(call, asked)
+        wanted = self._build_payload(call, asked)
         reference = call.request.params["id"]
         update = partial(decide_payload.update, self._kind, reference, version, crypto=self._crypto)
         await self._write(call, wanted, update)
@@ -120,7 +120,7 @@ class Payloads:
             return replace(asked, spec=spec)
         return asked
 
-    def _made(self, call: Call, asked: Asked) -> Payload:
+    def _build_payload(self, call: Call, asked: Asked) -> Payload:
         """A revision as the client describes it; a secret is sealed before anybody else sees it."""
         identity = decide_payload.payload_id(self._kind, call.request_id)
         if self._kind is Kind.CONFIG:

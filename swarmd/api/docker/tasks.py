@@ -74,7 +74,10 @@ def _matching(view: View, rights: Rights, filters: Filters) -> Iterator[bytes | 
 
 def _candidates(view: View, rights: Rights, filters: Filters) -> Iterator[Task]:
     """Tasks of the named services and nodes; raises NotFoundError if one of them is unknown."""
-    services = [visible_id(view, rights, Scope.SERVICE, one) for one in filters.get("service", ())]
+    services = [
+        visible_id(view, rights, Scope.SERVICE, reference)
+        for reference in filters.get("service", ())
+    ]
     nodes = {find_node(view, reference).id for reference in filters.get("node", ())}
     pools: Iterable[Iterable[Task]]
     if services:

@@ -94,7 +94,7 @@ class Doctor:
             text = f"The swarm's problems cannot be listed: {error}."
             failure = "", Finding(severity=Severity.PROBLEM, text=text)
             return respond.json(report(nodes, [failure, *self._read_records(view, now)], plain))
-        found = [to_finding(problem, _elaborate(view, problem, now)) for problem in listed]
+        found = [to_finding(problem, _describe_lost_host(view, problem, now)) for problem in listed]
         return respond.json({**report(nodes, _list_unheard(view), plain, found), "IsWhole": True})
 
     def _read_records(self, view: View, now: Timestamp) -> list[Told]:
@@ -114,7 +114,7 @@ async def _fetch_problems(handler: Handler, request: Request) -> list[Row]:
     return msgspec.json.decode(response.body, type=list[Row])
 
 
-def _elaborate(view: View, problem: Row, now: Timestamp) -> str:
+def _describe_lost_host(view: View, problem: Row, now: Timestamp) -> str:
     """The text for a lost host.  Tenants see the list, so that names neither slots nor removal."""
     node = view.node(problem["NodeID"])
     if node is None or problem["Key"] != node_key(node.id):

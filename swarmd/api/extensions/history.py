@@ -64,8 +64,8 @@ async def events(call: Call) -> Response:
     found = await newest(view, query, limit + 1)
     described = []
     for count, event in enumerate(found[-limit:], 1):
-        one = shown(view, event)
-        described.append(one if call.rights.sees_specs else _without_specs(one))
+        entry = shown(view, event)
+        described.append(entry if call.rights.sees_specs else _without_specs(entry))
         if count % _EVENTS_PER_TURN == 0:
             await asyncio.sleep(0)
     return respond.json({"Events": described, "HasMore": len(found) > limit, **_reach(view)})
@@ -100,7 +100,7 @@ async def job_runs(call: Call) -> Response:
         return respond.json([])
     query = EventQuery(object=service.id, kinds=frozenset([Kind.TASK]), since=begun[0].time)
     of_tasks = await newest(view, query, _RUN_EVENTS)
-    known = [one.number for one in begun if one.time >= view.task_history.complete_since]
+    known = [event.number for event in begun if event.time >= view.task_history.complete_since]
     known_from = min(known, default=begun[-1].number + 1)
     if len(of_tasks) == _RUN_EVENTS:
         known_from = max(known_from, of_tasks[0].number)
@@ -176,11 +176,11 @@ def _running(objects: Objects) -> Counter[str]:
     """By service id, the tasks that ran and were not asked to stop."""
     return Counter(
         subject.service_id
-        for subject, one in objects.values()
-        if isinstance(one, TaskSummary)
-        and one.state is TaskState.RUNNING
-        and one.error != UNREACHABLE
-        and one.desired_state.rank < TaskState.SHUTDOWN.rank
+        for subject, summary in objects.values()
+        if isinstance(summary, TaskSummary)
+        and summary.state is TaskState.RUNNING
+        and summary.error != UNREACHABLE
+        and summary.desired_state.rank < TaskState.SHUTDOWN.rank
     )
 
 

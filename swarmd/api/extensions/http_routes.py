@@ -57,7 +57,7 @@ class RouteHandlers:
         ca = view.cluster.route_ca if view.cluster else None
         return respond.json(
             {
-                "Routes": sorted(rows, key=lambda one: (one.host, one.path)),
+                "Routes": sorted(rows, key=lambda route: (route.host, route.path)),
                 "Problems": problems,
                 "CACertificate": ca.certificate if ca else "",
                 **({"Floating": _describe_floating(view, floating, reports)} if floating else {}),

@@ -106,7 +106,7 @@ def _named(view: View, rights: Rights, name: str, *, has_pattern: bool) -> tuple
 def _limit(view: View, rights: Rights) -> Limit | None:
     if not rights.stacks:
         return None
-    own = (i for i, one in view.services().items() if rights.sees(stack_of(view.spec(one))))
+    own = (i for i, service in view.services().items() if rights.sees(stack_of(view.spec(service))))
     stacks = {*rights.stacks, *filter(rights.sees, view.stacks_with_services())}
     return Limit(stacks=frozenset(stacks), service_ids=frozenset(own))
 

@@ -73,9 +73,9 @@ class Logins:
         def decide(view: View, now: Timestamp) -> Sequence[Change]:
             _check(view, scope, body.program)
             reason = Reason(Cause.LOGIN, f"logged in to {scope} {how}")
-            former = (one.id for one in view.logins().values() if one.scope == scope)
+            former = (login.id for login in view.logins().values() if login.scope == scope)
             return [
-                *(Delete(kind=Kind.LOGIN, id=one) for one in former),
+                *(Delete(kind=Kind.LOGIN, id=login) for login in former),
                 PutLogin(record=replace(login, updated_at=now), reason=reason),
             ]
 
@@ -100,15 +100,17 @@ def _check_form(body: _Body) -> None:
 
 def _check(view: View, scope: str, program: str) -> None:
     check_level(view, LOGINS_LEVEL, "logins of the swarm")
-    managers = (one for one in view.nodes().values() if one.role is Role.MANAGER)
-    lacking = sorted(one.hostname for one in managers if program_grant(program) not in one.grants)
+    managers = (node for node in view.nodes().values() if node.role is Role.MANAGER)
+    lacking = sorted(
+        node.hostname for node in managers if program_grant(program) not in node.grants
+    )
     if program and lacking:
         raise PreconditionError(
             f"every manager must be able to renew the login, and {', '.join(lacking)} may not run "
             f"docker-credential-{program}: start swarmd there with "
             + allow_flags([program_grant(program)])
         )
-    if all(one.scope != scope for one in view.logins().values()):
+    if all(login.scope != scope for login in view.logins().values()):
         if len(view.logins()) >= MAX_LOGINS:
             raise ConflictError(f"a swarm has at most {MAX_LOGINS} logins: remove one first")
         check_deployers(view, scope)
@@ -136,13 +138,13 @@ async def _list(call: Call) -> Response:
     return respond.json(
         [
             {
-                "Registry": one.scope,
-                "Username": one.username,
-                "Program": one.program,
-                "UpdatedAt": rfc3339(one.updated_at),
-                "Problem": one.problem,
+                "Registry": login.scope,
+                "Username": login.username,
+                "Program": login.program,
+                "UpdatedAt": rfc3339(login.updated_at),
+                "Problem": login.problem,
             }
-            for one in sorted(call.view.logins().values(), key=lambda one: one.scope)
+            for login in sorted(call.view.logins().values(), key=lambda login: login.scope)
         ]
     )
 
@@ -152,7 +154,7 @@ async def _remove(call: Call) -> Response:
     scope = parse_scope(call.request.query.get("registry", ""))
 
     def decide(view: View, _now: Timestamp) -> Sequence[Change]:
-        found = next((one for one in view.logins().values() if one.scope == scope), None)
+        found = next((login for login in view.logins().values() if login.scope == scope), None)
         if found is None:
             raise NotFoundError("login", scope)
         reason = Reason(Cause.LOGIN, f"logged out of {scope}")

@@ -66,7 +66,7 @@ def of_sample(sample: Sample, names: Mapping[ServiceID, str]) -> Iterator[Metric
         yield _single("host_disk_used_bytes", "Used space on the engine's disk.", disk.used_bytes)
         yield _single("host_disk_size_bytes", "The size of the engine's disk.", disk.total_bytes)
     labels = "service task task_id"
-    tasks = [((one.service_name, one.name, i), one.reading) for i, one in sample.tasks.items()]
+    tasks = [((task.service_name, task.name, i), task.reading) for i, task in sample.tasks.items()]
     cpu = [(task, reading.cpu_ns / 1e9) for task, reading in tasks]
     yield _metric("task_cpu_seconds_total", "CPU time that a task used.", labels, cpu)
     memory = [(task, reading.memory_bytes) for task, reading in tasks]
@@ -118,26 +118,32 @@ def of_cluster(view: View) -> Iterator[Metric]:
 def of_routes(view: View, crypto: Crypto, now: Timestamp) -> Iterator[Metric]:
     """The certificates from ACME and from secrets.  Only the leader reports them."""
     hosts = certified(view, crypto, all_routes(view, crypto), now).items()
-    rows = [([host], one.expires_at / 1e9) for host, one in hosts if one.expires_at]
+    rows = [
+        ([host], certificate.expires_at / 1e9)
+        for host, certificate in hosts
+        if certificate.expires_at
+    ]
     text = "When the certificate of a route's host expires."
     yield _metric("route_certificate_expiry_timestamp_seconds", text, "host", rows)
 
 
 def of_backups(view: View, now: Timestamp) -> Iterator[Metric]:
     """The scheduled backups, by slot; that of the swarm's state is empty.  Only the leader reports it."""
-    found = [(one.subject if one.service else "", one) for one in scheduled(view)]
-    backups = [(slot, one) for slot, one in found if one.action is Action.BACKUP]
-    good = [([slot], one.backup.at / 1e9) for slot, one in backups if one.backup]
+    found = [
+        (operation.subject if operation.service else "", operation) for operation in scheduled(view)
+    ]
+    backups = [(slot, operation) for slot, operation in found if operation.action is Action.BACKUP]
+    good = [([slot], operation.backup.at / 1e9) for slot, operation in backups if operation.backup]
     yield _metric(
         "backup_success_timestamp_seconds", "When the last good backup began.", "slot", good
     )
-    late = [([slot], overdue(one, now) / 1e9) for slot, one in backups]
+    late = [([slot], overdue(operation, now) / 1e9) for slot, operation in backups]
     yield _metric(
         "backup_overdue_seconds", "How long a backup is due, once past two hours.", "slot", late
     )
     failed = [
-        ([slot, one.action.value], one.phase is Phase.FAILED or bool(one.failure))
-        for slot, one in found
+        ([slot, operation.action.value], operation.phase is Phase.FAILED or bool(operation.failure))
+        for slot, operation in found
     ]
     yield _metric(
         "backup_failed", "1 if the last backup, trial or prune failed.", "slot action", failed
@@ -158,6 +164,6 @@ def of_lasting_problems(view: View, problems: Iterable[Problem]) -> Iterator[Met
 
 def of_problems(found: Found) -> Iterator[Metric]:
     """What `swarmd status` lists.  Only the leader reports it."""
-    counts = Counter((one.topic, one.severity) for one in found.problems.values())
+    counts = Counter((problem.topic, problem.severity) for problem in found.problems.values())
     rows = [(key, counts[key]) for key in itertools.product(Topic, Severity)]
     yield _metric("problems", "Problems that `swarmd status` lists.", "kind severity", rows)

@@ -37,7 +37,7 @@ _SELF = "self"
 _READ_S: Seconds = 10.0
 _ASK_S: Seconds = 15.0
 #: Of another node's answer: its two files, and room for the rest.
-_MOST_BYTES = 3 * log_files.FILE_BYTES
+_MAX_BYTES = 3 * log_files.FILE_BYTES
 _REASON_CHARS = 500
 _THERE = "run `journalctl -u swarmd` on that host"
 
@@ -128,7 +128,7 @@ class NodeLogs:
 
     async def _ask(self, node: Node, request: Request) -> NodeLog:
         name = node.hostname or node.id
-        upstream = Upstream(await self._socket_of(node.id), _MOST_BYTES)
+        upstream = Upstream(await self._socket_of(node.id), _MAX_BYTES)
         await upstream.open()
         try:
             async with asyncio.timeout(_ASK_S):

@@ -71,7 +71,9 @@ async def list_operations(call: Call) -> Response:
     if call.request.flag("protection"):
         protections = [found for found in list_protections(view, now) if is_seen(found.service)]
         return respond.json({"Protections": protections})
-    operations = sorted(view.operations().values(), key=lambda one: (one.queued_at, one.id))
+    operations = sorted(
+        view.operations().values(), key=lambda operation: (operation.queued_at, operation.id)
+    )
     homes = [
         {
             "Slot": f"{service.name}.{slot}",
@@ -99,11 +101,15 @@ async def list_operations(call: Call) -> Response:
     ]
     return respond.json(
         {
-            "Operations": [shown(view, one) for one in operations if is_seen(one.service)],
+            "Operations": [
+                shown(view, operation) for operation in operations if is_seen(operation.service)
+            ],
             "Homes": homes,
             "Losses": [loss for loss in _list_losses(view, now) if is_seen(loss["Service"])],
             "Silent": call.cluster.silent_nodes(),
-            "Problems": [text for one, text in problems(view, now) if is_seen(one.service)],
+            "Problems": [
+                text for operation, text in problems(view, now) if is_seen(operation.service)
+            ],
             **({"Mirrors": mirrors} if mirrors else {}),
             **({"Unsaved": unsaved, "HasRepository": bool(location_of(view))} if unsaved else {}),
         }
@@ -290,7 +296,9 @@ async def cancel(call: Call) -> Response:
 
 
 def _find(view: View, rights: Rights, run: str) -> Operation:
-    found = next((one for one in view.operations().values() if one.run == run), None)
+    found = next(
+        (operation for operation in view.operations().values() if operation.run == run), None
+    )
     if found is None or not sees_named(view, rights, Kind.SERVICE, found.service):
         raise NotFoundError("operation", run)
     return found

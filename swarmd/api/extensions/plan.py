@@ -125,8 +125,8 @@ class Planning:
         forecast = Forecast(before, now)
         is_whole = not call.request.flag("answers")
         answers, size = [], 0
-        for number, one in enumerate(body.requests):
-            answers.append(await self._answer(call, forecast, planned_id(body.seed, number), one))
+        for number, asked in enumerate(body.requests):
+            answers.append(await self._answer(call, forecast, planned_id(body.seed, number), asked))
             size += len(answers[-1].body or b"")
             if size > MOST_ANSWER_BYTES and not call.rights.is_root:
                 raise BadRequestError("the answers of this plan exceed 16 MiB: plan less at once")
@@ -228,7 +228,11 @@ async def forecast_of(
 
 def seen_differences(view: View, rights: Rights, found: Sequence[Difference]) -> list[Difference]:
     """Without the consequences for stacks that the caller does not see."""
-    return [one for one in found if one.action or sees_named(view, rights, one.kind, one.name)]
+    return [
+        difference
+        for difference in found
+        if difference.action or sees_named(view, rights, difference.kind, difference.name)
+    ]
 
 
 def _decode(body: bytes) -> _Body:
@@ -240,7 +244,7 @@ async def _outcome(
 ) -> tuple[Sequence[Difference], bool]:
     """What would be otherwise because of the requests, and whether down to the single node."""
     found, is_exact = await _run(before, forecast)
-    if all(one.action for one in found):
+    if all(difference.action for difference in found):
         return found, is_exact
     usual, _ = await _run(before, Forecast(before, now))
     return beyond(found, usual), is_exact
@@ -254,12 +258,12 @@ async def _run(before: View, forecast: Forecast) -> tuple[Sequence[Difference], 
     for _ in forecast.run():
         await asyncio.sleep(0)
     found, compared = [], 0
-    for one in differences(before, asked, forecast.view(), forecast.least):
+    for difference in differences(before, asked, forecast.view(), forecast.least):
         compared += 1
-        if one is not None:
-            found.append(one)
+        if difference is not None:
+            found.append(difference)
             # An update compares all fields of the spec, however few have changed.
-            compared += _UPDATE if one.action == "update" else len(one.fields)
+            compared += _UPDATE if difference.action == "update" else len(difference.fields)
         if compared >= _SLICE:
             compared = 0
             await asyncio.sleep(0)

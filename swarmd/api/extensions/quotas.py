@@ -63,7 +63,9 @@ async def update(call: Call) -> Response:
     if not stack.isprintable() or len(stack) > _NAME_CHARS:
         raise BadRequestError(f"a stack's name has at most {_NAME_CHARS} printable characters")
     body = read_json(call.request, msgspec.json.Decoder(_Body).decode, _Body())
-    fields = {name: one for name, one in msgspec.structs.asdict(body).items() if one is not UNSET}
+    fields = {
+        name: limit for name, limit in msgspec.structs.asdict(body).items() if limit is not UNSET
+    }
     await call.write(lambda view, _now: changed(view, stack, fields))
     return respond.empty()
 

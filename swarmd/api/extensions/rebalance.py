@@ -26,9 +26,11 @@ async def rebalance(call: Call) -> Response:
     check_level(view, SCALING_LEVEL, "rebalancing")
     names = filter(None, call.request.query.get("services", "").split(","))
     services = [find_service(view, name) for name in names] or [
-        one for one in view.services().values() if view.spec(one).mode.replicated
+        service for service in view.services().values() if view.spec(service).mode.replicated
     ]
-    services.sort(key=lambda one: one.id)  # the order in which waiting services get their turn
+    services.sort(
+        key=lambda service: service.id
+    )  # the order in which waiting services get their turn
     followed = followed_by(view)
     skipped: dict[str, str] = {}
     for service in services:
@@ -37,10 +39,10 @@ async def rebalance(call: Call) -> Response:
         await asyncio.sleep(0)
 
     def decide(newest: View, _now: Timestamp) -> Sequence[Change]:
-        found = (newest.service(one.id) for one in services if one.name not in skipped)
-        return [_requested(one) for one in found if one]
+        found = (newest.service(service.id) for service in services if service.name not in skipped)
+        return [_requested(service) for service in found if service]
 
-    requested = {one.name for one in services} - skipped.keys()
+    requested = {service.name for service in services} - skipped.keys()
     forecast = Forecast(view, now)
     # One after the other, as the budget makes them: simulating their waits would be quadratic.
     for service in services:
@@ -51,8 +53,12 @@ async def rebalance(call: Call) -> Response:
     if call.request.method == "POST":
         await call.write(decide)
     # A service that merely has pending tasks is no move.
-    moves = [one for one in compared(view, forecast.view()) if one.moves or one.before != one.after]
-    moves = [one for one in moves if one.service in requested]
+    moves = [
+        comparison
+        for comparison in compared(view, forecast.view())
+        if comparison.moves or comparison.before != comparison.after
+    ]
+    moves = [move for move in moves if move.service in requested]
     return respond.json({"Services": moves, "Skipped": skipped})
 
 

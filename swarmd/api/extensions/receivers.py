@@ -134,7 +134,7 @@ def _check_form(body: _Body) -> None:
         )
     if not 0 < len(body.prefix) <= _PREFIX_CHARS or not body.prefix.isprintable():
         raise BadRequestError(f"a prefix has 1 to {_PREFIX_CHARS} printable characters")
-    if not all(0 < len(one) <= _STACK_CHARS and one.isprintable() for one in body.stacks):
+    if not all(0 < len(stack) <= _STACK_CHARS and stack.isprintable() for stack in body.stacks):
         raise BadRequestError(f"a stack's name has 1 to {_STACK_CHARS} printable characters")
     if not 0 <= body.log_lines <= _LOG_LINES:
         raise BadRequestError(f"a message has 0 to {_LOG_LINES} log lines")
@@ -151,7 +151,7 @@ def _check_room(view: View, name: str) -> None:
 
 
 def _named(view: View, name: str) -> Receiver | None:
-    return next((one for one in view.receivers().values() if one.name == name), None)
+    return next((receiver for receiver in view.receivers().values() if receiver.name == name), None)
 
 
 def _find(view: View, name: str) -> Receiver:
@@ -166,19 +166,21 @@ async def _list(call: Call) -> Response:
     return respond.json(
         [
             {
-                "Name": one.name,
-                "Service": one.service,
-                "Severity": one.severity,
-                "Stacks": one.stacks,
-                "LogLines": one.log_lines,
-                "Heartbeat": one.heartbeat,
-                "Prefix": one.prefix,
-                "MutedUntil": rfc3339(one.muted_until) if now < one.muted_until else "",
-                "Incidents": len(one.incidents),
-                "Waiting": len(one.outbox),
-                "Problem": one.problem,
+                "Name": receiver.name,
+                "Service": receiver.service,
+                "Severity": receiver.severity,
+                "Stacks": receiver.stacks,
+                "LogLines": receiver.log_lines,
+                "Heartbeat": receiver.heartbeat,
+                "Prefix": receiver.prefix,
+                "MutedUntil": rfc3339(receiver.muted_until) if now < receiver.muted_until else "",
+                "Incidents": len(receiver.incidents),
+                "Waiting": len(receiver.outbox),
+                "Problem": receiver.problem,
             }
-            for one in sorted(call.view.receivers().values(), key=lambda one: one.name)
+            for receiver in sorted(
+                call.view.receivers().values(), key=lambda receiver: receiver.name
+            )
         ]
     )
 
@@ -191,23 +193,25 @@ async def _mute(call: Call) -> Response:
 
     def chosen(view: View) -> list[Receiver]:
         named = {name: _find(view, name) for name in body.names}.values()
-        if beating := [one.name for one in named if one.heartbeat]:
+        if beating := [receiver.name for receiver in named if receiver.heartbeat]:
             raise BadRequestError(
                 f"{beating[0]} is a heartbeat, whose silence is an alarm: pause its check instead"
             )
-        return [one for one in named or view.receivers().values() if not one.heartbeat]
+        return [
+            receiver for receiver in named or view.receivers().values() if not receiver.heartbeat
+        ]
 
     def decide(view: View, now: Timestamp) -> Sequence[Change]:
-        def change(one: Receiver) -> Change:
-            done = f"muted the receiver {one.name} for {duration_text(body.duration)}"
-            done = done if body.duration else f"unmuted the receiver {one.name}"
-            record = replace(one, muted_until=body.duration and now + body.duration)
+        def change(receiver: Receiver) -> Change:
+            done = f"muted the receiver {receiver.name} for {duration_text(body.duration)}"
+            done = done if body.duration else f"unmuted the receiver {receiver.name}"
+            record = replace(receiver, muted_until=body.duration and now + body.duration)
             return PutReceiver(record=record, reason=Reason(Cause.RECEIVER, done))
 
         return list(map(change, chosen(view)))
 
     await call.write(decide)
-    return respond.json({"Names": sorted(one.name for one in chosen(call.view))})
+    return respond.json({"Names": sorted(receiver.name for receiver in chosen(call.view))})
 
 
 async def _remove(call: Call) -> Response:

@@ -84,14 +84,16 @@ class SavedPlans:
         found, is_exact = await forecast_of(view, now, changes)
         found = seen_differences(view, call.rights, found)
         answer = {"ID": "", "Differences": found, "IsExact": is_exact}
-        if not any(one.action for one in found):
+        if not any(difference.action for difference in found):
             return respond.json(answer)
-        hosts = {task.after for one in found for task in one.tasks if task.after}
+        hosts = {task.after for difference in found for task in difference.tasks if task.after}
         content = _Sealed(
             body=msgspec.Raw(call.request.body),
             version=(version.major, version.minor),
             basis=basis_of(view, forked(view, changes, now), stack, hosts),
-            waiting={one.name: one.waiting for one in found if one.waiting},
+            waiting={
+                difference.name: difference.waiting for difference in found if difference.waiting
+            },
             author=author and replace(author, digest=""),
         )
         key = call.cluster.token(KEY_BYTES)
@@ -121,9 +123,17 @@ class SavedPlans:
         write = await self._as_one_write(call, body, ApiVersion(*content.version), author)
         found, _ = await forecast_of(view, now, write(view, now))
         unfit = [
-            one for one in found if one.action and one.waiting > content.waiting.get(one.name, 0)
+            difference
+            for difference in found
+            if difference.action and difference.waiting > content.waiting.get(difference.name, 0)
         ]
-        _refuse(plan, [f"service {one.name} no longer fits: {one.reason}" for one in unfit])
+        _refuse(
+            plan,
+            [
+                f"service {difference.name} no longer fits: {difference.reason}"
+                for difference in unfit
+            ],
+        )
 
         def decide(view: View, now: Timestamp) -> Sequence[Change]:
             # Other writes may have come during the forecast.
@@ -157,7 +167,7 @@ def _decode(body: bytes) -> _Body:
 def _rebased(body: _Body, view: View) -> _Body:
     """With current versions: an update that changed no field does not make a plan outdated."""
     version = {"version": str(view.index)}
-    requests = tuple(replace(one, query={**one.query, **version}) for one in body.requests)
+    requests = tuple(replace(asked, query={**asked.query, **version}) for asked in body.requests)
     return replace(body, requests=requests)
 
 

@@ -71,9 +71,11 @@ class _Report(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
 async def list_(call: Call) -> Response:
     """The stacks, also removed ones whose revisions are kept."""
     view = call.view
-    present = {one.stack for _, one in everything(view)} - {""}
+    present = {member.stack for _, member in everything(view)} - {""}
     names = sorted(filter(call.rights.sees, {*present, *view.stacks()}))
-    newest = {name: one.created_at for name in names for one in revisions(view, name)[-1:]}
+    newest = {
+        name: revision.created_at for name in names for revision in revisions(view, name)[-1:]
+    }
     return respond.json(
         [
             {
@@ -90,11 +92,11 @@ async def history(call: Call) -> Response:
     """The kept revisions of a stack, oldest first."""
     stack = call.request.params["id"]
     view = _current(call.view, stack)
-    found = [_summary(view, one, call.rights) for one in revisions(view, stack)]
+    found = [_summary(view, revision, call.rights) for revision in revisions(view, stack)]
     if not call.rights.sees_specs:  # the cause of a failure may quote a spec
         found = [
-            {**one, "Outcome": "failed"} if str(one["Outcome"]).startswith("failed") else one
-            for one in found
+            {**entry, "Outcome": "failed"} if str(entry["Outcome"]).startswith("failed") else entry
+            for entry in found
         ]
     return respond.json(found)
 
@@ -358,10 +360,13 @@ def _summary(view: View, revision: StackRevision, rights: Rights) -> Mapping[str
         "Principals": revision.principals,
         "Action": revision.action,
         "FileNames": [file.name for file in revision.files],
-        "Changed": [{"Kind": one.kind, "Name": one.name, "ID": one.object_id} for one in changed],
+        "Changed": [
+            {"Kind": version.kind, "Name": version.name, "ID": version.object_id}
+            for version in changed
+        ],
         "Outcome": outcome(view, revision),
         "Message": revision.message,
-        "Images": sorted({one.service.spec.image for one in changed if one.service}),
+        "Images": sorted({version.service.spec.image for version in changed if version.service}),
         "Atomic": _atomic(view, revision),
         **({"Source": revision.source} if revision.source else {}),
         # A warning may quote a file.

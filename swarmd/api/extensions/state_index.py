@@ -27,7 +27,9 @@ async def index(call: Call) -> Response:
         {
             "Index": call.view.index,
             "Leader": next((key for key, status in managers.items() if status.is_leader), ""),
-            "Unreachable": sorted(key for key, one in managers.items() if not one.is_reachable),
+            "Unreachable": sorted(
+                key for key, manager in managers.items() if not manager.is_reachable
+            ),
             **(await _changes(call, int(since)) if since else {}),
         }
     )

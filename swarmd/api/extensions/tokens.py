@@ -54,7 +54,9 @@ async def list_(call: Call) -> Response:
     now, cluster = await call.time(), call.view.cluster
     assert cluster is not None
     users = {user.name: user.rights for user in cluster.users}
-    return respond.json([_shown(one, one.rights or users[one.user], now) for one in cluster.tokens])
+    return respond.json(
+        [_shown(token, token.rights or users[token.user], now) for token in cluster.tokens]
+    )
 
 
 def _shown(token: Token, rights: Rights, now: Timestamp) -> Mapping[str, object]:
@@ -89,7 +91,7 @@ async def create(call: Call) -> Response:
         tokens = view.cluster.tokens
         if body.user and all(user.name != body.user for user in view.cluster.users):
             raise NotFoundError("user", body.user)
-        if any(one.name == body.name or one.digest == digest for one in tokens):
+        if any(token.name == body.name or token.digest == digest for token in tokens):
             raise ConflictError(f"token {body.name} already exists: remove it, or use another name")
         if len(tokens) >= MAX_TOKENS:
             raise ConflictError(f"a swarm has at most {MAX_TOKENS} tokens: remove one first")

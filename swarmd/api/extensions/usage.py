@@ -52,7 +52,7 @@ class UsageHandlers:
         view = self._view()
         nodes = await self._collecting().current(view)
         if not request.flag("services"):
-            nodes = {i: msgspec.structs.replace(one, services={}) for i, one in nodes.items()}
+            nodes = {i: msgspec.structs.replace(usage, services={}) for i, usage in nodes.items()}
         return respond.json({"Nodes": nodes, "Missing": _missing(view, nodes)})
 
     async def of_service(self, request: Request) -> Response:

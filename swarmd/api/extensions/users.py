@@ -48,8 +48,10 @@ async def list_(call: Call) -> Response:
     users = _users(call.view).values()
     return respond.json(
         [
-            _Listed(one.name, one.role, one.password_hash, one.version, one.stacks, one.grants)
-            for one in users
+            _Listed(
+                user.name, user.role, user.password_hash, user.version, user.stacks, user.grants
+            )
+            for user in users
         ]
     )
 

@@ -93,7 +93,7 @@ class VolumeHandlers:
             {
                 "NodeID": node.id,
                 "Hostname": node.hostname,
-                "Error": errors.get(node.id) or _why(node),
+                "Error": errors.get(node.id) or _explain_silence(node),
                 **self._advise(view, node),
             }
             for node in view.nodes().values()
@@ -229,7 +229,7 @@ class VolumeHandlers:
         view, reference = self._view(), request.query.get("of", "")
         check_slot(view, request.rights, reference)
         service, found = await self._catalog.backups(view, reference)
-        return respond.json([shown_backup(service, one) for one in found])
+        return respond.json([shown_backup(service, backup) for backup in found])
 
     async def create_repository(self, request: Request) -> Response:
         """Create the repository at a location, or verify that a secret opens the one there."""
@@ -293,6 +293,6 @@ def _hide_other_users(view: View, rights: Rights, volume: NodeVolume) -> NodeVol
     return msgspec.structs.replace(volume, used_by=used_by, tasks=tasks, stack=stack)
 
 
-def _why(node: Node) -> str:
+def _explain_silence(node: Node) -> str:
     is_ready = node.status.state is NodeState.READY
     return "it did not answer in time" if is_ready else f"it is {node.status.state}"

@@ -32,8 +32,8 @@ from swarmd.volumes import failover
 from swarmd.volumes.slots import best_node
 
 #: The copy has a record for each task.
-_MOST_REPLICAS = 100_000
-_MOST_ADDED = 1_000
+_MAX_REPLICAS = 100_000
+_MAX_ADDED = 1_000
 #: A response to `any-down` ends after so many hosts or seconds, long before its request times out.
 _PAGE_HOSTS, _PAGE_S = 100, 2.0
 
@@ -164,10 +164,8 @@ def _changes(
 def _added(view: View, text: str, now: Timestamp) -> Sequence[Change]:
     """Empty, active nodes with the resources, labels and role of another.  Raises SwarmError."""
     found = re.fullmatch(r"([^=]+)(?:=([0-9]{1,9}))?", text)
-    if found is None or not 0 < (count := int(found[2] or 1)) <= _MOST_ADDED:
-        raise BadRequestError(
-            f"add {text}: write NODE or NODE=COUNT, with 1 to {_MOST_ADDED} nodes"
-        )
+    if found is None or not 0 < (count := int(found[2] or 1)) <= _MAX_ADDED:
+        raise BadRequestError(f"add {text}: write NODE or NODE=COUNT, with 1 to {_MAX_ADDED} nodes")
     like = find_node(view, found[1])
     if like.description is None:
         raise BadRequestError(f"node {found[1]} has not reported its resources: name another one")
@@ -198,9 +196,9 @@ def _added(view: View, text: str, now: Timestamp) -> Sequence[Change]:
 def _scaled(view: View, text: str, now: Timestamp) -> Sequence[Change]:
     """As `service scale`.  Raises SwarmError."""
     name, _, number = text.rpartition("=")
-    if not (name and re.fullmatch(r"\d{1,20}", number) and int(number) <= _MOST_REPLICAS):
+    if not (name and re.fullmatch(r"\d{1,20}", number) and int(number) <= _MAX_REPLICAS):
         raise BadRequestError(
-            f"scale {text}: write SERVICE=REPLICAS, with {_MOST_REPLICAS} replicas at most"
+            f"scale {text}: write SERVICE=REPLICAS, with {_MAX_REPLICAS} replicas at most"
         )
     service = find_service(view, name)
     spec = view.spec(service)

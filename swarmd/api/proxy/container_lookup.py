@@ -127,18 +127,20 @@ def task_advice(view: View, reference: str) -> str:
     running = [task for task in view.tasks_of(service.id).values() if task.is_running]
     if not running:
         return f"No task of the service {service.name} runs"
-    names = (f"{one.short_name(service.name)} on {_host(view, one.node_id)}" for one in running)
-    return f"Name a task of the service: {_some(names)}"
+    names = (f"{task.short_name(service.name)} on {_host(view, task.node_id)}" for task in running)
+    return f"Name a task of the service: {_join_first(names)}"
 
 
 def describe(view: View, found: Iterable[Match]) -> str:
     """The short ids with their nodes."""
-    return _some(f"{one.container_id[:_SHORT_ID]} on {_host(view, one.node_id)}" for one in found)
+    return _join_first(
+        f"{match.container_id[:_SHORT_ID]} on {_host(view, match.node_id)}" for match in found
+    )
 
 
 def silence(view: View, inventory: Inventory) -> str:
     """A sentence that names the nodes whose containers are unknown."""
-    names = _some(_host(view, node_id) for node_id in inventory.silent)
+    names = _join_first(_host(view, node_id) for node_id in inventory.silent)
     return f"These nodes have not listed their containers: {names}"
 
 
@@ -147,7 +149,7 @@ def _host(view: View, node_id: NodeID) -> str:
     return node.hostname if node and node.hostname else node_id
 
 
-def _some(texts: Iterable[str]) -> str:
+def _join_first(texts: Iterable[str]) -> str:
     ordered = sorted(texts)
     more = f" and {len(ordered) - _MAX_NAMED} more" if ordered[_MAX_NAMED:] else ""
     return one_line(", ".join(ordered[:_MAX_NAMED]) + more)

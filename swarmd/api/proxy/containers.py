@@ -52,7 +52,7 @@ class MergedContainers:
         """List containers.  `is-task` uses swarmd's label, because the engine knows no tasks."""
         given = parse_filters(request.query.get("filters", ""))
         filters = dict(self._networks.asked(given))
-        is_task = _only(given.get("is-task", ()))
+        is_task = _parse_task_filter(given.get("is-task", ()))
         if is_task is not None:
             del filters["is-task"]
         if is_task:
@@ -72,7 +72,11 @@ class MergedContainers:
         if is_task is False:
             listed = [container for container in listed if TASK_ID_LABEL not in _labels(container)]
         if (rights := request.rights).stacks:
-            listed = [one for one in listed if rights.sees(_labels(one).get(NAMESPACE_LABEL, ""))]
+            listed = [
+                container
+                for container in listed
+                if rights.sees(_labels(container).get(NAMESPACE_LABEL, ""))
+            ]
         return respond.json(listed[: int(count)] if count.isdecimal() and int(count) else listed)
 
     async def _refuse_compose(self, request: Request, labels: Sequence[str]) -> None:
@@ -100,7 +104,7 @@ class MergedContainers:
         return any(is_compose(view.spec(service)) for service in view.services_in(project))
 
 
-def _only(asked: Sequence[str]) -> bool | None:
+def _parse_task_filter(asked: Sequence[str]) -> bool | None:
     """Whether tasks alone are wanted, or others alone; None = both, or what only the engine judges."""
     wanted = {_BOOLEANS.get(value.lower()) for value in asked}
     return wanted.pop() if len(wanted) == 1 else None

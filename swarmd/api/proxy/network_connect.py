@@ -152,9 +152,11 @@ class Attaching:
                 except NotPermittedError as error:
                     raise NotPermittedError(f"{_NOT_SET_UP}: {error}") from error
                 identity = attached[name].id
-            ids = [one.network_id for one in attached.values()]
+            ids = [endpoint.network_id for endpoint in attached.values()]
             networks = await node.endpoints(identity, ids)
-            endpoints = {name: _in(networks, one.network_id) for name, one in attached.items()}
+            endpoints = {
+                name: _in(networks, endpoint.network_id) for name, endpoint in attached.items()
+            }
             joined = [endpoints[name].network if name in endpoints else name for name in named]
             await self._check_encryption(request, joined)
             version = (request.version.major, request.version.minor)
@@ -258,7 +260,7 @@ class Attaching:
         if len(here) != 1:
             return await self._upstream.forward(request)
         first, joined = engine_name(here[0]), container.networks
-        bridge = next((one for one in joined if without_segment(one) == first), first)
+        bridge = next((name for name in joined if without_segment(name) == first), first)
         target = f"/networks/{bridge}/disconnect"
         answer = await self._upstream.forward(request, target=target)
         await node.settle()
@@ -276,7 +278,11 @@ class Attaching:
         return node.networks if node else ()
 
     def _encrypted_segments(self) -> list[PlaneNetwork]:
-        return [one for one in self._cluster_networks() if one.is_encrypted and one.segments]
+        return [
+            network
+            for network in self._cluster_networks()
+            if network.is_encrypted and network.segments
+        ]
 
     async def _check_encryption(self, request: Request, joined: Sequence[str]) -> None:
         """Raises InvalidArgumentError if a container in these engine networks could leak packets."""
@@ -286,7 +292,7 @@ class Attaching:
             return
         answer = await self._upstream.ask("GET", f"/v{request.version}/networks")
         local = listed(answered(answer, list[msgspec.Raw]))
-        names = {engine_name(one.id): one.name for one in self._cluster_networks()}
+        names = {engine_name(network.id): network.name for network in self._cluster_networks()}
         drivers = {
             names.get(name, name): network.seen.driver
             for name in joined

@@ -46,9 +46,9 @@ class KnownNetworks:
     def bridges(self) -> Bridges:
         """The networks by bridge name, including some that were removed recently."""
         now = {
-            name: Known(one.id, one.name, one.driver)
-            for one in self._here()
-            for name in engine_names(one)
+            name: Known(network.id, network.name, network.driver)
+            for network in self._here()
+            for name in engine_names(network)
         }
         gone = [item for item in self._bridges.items() if item[0] not in now]
         self._bridges = {**dict(gone[-_REMEMBERED:]), **now}
@@ -65,8 +65,10 @@ class KnownNetworks:
         """Replace bridges with cluster networks in the engine's container documents."""
         bridges = self.bridges()
         return [
-            _container(_as_wished(one, self._is_resolver), bridges) if _MARK in bytes(one) else one
-            for one in listed
+            _container(_strip_own_settings(network, self._is_resolver), bridges)
+            if _MARK in bytes(network)
+            else network
+            for network in listed
         ]
 
     def _is_resolver(self, address: str) -> bool:
@@ -84,7 +86,7 @@ class KnownNetworks:
         return b"".join(_event(line, bridges) for line in lines.splitlines(keepends=True))
 
 
-def _as_wished(container: msgspec.Raw, is_resolver: Callable[[str], bool]) -> Document:
+def _strip_own_settings(container: msgspec.Raw, is_resolver: Callable[[str], bool]) -> Document:
     """A standalone container without the name servers and the MAC address that swarmd gave it.
 
     Tools that recreate a container would send them back as the user's own.
@@ -103,7 +105,7 @@ def _as_wished(container: msgspec.Raw, is_resolver: Callable[[str], bool]) -> Do
         settings = read(document.get("NetworkSettings"), Document) or {}
         ends = read(settings.get("Networks"), dict[str, Document]) or {}
         given = (read(end.get("IPAMConfig"), Document) or {} for end in ends.values())
-        addresses = filter(None, (read(one.get("IPv4Address"), str) for one in given))
+        addresses = filter(None, (read(entry.get("IPv4Address"), str) for entry in given))
         if any(mac == mac_of((address,)) for address in addresses):
             document = merged(document, Config=merged(config, MacAddress=""))
     return document

@@ -97,7 +97,7 @@ def is_bridge(network: Listed) -> str:
 def matches_labels(seen: Seen, wanted: Sequence[str], unwanted: Sequence[str] = ()) -> bool:
     """Whether all `key` or `key=value` of `wanted` hold, and none of `unwanted`."""
     labels = seen.labels or {}
-    return has_labels(labels, wanted) and not any(has_labels(labels, [one]) for one in unwanted)
+    return has_labels(labels, wanted) and not any(has_labels(labels, [name]) for name in unwanted)
 
 
 def prunable(networks: Sequence[Listed], filters: Filters, now: Timestamp) -> list[Seen]:

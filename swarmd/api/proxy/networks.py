@@ -144,7 +144,7 @@ class MergedNetworks:
         document = read(found.document, Document) or {}
         if found.seen.driver != "overlay":
             # What the cluster cannot know of a network that each node makes by itself.
-            kept, ipam = (read(one.get("IPAM"), Document) or {} for one in (document, here[0]))
+            kept, ipam = (read(part.get("IPAM"), Document) or {} for part in (document, here[0]))
             if options := read(kept.get("Options"), dict[str, str]):
                 ipam = merged(ipam, Options=options)
             document = merged(document, IPAM=ipam, Options=here[0].get("Options"))
@@ -164,7 +164,7 @@ class MergedNetworks:
 
         An engine network may not have the name of a cluster network.
         """
-        spec = _asked(request.body, _Create)
+        spec = _decode_body(request.body, _Create)
         if NETWORK_LABEL in (spec.labels or {}):
             raise BadRequestError(f"label {NETWORK_LABEL} is reserved for swarmd: leave it out")
         if (spec.driver, spec.scope) == ("overlay", "local"):
@@ -277,7 +277,7 @@ class MergedNetworks:
             # The engine's networks need no leader.  A short prefix may be a cluster network's name.
             reference = request.params["id"]
             found = resolve(reference, local)
-            if found is None or reference not in _sure_names(found):
+            if found is None or reference not in _list_exact_names(found):
                 raise
             return found
         return resolve(request.params["id"], [*cluster, *local])
@@ -310,12 +310,12 @@ class MergedNetworks:
             return []
 
 
-def _sure_names(network: Listed) -> tuple[str, ...]:
+def _list_exact_names(network: Listed) -> tuple[str, ...]:
     """Its name, its id, and its id as `network ls` prints it."""
     return network.seen.name, network.seen.id, network.seen.id[:12]
 
 
-def _asked(body: bytes, kind: type[R]) -> R:
+def _decode_body(body: bytes, kind: type[R]) -> R:
     """What is read of a request; nothing of one that is no such JSON, as whoever gets it will say."""
     try:
         return decode(body, kind)

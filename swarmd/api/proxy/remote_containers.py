@@ -33,9 +33,9 @@ _GLANCE_S = 15.0
 #: Characters of a container's id.
 _WHOLE_ID = 64
 #: So many answers are kept in mind.
-_MOST_KNOWN = 4096
+_MAX_KNOWN = 4096
 #: Of another node's answer that is read here: its version, or the id of a command.
-_MOST_BYTES = 32 * 1024
+_MAX_BYTES = 32 * 1024
 
 
 T = TypeVar("T")
@@ -184,7 +184,7 @@ class RemoteContainers:
         async with self._opening:
             upstream = self._nodes.get(node_id)
             if upstream is None:
-                upstream = Upstream(await self._socket_of(node_id), _MOST_BYTES)
+                upstream = Upstream(await self._socket_of(node_id), _MAX_BYTES)
                 await upstream.open()
                 self._nodes[node_id] = upstream
         if not upstream.facts.server or release not in upstream.facts.server:
@@ -212,6 +212,6 @@ def _no_such(reference: str, why: str) -> EngineError:
 
 def _keep(known: dict[str, T], key: str, value: T) -> None:
     """The oldest goes when there is no room."""
-    while len(known) >= _MOST_KNOWN:
+    while len(known) >= _MAX_KNOWN:
         del known[next(iter(known))]
     known[key] = value

@@ -51,11 +51,11 @@ def conclude(view: View, stack: str, now: Timestamp) -> Sequence[Change]:
     if revision is None or (atomic := revision.atomic) is None:
         return ()
     if atomic.state is AtomicState.FAILED:
-        return _undone(view, revision, atomic, now) if atomic.failed_at + _GRACE <= now else ()
+        return _roll_back(view, revision, atomic, now) if atomic.failed_at + _GRACE <= now else ()
     if atomic.state is AtomicState.SENDING:
         is_gone = revision.changed_at + ABANDONED <= now or 0 < atomic.deadline <= now
         return [failed(revision, "its client did not send all changes", now)] if is_gone else ()
-    return _judged(view, revision, atomic, now)
+    return _judge(view, revision, atomic, now)
 
 
 def _list_progress(view: View, stack: str, to: int, now: Timestamp) -> list[Progress]:
@@ -64,7 +64,7 @@ def _list_progress(view: View, stack: str, to: int, now: Timestamp) -> list[Prog
     return judged(view, services, now, excused=find_bystanders(view, stack, to))
 
 
-def _judged(view: View, revision: StackRevision, atomic: Atomic, now: Timestamp) -> list[Change]:
+def _judge(view: View, revision: StackRevision, atomic: Atomic, now: Timestamp) -> list[Change]:
     found = _list_progress(view, revision.stack, atomic.to, now)
     # No verdict on answers, nor the wait for one, puts an old image on a new one's data.
     guarded = replace(revision, atomic=replace(atomic, is_guarded=True))
@@ -108,7 +108,7 @@ class _Rollback(NamedTuple):
     notes: Sequence[str]
 
 
-def _undone(
+def _roll_back(
     view: View, revision: StackRevision, atomic: Atomic, now: Timestamp
 ) -> Sequence[Change]:
     try:
@@ -142,8 +142,13 @@ def _follows_label(view: View, stack: str, atomic: Atomic, now: Timestamp) -> bo
     """Whether a label has asked for the rollback.  Bad answers name their own."""
     if not atomic.is_guarded:
         return False
-    failures = [one for one in _list_progress(view, stack, atomic.to, now) if one.has_failed]
-    return any(not one.has_bad_answers for one in select_triggers(view, stack, atomic.to, failures))
+    failures = [
+        progress for progress in _list_progress(view, stack, atomic.to, now) if progress.has_failed
+    ]
+    return any(
+        not progress.has_bad_answers
+        for progress in select_triggers(view, stack, atomic.to, failures)
+    )
 
 
 def _plan_rollback(

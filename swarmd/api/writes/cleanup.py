@@ -21,7 +21,7 @@ def cleanup(view: View, now: Timestamp) -> Sequence[Change]:
     """The next deletions that are due.  Call it again until there are none."""
     if expired := [plan.id for plan in view.plans().values() if plan.expires_at <= now]:
         return [Delete(kind=Kind.PLAN, id=identity) for identity in expired]
-    for last, network_id in _retiring(view):
+    for last, network_id in _list_retired_networks(view):
         try:
             changes = decide_network.remove(network_id)(view, now)
         except PreconditionError:
@@ -38,7 +38,7 @@ def cleanup(view: View, now: Timestamp) -> Sequence[Change]:
     return ()
 
 
-def _retiring(view: View) -> list[tuple[StackRevision, str]]:
+def _list_retired_networks(view: View) -> list[tuple[StackRevision, str]]:
     """Each rollback with the id of a network that it has yet to remove."""
     return [(last, i) for last in _newest(view) for i in last.retired_networks if view.network(i)]
 
@@ -48,5 +48,5 @@ def _newest(view: View) -> Iterator[StackRevision]:
 
 
 def _is_empty(view: View, last: StackRevision) -> bool:
-    has_removals = not all(one.object_id for one in view.stack_objects(last.stack).values())
+    has_removals = not all(version.object_id for version in view.stack_objects(last.stack).values())
     return has_removals and is_empty_at(view, last.stack, last.number)

@@ -69,7 +69,7 @@ _MTUS6 = range(1280, 1 << 16)
 _ONE_PER_ENGINE = ("host", "null")
 
 #: Each takes a bridge on every node, and a route in every container.
-_MOST_SEGMENTS = 64
+_MAX_SEGMENTS = 64
 
 _IPNetwork = ipaddress.IPv4Network | ipaddress.IPv6Network
 
@@ -128,7 +128,7 @@ def _check_families(spec: NetworkSpec) -> None:
     """What an IPv6 subnet has to be: an address in it follows from the IPv4 address of its holder."""
     subnets = [ipaddress.ip_network(config.subnet) for config in spec.ipam_configs]
     families = [subnet.version for subnet in subnets]
-    if any(":" in one for config in spec.ipam_configs for one in config.auxiliary.values()):
+    if any(":" in address for config in spec.ipam_configs for address in config.auxiliary.values()):
         raise UnsupportedError(
             "an IPv6 address cannot be reserved, because it is derived from the IPv4 address: "
             "reserve the IPv4 address at the same offset in its subnet"
@@ -220,8 +220,8 @@ def _why_one_bridge(view: View, spec: NetworkSpec) -> str:
     """Why this overlay cannot have segments; empty if it can."""
     if spec.ingress:
         return "the ingress network uses one CIDR block"
-    if len(spec.ipam_configs) > _MOST_SEGMENTS:
-        return f"an overlay has at most {_MOST_SEGMENTS} disjoint subnets"
+    if len(spec.ipam_configs) > _MAX_SEGMENTS:
+        return f"an overlay has at most {_MAX_SEGMENTS} disjoint subnets"
     levels = [node.feature_level for node in view.nodes().values() if node.description]
     if min([level_of(view.cluster), *levels]) < SEGMENTS_LEVEL:
         return "a node's swarmd is too old for disjoint subnets"
@@ -312,7 +312,7 @@ def remove(reference: str) -> Decide:
     def decide(view: View, _now: Timestamp) -> Sequence[Change]:
         network = find_network(view, reference)
         _check_unused(view, network)
-        return [*_left(view, network), Delete(kind=Kind.NETWORK, id=network.id)]
+        return [*_detach_stopped(view, network), Delete(kind=Kind.NETWORK, id=network.id)]
 
     return decide
 
@@ -346,7 +346,7 @@ def _check_unused(view: View, network: Network) -> None:
             )
 
 
-def _left(view: View, network: Network) -> Iterator[Change]:
+def _detach_stopped(view: View, network: Network) -> Iterator[Change]:
     """Standalone containers that do not run keep no address there; as in Docker they start no more."""
     for container in view.containers().values():
         if container.in_network(network.id) is not None:

@@ -41,22 +41,22 @@ def check_form(spec: ServiceSpec) -> None:
 def _check_targets(kind: Kind, references: Iterator[PayloadReference]) -> None:
     """Two of a kind must not be the same file."""
     taken: dict[str, str] = {}
-    for one in references:
-        if not one.id or not one.name:
+    for reference in references:
+        if not reference.id or not reference.name:
             raise InvalidArgumentError(f"malformed {kind} reference")
-        if one.file is None:
+        if reference.file is None:
             raise InvalidArgumentError(f"malformed {kind} reference, no target provided")
-        target = one.file.name
+        target = reference.file.name
         if not target:
             raise InvalidArgumentError(
                 f"malformed file {kind} reference, invalid target file name provided"
             )
         if target in taken:
             raise InvalidArgumentError(
-                f"{kind} references '{taken[target]}' and '{one.name}' have a conflicting target: "
+                f"{kind} references '{taken[target]}' and '{reference.name}' have a conflicting target: "
                 f"'{target}'"
             )
-        taken[target] = one.name
+        taken[target] = reference.name
 
 
 def check_there(view: View, spec: ServiceSpec) -> None:
@@ -65,10 +65,10 @@ def check_there(view: View, spec: ServiceSpec) -> None:
         return
     for kind in _KINDS:
         missing = []
-        for one in _references(spec, kind):
-            found = ROW_OF[kind].find(view, one.id)
-            if found is None or found.spec.name != one.name:
-                missing.append(one.name)
+        for reference in _references(spec, kind):
+            found = ROW_OF[kind].find(view, reference.id)
+            if found is None or found.spec.name != reference.name:
+                missing.append(reference.name)
         if missing:
             nouns = kind if len(missing) == 1 else f"{kind}s"
             raise InvalidArgumentError(f"{nouns} not found: {', '.join(missing)}")
@@ -76,4 +76,4 @@ def check_there(view: View, spec: ServiceSpec) -> None:
 
 def _references(spec: ServiceSpec, kind: Kind) -> Iterator[PayloadReference]:
     named = payload_references(spec.task_template.container_spec)
-    return (one for one in named if one.kind == kind)
+    return (reference for reference in named if reference.kind == kind)

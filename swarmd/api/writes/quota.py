@@ -107,7 +107,10 @@ def with_default_limits(view: View, spec: ServiceSpec) -> ServiceSpec:
     if quota is None or (service and _asks_no_more(view.spec(service), spec)):
         return spec
     limits, size, defaults = limits_of(spec), size_of(spec), Amount.default_of(quota)
-    cpus, memory = (defaults[one] and max(defaults[one], size[one]) for one in (CPUS, MEMORY))
+    cpus, memory = (
+        defaults[resource] and max(defaults[resource], size[resource])
+        for resource in (CPUS, MEMORY)
+    )
     filled = replace(
         limits, nano_cpus=limits.nano_cpus or cpus, memory_bytes=limits.memory_bytes or memory
     )
@@ -120,13 +123,17 @@ def with_default_limits(view: View, spec: ServiceSpec) -> ServiceSpec:
 def _asks_no_more(old: ServiceSpec, new: ServiceSpec) -> bool:
     """Whether a service that may be older than its quota keeps its tasks, and gets no others."""
     # A client names networks, where a stored spec has their ids.
-    one, other = (
+    first, other = (
         replace(s, task_template=replace(s.task_template, networks=())) for s in (old, new)
     )
-    return stack_of(old) == stack_of(new) and is_same_work(one, other) and _most(new) <= _most(old)
+    return (
+        stack_of(old) == stack_of(new)
+        and is_same_work(first, other)
+        and _count_peak_tasks(new) <= _count_peak_tasks(old)
+    )
 
 
-def _most(spec: ServiceSpec) -> float:
+def _count_peak_tasks(spec: ServiceSpec) -> float:
     """How many tasks it can come to have at once; per node, if it is global."""
     if policy := policy_of(spec):
         return policy.maximum
@@ -140,7 +147,9 @@ def check_quotas(view: View, changes: Sequence[Change], now: Timestamp) -> None:
     """Raise ConflictError if a write takes a stack beyond its quota, or further beyond it."""
     if view.cluster is None or not view.cluster.quotas:
         return
-    written = dict.fromkeys(one.record.id for one in changes if isinstance(one, PutService))
+    written = dict.fromkeys(
+        change.record.id for change in changes if isinstance(change, PutService)
+    )
     if not written:
         return
     after = forked(view, changes, now)
@@ -173,11 +182,11 @@ def _check_room(quota: Quota, before: View, after: View, services: Sequence[Serv
     stack = find_quota_scope(before, stack_of(after.spec(services[0])))
     had, needs = booked(before, stack), booked(after, stack)
     for resource in exceeded(quota, total([needs, had.times(-1)]), needs):
-        shares = {one.name: booking(after, one) for one in services}
-        name = max(shares, key=lambda one: shares[one][resource])
+        shares = {service.name: booking(after, service) for service in services}
+        name = max(shares, key=lambda stack: shares[stack][resource])
         is_changing = any(
-            booking(after, one)[resource] > _at_rest(after, one)[resource]
-            for one in list_scope_services(after, stack)
+            booking(after, service)[resource] > _steady_usage(after, service)[resource]
+            for service in list_scope_services(after, stack)
         )
         hint = (
             " That includes old tasks, until their update or run has ended." if is_changing else ""
@@ -190,6 +199,6 @@ def _check_room(quota: Quota, before: View, after: View, services: Sequence[Serv
         )
 
 
-def _at_rest(view: View, service: Service) -> Amount:
+def _steady_usage(view: View, service: Service) -> Amount:
     spec = view.scaled_spec(service)
     return size_of(spec).times(planned_tasks(view, spec))

@@ -75,7 +75,11 @@ def _service(body: Mapping[str, object]) -> Decide:
         changed = replace(template, container_spec=replace(container, **payloads))
         return replace(spec, task_template=changed)
 
-    secrets = tuple(replace(one, secret_id=one.secret_name) for one in container.secrets)
-    configs = tuple(replace(one, config_id=one.config_name) for one in container.configs)
+    secrets = tuple(
+        replace(reference, secret_id=reference.secret_name) for reference in container.secrets
+    )
+    configs = tuple(
+        replace(reference, config_id=reference.config_name) for reference in container.configs
+    )
     payload_refs.check_form(having(secrets=secrets, configs=configs))
     return service.create(RequestID(spec.name), having(secrets=(), configs=()), "")

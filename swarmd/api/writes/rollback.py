@@ -93,7 +93,7 @@ class RollbackDecision:
             if is_upload(target.stack, key) and live(view, key) is None:
                 del self._wanted[key]  # it was left over from an earlier revision
         self._extra = {
-            k: one for k, one in members(view, target.stack).items() if k not in self._wanted
+            k: member for k, member in members(view, target.stack).items() if k not in self._wanted
         }
         for key in _list_used_objects(view, kept):
             self._wanted.pop(key, None)
@@ -106,11 +106,11 @@ class RollbackDecision:
 
     def _avoid_untried(self, view: View, kept: Collection[str]) -> None:
         changed = written_since(view, self._target.stack, self._target.number)
-        for key, one in self._wanted.items():
-            is_restored = one.object_id in changed and one.name not in kept
-            if is_restored and (good := _that_worked(view, one)) is not one:
+        for key, member in self._wanted.items():
+            is_restored = member.object_id in changed and member.name not in kept
+            if is_restored and (good := _choose_working(view, member)) is not member:
                 self._wanted[key] = good
-                self.warnings.append(f"{one.name} gets its last good version instead")
+                self.warnings.append(f"{member.name} gets its last good version instead")
 
     def decide(self) -> Sequence[Change]:
         """The changes.  Raises ConflictError, which lists what is missing or in the way."""
@@ -119,9 +119,9 @@ class RollbackDecision:
             self._check_data()
             self._remove_services()
             self._restore_networks()
-            for one in self._wanted.values():
-                if payload := one.config or (None if self._keeps_secrets else one.secret):
-                    self._restore_payload(Kind(one.kind), payload)
+            for member in self._wanted.values():
+                if payload := member.config or (None if self._keeps_secrets else member.secret):
+                    self._restore_payload(Kind(member.kind), payload)
             specs = self._list_specs()
             if not self._problems:
                 self._restore_services(specs)
@@ -164,33 +164,33 @@ class RollbackDecision:
             if is_removed and (risk := describe_migration(latest[name], former)):
                 self._warn_of_migration(risk)
 
-    def _new_id(self, one: StackObject) -> RequestID:
-        return RequestID(id_from(self._request_id, one.kind, one.name))
+    def _new_id(self, member: StackObject) -> RequestID:
+        return RequestID(id_from(self._request_id, member.kind, member.name))
 
     def _check_names(self) -> None:
-        for key, one in self._wanted.items():
-            present = None if one.secret and self._keeps_secrets else live(self._view, key)
-            if present is not None and present.stack != one.stack:
+        for key, member in self._wanted.items():
+            present = None if member.secret and self._keeps_secrets else live(self._view, key)
+            if present is not None and present.stack != member.stack:
                 self._problems.append(
-                    f"{one.kind} {one.name} is no longer part of the stack: remove it first"
+                    f"{member.kind} {member.name} is no longer part of the stack: remove it first"
                 )
 
     def _remove_services(self) -> None:
-        for (kind, _), one in self._extra.items():
+        for (kind, _), member in self._extra.items():
             if kind == Kind.SERVICE:
-                self._write.add(decide_service.remove(one.id)(self._view, self._write.now))
+                self._write.add(decide_service.remove(member.id)(self._view, self._write.now))
 
     def _restore_networks(self) -> None:
-        for key, one in self._wanted.items():
-            if one.network is None:
+        for key, member in self._wanted.items():
+            if member.network is None:
                 continue
             present = live(self._view, key)
             if present is None:
-                create = decide_network.create(self._new_id(one), one.network)
+                create = decide_network.create(self._new_id(member), member.network)
                 self._write.add(create(self._view, self._write.now))
-            elif present.spec != one.network:
+            elif present.spec != member.network:
                 self._problems.append(
-                    f"network {one.name} had other settings, and a network cannot be changed: "
+                    f"network {member.name} had other settings, and a network cannot be changed: "
                     "remove it and its services first"
                 )
 
@@ -235,17 +235,17 @@ class RollbackDecision:
             specs = protect_specs(specs, find_protection(self._before, self._target.stack))
         return [(member, specs[member.name]) for member in former]
 
-    def _spec(self, one: StackObject) -> ServiceSpec:
+    def _spec(self, member: StackObject) -> ServiceSpec:
         """The former spec, with the ids that its networks, secrets and configs have now."""
-        assert one.service is not None
-        spec, template = one.service.spec, one.service.spec.task_template
-        if (service := self._view.service_named(one.name)) and service.job:
+        assert member.service is not None
+        spec, template = member.service.spec, member.service.spec.task_template
+        if (service := self._view.service_named(member.name)) and service.job:
             # `service run` raises this counter.  Setting it back would start another run.
             forced = self._view.spec(service).task_template.force_update
             template = replace(template, force_update=forced)
         networks = tuple(
             replace(config, target=self._network_id(name))
-            for config, name in zip(template.networks, one.network_names, strict=True)
+            for config, name in zip(template.networks, member.network_names, strict=True)
         )
         ids = {ref.id: self._payload_id(ref) for ref in payload_references(template.container_spec)}
         spec = with_ids(replace(spec, task_template=replace(template, networks=networks)), ids)
@@ -287,43 +287,43 @@ class RollbackDecision:
 
     def _restore_services(self, specs: Sequence[tuple[StackObject, ServiceSpec]]) -> None:
         view, pending = self._view, []
-        for one, spec in specs:
-            service = view.service_named(one.name)
+        for member, spec in specs:
+            service = view.service_named(member.name)
             if service is None or view.spec(service) != spec:
-                pending.append((one, spec, service))
+                pending.append((member, spec, service))
         # Hidden from the fork until their turn, so that services can exchange ports.
         for _, _, service in pending:
             if service is not None:
                 view.delete_service(service.id)
-        for one, spec, service in pending:
+        for member, spec, service in pending:
             if service is not None:
                 view.put_service(service)
-            self._note(one, view.spec(service) if service else None, spec)
+            self._note(member, view.spec(service) if service else None, spec)
             try:
-                self._restore_service(one, spec, service)
+                self._restore_service(member, spec, service)
             except SwarmError as error:
-                self._problems.append(f"service {one.name}: {error}")
+                self._problems.append(f"service {member.name}: {error}")
         for _, spec, _ in pending:
             slots = range(1, spec.replicas + 1) if is_sticky(spec.labels) else ()
             self._problems += filter(None, (describe_wrong_home(view, spec, n) for n in slots))
 
-    def _note(self, one: StackObject, now: ServiceSpec | None, spec: ServiceSpec) -> None:
+    def _note(self, member: StackObject, now: ServiceSpec | None, spec: ServiceSpec) -> None:
         if now is None or now.image != spec.image:
             self.images.append(spec.image)
         if now is not None:
             self.warnings += [
-                f"service {one.name}: {text}" for text in describe_openings(now, spec)
+                f"service {member.name}: {text}" for text in describe_openings(now, spec)
             ]
             self.warnings += describe_lost_protection(now, spec)
-        if _that_worked(self._view, one) is not one:
-            self.warnings.append(f"service {one.name} never worked in this revision")
+        if _choose_working(self._view, member) is not member:
+            self.warnings.append(f"service {member.name} never worked in this revision")
 
     def _restore_service(
-        self, one: StackObject, spec: ServiceSpec, service: Service | None
+        self, member: StackObject, spec: ServiceSpec, service: Service | None
     ) -> None:
         view, now, registry = self._view, self._write.now, registry_of(spec.image)
         # Current credentials come first: the former ones may have been revoked.
-        auth = one.registry_auth if one.registry in ("", registry) else ""
+        auth = member.registry_auth if member.registry in ("", registry) else ""
         if service is not None:
             auth = login_for(view, service, registry) or auth
         if service is not None and view.spec(service).mode.kind is spec.mode.kind:
@@ -331,22 +331,22 @@ class RollbackDecision:
         else:
             if service is not None:
                 self._write.add(decide_service.remove(service.id)(view, now))
-            decide = decide_service.create(self._new_id(one), spec, auth)
-        self._write.add(self._pinned(decide(view, now), one, spec))
-        restored = view.service_named(one.name)
+            decide = decide_service.create(self._new_id(member), spec, auth)
+        self._write.add(self._pinned(decide(view, now), member, spec))
+        restored = view.service_named(member.name)
         if restored and service is None and level_of(view.cluster) >= PROJECTS_LEVEL:
             # The revision's spec does not tell which of its settings were made by hand.
             self._write.add([PutService(record=replace(restored, file_settings=()))])
         # Only a user ends a stop.
         stays_stopped = self._is_automatic and service is not None and service.is_stopped
-        if stays_stopped and (restored := view.service_named(one.name)):
+        if stays_stopped and (restored := view.service_named(member.name)):
             self._write.add([PutService(record=replace(restored, order=Order.STOP))])
 
     def _pinned(
-        self, changes: Sequence[Change], one: StackObject, spec: ServiceSpec
+        self, changes: Sequence[Change], member: StackObject, spec: ServiceSpec
     ) -> Iterator[Change]:
         """With the former image, secrets and configs, where an update would take the newest."""
-        assert one.service is not None
+        assert member.service is not None
         declined = tuple(dict.fromkeys(new.id for new in outdated(self._view, spec).values()))
         newest = [change for change in changes if isinstance(change, PutSpec)][-1]
         for change in changes:
@@ -360,7 +360,7 @@ class RollbackDecision:
                     stored.spec if spec.mode.kind.is_job else replace(spec, task_template=template)
                 )
                 exact = with_traefik(exact, self._view.cluster)
-                restored = _as_before(replace(stored, spec=exact), one.service)
+                restored = _as_before(replace(stored, spec=exact), member.service)
                 yield PutSpec(record=_without_canary(self._view, restored))
             elif isinstance(change, PutService):
                 yield PutService(record=replace(change.record, declined=declined))
@@ -368,15 +368,15 @@ class RollbackDecision:
                 yield change
 
     def _remove_others(self) -> None:
-        for (kind, name), one in self._extra.items():
+        for (kind, name), member in self._extra.items():
             if kind == Kind.NETWORK:
-                self._remove_network(one.id, name)
-            elif isinstance(one.spec, PayloadSpec) and one.spec.generator:
+                self._remove_network(member.id, name)
+            elif isinstance(member.spec, PayloadSpec) and member.spec.generator:
                 continue  # the volumes stay too
             elif kind == Kind.CONFIG or (kind == Kind.SECRET and not self._keeps_secrets):
                 try:
                     self._write.add(
-                        decide_payload.remove(Kind(kind), one.id)(self._view, self._write.now)
+                        decide_payload.remove(Kind(kind), member.id)(self._view, self._write.now)
                     )
                 except InvalidArgumentError as error:
                     self.warnings.append(f"{error}, so it stays")
@@ -384,7 +384,9 @@ class RollbackDecision:
     def _remove_network(self, identity: str, name: str) -> None:
         view = self._view
         for service in view.services().values():
-            if any(one.target == identity for one in view.spec(service).task_template.networks):
+            if any(
+                config.target == identity for config in view.spec(service).task_template.networks
+            ):
                 self.warnings.append(
                     f"network {name} is in use by service {service.name}, so it stays"
                 )
@@ -425,22 +427,22 @@ def _without_canary(view: View, stored: StoredSpec) -> StoredSpec:
     )
 
 
-def _that_worked(view: View, one: StackObject) -> StackObject:
+def _choose_working(view: View, member: StackObject) -> StackObject:
     """A service's version in a revision; its last good one instead if that version never worked."""
-    service = view.service(one.object_id)
-    if service is None or one.service is None or is_scheduled(one.service.spec.labels):
-        return one
+    service = view.service(member.object_id)
+    if service is None or member.service is None or is_scheduled(member.service.spec.labels):
+        return member
     # The revision's copy may be older than the proof.
-    stored = view.stored_spec(service.id, one.service.version) or one.service
+    stored = view.stored_spec(service.id, member.service.version) or member.service
     good = last_good(view, service)
     good = good and find_data_owner(view, service, good)
     if good is None or good is stored or not stored.is_untried or missing(view, good.spec):
-        return one
+        return member
     if stored.spec.slots == 0 or policy_of(stored.spec):
-        return one  # it may have had no task to show that it works
+        return member  # it may have had no task to show that it works
     return replace(
-        one,
+        member,
         service=good,
         network_names=network_names(view, good.spec),
-        registry=one.registry or registry_of(stored.spec.image),
+        registry=member.registry or registry_of(stored.spec.image),
     )

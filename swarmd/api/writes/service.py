@@ -272,7 +272,7 @@ def roll_back(reference: str, version: int) -> Decide:
         check_version(view, service.seen_version, version)
         if (before := previous(view, service)) is None:
             raise PreconditionError(f"service {service.id} does not have a previous spec")
-        return _returned(view, service, before, now)
+        return _roll_back_to(view, service, before, now)
 
     return decide
 
@@ -293,12 +293,12 @@ def return_to_last_good(reference: str, version: int) -> Decide:
             raise PreconditionError(
                 f"service {service.name} {why}. To see its earlier specs: swarmd history {service.name}"
             )
-        return _returned(view, service, good, now)
+        return _roll_back_to(view, service, good, now)
 
     return decide
 
 
-def _returned(view: View, service: Service, to: StoredSpec, now: Timestamp) -> list[Change]:
+def _roll_back_to(view: View, service: Service, to: StoredSpec, now: Timestamp) -> list[Change]:
     if reason := obstacle(view, service, to):
         raise PreconditionError(f"service {service.name} cannot be rolled back: {reason}")
     back = rolled_back(view, service, to, now, message=BY_REQUEST, is_manual=True)
@@ -339,7 +339,7 @@ def _resolved(view: View, spec: ServiceSpec) -> ServiceSpec:
     spec = with_traefik(spec, view.cluster)
     template = spec.task_template
     _check_placement_level(view, spec)
-    if any(one.named_resource_spec for one in reservations(spec).generic_resources):
+    if any(resource.named_resource_spec for resource in reservations(spec).generic_resources):
         check_level(view, NAMED_UNITS_LEVEL, "reservations of a named resource")
     _check_relations(view, spec)
     _check_mounts(view, spec)
@@ -422,7 +422,9 @@ def _network(view: View, config: NetworkAttachmentConfig) -> NetworkAttachmentCo
 
 def _check_encryption(view: View, configs: Sequence[NetworkAttachmentConfig]) -> None:
     networks = [find_network(view, c.target) for c in configs if c.is_encrypted or c.node_local]
-    encrypted = [one.spec.name for one in networks if one.spec.is_encrypted and one.more_vnis]
+    encrypted = [
+        network.spec.name for network in networks if network.spec.is_encrypted and network.more_vnis
+    ]
     if problem := clear_text_problem(encrypted, {n.spec.name: n.spec.driver for n in networks}):
         raise InvalidArgumentError(problem)
 

@@ -45,7 +45,7 @@ def _resume(view: View, service: Service, now: Timestamp) -> list[Change]:
         raise PreconditionError(f"service {service.name} is not paused: its {status.message}")
     elif not (status and status.awaits):
         raise PreconditionError(f"service {service.name} has no paused update to resume")
-    changes = [with_status(service, _going_on(status, "resumed", now))]
+    changes = [with_status(service, _resume_status(status, "resumed", now))]
     if (current := view.current(service)).answers:
         changes.append(PutSpec(record=replace(current, answers=current.answers.retry())))
     return changes
@@ -72,10 +72,12 @@ def promoted(
     """The changes that promote a canary."""
     spec = view.spec(service)
     # Scaling and a new share have made further versions of the same tasks.
-    same = [one for one in view.specs_of(service.id).values() if is_equivalent(one.spec, spec)]
-    changes: list[Change] = [PutSpec(record=replace(one, is_promoted=True)) for one in same]
+    same = [
+        stored for stored in view.specs_of(service.id).values() if is_equivalent(stored.spec, spec)
+    ]
+    changes: list[Change] = [PutSpec(record=replace(stored, is_promoted=True)) for stored in same]
     if status and status.state.is_under_way:
-        changes.append(with_status(service, _going_on(status, message, now)))
+        changes.append(with_status(service, _resume_status(status, message, now)))
     return changes
 
 
@@ -120,7 +122,7 @@ def _give_order(order: Order, view: View, service: Service, _now: Timestamp) -> 
     return [*marks, PutService(record=replace(service, order=order))]
 
 
-def _going_on(status: UpdateStatus, message: str, now: Timestamp) -> UpdateStatus:
+def _resume_status(status: UpdateStatus, message: str, now: Timestamp) -> UpdateStatus:
     return replace(status, awaits=None, resumed_at=now, message=message)
 
 

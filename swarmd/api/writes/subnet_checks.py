@@ -25,9 +25,9 @@ _RESERVED = {
 def check_subnets(spec: NetworkSpec) -> None:
     """Raise InvalidArgumentError for subnets that overlap one another or a reserved range."""
     subnets = [ipaddress.ip_network(config.subnet) for config in spec.ipam_configs]
-    for one, other in pairwise(sorted(subnets, key=lambda subnet: (subnet.version, subnet))):
-        if one.overlaps(other):
-            raise InvalidArgumentError(f"subnets {one} and {other} overlap: leave one out")
+    for first, other in pairwise(sorted(subnets, key=lambda subnet: (subnet.version, subnet))):
+        if first.overlaps(other):
+            raise InvalidArgumentError(f"subnets {first} and {other} overlap: leave one out")
     for reserved, use in _RESERVED.items():
         for subnet in filter(ipaddress.ip_network(reserved).overlaps, subnets):
             raise InvalidArgumentError(
@@ -51,7 +51,11 @@ def check_ipv6_pool(pool: ipaddress.IPv6Network) -> None:
 def check_ipv6_size(network: Network, default_length: int) -> None:
     """Raise InvalidArgumentError unless each IPv4 address can have an IPv6 address."""
     subnets = [config.subnet for config in network.spec.ipam_configs]
-    ipv4 = [network.supernet] if network.supernet else [one for one in subnets if ":" not in one]
+    ipv4 = (
+        [network.supernet]
+        if network.supernet
+        else [subnet for subnet in subnets if ":" not in subnet]
+    )
     more = len(network.more_vnis)
     lengths = (ipaddress.IPv4Network(subnet).prefixlen for subnet in ipv4[: 1 + more])
     longest = 96 + min(lengths, default=default_length) - more.bit_length()

@@ -32,7 +32,11 @@ def releasing_ports(view: View, changes: Sequence[Change]) -> Iterator[Change]:
 
     Otherwise the leader releases them in its next round, too late for the following write.
     """
-    specs = {one.record.service_id: one.record.spec for one in changes if isinstance(one, PutSpec)}
+    specs = {
+        change.record.service_id: change.record.spec
+        for change in changes
+        if isinstance(change, PutSpec)
+    }
     for change in changes:
         if isinstance(change, PutService) and change.record.id in specs:
             service = change.record

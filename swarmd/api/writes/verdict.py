@@ -86,8 +86,10 @@ def weigh(
 
 
 def _added(figures: Figures, tasks: Sequence[Task], grown: Mapping[str, Figures]) -> Figures:
-    addresses = (one for task in tasks for part in task.attachments for one in part.addresses)
-    return reduce(plus, (grown[one] for one in addresses if one in grown), figures)
+    addresses = (
+        address for task in tasks for part in task.attachments for address in part.addresses
+    )
+    return reduce(plus, (grown[address] for address in addresses if address in grown), figures)
 
 
 def record_check(

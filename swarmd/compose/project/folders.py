@@ -110,7 +110,7 @@ class FolderChooser:
     ) -> bool:
         uses = paths[folder.path]
         obstacle, is_upload = self._explain_obstacle(folder, uses), any(map(self._is_upload, uses))
-        if any(folder.overlaps(path) or _shows(path, paths, folder.path) for path in paths):
+        if any(folder.overlaps(path) or _exposes(path, paths, folder.path) for path in paths):
             obstacle = obstacle or "it overlaps another mounted path: mount only the outer one"
         explicit = next((use for use in uses if use.mount.get("read_only") is False), None)
         if self._is_private(folder.path):
@@ -128,7 +128,7 @@ class FolderChooser:
             return not obstacle
         if is_upload or self._are_apart(uses):
             return False
-        if len({use.name for use in uses}) == 1 and self._stays_anyway(uses[0], paths):
+        if len({use.name for use in uses}) == 1 and self._is_bound_to_node(uses[0], paths):
             return True
         is_private_or_binary = not files[0].mode & 0o004 or b"\0" in files[0].data
         is_spread = any(_is_spread(use.service) for use in uses)
@@ -169,7 +169,7 @@ class FolderChooser:
             constraints.add(frozenset(placement.get("constraints", ())))
         return len(homes) > 1 or len(constraints - {frozenset()}) > 1
 
-    def _stays_anyway(self, use: Use, paths: Collection[str]) -> bool:
+    def _is_bound_to_node(self, use: Use, paths: Collection[str]) -> bool:
         """Whether it is a single replica with other data."""
         return not _is_spread(use.service) and any(
             mount.get("type") == "volume" or (source in paths and not self._is_file(source))
@@ -179,7 +179,7 @@ class FolderChooser:
         )
 
 
-def _shows(outer: str, paths: Mapping[str, Sequence[Use]], inner: str) -> bool:
+def _exposes(outer: str, paths: Mapping[str, Sequence[Use]], inner: str) -> bool:
     return Folder(outer, covered=find_covered(paths[outer])).overlaps(inner)
 
 

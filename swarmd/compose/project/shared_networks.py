@@ -112,7 +112,7 @@ def plan_shared_networks(
     for key in used_networks(loaded.model):
         declared = loaded.model["networks"].get(key, {})
         name = declared.get("name") or name_in(stack, key)
-        found = [network for network in networks if _stands_for(network, name)]
+        found = [network for network in networks if _extends_bridge(network, name)]
         if origin and name in origin.installation.bridges:
             bridge = HostBridge(origin.node_id, name)
             is_needed = declared.get("external") and all(map(_read_bridge, found))
@@ -146,7 +146,7 @@ def _read_bridge(network: api.Network) -> HostBridge | None:
     return read_extended(network.get("Labels") or {})
 
 
-def _stands_for(network: api.Network, name: str) -> bool:
+def _extends_bridge(network: api.Network, name: str) -> bool:
     bridge = _read_bridge(network)
     return network["Scope"] == "swarm" and name in (network["Name"], bridge and bridge.name)
 

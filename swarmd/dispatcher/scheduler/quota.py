@@ -374,8 +374,8 @@ def quota_text(quota: Quota) -> str:
     """Format a quota: "8 CPUs, 100 tasks, by default 0.5 CPUs a task"."""
     bounds, defaults = Amount.allowed_by(quota), Amount.default_of(quota)
     parts = [bounds.text(resource) for resource in RESOURCES if bounds[resource]]
-    if each := " and ".join(
+    if amounts := " and ".join(
         defaults.text(resource) for resource in RESOURCES if defaults[resource]
     ):
-        parts.append(f"by default {each} a task")
+        parts.append(f"by default {amounts} a task")
     return ", ".join(parts)

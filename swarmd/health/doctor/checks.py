@@ -31,7 +31,7 @@ from swarmd.wire.packed import pack, unpack
 EXAMINE_S: Seconds = 20.0
 _WAY_S: Seconds = 3.0
 #: So many others are tried from each node: in a larger swarm those that follow it.
-_MOST_WAYS = 50
+_MAX_WAYS = 50
 _SMALL_BYTES = 100
 
 
@@ -60,11 +60,11 @@ class Checker:
         ports = self._ports
         async with asyncio.TaskGroup() as group:
             trying = [group.create_task(self._try(way)) for way in ways]
-            looking = group.create_task(self._look(down))
+            looking = group.create_task(self._gather_facts(down))
         reaches = tuple(task.result() for task in trying)
         return Examined(host=looking.result(), reaches=reaches, wall=ports.clock.wall())
 
-    async def _look(self, down: Collection[str]) -> HostFacts:
+    async def _gather_facts(self, down: Collection[str]) -> HostFacts:
         ports, planes = self._ports, self._planes
         overlay_port = await planes.overlay_port()
         port = split_address(Address(self._identity().listen_address))[1]
@@ -132,7 +132,7 @@ class Checker:
 
     async def examine_leaderless(self, view: View, hostname: str) -> list[Answered]:
         """`examine_all` for a manager without a leader, whose view may have no nodes yet."""
-        found = {one.node_id: one for one in await self.examine_all(view)}
+        found = {result.node_id: result for result in await self.examine_all(view)}
         node_id = self._identity().node_id
         own = found.pop(node_id, None) or Answered(
             node_id=node_id, hostname=hostname, examined=await self.examine(())
@@ -143,12 +143,12 @@ class Checker:
         """Have each node that is not down check itself and its paths to the next few nodes."""
         own = self._identity().advertise_address
         nodes = [n for n in view.nodes().values() if n.status.state is not NodeState.DOWN]
-        ways = [_way(view, node, port_of(node, own)) for node in nodes if node.status.addr]
+        ways = [_build_path(view, node, port_of(node, own)) for node in nodes if node.status.addr]
         down = tuple(sorted(set(self._alive()).difference(node.id for node in nodes)))
         async with asyncio.TaskGroup() as group:
             asking = [
                 group.create_task(
-                    self._ask(way, (ways * 2)[at + 1 : at + len(ways)][:_MOST_WAYS], down)
+                    self._ask(way, (ways * 2)[at + 1 : at + len(ways)][:_MAX_WAYS], down)
                 )
                 for at, way in enumerate(ways)
             ]
@@ -178,7 +178,7 @@ class Checker:
         )
 
 
-def _way(view: View, node: Node, port: int) -> Way:
+def _build_path(view: View, node: Node, port: int) -> Way:
     ingress = next((network for network in view.networks().values() if network.is_ingress), None)
     member = node.member
     return Way(

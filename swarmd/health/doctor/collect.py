@@ -69,7 +69,9 @@ async def collect_facts(
     """
     async with asyncio.TaskGroup() as group:
         asking = group.create_task(silent(name_servers))
-        looking = group.create_task(_look(engine, kernel, state_dir, overlay_port, node_port))
+        looking = group.create_task(
+            _gather_facts(engine, kernel, state_dir, overlay_port, node_port)
+        )
     return msgspec.structs.replace(looking.result(), silent_servers=asking.result())
 
 
@@ -89,7 +91,7 @@ async def _answers(server: str, ask: Forward) -> bool:
     return False
 
 
-async def _look(
+async def _gather_facts(
     engine: Engine, kernel: Kernel, state_dir: str, overlay_port: int | None, node_port: int
 ) -> HostFacts:
     info: EngineInfo | None = None
@@ -99,22 +101,22 @@ async def _look(
     except EngineError as error:
         reason = str(error)
     missing = tuple(name for name in PACKAGES if shutil.which(name) is None)
-    rules = "" if "iptables" in missing else await _said(kernel, "iptables", "-S")
-    kept = await _said(kernel, "timedatectl", "show", "-p", "NTPSynchronized", "--value")
-    tunnel_port, silent_tunnels = tunnels(await _said(kernel, "wg", "show", TUNNEL, "dump"))
+    rules = "" if "iptables" in missing else await _read_output(kernel, "iptables", "-S")
+    kept = await _read_output(kernel, "timedatectl", "show", "-p", "NTPSynchronized", "--value")
+    tunnel_port, silent_tunnels = tunnels(await _read_output(kernel, "wg", "show", TUNNEL, "dump"))
     needed = (*ports(overlay_port or VXLAN_PORT, node_port), *filter(None, [tunnel_port]))
     has_proxy = proxy_root_for(state_dir).exists()
     needed += ROUTE_PORTS if has_proxy else ()
     has_vrrp = vrrp_root_for(state_dir).exists()
     needed += (VRRP,) if has_vrrp else ()
     tunnelled = (overlay_port or VXLAN_PORT) if tunnel_port else 0
-    ruleset = await _said(kernel, "nft", "-j", "list", "ruleset")
+    ruleset = await _read_output(kernel, "nft", "-j", "list", "ruleset")
     return HostFacts(
         engine=info,
         engine_error=reason,
         missing_commands=missing,
         missing_features=() if missing else await missing_features(kernel),
-        nft_version=await _said(kernel, "nft", "--version"),
+        nft_version=await _read_output(kernel, "nft", "--version"),
         rules=rules,
         drops=read_drops(ruleset, needed, has_iptables=bool(rules), tunnelled_port=tunnelled),
         firewalld=await _firewalld(kernel),
@@ -124,12 +126,12 @@ async def _look(
         is_forwarding=info is None or _is_forwarding(),
         has_strict_mark_filter=_has_strict_mark_filter(),
         has_route_out=await _has_route_out(kernel),
-        taken=() if missing else await _taken(kernel, overlay_port),
+        taken=() if missing else await _list_used_ports(kernel, overlay_port),
         overlay_port=overlay_port or VXLAN_PORT,
         node_port=node_port,
         tunnel_port=tunnel_port,
         silent_tunnels=silent_tunnels,
-        rooms=tuple(_rooms([state_dir, *_linked(state_dir), *_engine_dirs(info)])),
+        rooms=tuple(_measure_folders([state_dir, *_linked(state_dir), *_engine_dirs(info)])),
         is_clock_kept={"yes": True, "no": False}.get(kept.strip()),
         name_servers=_name_servers(),
         lacks_engine_rules=bool(rules) and await _lacks_engine_rules(info, kernel),
@@ -154,7 +156,7 @@ async def _lacks_engine_rules(info: EngineInfo | None, kernel: Kernel) -> bool:
     if _NO_IPTABLES.search(flags + _text(Path(ENGINE_CONFIG))):
         return False
     if info.has_nftables:
-        return not await _said(kernel, "nft", "list", "table", "ip", "docker-bridges")
+        return not await _read_output(kernel, "nft", "list", "table", "ip", "docker-bridges")
     return await _is_flushed(kernel)
 
 
@@ -164,7 +166,9 @@ async def _is_flushed(kernel: Kernel) -> bool:
     has_legacy = "nat" in _text(Path("/proc/net/ip_tables_names")).split()
     programs = ("iptables", "iptables-legacy") if has_legacy else ("iptables",)
     for program in programs:
-        listed = [await _said(kernel, program, "-t", table, "-S") for table in ("filter", "nat")]
+        listed = [
+            await _read_output(kernel, program, "-t", table, "-S") for table in ("filter", "nat")
+        ]
         if all(has_engine_rules(table) for table in listed if table):
             return False
     return True
@@ -182,7 +186,9 @@ def pool_holder(subnets: Iterable[str]) -> str:
     pools = [ipaddress.IPv4Network(pool) for pool in DEFAULT_ADDR_POOL]
     used = (ipaddress.IPv4Network(subnet) for subnet in subnets if ":" not in subnet)
     joined = ipaddress.collapse_addresses(used)
-    return next((str(one) for one in joined if all(pool.subnet_of(one) for pool in pools)), "")
+    return next(
+        (str(subnet) for subnet in joined if all(pool.subnet_of(subnet) for pool in pools)), ""
+    )
 
 
 def tunnels(dump: str) -> tuple[str, tuple[str, ...]]:
@@ -197,7 +203,7 @@ def tunnels(dump: str) -> tuple[str, tuple[str, ...]]:
     return f"{interface[2]}/udp", tuple(silent)
 
 
-async def _said(kernel: Kernel, *argv: str) -> str:
+async def _read_output(kernel: Kernel, *argv: str) -> str:
     """What a command prints; nothing if it fails or is not there."""
     try:
         return await kernel.output(*argv)
@@ -207,12 +213,15 @@ async def _said(kernel: Kernel, *argv: str) -> str:
 
 async def _firewalld(kernel: Kernel) -> str:
     """The zones in which other nodes may be: the default one, and those of links and senders."""
-    if not shutil.which("firewall-cmd") or not await _said(kernel, "firewall-cmd", "--state"):
+    if not shutil.which("firewall-cmd") or not await _read_output(
+        kernel, "firewall-cmd", "--state"
+    ):
         return ""
-    active = active_zones(await _said(kernel, "firewall-cmd", "--get-active-zones"))
-    found = [await _said(kernel, "firewall-cmd", "--list-all")]
+    active = active_zones(await _read_output(kernel, "firewall-cmd", "--get-active-zones"))
+    found = [await _read_output(kernel, "firewall-cmd", "--list-all")]
     found += [
-        await _said(kernel, "firewall-cmd", f"--zone={zone}", "--list-all") for zone in active
+        await _read_output(kernel, "firewall-cmd", f"--zone={zone}", "--list-all")
+        for zone in active
     ]
     return "\n".join(found)
 
@@ -233,7 +242,7 @@ async def missing_features(kernel: Kernel) -> tuple[str, ...]:
     return tuple(found)
 
 
-async def _taken(kernel: Kernel, overlay_port: int | None) -> tuple[Taken, ...]:
+async def _list_used_ports(kernel: Kernel, overlay_port: int | None) -> tuple[Taken, ...]:
     found = []
     wanted_ports = ports() if overlay_port is None else (f"{overlay_port}/udp",)
     for port in wanted_ports:
@@ -253,16 +262,18 @@ def _engine_dirs(info: EngineInfo | None) -> tuple[str, ...]:
     return (info.root_dir, info.image_dir) if info else ()
 
 
-def _rooms(folders: Iterable[str]) -> Iterable[Room]:
+def _measure_folders(folders: Iterable[str]) -> Iterable[Room]:
     for folder in dict.fromkeys(filter(None, folders)):
-        there = next((one for one in (Path(folder), *Path(folder).parents) if one.exists()), None)
+        there = next(
+            (path for path in (Path(folder), *Path(folder).parents) if path.exists()), None
+        )
         if there is not None:
             yield Room(folder, shutil.disk_usage(there).free)
 
 
 def _is_forwarding() -> bool:
     """The engine sees to it once, when it makes its first bridge."""
-    if not any(one.name.startswith(("docker0", BRIDGE_PREFIX)) for one in _LINKS.glob("*")):
+    if not any(link.name.startswith(("docker0", BRIDGE_PREFIX)) for link in _LINKS.glob("*")):
         return True
     return _FORWARDING.read_text().strip() != "0"
 

@@ -61,9 +61,20 @@ def ports(overlay_port: int = VXLAN_PORT, node_port: int = NODE_PORT) -> tuple[s
 def findings(facts: HostFacts, node_id: str = "") -> list[Finding]:
     """The findings for one host, problems before warnings."""
     kept = partial(_kept, node_id=node_id)
-    looks = (_engine, _tools, _ports, _kernel, _way_out, _tunnel, kept, _limits, _subnets, _rest)
+    looks = (
+        _engine,
+        _tools,
+        _ports,
+        _kernel,
+        _check_egress,
+        _tunnel,
+        kept,
+        _limits,
+        _subnets,
+        _check_resources,
+    )
     found = [finding for look in looks for finding in look(facts)]
-    return sorted(found, key=lambda one: one.severity is not Severity.PROBLEM)
+    return sorted(found, key=lambda finding: finding.severity is not Severity.PROBLEM)
 
 
 def _problem(text: str, remedy: str = "") -> Finding:
@@ -152,7 +163,7 @@ def _ports(facts: HostFacts) -> Iterator[Finding]:
         )
         return
     if shut:
-        yield _problem(f"The firewall blocks {_blocked(shut)}.", _opening(facts, shut))
+        yield _problem(f"The firewall blocks {_blocked(shut)}.", _make_open_command(facts, shut))
 
 
 def _blocked(shut: list[str]) -> str:
@@ -161,10 +172,10 @@ def _blocked(shut: list[str]) -> str:
 
 
 def _name_ports(listed: Iterable[str]) -> str:
-    return ", ".join(_spell(listed, "{number}/{protocol}", "IP protocol {vrrp} (VRRP)"))
+    return ", ".join(_format_ports(listed, "{number}/{protocol}", "IP protocol {vrrp} (VRRP)"))
 
 
-def _spell(listed: Iterable[str], port_template: str, vrrp_template: str) -> Iterator[str]:
+def _format_ports(listed: Iterable[str], port_template: str, vrrp_template: str) -> Iterator[str]:
     for port in listed:
         number, _, protocol = port.partition("/")
         template = vrrp_template if port == VRRP else port_template
@@ -196,7 +207,7 @@ def _kernel(facts: HostFacts) -> Iterator[Finding]:
         shut = [port for port, by in drops.ports.items() if by == chain]
         yield _problem(
             f"The chain `{chain}` of nftables blocks {_blocked(shut)}. {_LASTING}",
-            _insert(chain, *_spell(shut, "{protocol} dport {number}", "ip protocol {vrrp}")),
+            _insert(chain, *_format_ports(shut, "{protocol} dport {number}", "ip protocol {vrrp}")),
         )
     if drops.names:
         yield _problem(
@@ -212,7 +223,7 @@ def _kernel(facts: HostFacts) -> Iterator[Finding]:
         )
 
 
-def _way_out(facts: HostFacts) -> Iterator[Finding]:
+def _check_egress(facts: HostFacts) -> Iterator[Finding]:
     """A warning only: the administrator may have opened it with narrower rules."""
     if facts.engine is not None and facts.engine.has_nftables and drops_outgoing(facts.rules):
         bridges = f"{BRIDGE_PREFIX}+"
@@ -228,7 +239,7 @@ def _way_out(facts: HostFacts) -> Iterator[Finding]:
 
 def _insert(chain: str, *conditions: str) -> str:
     return " && ".join(
-        shlex.join(("nft", f"insert rule {chain} {one} accept")) for one in conditions
+        shlex.join(("nft", f"insert rule {chain} {condition} accept")) for condition in conditions
     )
 
 
@@ -277,19 +288,19 @@ def _limits(facts: HostFacts) -> Iterator[Finding]:
 
 def near_limits(limits: Limits) -> Iterator[Finding]:
     """A warning for each limit that the host has reached, or soon will."""
-    if files := _if_near(limits.open_files):
+    if files := _select_near_limit(limits.open_files):
         yield _warning(
             f"swarmd has {files.used} files open, and its limit is {files.most}. At the limit it accepts "
             f"no connections. Restart it with `LimitNOFILE={files.most * _RAISED}` in its unit, or after "
             f"`ulimit -n {files.most * _RAISED}`."
         )
-    if table := _if_near(limits.connections):
+    if table := _select_near_limit(limits.connections):
         yield _warning(
             f"The connection tracking table holds {table.used} of {table.most} entries. When it is full, "
             f"the kernel drops new connections. {_SYSCTL_D}",
             f"sysctl -w net.netfilter.nf_conntrack_max={table.most * _RAISED}",
         )
-    if table := _if_near(limits.neighbours):
+    if table := _select_near_limit(limits.neighbours):
         yield _warning(
             f"The ARP table has overflowed; its limit is {table.most} entries. When it is full, "
             f"containers cannot reach new peers. {_SYSCTL_D}",
@@ -297,7 +308,7 @@ def near_limits(limits: Limits) -> Iterator[Finding]:
         )
 
 
-def _if_near(limit: Limit | None) -> Limit | None:
+def _select_near_limit(limit: Limit | None) -> Limit | None:
     return limit if limit is not None and limit.used >= limit.most * _NEARLY else None
 
 
@@ -314,21 +325,23 @@ def _ago(seconds: Seconds) -> str:
     return f"{seconds:.0f} s" if seconds < _MINUTE_S else f"{seconds / _MINUTE_S:.0f} min"
 
 
-def _opening(facts: HostFacts, shut: list[str]) -> str:
+def _make_open_command(facts: HostFacts, shut: list[str]) -> str:
     """The command that opens ports, in the words of whatever manages the firewall."""
     if facts.firewalld:
-        opened = " ".join(_spell(shut, "--add-port={number}/{protocol}", "--add-protocol={vrrp}"))
+        opened = " ".join(
+            _format_ports(shut, "--add-port={number}/{protocol}", "--add-protocol={vrrp}")
+        )
         return f"firewall-cmd --permanent {opened} && firewall-cmd --reload"
     if facts.has_ufw:
         # `ufw allow` knows VRRP only from 0.36.2 on.
         edit = "/^# End required lines/a -A ufw-before-input -p {vrrp} -j ACCEPT"
         allow_vrrp = f"sed -i '{edit}' /etc/ufw/before.rules && ufw reload"
-        return " && ".join(_spell(shut, "ufw allow {number}/{protocol}", allow_vrrp))
-    matches = _spell(shut, "{protocol} --dport {number}", "{vrrp}")
+        return " && ".join(_format_ports(shut, "ufw allow {number}/{protocol}", allow_vrrp))
+    matches = _format_ports(shut, "{protocol} --dport {number}", "{vrrp}")
     return " && ".join(f"iptables -I INPUT -p {match} -j ACCEPT" for match in matches)
 
 
-def _rest(facts: HostFacts) -> Iterator[Finding]:
+def _check_resources(facts: HostFacts) -> Iterator[Finding]:
     for room in facts.rooms:
         if room.free_bytes < _FULL_BYTES:
             yield _problem(

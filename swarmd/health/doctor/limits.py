@@ -39,7 +39,7 @@ def _neighbours(proc: Path) -> Limit | None:
     """The count alone says little: it includes swarmd's permanent entries, which have no limit."""
     names, *rows = map(str.split, (proc / "net/stat/arp_cache").read_text().splitlines())
     processors = [dict(zip(names, row, strict=False)) for row in rows]
-    if not any(int(one.get("table_fulls", "0"), 16) for one in processors):
+    if not any(int(processor.get("table_fulls", "0"), 16) for processor in processors):
         return None
     most = (proc / "sys/net/ipv4/neigh/default/gc_thresh3").read_text()
     return Limit(int(processors[0]["entries"], 16), int(most))

@@ -48,7 +48,7 @@ class LogWriter:
         self._folder = Path(state_dir, FOLDER)
         self._number = 0
         with contextlib.suppress(OSError):  # who reads the log is told the reason
-            self._number = next((one.number for one in _newest_first(self._folder)), 0)
+            self._number = next((part.number for part in _newest_first(self._folder)), 0)
         self._waiting = bytearray()
         self._is_closed = False
         self._changed = threading.Condition()
@@ -107,7 +107,7 @@ def read(
     OSError.
     """
     entries = itertools.takewhile(
-        lambda one: one.number > after, _newest_first(Path(state_dir, FOLDER))
+        lambda part: part.number > after, _newest_first(Path(state_dir, FOLDER))
     )
     found = list(itertools.islice(entries, tail))
     if after and not found and tail != 0:
@@ -115,7 +115,7 @@ def read(
         if newest and newest[0].number < after:
             return read(state_dir, since=since, tail=tail)
     # A clock that was set back must not leave gaps.
-    return list(itertools.dropwhile(lambda one: one.time_nano < since, reversed(found)))
+    return list(itertools.dropwhile(lambda line: line.time_nano < since, reversed(found)))
 
 
 def _newest_first(folder: Path) -> Iterator[Entry]:

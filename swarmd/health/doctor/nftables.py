@@ -59,8 +59,8 @@ class Tables:
         self._bases: list[tuple[_Place, str, bool]] = []
         self._rules: dict[_Place, list[Sequence[Json]]] = {}
         self._sets: dict[_Place, Sequence[Json]] = {}
-        for one in msgspec.json.decode(listing or '{"nftables": []}')["nftables"]:
-            ((kind, facts),) = one.items()
+        for entry in msgspec.json.decode(listing or '{"nftables": []}')["nftables"]:
+            ((kind, facts),) = entry.items()
             family, table = facts.get("family"), facts.get("table")
             if family not in (*_FAMILIES, "inet") or table in _OTHERS:
                 continue

@@ -30,7 +30,10 @@ def told_apart(nodes: Sequence[Answered]) -> Sequence[Answered]:
 
 def findings(nodes: Sequence[Answered]) -> list[Finding]:
     """The findings for each node and each pair of nodes, in the nodes' order."""
-    return [*(finding for node in nodes for finding in _of(node)), *_of_pairs(nodes)]
+    return [
+        *(finding for node in nodes for finding in _list_node_findings(node)),
+        *_of_pairs(nodes),
+    ]
 
 
 def down(
@@ -88,7 +91,7 @@ def unheard(node_id: str) -> Finding:
     )
 
 
-def _of(node: Answered) -> Iterator[Finding]:
+def _list_node_findings(node: Answered) -> Iterator[Finding]:
     if node.is_locked:
         yield Finding(
             severity=Severity.PROBLEM,
@@ -131,11 +134,11 @@ def _of_pairs(nodes: Sequence[Answered]) -> Iterator[Finding]:
         for reach in node.examined.reaches
         if (text := _missing(node, reach, broken))
     }
-    for (one, other), text in missing.items():
-        if missing.get((other, one)) != text:
-            yield Finding(severity=Severity.PROBLEM, text=f"From {one} to {other}: {text}")
-        elif one < other:
-            yield Finding(severity=Severity.PROBLEM, text=f"Between {one} and {other}: {text}")
+    for (entry, other), text in missing.items():
+        if missing.get((other, entry)) != text:
+            yield Finding(severity=Severity.PROBLEM, text=f"From {entry} to {other}: {text}")
+        elif entry < other:
+            yield Finding(severity=Severity.PROBLEM, text=f"Between {entry} and {other}: {text}")
 
 
 def _has_failures(node: Answered) -> bool:
@@ -160,7 +163,7 @@ def _missing(node: Answered, reach: Reach, broken: AbstractSet[str]) -> str:
     if reach.full is False:
         return (
             f"small packets of the overlay networks come back, those of {reach.full_bytes} bytes do "
-            f"not: the path's MTU is below the network card's. {_lowering(reach.largest_bytes)}"
+            f"not: the path's MTU is below the network card's. {_advise_lower_mtu(reach.largest_bytes)}"
         )
     if reach.has_tcp is False:
         return (
@@ -172,7 +175,7 @@ def _missing(node: Answered, reach: Reach, broken: AbstractSet[str]) -> str:
     return ""
 
 
-def _lowering(largest_bytes: int) -> str:
+def _advise_lower_mtu(largest_bytes: int) -> str:
     """The advice for a path that carries overlay packets up to this size."""
     if not largest_bytes:  # An older swarmd does not measure it.
         return "Lower the card's MTU to the path's."
@@ -184,11 +187,13 @@ def _lowering(largest_bytes: int) -> str:
 
 def _port_problem(error: str, port: int) -> str:
     if "certificate" in error:
-        return f"the swarm's port is open, but TLS fails ({error}); {_trusting(error)}."
-    return f"the swarm's port does not answer ({error}); {_opening(error, port)}."
+        return (
+            f"the swarm's port is open, but TLS fails ({error}); {_advise_on_certificate(error)}."
+        )
+    return f"the swarm's port does not answer ({error}); {_advise_on_port(error, port)}."
 
 
-def _trusting(port_error: str) -> str:
+def _advise_on_certificate(port_error: str) -> str:
     """The advice for a certificate that was refused with this error."""
     if "expired" in port_error or "not yet valid" in port_error:
         return "check the clocks of both hosts, then run `swarmd doctor` on the other one"
@@ -200,7 +205,7 @@ def _trusting(port_error: str) -> str:
     )
 
 
-def _opening(port_error: str, port: int) -> str:
+def _advise_on_port(port_error: str, port: int) -> str:
     """What lets a connection through that failed so."""
     if "Network is unreachable" in port_error:
         return "there is no route: see `ip address` and `ip route`"

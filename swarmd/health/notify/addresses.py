@@ -29,8 +29,8 @@ def address_of(crypto: Crypto, receiver: Receiver) -> str:
 def without(address: str, text: str) -> str:
     """The text without any part of the address but its scheme.  Even the host can be a token."""
     parts = re.split(r"[/:@?&=#,]", address.partition("://")[2] or address)
-    spellings = {one for part in parts for one in (part, unquote(part))}
-    for part in sorted(spellings, key=lambda one: (-len(one), one)):
+    spellings = {form for part in parts for form in (part, unquote(part))}
+    for part in sorted(spellings, key=lambda form: (-len(form), form)):
         if len(part) >= _SECRET_CHARS:
             text = re.sub(re.escape(part), "…", text, flags=re.IGNORECASE)
     return text

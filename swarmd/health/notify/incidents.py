@@ -46,8 +46,8 @@ class Watch:
     def look(self, found: Found, now: Timestamp) -> None:
         """Take the list of problems as of `now`."""
         incidents = defaultdict[str, list[Problem]](list)
-        for one in found.problems.values():
-            incidents[one.follows or one.key].append(one)
+        for problem in found.problems.values():
+            incidents[problem.follows or problem.key].append(problem)
         self._now, self._first = now, {key: self._first.get(key, now) for key in incidents}
         self._last = {key: at for key, at in self._last.items() if now - at < CALM}
         # After a good run, the next one is no reason to hold back the all-clear.
@@ -57,7 +57,9 @@ class Watch:
         self._ends = {key: end for key, end in self._ends.items() if now - end[0] < 2 * CALM}
         self._ends |= dict.fromkeys(before - self._open, (now, found.at_zero))
         self._undecided = found.unresolved - found.problems.keys()
-        self._causes = {key: one.follows for key, one in found.problems.items() if one.follows} | {
+        self._causes = {
+            key: problem.follows for key, problem in found.problems.items() if problem.follows
+        } | {
             key: cause
             for key, cause in self._causes.items()
             if key in self._open and cause in self._last and cause not in found.problems
@@ -98,12 +100,14 @@ class Watch:
         for key, incident in receiver.incidents.items():
             if self._is_over(key) and len(outbox) < MOST_NOTICES:
                 was_at_zero = self._was_at_zero(key, incident.service_id)
-                fate = _fate(view, incident, was_at_zero=was_at_zero)
+                fate = _describe_ending(view, incident, was_at_zero=was_at_zero)
                 outbox.append(all_clear(key, incident, self._now - CALM, fate))
                 del incidents[key]
         ripe = () if self._now < receiver.muted_until else self._ripe
-        counts = Counter(one.stack for one in incidents.values())
-        for problem, *effects in filter(None, (_told(receiver, one) for one in ripe)):
+        counts = Counter(incident.stack for incident in incidents.values())
+        for problem, *effects in filter(
+            None, (_filter_visible(receiver, problem) for problem in ripe)
+        ):
             known = incidents.get(problem.key)
             if not known and self._is_under_repair(problem, incidents):
                 continue
@@ -135,7 +139,7 @@ def _is_news(problem: Problem, known: Incident) -> bool:
     return has_worsened or problem.occasion != known.occasion
 
 
-def _fate(view: View, incident: Incident, *, was_at_zero: bool) -> str:
+def _describe_ending(view: View, incident: Incident, *, was_at_zero: bool) -> str:
     """How an incident has ended, if not by a recovery."""
     if incident.node_id:
         node = view.node(incident.node_id)
@@ -152,10 +156,10 @@ def _fits(stack: str, counts: Counter[str]) -> bool:
     return counts.total() < MOST_INCIDENTS
 
 
-def _told(receiver: Receiver, incident: Sequence[Problem]) -> Sequence[Problem]:
+def _filter_visible(receiver: Receiver, incident: Sequence[Problem]) -> Sequence[Problem]:
     """The problems of an incident that the receiver is told of.  Another stack's stay hidden."""
     root, *effects = incident
-    own = [one for one in effects if _concerns(receiver, one)]
+    own = [effect for effect in effects if _concerns(receiver, effect)]
     if _concerns(receiver, root) or (own and root.topic is Topic.NODE):
         return [root, *own]
     return own

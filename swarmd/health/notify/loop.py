@@ -73,14 +73,14 @@ class Notifications:
                         await self._survey.measure(force=True)  # a disk may be full again
                         watch.look(self._survey.found(), self._store.now())
                     view = self._store.view()
-                    for one in view.receivers().values():
-                        await self._update(one.name, partial(watch.advanced, view))
+                    for receiver in view.receivers().values():
+                        await self._update(receiver.name, partial(watch.advanced, view))
                 else:
                     watch = Watch(self._store.now())
                 receivers = self._store.view().receivers()
                 for gone in couriers.keys() - receivers.keys():
                     couriers.pop(gone).cancel()
-                for new in [one for one in receivers if one not in couriers]:
+                for new in [receiver for receiver in receivers if receiver not in couriers]:
                     couriers[new] = group.create_task(self._serve(new))
                 await asyncio.sleep(max(PERIOD_S, took_s / _SHARE))
 
@@ -94,7 +94,11 @@ class Notifications:
         """Change a receiver; False if that may not have been written.  All would not fit one write."""
 
         def decide(view: View, _now: Timestamp) -> Sequence[Change]:
-            pairs = ((one, change(one)) for one in view.receivers().values() if one.name == name)
+            pairs = (
+                (receiver, change(receiver))
+                for receiver in view.receivers().values()
+                if receiver.name == name
+            )
             return [PutReceiver(record=new) for old, new in pairs if new != old]
 
         if decide(self._store.glance(), 0):
@@ -142,7 +146,7 @@ class Notifications:
 
     async def _last_lines(self, notices: Sequence[Notice], count: int) -> dict[str, list[str]]:
         """By task id, as far as the nodes answer in time."""
-        tasks = list(filter(None, (self._store.view().task(one.task_id) for one in notices)))
+        tasks = list(filter(None, (self._store.view().task(notice.task_id) for notice in notices)))
         found: dict[str, list[str]] = {task.id: [] for task in tasks}
         awaited, identity = set(found), id_of(self._ports.random.token(16))
         reading = self._logs(identity, lambda _: tasks, LogOptions(tail=str(count)))

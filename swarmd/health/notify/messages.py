@@ -36,7 +36,7 @@ _KINDS: Mapping[Severity | None, MessageKind] = {
 def alert(problem: Problem, effects: Sequence[Problem], since: Timestamp) -> Notice:
     """The notice that an incident has begun."""
     lines = [*filter(None, [problem.cause]), f"Next: {problem.command}"]
-    lines += (f"Because of it: {one.title}" for one in effects[:_EFFECTS])
+    lines += (f"Because of it: {effect.title}" for effect in effects[:_EFFECTS])
     if more := effects[_EFFECTS:]:
         lines.append(f"`swarmd status` lists {len(more)} more effects")
     return Notice(
@@ -58,7 +58,7 @@ def all_clear(key: str, incident: Incident, ended_at: Timestamp, fate: str) -> N
 
 def next_notices(outbox: Sequence[Notice]) -> Sequence[Notice]:
     """The first ones that fit into a message; at least one."""
-    return outbox[: max(1, _fitting(map(_size, outbox), _NOTICE_BYTES))]
+    return outbox[: max(1, _count_fitting(map(_size, outbox), _NOTICE_BYTES))]
 
 
 def message(
@@ -71,7 +71,7 @@ def message(
     for notice in notices:
         lines = list(map(_plain, ([notice.title] if len(notices) > 1 else []) + list(notice.lines)))
         last = [f"  {_plain(line)[:_LOG_LINE_CHARS]}" for line in logs.get(notice.task_id, ())]
-        if count := _fitting((len(line.encode()) + 1 for line in reversed(last)), room):
+        if count := _count_fitting((len(line.encode()) + 1 for line in reversed(last)), room):
             lines += ["Last log lines:", *last[-count:]]
         blocks.append("\n".join(lines))
     more = f" (and {len(notices) - 1} more)" if notices[1:] else ""
@@ -99,7 +99,7 @@ def _size(notice: Notice) -> int:
     return sum(len(_plain(line).encode()) + 1 for line in (notice.title, *notice.lines))
 
 
-def _fitting(sizes: Iterable[int], room: int) -> int:
+def _count_fitting(sizes: Iterable[int], room: int) -> int:
     """How many of the first ones fit."""
     return sum(total <= room for total in accumulate(sizes))
 

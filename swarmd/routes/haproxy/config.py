@@ -40,7 +40,7 @@ _PROTOCOL_OPTIONS = {
 #: A buffer has this much for the headers that the proxy adds, and as much for its index of all.
 _SPARE_BYTES = MAX_ADDED_HEADER_BYTES + 1024
 _HTTPS_PORT = 443
-_LEAST_SLOTS = 8
+_MIN_SLOTS = 8
 #: A path's segment `.` or `..`, as any application may read it.
 _DOTS = r"'[/\\]\.{1,2}([/\\;]|$)'"
 
@@ -221,7 +221,9 @@ def files(  # noqa: PLR0913 - three are named facts of the host
         **passwords.build_maps(table.routes),
         "hosts.map": [f"{host} {host}" for host in hosts if host[0] != "*"],
         "wildcards.map": [f"{host[2:]} {host}" for host in hosts if host[0] == "*"],
-        "routes.map": [f"{one.host}{path_key(one.path)} {backend_name(one)}" for one in routes],
+        "routes.map": [
+            f"{route.host}{path_key(route.path)} {backend_name(route)}" for route in routes
+        ],
         limits.TIMEOUTS_MAP: [
             f"{backend_name(route)} {1000 * limits.find_client_timeout([route])}"
             for route in routes
@@ -231,8 +233,12 @@ def files(  # noqa: PLR0913 - three are named facts of the host
         "default.pem": [table.default_certificate.pem] if table.default_certificate else [],
         "challenged": list(table.challenged),
         "certificates": list(_certificates(table, folder)),
-        **{f"{n}.pem": [one.pem] for n, one in enumerate(table.certificates)},
-        **{f"{backend_name(one)}.allowed": list(one.allowed) for one in routes if one.allowed},
+        **{f"{n}.pem": [certificate.pem] for n, certificate in enumerate(table.certificates)},
+        **{
+            f"{backend_name(route)}.allowed": list(route.allowed)
+            for route in routes
+            if route.allowed
+        },
         health.STATE_MAP: [health.build_entry()],
         shares.TIMES_MAP: shares.time_classes(),
     }
@@ -310,12 +316,16 @@ def _certificates(table: ProxyTable, folder: str) -> Iterator[str]:
     """Each is shown only for its route's host, whatever other names it has."""
     if table.default_certificate:
         yield f"{folder}/default.pem !*"
-    own = [one.host for one in table.certificates if one.is_own and one.host[0] != "*"]
-    for number, one in enumerate(table.certificates):
+    own = [
+        certificate.host
+        for certificate in table.certificates
+        if certificate.is_own and certificate.host[0] != "*"
+    ]
+    for number, certificate in enumerate(table.certificates):
         # HAProxy would prefer a wildcard's ECDSA key to the host's RSA key.
-        below = own if one.host[0] == "*" else ()
-        others = (f" !{host}" for host in below if host.partition(".")[2] == one.host[2:])
-        yield f"{folder}/{number}.pem {one.host}{''.join(others)}"
+        below = own if certificate.host[0] == "*" else ()
+        others = (f" !{host}" for host in below if host.partition(".")[2] == certificate.host[2:])
+        yield f"{folder}/{number}.pem {certificate.host}{''.join(others)}"
 
 
 def _challenges(table: ProxyTable, folder: str) -> Iterator[str]:
@@ -428,7 +438,7 @@ def _slots(route: ProxyRoute, tasks: Tasks) -> dict[str, tuple[str, int] | None]
     """
     kind = shares.kind_of(route)
     used = shares.weights_of(kind, tasks).items()
-    free = [None] * (max(_LEAST_SLOTS, route.canary_room, 2 * len(used)) - len(used))
+    free = [None] * (max(_MIN_SLOTS, route.canary_room, 2 * len(used)) - len(used))
     targets = (route.target, *(target for _, target in route.other_targets))
     return {
         f"{kind}{number}{suffix}": slot if suffix == slot_suffix(route.target) else None

@@ -54,7 +54,7 @@ _SERVING, _TRIAL = "serving.json", "trial"
 #: Five times what `routes.start_budget` allows, for a slow or busy host.
 _START_TIMEOUT_S: Seconds = 300.0
 #: Long connections keep old generations alive.  Beyond this number, the oldest is ended.
-_MOST_GENERATIONS = 16
+_MAX_GENERATIONS = 16
 _LEAVING_S: Seconds = 3600.0
 
 
@@ -89,24 +89,24 @@ class HAProxy:
     async def serving(self) -> Serving | None:
         """See `Proxy`."""
         known, newest = await self._generations(), None
-        for name, one in reversed(list(known.items())):
-            about, now = await one.about(), asyncio.get_running_loop().time()
-            self._has_health_checks |= one.has_health_checks
+        for name, generation in reversed(list(known.items())):
+            about, now = await generation.about(), asyncio.get_running_loop().time()
+            self._has_health_checks |= generation.has_health_checks
             if about is None:
                 del known[name]
                 await self._files.remove(name)
-            elif one.left_at is None and newest is None:
-                newest = one
-            elif one.left_at is None:
-                await one.leave()
+            elif generation.left_at is None and newest is None:
+                newest = generation
+            elif generation.left_at is None:
+                await generation.leave()
             elif (
                 newest is None  # its successor has crashed, and it still holds the ports
-                or now > one.left_at + _LEAVING_S
-                or (len(known) > _MOST_GENERATIONS and name == next(iter(known)))
+                or now > generation.left_at + _LEAVING_S
+                or (len(known) > _MAX_GENERATIONS and name == next(iter(known)))
             ):
-                one.end(signal.SIGTERM)
+                generation.end(signal.SIGTERM)
             elif about.get("CurrConns") == "0":
-                one.end(signal.SIGUSR1)
+                generation.end(signal.SIGUSR1)
         if newest and await newest.is_outdated():
             return msgspec.structs.replace(newest.serving, digest="")
         return newest.serving if newest else None
@@ -222,15 +222,17 @@ class HAProxy:
 
     async def _follow(self, servers: Servers) -> bool:
         has_room, newest, targets = True, self._newest(), self._targets
-        for one in reversed(list((await self._generations()).values())):
-            if one.is_ending or one.is_starting:
+        for generation in reversed(list((await self._generations()).values())):
+            if generation.is_ending or generation.is_starting:
                 continue
             try:
-                await one.update_health(is_draining=self._is_draining)
-                await one.trust(self._trusted)
-                has_room = (await one.follow(servers, targets) or one is not newest) and has_room
+                await generation.update_health(is_draining=self._is_draining)
+                await generation.trust(self._trusted)
+                has_room = (
+                    await generation.follow(servers, targets) or generation is not newest
+                ) and has_room
             except (OSError, ProgramError):
-                if await one.about() is not None:
+                if await generation.about() is not None:
                     raise
         return has_room
 
@@ -251,15 +253,15 @@ class HAProxy:
         asked = ["-1"] if len(routes) > BATCH else names
         async with self._counting:
             if names:
-                for one in list((self._known or {}).values()):
+                for generation in list((self._known or {}).values()):
                     with contextlib.suppress(ConnectionError):
                         read = counts_in(
-                            await one.ask([f"show stat {name} 2 -1" for name in asked])
+                            await generation.ask([f"show stat {name} 2 -1" for name in asked])
                         )
                         for name, now in read.items():
-                            grown = now.plus(one.counts.get(name, Counts()), -1)
+                            grown = now.plus(generation.counts.get(name, Counts()), -1)
                             self._totals[name] = self._totals.get(name, Counts()).plus(grown)
-                        one.counts |= read
+                        generation.counts |= read
         totals = dict.fromkeys(names.values(), Counts())
         for name, key in names.items():
             totals[key] = totals[key].plus(self._totals.get(name, Counts()))
@@ -268,9 +270,9 @@ class HAProxy:
     async def samples(self, services: Collection[str]) -> Sequence[Sample]:
         """See `Proxy`."""
         found: list[Sample] = []
-        for one in list((self._known or {}).values()):
+        for generation in list((self._known or {}).values()):
             with contextlib.suppress(ConnectionError):
-                found += await one.samples(services)
+                found += await generation.samples(services)
         return found
 
     async def pop_traffic(
@@ -292,15 +294,15 @@ class HAProxy:
 
     async def stop(self) -> None:
         """See `Proxy`."""
-        for one in (await self._generations()).values():
-            if await one.about():
-                one.end(signal.SIGUSR1)
+        for generation in (await self._generations()).values():
+            if await generation.about():
+                generation.end(signal.SIGUSR1)
         self._known, self._totals = {}, {}
         await self._files.clear()
 
     def _newest(self) -> Generation | None:
         known = reversed((self._known or {}).values())
-        return next((one for one in known if one.left_at is None), None)
+        return next((generation for generation in known if generation.left_at is None), None)
 
     async def _generations(self) -> dict[str, Generation]:
         if self._known is None:
@@ -329,7 +331,7 @@ class HAProxy:
         )
         texts[health.STATE_MAP] = f"{health.build_entry(is_draining=bool(self._is_draining))}\n"
         texts[TRUSTED_FILE] = "".join(f"{network}\n" for network in self._trusted or ())
-        files = [MemoryFile(name=one, data=text.encode()) for one, text in texts.items()]
+        files = [MemoryFile(name=content, data=text.encode()) for content, text in texts.items()]
         await self._files.write(name, [*files, *more])
         await self._files.run(Path(folder, "empty").mkdir)
         # The worker opens the socket of forward auth there, whatever the daemon's umask is.

@@ -57,7 +57,7 @@ def map_file(folder: str, backend: str) -> str:
 
 def map_entries(tasks: Tasks, slots: Mapping[str, str]) -> dict[str, str]:
     """In the order in which they may be set.  All nodes number the canaries alike."""
-    canaries = [slots[one] for one in sorted(slots) if tasks.get(one) is not None]
+    canaries = [slots[slot] for slot in sorted(slots) if tasks.get(slot) is not None]
     numbered = {str(number): slot for number, slot in enumerate(canaries)}
     return numbered | {"count": str(len(canaries)), "share": str(_share(tasks))}
 
@@ -65,12 +65,12 @@ def map_entries(tasks: Tasks, slots: Mapping[str, str]) -> dict[str, str]:
 def rules(route: ProxyRoute, backend: str, folder: str) -> Iterator[str]:
     """What a backend needs for canaries; nothing for a service that has none."""
     if kind_of(route) is Kind.SPLIT:
-        yield from _splitting(route, map_file(folder, backend), folder)
+        yield from _render_split_rules(route, map_file(folder, backend), folder)
     elif route.is_preview:
         yield from _timing(folder)
 
 
-def _splitting(route: ProxyRoute, file: str, folder: str) -> Iterator[str]:
+def _render_split_rules(route: ProxyRoute, file: str, folder: str) -> Iterator[str]:
     """The rules of a backend that splits.  Without a canary, they cost one look into the map."""
     number = f"map_str({file}),add(0)"  # a map that `map_str_int` reads takes no other values
     yield f"http-request set-var(txn.canaries) str(count),{number}"

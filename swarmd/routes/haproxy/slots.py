@@ -89,7 +89,7 @@ class Slots:
 
     def timed(self, services: Collection[str]) -> list[str]:
         """The backends of these services that have `samples`."""
-        timed = (name for name, one in self._backends.items() if one.kind is not Kind.PLAIN)
+        timed = (name for name, backend in self._backends.items() if backend.kind is not Kind.PLAIN)
         return [name for name in timed if service_of(name) in services]
 
     def samples(self, name: str, answer: str) -> Iterator[Sample]:
@@ -126,18 +126,21 @@ def _changes(name: str, backend: _Backend, tasks: Tasks, folder: str) -> Iterato
     backend.tasks, wanted = tasks, weights_of(backend.kind, tasks)
     before, backend.wanted = backend.wanted, wanted
     yield from _retarget(name, backend)
-    changed = [one for one in backend.used if wanted.get(one, before[one]) != before[one]]
-    weigh = {one: f"set server {name}/{backend.used[one]} weight {wanted[one]}" for one in changed}
-    yield from (command for one, command in weigh.items() if wanted[one])
+    changed = [slot for slot in backend.used if wanted.get(slot, before[slot]) != before[slot]]
+    weigh = {
+        address: f"set server {name}/{backend.used[address]} weight {wanted[address]}"
+        for address in changed
+    }
+    yield from (command for weights, command in weigh.items() if wanted[weights])
     new = [address for address in wanted if address not in backend.used]
-    yield from _filled(name, backend, new)
+    yield from _fill_slots(name, backend, new)
     yield from _mapped(name, backend, folder)
     for address in sorted(backend.used.keys() - set(wanted)):
         backend.free.append(backend.used.pop(address))
         yield f"set server {name}/{backend.free[-1]} state maint"
-    yield from _filled(name, backend, new)
+    yield from _fill_slots(name, backend, new)
     yield from _mapped(name, backend, folder)
-    yield from (command for one, command in weigh.items() if not wanted[one])
+    yield from (command for weights, command in weigh.items() if not wanted[weights])
 
 
 def _retarget(name: str, backend: _Backend) -> Iterator[str]:
@@ -159,7 +162,7 @@ def _mapped(name: str, backend: _Backend, folder: str) -> Iterator[str]:
                 yield f"set map {map_file(folder, name)} {key} {value}"
 
 
-def _filled(name: str, backend: _Backend, new: list[str]) -> Iterator[str]:
+def _fill_slots(name: str, backend: _Backend, new: list[str]) -> Iterator[str]:
     for address in reversed([address for address in new if address not in backend.used]):
         slot = next((slot for slot in backend.free if backend.fits(slot, address)), None)
         if slot is None:
