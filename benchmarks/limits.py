@@ -21,7 +21,7 @@ from swarmd.errors import InvalidArgumentError
 from swarmd.importing.output import stack_file
 from swarmd.importing.sources import import_files
 from swarmd.importing.stack import Stack
-from swarmd.model.autoscale import policy_of
+from swarmd.model.scheduling.autoscale import policy_of
 from swarmd.model.settings import PREFER
 from swarmd.model.spec import Mount, ServiceSpec
 from swarmd.model.validation.pitfalls import pitfalls

@@ -39,8 +39,8 @@ from swarmd.dataplane.withdrawals import Withdrawn
 from swarmd.ingress.virtual_ips.loop import GATHER_S
 from swarmd.lib.repairs import Pace
 from swarmd.linux.clock import SystemClock, SystemRandom
-from swarmd.linux.kernel import LinuxKernel
-from swarmd.linux.nft_sockets import inside
+from swarmd.linux.firewall.nft_sockets import inside
+from swarmd.linux.networking.kernel import LinuxKernel
 from swarmd.model.ids import NetworkID, NodeID, ServiceID, TaskID
 from swarmd.model.networking.dataplane import (
     Backend,

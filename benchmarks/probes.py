@@ -25,7 +25,7 @@ from benchmarks.peers import (
     swarmd_on,
     until,
 )
-from swarmd.model.container_options import LIVE, READY
+from swarmd.model.containers.container_options import LIVE, READY
 
 PORT = 8080
 _START_S = 600

@@ -38,7 +38,7 @@ from benchmarks.peers import (
     swarmd_on,
     until,
 )
-from swarmd.model.routes import HTTP, ROUTE
+from swarmd.model.routing.routes import HTTP, ROUTE
 from swarmd.ports.proxy import ProxyRoute, ProxyTable
 from swarmd.routes.haproxy import config, request_log
 from swarmd.routes.haproxy.build import Lua

@@ -29,8 +29,8 @@ from benchmarks.peers import (
     until,
 )
 from swarmd.ingress.marks import TABLE
-from swarmd.linux.kernel import LinuxKernel
 from swarmd.linux.meters import LinuxMeters
+from swarmd.linux.networking.kernel import LinuxKernel
 from swarmd.model import settings
 from swarmd.model.ids import ServiceID, TaskID
 from swarmd.model.usage import POINTS, STEP_S

@@ -89,7 +89,7 @@ class DaemonConfig(msgspec.Struct, frozen=True, kw_only=True):
     node_generic_resources: tuple[str, ...] = ()
     #: address:port on which `/metrics` is served; empty = nowhere
     metrics_addr: str = ""
-    #: host access that tasks may have here; see `model.grants`
+    #: host access that tasks may have here; see `model.containers.grants`
     grants: tuple[str, ...] = ()
     #: `docker cp` may copy the secrets of tasks
     allow_secret_copies: bool = False

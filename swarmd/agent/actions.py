@@ -12,8 +12,8 @@ import msgspec
 from swarmd.agent.assigned import SpecKey
 from swarmd.legacy.hook import keep_old_names
 from swarmd.model.base import Labels
-from swarmd.model.container_options import Hook
-from swarmd.model.rollout import PullPolicy
+from swarmd.model.containers.container_options import Hook
+from swarmd.model.deployment.rollout import PullPolicy
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.storage.stamps import ExpectedCopy
 from swarmd.model.storage.writers import WAITING_FOR_WRITER

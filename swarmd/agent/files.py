@@ -20,7 +20,7 @@ from swarmd.errors import (
     UnsupportedError,
 )
 from swarmd.model.assignment import PayloadData
-from swarmd.model.container_options import options_of
+from swarmd.model.containers.container_options import options_of
 from swarmd.model.ids import TaskID
 from swarmd.model.spec import ContainerSpec, ServiceSpec
 from swarmd.model.task import Task

@@ -10,7 +10,12 @@ import msgspec
 from swarmd.agent.actions import HookPrepared, HookSeen, Phase, PrepareHook, RunHook
 from swarmd.agent.local import HookRun, Local
 from swarmd.lib.golang import duration_text
-from swarmd.model.container_options import POST_START_LIMIT, Hook, options_of, pre_stop_limit
+from swarmd.model.containers.container_options import (
+    POST_START_LIMIT,
+    Hook,
+    options_of,
+    pre_stop_limit,
+)
 from swarmd.ports import Timestamp
 
 replace = msgspec.structs.replace

@@ -6,7 +6,7 @@ import msgspec
 
 from swarmd.lib.redact import redacted
 from swarmd.model.base import Record
-from swarmd.model.container_options import options_of
+from swarmd.model.containers.container_options import options_of
 from swarmd.model.ids import TaskID
 from swarmd.model.names import is_mutable
 from swarmd.model.spec import ContainerSpec, ServiceSpec

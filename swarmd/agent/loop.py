@@ -45,7 +45,7 @@ from swarmd.errors import EngineError, UnavailableError
 from swarmd.legacy.hook import keep_old_names
 from swarmd.lib.bell import Bell, Broadcast
 from swarmd.model.assignment import PayloadData, SessionMessage, StatusUpdate
-from swarmd.model.container_options import pre_stop_limit
+from swarmd.model.containers.container_options import pre_stop_limit
 from swarmd.model.faults import NodeHealth
 from swarmd.model.ids import ClusterID, NodeID, TaskID
 from swarmd.model.node import NodeDescription

@@ -8,9 +8,9 @@ import msgspec
 
 from swarmd.agent.local import Local
 from swarmd.lib.golang import duration_text
-from swarmd.model.container_options import options_of
-from swarmd.model.rollout import PORT_WAIT
-from swarmd.model.routes import routes_of
+from swarmd.model.containers.container_options import options_of
+from swarmd.model.deployment.rollout import PORT_WAIT
+from swarmd.model.routing.routes import routes_of
 from swarmd.model.settings import value
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.task import PortState

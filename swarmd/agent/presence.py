@@ -8,8 +8,8 @@ import msgspec
 
 from swarmd.agent.local import Local
 from swarmd.agent.port_wait import list_awaited_ports
+from swarmd.model.deployment.project import main_address
 from swarmd.model.ids import TaskID
-from swarmd.model.project import main_address
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.task import Task, TaskState
 from swarmd.ports import Container

@@ -18,9 +18,9 @@ from swarmd.agent.probes import (
     with_liveness,
     with_readiness,
 )
-from swarmd.model.container_options import Probe, options_of
+from swarmd.model.containers.container_options import Probe, options_of
+from swarmd.model.deployment.rollout import PORT_WAIT
 from swarmd.model.ids import ServiceID, TaskID
-from swarmd.model.rollout import PORT_WAIT
 from swarmd.model.settings import value
 from swarmd.model.spec import SECOND
 from swarmd.model.task import TaskState

@@ -8,8 +8,8 @@ import msgspec
 
 from swarmd.agent.local import Local
 from swarmd.lib.golang import duration_text
-from swarmd.model.container_options import Probe
-from swarmd.model.project import START_DEADLINE
+from swarmd.model.containers.container_options import Probe
+from swarmd.model.deployment.project import START_DEADLINE
 from swarmd.model.settings import value
 from swarmd.model.spec import SECOND
 from swarmd.model.task import NOT_HEALTHY, NOT_LIVE, NOT_READY, TaskState

@@ -14,7 +14,7 @@ from swarmd.agent.assigned import SpecKey
 from swarmd.config import AgentConfig
 from swarmd.engine.archive import pinned_digest
 from swarmd.errors import EngineError
-from swarmd.model.rollout import PULL_POLICY, PullPolicy
+from swarmd.model.deployment.rollout import PULL_POLICY, PullPolicy
 from swarmd.model.service import StoredSpec
 from swarmd.model.settings import prune_threshold, shares_image, value
 

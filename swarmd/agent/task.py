@@ -41,11 +41,11 @@ from swarmd.defaults import STOP_GRACE
 from swarmd.engine.archive import pinned_digest
 from swarmd.legacy.hook import keep_old_names
 from swarmd.model.base import Record
-from swarmd.model.container_options import options_of
+from swarmd.model.containers.container_options import options_of
+from swarmd.model.deployment.rollout import PULL_POLICY, PullPolicy
 from swarmd.model.ids import ClusterID
 from swarmd.model.names import is_mutable
 from swarmd.model.networking.open_requests import request_limit
-from swarmd.model.rollout import PULL_POLICY, PullPolicy
 from swarmd.model.settings import prune_threshold, shares_image, value
 from swarmd.model.spec import SECOND
 from swarmd.model.storage.writers import needs_guard

@@ -20,11 +20,11 @@ from swarmd.kept_logs.gather import Gathering
 from swarmd.kept_logs.query import Query
 from swarmd.lib.golang import nanoseconds
 from swarmd.model.assignment import LogBatch, LogOptions
+from swarmd.model.deployment.project import Source
+from swarmd.model.deployment.stack import AtomicState
 from swarmd.model.features import DEPLOYMENTS_LEVEL, ROLLOUT_LEVEL
 from swarmd.model.ids import NodeID, RequestID, Version
 from swarmd.model.networking.dataplane import PlaneNetwork
-from swarmd.model.project import Source
-from swarmd.model.stack import AtomicState
 from swarmd.model.task import Task
 from swarmd.model.user import Rights
 from swarmd.ports import CertificateFacts, Timestamp

@@ -18,15 +18,15 @@ from swarmd.apps.record import RECORD_CONFIG, Record
 from swarmd.apps.secrets import find_marked, to_go_template
 from swarmd.apps.template import Template
 from swarmd.apps.values import DOMAIN, Values, make_subdomain
-from swarmd.compose.budget import text_steps
-from swarmd.compose.document import Path, Place
 from swarmd.compose.generated import GENERATE, get_key_name
-from swarmd.compose.interpolate import MissingVariableError
-from swarmd.compose.reader import SECTIONS
+from swarmd.compose.reading.budget import text_steps
+from swarmd.compose.reading.document import Path, Place
+from swarmd.compose.reading.interpolate import MissingVariableError
+from swarmd.compose.reading.reader import SECTIONS
 from swarmd.compose.render import to_yaml
 from swarmd.errors import InvalidArgumentError
-from swarmd.model.container_options import COMMAND_SECRETS
-from swarmd.model.routes import ROUTE, STRIP_PATH
+from swarmd.model.containers.container_options import COMMAND_SECRETS
+from swarmd.model.routing.routes import ROUTE, STRIP_PATH
 from swarmd.model.settings import FOLLOW_IMAGE
 from swarmd.model.storage.writers import is_within
 

@@ -10,7 +10,7 @@ from swarmd.apps.convert import Converted, render, render_env
 from swarmd.apps.secrets import expand_go_template
 from swarmd.compose.generated import GENERATE, convert_generator
 from swarmd.errors import InvalidArgumentError
-from swarmd.model.container_options import COMMAND_SECRETS
+from swarmd.model.containers.container_options import COMMAND_SECRETS
 from swarmd.model.generators import JwtGenerator, parse_generator
 
 PROJECT_FILE = "compose.yaml"

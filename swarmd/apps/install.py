@@ -29,8 +29,8 @@ from swarmd.apps.template import Template, parse
 from swarmd.apps.values import is_password, name_secret, resolve_alias
 from swarmd.client.expiries import fetch_expiries
 from swarmd.client.http import Client, Json
-from swarmd.compose.relations import name_in
-from swarmd.compose.single_host import escape_templates
+from swarmd.compose.dialects.relations import name_in
+from swarmd.compose.dialects.single_host import escape_templates
 from swarmd.deploy.facts import look_at
 from swarmd.deploy.messages import Messages
 from swarmd.deploy.pipeline import ProjectPlan, plan_project
@@ -41,8 +41,8 @@ from swarmd.deploy.ship.copies import PendingCopies
 from swarmd.errors import InvalidArgumentError, NotPermittedError, PreconditionError
 from swarmd.lib.printable import one_line, quote_word
 from swarmd.lib.sites import is_host
+from swarmd.model.deployment.project import Source
 from swarmd.model.names import APP_RECORD_LABEL
-from swarmd.model.project import Source
 from swarmd.model.settings import OPERATOR_SETTINGS
 from swarmd.model.storage.volumes import Spec
 

@@ -5,7 +5,7 @@ from collections.abc import Collection, Iterable, Mapping
 from typing import Any
 
 from swarmd.compose import ComposeError
-from swarmd.compose.document import parse
+from swarmd.compose.reading.document import parse
 
 #: As crypt(3) and the PHC format write one.
 PASSWORD_HASH = re.compile(

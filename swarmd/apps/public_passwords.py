@@ -16,7 +16,7 @@ from swarmd.apps.template import Template
 from swarmd.apps.values import name_secret
 from swarmd.compose import ComposeError
 from swarmd.lib.printable import quote_word
-from swarmd.model.routes import ROUTE
+from swarmd.model.routing.routes import ROUTE
 from swarmd.model.storage.writers import is_within
 
 #: Each costs a conversion.

@@ -14,8 +14,8 @@ from swarmd.apps.literals import PASSWORD_HASH
 from swarmd.apps.record import Record
 from swarmd.apps.secrets import find_marked, mark
 from swarmd.apps.template import APP_NAME, Template
-from swarmd.compose.budget import Budget
-from swarmd.compose.interpolate import TemplateError, substitute_as_compose
+from swarmd.compose.reading.budget import Budget
+from swarmd.compose.reading.interpolate import TemplateError, substitute_as_compose
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.printable import quote_word
 from swarmd.lib.redact import CONFIDENTIAL_NAME

@@ -1,4 +1,4 @@
-"""Chooses the number of replicas of autoscaled services.  `model.autoscale` reads their policy.
+"""Chooses the number of replicas of autoscaled services.  `model.scheduling.autoscale` reads their policy.
 
 demand  how many tasks each metric asks for (pure)
 scaler  smooths that over time, and makes the change, also from zero (pure)

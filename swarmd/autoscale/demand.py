@@ -11,9 +11,9 @@ from collections.abc import Iterable, Iterator, Mapping
 import msgspec
 
 from swarmd.lib.golang import size_text
-from swarmd.model.autoscale import Policy
 from swarmd.model.ids import NodeID
 from swarmd.model.node import NodeState
+from swarmd.model.scheduling.autoscale import Policy
 from swarmd.model.service import Service
 from swarmd.model.usage import Load, Usage
 from swarmd.store.view import View

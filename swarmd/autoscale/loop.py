@@ -12,9 +12,9 @@ from swarmd.autoscale.scaler import Scaler, current_scaling, rescaled, woken
 from swarmd.dispatcher.scheduler.quota import room_for
 from swarmd.errors import UnavailableError
 from swarmd.lib.bell import Bell
-from swarmd.model.autoscale import Policy, policy_of
 from swarmd.model.features import SCALING_LEVEL
 from swarmd.model.ids import RequestID, ServiceID
+from swarmd.model.scheduling.autoscale import Policy, policy_of
 from swarmd.model.service import Scaling, Service
 from swarmd.ports import Prometheus, Seconds, Timestamp
 from swarmd.store.apply import Touched

@@ -12,9 +12,9 @@ import msgspec
 
 from swarmd.autoscale.demand import Demand
 from swarmd.dispatcher.scheduler.quota import Room, room_for
-from swarmd.model.autoscale import Policy, policy_of
 from swarmd.model.reason import Cause, Reason
-from swarmd.model.schedule import unknown_zone_problem
+from swarmd.model.scheduling.autoscale import Policy, policy_of
+from swarmd.model.scheduling.schedule import unknown_zone_problem
 from swarmd.model.service import Scaling, Service
 from swarmd.model.spec import SECOND
 from swarmd.ports import Timestamp

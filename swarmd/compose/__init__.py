@@ -7,31 +7,27 @@
 
 Inside, in the order in which a file goes through them:
 
-    pasted        tabs and odd spaces, made YAML again      syntax        explains YAML errors
-    document      YAML as Compose reads it, with lines      interpolate   $VARIABLES
-    schema        the format: every key and its shape       shapes        readers of one value
-    ports mounts  short syntaxes                            paths         from `~`, from a folder
-    resources     networks, volumes: names, external        envfile       .env and env_file
-    variables     the client's, and those of a .env         profiles      services on request
-    folder        other files, by their paths               reader        all of that, for a file
-    merge         file over file                            include       and what files include
-    load          the whole way, for all files
-    translation   keys that Docker ignores                  relations     depends_on, sharing
-    host_access   privileged, devices, gpus                 legacy        keys of version 2
-    model         the types of the outcome                  notes errors  messages for the user
-    containers networks payloads convert                    the model to the API
-    generated     secrets whose data the swarm makes        api           the types of the API's JSON
-    notyet        valid keys that are not supported yet
-    stack         the plan                                  render        the model to YAML
-    check         reports how each key is handled           budget        limits a whole load
-    data_notes    volumes that lose data in a swarm         build         `build` in one form
-    single_host   keys that only Compose's dialect honours  differences   of the two, for a file
-    project       what `swarmd up` adds, so that a project behaves as under Compose
-    selection     the services that `swarmd up` is asked for
-    pin           the swarms that a project may go to
-    json_schema   what a shape accepts, as JSON Schema      editor_schema that of a whole file
-    fixed_options changes that a network or a volume cannot take once it exists
-    unstartable   paths with which no engine starts a container
+    reading/       from the text of files to their merged values
+    format/        every key, and the shapes of its value
+    dialects/      the keys that Compose honours and `docker stack deploy` ignores
+    load           the whole way, for all files
+    model          the types of the outcome
+    selection      the services that `swarmd up` is asked for
+    convert        the model to the API, with `containers`, `networks` and `payloads`
+    generated      secrets whose data the swarm makes
+    api            the types of the API's JSON
+    project/       what `swarmd up` adds, so that a project behaves as under Compose
+    stack          the plan
+
+Beside that way:
+
+    notes errors   messages for the user
+    render         the model to YAML
+    check          reports how each key is handled
+    data_notes     volumes that lose data in a swarm
+    pin            the swarms that a project may go to
+    fixed_options  changes that a network or a volume cannot take once it exists
+    unstartable    paths with which no engine starts a container
 
 There are two dialects, and one way through.  Each `Document` knows whether it means what it means
 to `docker stack deploy` or to `docker compose`, and each step that differs asks it.
@@ -40,11 +36,12 @@ The CLI imports this on every `stack deploy`, so it imports PyYAML and the stand
 """
 
 from swarmd.compose.convert import StackSpecs, specs
-from swarmd.compose.envfile import parse_env_file
 from swarmd.compose.errors import ComposeError, NotYetError
 from swarmd.compose.load import Loaded, load, within_grants
 from swarmd.compose.notes import Note, Severity
 from swarmd.compose.payloads import StackPayloads
+from swarmd.compose.reading.envfile import parse_env_file
+from swarmd.compose.reading.variables import Variables
 from swarmd.compose.stack import (
     CreateNetwork,
     CreatePayload,
@@ -56,7 +53,6 @@ from swarmd.compose.stack import (
     UpdateService,
     stack_plan,
 )
-from swarmd.compose.variables import Variables
 
 __all__ = [
     "ComposeError",

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 from swarmd.compose.load import Loaded
 from swarmd.compose.notes import Note, Severity
-from swarmd.compose.reader import IN_DEPLOY, SECTIONS
+from swarmd.compose.reading.reader import IN_DEPLOY, SECTIONS
 
 #: Keys of a service that another stands for afterwards.
 _MOVED = {

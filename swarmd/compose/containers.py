@@ -3,10 +3,10 @@
 from collections.abc import Mapping
 
 from swarmd.compose import model
-from swarmd.compose.document import Json, Place
-from swarmd.compose.relations import container_labels
+from swarmd.compose.dialects.relations import container_labels
+from swarmd.compose.reading.document import Json, Place
 from swarmd.lib.golang import nanoseconds
-from swarmd.model.capabilities import effective_capabilities
+from swarmd.model.containers.capabilities import effective_capabilities
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.storage.per_slot import PER
 

@@ -12,13 +12,13 @@ from typing import cast
 
 from swarmd.compose import api, model
 from swarmd.compose.containers import container_spec, given
-from swarmd.compose.document import Json, Place
+from swarmd.compose.dialects.relations import in_start_order, name_in, service_labels
+from swarmd.compose.dialects.single_host import privileges
+from swarmd.compose.format.notyet import refuse_not_yet
 from swarmd.compose.load import Loaded
 from swarmd.compose.networks import attachments, stack_networks
-from swarmd.compose.notyet import refuse_not_yet
 from swarmd.compose.payloads import ReadData, StackPayloads, references, stack_payloads
-from swarmd.compose.relations import in_start_order, name_in, service_labels
-from swarmd.compose.single_host import privileges
+from swarmd.compose.reading.document import Json, Place
 from swarmd.defaults import UPDATE_PARALLELISM
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.golang import nano_cpus, nanoseconds
@@ -185,7 +185,7 @@ class _Converter:
     def _check_constraints(self, constraints: list[str]) -> None:
         """The daemon would refuse one only after the services before it were deployed."""
         for constraint in constraints:
-            from swarmd.model.constraints import parse  # noqa: PLC0415 - slow to import
+            from swarmd.model.scheduling.constraints import parse  # noqa: PLC0415 - slow to import
 
             try:
                 parse(constraint)

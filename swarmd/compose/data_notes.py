@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 from swarmd.compose import api
 from swarmd.compose.convert import StackSpecs
 from swarmd.compose.notes import Note, Severity
-from swarmd.model.container_options import PARTNER_LABELS
+from swarmd.model.containers.container_options import PARTNER_LABELS
 from swarmd.model.settings import STICKY, is_sticky
 from swarmd.model.storage.volumes import two_writers, volumes
 

@@ -3,10 +3,10 @@
 import json
 from collections.abc import Mapping
 
-from swarmd.compose import shapes
-from swarmd.compose.document import Json, Place
-from swarmd.compose.interpolate import plain
-from swarmd.compose.json_schema import accepts, describe, either, mapping_of, string_matching
+from swarmd.compose.format import shapes
+from swarmd.compose.format.json_schema import accepts, describe, either, mapping_of, string_matching
+from swarmd.compose.reading.document import Json, Place
+from swarmd.compose.reading.interpolate import plain
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.generators import JWT_PREFIX, RANDOM_PATTERN, JwtGenerator, parse_generator
 

@@ -13,20 +13,22 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import cast
 
-from swarmd.compose import legacy, profiles, shapes, single_host
-from swarmd.compose.budget import Budget
-from swarmd.compose.document import Document, Path, Place, parse
-from swarmd.compose.folder import Folder, ReadFile
-from swarmd.compose.host_access import denied_keys, translate_host_access
-from swarmd.compose.include import combined, without_erased
+from swarmd.compose.dialects import legacy, single_host
+from swarmd.compose.dialects.host_access import denied_keys, translate_host_access
+from swarmd.compose.dialects.relations import Services, translate_relations
+from swarmd.compose.dialects.translation import Translation
+from swarmd.compose.format import shapes
 from swarmd.compose.model import Model
 from swarmd.compose.notes import Note, Severity
-from swarmd.compose.reader import SECTIONS, Reader, section
-from swarmd.compose.relations import Services, translate_relations
-from swarmd.compose.translation import Translation
-from swarmd.compose.variables import Variables
+from swarmd.compose.reading import profiles
+from swarmd.compose.reading.budget import Budget
+from swarmd.compose.reading.document import Document, Path, Place, parse
+from swarmd.compose.reading.folder import Folder, ReadFile
+from swarmd.compose.reading.include import combined, without_erased
+from swarmd.compose.reading.reader import SECTIONS, Reader, section
+from swarmd.compose.reading.variables import Variables
 from swarmd.errors import InvalidArgumentError
-from swarmd.model.grants import allow_flags
+from swarmd.model.containers.grants import allow_flags
 
 DEFAULT_VERSION = "3.13"
 _VERSIONS = ("2", *(f"2.{minor}" for minor in range(5)), *(f"3.{minor}" for minor in range(14)))

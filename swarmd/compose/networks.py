@@ -11,9 +11,9 @@ from typing import cast
 
 from swarmd.compose import api, model
 from swarmd.compose.containers import given
-from swarmd.compose.document import Json, Place
+from swarmd.compose.dialects.relations import name_in
 from swarmd.compose.load import Loaded
-from swarmd.compose.relations import name_in
+from swarmd.compose.reading.document import Json, Place
 from swarmd.model.names import NAMESPACE_LABEL, PREDEFINED_NETWORKS, dns_name_problem
 
 #: Drivers for which a stack gets an overlay network: files for one host say `bridge`.

@@ -11,9 +11,9 @@ from typing import Literal, TypeAlias, cast
 
 from swarmd.compose import api, model
 from swarmd.compose.containers import given
-from swarmd.compose.document import Json, Place
 from swarmd.compose.generated import GENERATE, convert_generator, get_key_name
 from swarmd.compose.load import Loaded
+from swarmd.compose.reading.document import Json, Place
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.limits import payload_problem
 from swarmd.model.names import NAMESPACE_LABEL, payload_name_problem

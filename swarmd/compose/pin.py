@@ -4,8 +4,8 @@ import re
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from swarmd.compose.document import Document, Place, parse
-from swarmd.compose.interpolate import interpolate
+from swarmd.compose.reading.document import Document, Place, parse
+from swarmd.compose.reading.interpolate import interpolate
 
 PIN_KEY = "x-swarmd-swarm"
 _SIMILAR_KEY = r"x-swarmd?[-_.]swarms?"

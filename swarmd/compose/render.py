@@ -10,9 +10,9 @@ from typing import cast
 
 import yaml
 
-from swarmd.compose.document import PLAIN_SCALARS
 from swarmd.compose.load import Loaded
 from swarmd.compose.model import DERIVED_MOUNT_KEYS
+from swarmd.compose.reading.document import PLAIN_SCALARS
 
 #: What is no string to Compose; and what YAML 1.1 took for truth values and base-60 numbers.
 _LOOKS_OTHERWISE = re.compile(

@@ -4,11 +4,11 @@ from collections.abc import Collection, Sequence
 from dataclasses import replace
 from typing import cast
 
+from swarmd.compose.dialects.relations import awaited
 from swarmd.compose.generated import get_key_name
 from swarmd.compose.load import Loaded
 from swarmd.compose.model import Model
 from swarmd.compose.payloads import SECTIONS
-from swarmd.compose.relations import awaited
 from swarmd.errors import InvalidArgumentError
 
 

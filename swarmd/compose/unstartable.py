@@ -8,9 +8,9 @@ import re
 from collections.abc import Iterator
 
 from swarmd.compose import model
-from swarmd.compose.document import Place
 from swarmd.compose.load import Loaded
 from swarmd.compose.notes import Note, Severity
+from swarmd.compose.reading.document import Place
 
 _OF_WINDOWS = re.compile(r"^[A-Za-z]:|^\\\\|(?:^|/)\.\.?\\")
 #: Where the secrets and configs with a relative target are.

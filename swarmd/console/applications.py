@@ -8,12 +8,12 @@ from typing import Literal
 
 import msgspec
 
-from swarmd.compose.envfile import format_variables
+from swarmd.compose.reading.envfile import format_variables
 from swarmd.console.access import require
 from swarmd.console.client import Client, HttpError, Json
 from swarmd.console.stacks import DEPLOY_TIMEOUT_S, PLANNER_TIMEOUT_S, StackChange, run_planner
 from swarmd.deploy.sources import DeployedProject
-from swarmd.model.project import Source
+from swarmd.model.deployment.project import Source
 from swarmd.model.user import User, UserRole
 
 log = logging.getLogger(__name__)

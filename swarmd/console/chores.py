@@ -26,9 +26,9 @@ from swarmd.deploy.sources import DeployedProject
 from swarmd.deploy.stored import Edit, load_stored, plan_stored
 from swarmd.deploy.wording import FileNames, word_differences, word_plan
 from swarmd.errors import PreconditionError
+from swarmd.model.deployment.project import Source
+from swarmd.model.deployment.rollout import PullPolicy
 from swarmd.model.names import NAMESPACE_LABEL
-from swarmd.model.project import Source
-from swarmd.model.rollout import PullPolicy
 from swarmd.model.settings import BACKUP, BACKUP_COMMAND, BACKUP_TO, DEPENDS_ON, is_one_off
 from swarmd.model.spec import SECOND
 from swarmd.model.storage.protection import Options

@@ -1,6 +1,6 @@
 """Handles one upload or app, in a process that limits its memory and that the console can kill.
 
-A thread would not do.  `compose.budget` bounds the load, but not the specs: a few lines can name a
+A thread would not do.  `compose.reading.budget` bounds the load, but not the specs: a few lines can name a
 large file thousands of times.  And a file on the host, such as a named pipe, can block for ever.
 """
 
@@ -20,7 +20,7 @@ from swarmd.deploy.messages import Messages
 from swarmd.deploy.steps import Options, prepare, send
 from swarmd.errors import ErrorCode, InvalidArgumentError, SwarmError
 from swarmd.lib.printable import in_lines
-from swarmd.model.project import Source
+from swarmd.model.deployment.project import Source
 
 
 def main() -> None:

@@ -13,9 +13,9 @@ from pathlib import Path
 import msgspec
 
 from swarmd.client.http import Client, Json
-from swarmd.compose.interpolate import UNSET_NOTE
+from swarmd.compose.dialects.relations import name_in
 from swarmd.compose.project.mounts import find_uses, show_path
-from swarmd.compose.relations import name_in
+from swarmd.compose.reading.interpolate import UNSET_NOTE
 from swarmd.console.stacks import PROJECT_VERSION
 from swarmd.deploy.inputs import describe_undone_edits
 from swarmd.deploy.messages import SILENT
@@ -24,7 +24,7 @@ from swarmd.deploy.project import Asked, NoProjectError, Project, find
 from swarmd.deploy.request import Request
 from swarmd.deploy.sources import DeployedProject
 from swarmd.errors import PreconditionError
-from swarmd.model.project import Source
+from swarmd.model.deployment.project import Source
 from swarmd.model.storage.volumes import Spec
 from swarmd.model.storage.writers import is_within
 

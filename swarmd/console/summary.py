@@ -15,7 +15,7 @@ from swarmd.legacy.hook import keep_old_names
 from swarmd.model import settings
 from swarmd.model.names import NAMESPACE_LABEL, match_stack, short_image, shorten_built_images
 from swarmd.model.networking.port_addresses import bracketed
-from swarmd.model.routes import ROUTE, option
+from swarmd.model.routing.routes import ROUTE, option
 from swarmd.model.storage.volumes import home_slot
 from swarmd.model.task import NOT_READY, TaskState
 

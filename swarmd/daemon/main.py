@@ -70,12 +70,12 @@ from swarmd.linux.background import end_leftovers
 from swarmd.linux.clock import SystemClock, SystemRandom
 from swarmd.linux.core_dumps import dump_no_core
 from swarmd.linux.disk import FileDisk
-from swarmd.linux.kernel import LinuxKernel
 from swarmd.linux.log_files import HostLogFiles
 from swarmd.linux.memory_files import MountedFiles, proxy_root_for, root_for, vrrp_root_for
 from swarmd.linux.meters import LinuxMeters
-from swarmd.linux.pool import BtrfsPool
-from swarmd.linux.pool_setup import HostPoolMaker
+from swarmd.linux.networking.kernel import LinuxKernel
+from swarmd.linux.storage.pool import BtrfsPool
+from swarmd.linux.storage.pool_setup import HostPoolMaker
 from swarmd.linux.task_probes import NamespaceProbes
 from swarmd.model.spec import GenericResource, generic_resource
 from swarmd.net.https import HTTPSigners

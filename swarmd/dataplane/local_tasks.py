@@ -3,10 +3,10 @@
 from collections.abc import Iterable
 
 from swarmd.agent.presence import LocalContainer
+from swarmd.model.deployment.project import is_compose, main_address
 from swarmd.model.ids import TaskID
 from swarmd.model.networking.dataplane import LocalTask, PlanePort
-from swarmd.model.project import is_compose, main_address
-from swarmd.model.routes import routes_of
+from swarmd.model.routing.routes import routes_of
 
 
 def attached_tasks(containers: Iterable[LocalContainer]) -> list[LocalTask]:

@@ -33,7 +33,7 @@ from swarmd.errors import (
 )
 from swarmd.legacy.hook import keep_old_names
 from swarmd.lib.bell import Bell
-from swarmd.linux.table_writer import TableWriter
+from swarmd.linux.firewall.table_writer import TableWriter
 from swarmd.model.ids import NetworkID, TaskID, id_of
 from swarmd.model.labels import TASK_ID_LABEL
 from swarmd.model.networking.dataplane import DataPlane, LocalTask, PlaneNetwork

@@ -8,7 +8,7 @@ from swarmd.client.polling import poll
 from swarmd.compose import api
 from swarmd.deploy.messages import Messages
 from swarmd.errors import UnavailableError
-from swarmd.model.dependencies import Condition, parse_dependencies
+from swarmd.model.scheduling.dependencies import Condition, parse_dependencies
 from swarmd.ports import Seconds
 
 _TIMEOUT_S: Seconds = 300.0

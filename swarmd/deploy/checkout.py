@@ -9,9 +9,9 @@ from pathlib import Path
 from swarmd import compose
 from swarmd.client.files import text
 from swarmd.client.http import Json
-from swarmd.compose.envfile import EMPTIED_NOTE, parse_as_compose
-from swarmd.compose.interpolate import UNSET_NOTE
 from swarmd.compose.project.mounts import find_uses
+from swarmd.compose.reading.envfile import EMPTIED_NOTE, parse_as_compose
+from swarmd.compose.reading.interpolate import UNSET_NOTE
 from swarmd.deploy.planner._builds import replace_builds
 from swarmd.deploy.project import Asked, NoProjectError, Project, confine, find, normalize_name
 from swarmd.errors import InvalidArgumentError

@@ -20,9 +20,9 @@ from swarmd.deploy.long_calls import post_with_retry
 from swarmd.deploy.request import Logins
 from swarmd.deploy.sources import DeployedProject
 from swarmd.errors import PreconditionError
+from swarmd.model.deployment.rollout import PullPolicy
 from swarmd.model.features import FOLDERS_LEVEL
 from swarmd.model.names import NAMESPACE_LABEL, match_stack
-from swarmd.model.rollout import PullPolicy
 from swarmd.model.settings import is_one_off
 from swarmd.model.storage.merge import Entries, FolderQuery, FolderState
 from swarmd.model.storage.take_over import CLIENT_TIMEOUT_S

@@ -6,7 +6,7 @@ from functools import partial
 from pathlib import Path
 
 from swarmd import compose
-from swarmd.compose.differences import with_differences
+from swarmd.compose.dialects.differences import with_differences
 
 
 def load_files(  # noqa: PLR0913 - all that the outcome depends on

@@ -20,8 +20,8 @@ from swarmd.deploy.pulls import MissingImageError
 from swarmd.deploy.request import Request
 from swarmd.deploy.revision import terms_of
 from swarmd.errors import ErrorCode, InvalidArgumentError, SwarmError, UnavailableError
-from swarmd.model.branch import BranchSpec, describe_commit
-from swarmd.model.project import Source
+from swarmd.model.deployment.branch import BranchSpec, describe_commit
+from swarmd.model.deployment.project import Source
 from swarmd.ports.follower import FollowerJob, FollowerResult
 
 #: The flags that a refusal of `up` may advise, and that following does not take.

@@ -19,7 +19,7 @@ from swarmd.deploy import git
 from swarmd.errors import InvalidArgumentError, ProgramError
 from swarmd.linux.ca_roots import read_roots
 from swarmd.linux.sandbox import enter_sandbox
-from swarmd.model.branch import BranchSpec
+from swarmd.model.deployment.branch import BranchSpec
 from swarmd.ports.follower import FollowerJob, FollowerResult
 
 _CHECKOUT = Path("/repository")

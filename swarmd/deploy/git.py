@@ -12,7 +12,7 @@ from pathlib import Path
 from urllib.parse import unquote
 
 from swarmd.errors import InvalidArgumentError, ProgramError
-from swarmd.model.branch import REF_PATTERN
+from swarmd.model.deployment.branch import REF_PATTERN
 
 _TIMEOUT_S, _LOOKUP_TIMEOUT_S = 300.0, 30.0
 _MAX_ERROR_CHARS = 400

@@ -9,14 +9,14 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 
 from swarmd import compose
-from swarmd.compose import profiles
-from swarmd.compose.document import Json
-from swarmd.compose.envfile import format_variables, parse_as_compose
+from swarmd.compose.reading import profiles
+from swarmd.compose.reading.document import Json
+from swarmd.compose.reading.envfile import format_variables, parse_as_compose
 from swarmd.deploy.planner.plan import Plan
 from swarmd.deploy.project import NAME_VARIABLE
 from swarmd.errors import InvalidArgumentError
-from swarmd.model.project import Source
-from swarmd.model.stack import MountedFile, ProjectInputs, StackFile
+from swarmd.model.deployment.project import Source
+from swarmd.model.deployment.stack import MountedFile, ProjectInputs, StackFile
 
 _VARIABLE = re.compile(r"\$\$|\$\{?([A-Za-z_]\w*)")
 _COMMENT = re.compile(r"^[ \t]*#.*\n?", re.MULTILINE)

@@ -11,11 +11,11 @@ from typing import TYPE_CHECKING, Any, Self
 
 from swarmd import compose
 from swarmd.client.files import STDIN, explained, payload_data, text
-from swarmd.compose.document import Place, parse
-from swarmd.compose.envfile import parse_as_compose
-from swarmd.compose.interpolate import interpolate
 from swarmd.compose.pin import PIN_KEY, Pin, read_pin
 from swarmd.compose.project.mounts import Folder, LocalFile
+from swarmd.compose.reading.document import Place, parse
+from swarmd.compose.reading.envfile import parse_as_compose
+from swarmd.compose.reading.interpolate import interpolate
 from swarmd.deploy.files import load_files
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.storage.folders import FINDER_FILE

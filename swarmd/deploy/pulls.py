@@ -12,7 +12,7 @@ from swarmd.deploy.request import Logins
 from swarmd.errors import PreconditionError
 from swarmd.legacy.hook import keep_old_names
 from swarmd.lib.printable import one_line
-from swarmd.model.rollout import PullPolicy
+from swarmd.model.deployment.rollout import PullPolicy
 from swarmd.model.settings import shares_image
 
 

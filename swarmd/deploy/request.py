@@ -4,7 +4,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from swarmd.deploy.sources import DeployedProject
-from swarmd.model.project import Source
+from swarmd.model.deployment.project import Source
 
 #: image → the headers with the login for its registry
 Logins = Callable[[str], dict[str, str]]

@@ -28,7 +28,7 @@ from swarmd.deploy.revision import Deployment, has_progress
 from swarmd.errors import ErrorCode, PreconditionError, SwarmError
 from swarmd.lib.printable import in_lines
 from swarmd.model.names import BUILT, NAMESPACE_LABEL
-from swarmd.model.routes import ROUTE
+from swarmd.model.routing.routes import ROUTE
 
 #: A request has at most 16 MiB, and the writes add their headers to the specs.
 _MAX_DRY_RUN_BYTES = 12 << 20

@@ -19,18 +19,18 @@ import msgspec
 from swarmd import compose
 from swarmd.client.http import Client
 from swarmd.client.payload_refs import named
-from swarmd.compose.envfile import EMPTIED_NOTE, parse_as_compose
-from swarmd.compose.interpolate import UNSET_NOTE
 from swarmd.compose.payloads import SECTIONS, StackPayloads
 from swarmd.compose.project.mounts import Folder, LocalFile
+from swarmd.compose.reading.envfile import EMPTIED_NOTE, parse_as_compose
+from swarmd.compose.reading.interpolate import UNSET_NOTE
 from swarmd.deploy.inputs import find_used_variables, index_values
 from swarmd.deploy.pipeline import ProjectPlan, plan_project
 from swarmd.deploy.project import NAME_VARIABLE, Project
 from swarmd.deploy.request import Request
 from swarmd.deploy.sources import DeployedProject
 from swarmd.errors import InvalidArgumentError, PreconditionError
-from swarmd.model.project import Source
-from swarmd.model.stack import ProjectInputs, StackFile
+from swarmd.model.deployment.project import Source
+from swarmd.model.deployment.stack import ProjectInputs, StackFile
 
 _PLACEHOLDER = "swarmd-keeps-the-deployed-value"
 _LINE = re.compile(r":\d+:")

@@ -21,7 +21,7 @@ from swarmd.errors import ErrorCode, PreconditionError
 from swarmd.legacy.hook import keep_old_names
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.networking.port_addresses import bracketed, from_label, key_of
-from swarmd.model.routes import ROUTE, option
+from swarmd.model.routing.routes import ROUTE, option
 from swarmd.model.settings import home_label, is_autoscaled
 from swarmd.model.storage.volumes import old_copy_label
 

@@ -8,11 +8,11 @@ from pathlib import Path
 
 from swarmd.client.http import Client
 from swarmd.compose import api, model
+from swarmd.compose.dialects.relations import name_in
 from swarmd.compose.project.data import Swarm, groups
 from swarmd.compose.project.folders import FolderChooser
 from swarmd.compose.project.mounts import LocalFile, carried
 from swarmd.compose.project.tasks import choose_nodes, pin_services
-from swarmd.compose.relations import name_in
 from swarmd.deploy.facts import look_at
 from swarmd.deploy.planner.data import DataPlan, unbuilt
 from swarmd.deploy.project import Project, local_files

@@ -10,11 +10,12 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple, Self
 
 from swarmd.client.http import Json
+from swarmd.compose.dialects.relations import name_in
 from swarmd.compose.notes import Remark, Risk
-from swarmd.compose.relations import name_in
-from swarmd.model import rollout, settings
+from swarmd.model import settings
+from swarmd.model.deployment import rollout
+from swarmd.model.deployment.project import COMPOSE, START_DEADLINE
 from swarmd.model.names import BUILT, short_image
-from swarmd.model.project import COMPOSE, START_DEADLINE
 from swarmd.model.storage.folders import DATA_DIRECTORY
 from swarmd.model.storage.volumes import REPLICA_SUFFIX, SHARED_HOME, UNNAMED
 

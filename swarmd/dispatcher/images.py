@@ -6,6 +6,7 @@ import msgspec
 
 from swarmd.dispatcher.control.logins import login_for
 from swarmd.dispatcher.control.reap import list_needed_versions
+from swarmd.model.deployment.stack import CONVERGED
 from swarmd.model.features import BUILT_IMAGES_LEVEL, DISK_LEVEL
 from swarmd.model.ids import NodeID
 from swarmd.model.names import NAMESPACE_LABEL, built_parts, is_mutable, registry_of, short_image
@@ -20,7 +21,6 @@ from swarmd.model.settings import (
     prune_threshold,
 )
 from swarmd.model.spec import SECOND
-from swarmd.model.stack import CONVERGED
 from swarmd.model.storage.mirror import Mirror
 from swarmd.model.storage.operation import Action, Operation
 from swarmd.model.task import Task, TaskState

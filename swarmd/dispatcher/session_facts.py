@@ -11,11 +11,11 @@ from swarmd.legacy.hook import keep_old_names
 from swarmd.lib.memo import Memo
 from swarmd.model.assignment import ManagerAddress, SessionMessage
 from swarmd.model.cluster import BEGINNING, Cluster
+from swarmd.model.deployment.stack import stack_in
 from swarmd.model.ids import NodeID
 from swarmd.model.networking.floating import FloatingPlan, plan_floating
 from swarmd.model.node import Node, Role
 from swarmd.model.settings import is_sticky
-from swarmd.model.stack import stack_in
 from swarmd.model.storage.mirror import Mirror
 from swarmd.model.storage.stamps import ExpectedCopy
 from swarmd.ports import Peer, Timestamp

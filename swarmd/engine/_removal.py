@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable
 from swarmd.engine import observe
 from swarmd.engine.calls import EngineCalls
 from swarmd.errors import EngineError
-from swarmd.linux.free_space import commit_deletions, is_nearly_full
+from swarmd.linux.storage.free_space import commit_deletions, is_nearly_full
 from swarmd.ports.engine import EngineImage, EngineInfo
 
 _NO_SPACE = "no space left on device"

@@ -32,8 +32,8 @@ from swarmd.engine.log_settings import measure_logs, sets_no_size
 from swarmd.engine.streams import Lines, LogSplitter
 from swarmd.engine.version import ApiVersion
 from swarmd.errors import EngineError
-from swarmd.linux.free_space import commit_deletions
-from swarmd.linux.pool import follow_link
+from swarmd.linux.storage.free_space import commit_deletions
+from swarmd.linux.storage.pool import follow_link
 from swarmd.model.names import short_image
 from swarmd.model.storage.writers import COMPOSE_PROJECT_LABEL
 from swarmd.ports import Container, EngineEvent, EngineInfo, EngineNetwork, LogChunk, Volume

@@ -13,7 +13,7 @@ from swarmd.lib.decoding import UNREADABLE
 from swarmd.lib.printable import one_line
 from swarmd.lib.redact import redacted
 from swarmd.linux import programs
-from swarmd.model.grants import allow_flags, program_grant
+from swarmd.model.containers.grants import allow_flags, program_grant
 from swarmd.ports.registries import Account, Manifest
 
 #: Of swarmd's own variables, those by which the clouds' programs find their settings.

@@ -9,8 +9,8 @@ from functools import partial
 from swarmd.entrance._reach import Reach, ReadPlanes
 from swarmd.entrance.floating import CallNode, FloatingLoop
 from swarmd.model.assignment import SessionMessage
+from swarmd.model.containers.grants import find_floating_program
 from swarmd.model.faults import Fault
-from swarmd.model.grants import find_floating_program
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Availability
 from swarmd.peers import methods

@@ -17,9 +17,9 @@ from swarmd.dispatcher.control.passes import control
 from swarmd.dispatcher.control.slots import roster, running_count
 from swarmd.dispatcher.control.work_queue import WorkQueue
 from swarmd.dispatcher.images import pre_pull_ended
-from swarmd.model.dependencies import Condition, dependencies
 from swarmd.model.ids import RequestID, ServiceID, TaskID, Version
 from swarmd.model.node import NodeState
+from swarmd.model.scheduling.dependencies import Condition, dependencies
 from swarmd.model.service import Service
 from swarmd.model.spec import SECOND
 from swarmd.model.task import Task, TaskState, TaskStatus

@@ -20,10 +20,15 @@ from swarmd.dispatcher.scheduler.refusals import Refusal
 from swarmd.dispatcher.scheduler.stateful import doubt, held_back, homes, is_restorable
 from swarmd.dispatcher.swarm_logins import login_of
 from swarmd.lib.golang import duration_text
-from swarmd.model.autoscale import policy_of
-from swarmd.model.container_options import options_of
+from swarmd.model.containers.container_options import options_of
 from swarmd.model.names import login_advice
-from swarmd.model.schedule import is_scheduled, schedule_of, skips_runs, unknown_zone_problem
+from swarmd.model.scheduling.autoscale import policy_of
+from swarmd.model.scheduling.schedule import (
+    is_scheduled,
+    schedule_of,
+    skips_runs,
+    unknown_zone_problem,
+)
 from swarmd.model.service import Awaited, CheckState, Service, UpdateState
 from swarmd.model.settings import TIME_ZONE
 from swarmd.model.spec import SECOND, ServiceSpec

@@ -11,11 +11,11 @@ import msgspec
 from swarmd.dispatcher.scheduler.stateful import homes
 from swarmd.explain.event_text import event_text, reason_text
 from swarmd.explain.service import NodeSays, cheapest_changes, refusing_nodes, shortest_remedy
-from swarmd.model.constraints import topology_terms
+from swarmd.model.deployment.project import COMPOSE
 from swarmd.model.history import Event
 from swarmd.model.ids import NodeID, TaskID
 from swarmd.model.node import NodeState
-from swarmd.model.project import COMPOSE
+from swarmd.model.scheduling.constraints import topology_terms
 from swarmd.model.settings import LEAST_LOAD, PREFER, REBALANCE, STRATEGY
 from swarmd.model.spec import Placement
 from swarmd.model.task import COUNTED_NODES, Choice, Task, TaskState

@@ -7,8 +7,8 @@ from msgspec.structs import replace
 
 from swarmd.health.deployments import of_stack, stack_key
 from swarmd.health.problem import CERTAIN, DAY, SLOW, Problem, Topic
-from swarmd.model.branch import Commit, CommitState, describe_commit
-from swarmd.model.project import Source
+from swarmd.model.deployment.branch import Commit, CommitState, describe_commit
+from swarmd.model.deployment.project import Source
 from swarmd.ports import Timestamp
 from swarmd.stacks.branches import list_followed
 from swarmd.stacks.sources import list_deployments

@@ -8,9 +8,9 @@ from collections.abc import Iterator
 
 from swarmd.dispatcher.control.monitor import find_bad_answers
 from swarmd.health.problem import CERTAIN, DAY, Finding, Problem, Topic, Undecided
+from swarmd.model.deployment.stack import AtomicState
 from swarmd.model.receiver import Severity
 from swarmd.model.service import ABORTED, Failure, Service
-from swarmd.model.stack import AtomicState
 from swarmd.ports import Timestamp
 from swarmd.stacks.content import AUTOMATIC_ROLLBACK, open_deployment, revisions
 from swarmd.stacks.progress import Judge

@@ -32,8 +32,8 @@ from swarmd.health.services import Examiner, service_key
 from swarmd.health.slow_starts import find_stalled_update
 from swarmd.health.tokens import find_expiring_tokens
 from swarmd.health.writers import find_foreign_writers, find_unchecked_nodes
-from swarmd.model.dependencies import awaited_names
 from swarmd.model.receiver import Severity
+from swarmd.model.scheduling.dependencies import awaited_names
 from swarmd.model.service import Service
 from swarmd.model.settings import is_one_off
 from swarmd.ports import Crypto, Timestamp

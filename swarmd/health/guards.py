@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from swarmd.health.problem import Problem, Topic
-from swarmd.model.route_guards import list_guard_gaps
+from swarmd.model.routing.route_guards import list_guard_gaps
 from swarmd.model.service import Service
 from swarmd.store.view import View
 

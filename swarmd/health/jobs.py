@@ -18,7 +18,7 @@ from swarmd.health.problem import (
 )
 from swarmd.health.services import Examiner, service_key
 from swarmd.model.receiver import Severity
-from swarmd.model.schedule import schedule_of
+from swarmd.model.scheduling.schedule import schedule_of
 from swarmd.model.service import Service
 from swarmd.model.task import Task, TaskState, ending
 from swarmd.ports import Timestamp

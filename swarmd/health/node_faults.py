@@ -11,12 +11,12 @@ from swarmd.dispatcher.control.published import find_route_blockers
 from swarmd.health.problem import CERTAIN, Facts, Problem, Topic, called, logs_command, of_service
 from swarmd.lib.golang import size_text
 from swarmd.lib.printable import quote_word
+from swarmd.model.deployment.project import TAKEN_FROM_LABEL
 from swarmd.model.faults import Fault, FaultKind, fault_key
 from swarmd.model.ids import ServiceID, TaskID
 from swarmd.model.node import Node, NodeState
-from swarmd.model.project import TAKEN_FROM_LABEL
 from swarmd.model.receiver import Severity
-from swarmd.model.routes import routes_of
+from swarmd.model.routing.routes import routes_of
 from swarmd.model.settings import is_one_off
 from swarmd.model.spec import SECOND
 from swarmd.model.task import Task

@@ -33,8 +33,8 @@ from swarmd.health.problem import (
 )
 from swarmd.health.shortages import phrase
 from swarmd.health.slow_starts import describe_start
+from swarmd.model.deployment.project import is_compose
 from swarmd.model.node import Node, NodeState
-from swarmd.model.project import is_compose
 from swarmd.model.receiver import Severity
 from swarmd.model.service import Service
 from swarmd.model.settings import ONE_SHOT, is_sticky

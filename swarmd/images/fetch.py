@@ -29,11 +29,11 @@ from swarmd.images.on_nodes import NodeImage, list_digests
 from swarmd.images.prune import Pruner
 from swarmd.images.room import ArchiveTooLargeError, NoRoomError, PullGuard
 from swarmd.images.sources import Search, Source
+from swarmd.model.deployment.rollout import PullPolicy
 from swarmd.model.features import ROLLOUT_LEVEL
 from swarmd.model.login import Login
 from swarmd.model.names import BUILT, is_mutable, is_refused_login
 from swarmd.model.node import Node
-from swarmd.model.rollout import PullPolicy
 from swarmd.net.caller import RpcConnection
 from swarmd.net.serve import Handler
 from swarmd.peers import methods

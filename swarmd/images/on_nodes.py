@@ -5,8 +5,8 @@ import re
 from swarmd.dispatcher.scheduler.constraints import matches
 from swarmd.dispatcher.swarm_logins import repository_of
 from swarmd.model.base import Record
+from swarmd.model.deployment.rollout import PullPolicy
 from swarmd.model.node import Node
-from swarmd.model.rollout import PullPolicy
 from swarmd.model.service import Service
 from swarmd.ports.engine import EngineImage
 from swarmd.store.view import View

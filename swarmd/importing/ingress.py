@@ -13,7 +13,7 @@ from swarmd.importing.ingress_options import Options, certificate, options_of
 from swarmd.importing.manifests import Neighbours, Pod, Pods, identity
 from swarmd.importing.stack import Stack, inert
 from swarmd.lib.sites import BEGINS, ENDS, beginning_with, is_host, is_path, stem
-from swarmd.model import routes
+from swarmd.model.routing import routes
 
 _CLOSED = "closed-by-import"
 #: Another value of these would let other clients in, or send them to another page.

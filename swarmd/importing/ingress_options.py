@@ -7,7 +7,7 @@ from swarmd.errors import InvalidArgumentError
 from swarmd.importing.fields import Field
 from swarmd.importing.manifests import Neighbours, data_of, identity
 from swarmd.importing.stack import Stack, hashed, inert
-from swarmd.model import routes
+from swarmd.model.routing import routes
 from swarmd.routes.secrets import users_in
 
 _NGINX = "nginx.ingress.kubernetes.io/"

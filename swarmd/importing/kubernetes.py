@@ -24,7 +24,7 @@ from swarmd.importing.pods import translate_pod
 from swarmd.importing.policies import add_step, translate_budget, translate_priority
 from swarmd.importing.stack import Stack, cores, slug
 from swarmd.model import settings
-from swarmd.model.schedule import check_zone, read_schedule
+from swarmd.model.scheduling.schedule import check_zone, read_schedule
 
 _REASONS = reasons_by_key(
     {

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 
 from swarmd.importing.fields import Field
 from swarmd.importing.stack import Section, Stack, Target, inert, literal, network_check, slug
-from swarmd.model.container_options import LIVE, READY
+from swarmd.model.containers.container_options import LIVE, READY
 from swarmd.model.settings import STICKY
 
 #: Where Mesos mounts the task's directory; relative paths start there.

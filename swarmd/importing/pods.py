@@ -5,7 +5,7 @@ from swarmd.importing.manifests import Pod, memory, quantity
 from swarmd.importing.stack import Section, Target, cores, image, inert, network_check, size
 from swarmd.importing.storage import mounts_only_files, translate_mounts
 from swarmd.importing.variables import ContainerVariables
-from swarmd.model.container_options import LIVE, READY
+from swarmd.model.containers.container_options import LIVE, READY
 from swarmd.model.settings import PRIORITY, TOLERATE
 from swarmd.model.validation.validate import MIN_MEMORY
 

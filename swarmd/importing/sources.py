@@ -10,9 +10,9 @@ from typing import Any
 
 import yaml
 
-from swarmd.compose.budget import Budget, text_steps
-from swarmd.compose.document import integer_or_text
-from swarmd.compose.pasted import Mended, mended
+from swarmd.compose.reading.budget import Budget, text_steps
+from swarmd.compose.reading.document import integer_or_text
+from swarmd.compose.reading.pasted import Mended, mended
 from swarmd.errors import InvalidArgumentError
 from swarmd.importing import kubernetes, marathon
 from swarmd.importing.fields import Field, Scalar

@@ -13,10 +13,10 @@ from urllib.parse import quote
 from swarmd.errors import InvalidArgumentError
 from swarmd.importing.fields import Field, Table
 from swarmd.legacy.hook import keep_old_names
-from swarmd.model.constraints import parse
-from swarmd.model.container_options import NO_OPTIONS, with_label
+from swarmd.model.containers.container_options import NO_OPTIONS, with_label
 from swarmd.model.limits import payload_problem
 from swarmd.model.names import NAMESPACE_LABEL, is_image
+from swarmd.model.scheduling.constraints import parse
 from swarmd.model.settings import PORT_MAP
 
 _STACK_NAME = f'{{{{index .Service.Labels "{NAMESPACE_LABEL}"}}}}'

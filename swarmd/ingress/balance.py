@@ -16,7 +16,7 @@ from functools import lru_cache
 import msgspec
 
 from swarmd.lib.layered import Members, edited
-from swarmd.linux.ruleset import Chain, Set
+from swarmd.linux.firewall.ruleset import Chain, Set
 from swarmd.model.networking.dataplane import Backend
 from swarmd.model.networking.dataplane_diff import differing
 

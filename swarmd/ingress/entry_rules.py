@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from swarmd.ingress.balance import IPV6, Family
 from swarmd.ingress.published import Port
-from swarmd.linux.ruleset import Chain, hook
+from swarmd.linux.firewall.ruleset import Chain, hook
 from swarmd.model.networking.port_addresses import Addresses, of_family
 
 

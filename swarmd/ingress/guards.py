@@ -12,7 +12,7 @@ from collections.abc import Collection, Iterator
 from swarmd.ingress.balance import IPV4, IPV6, Family, ipv4
 from swarmd.ingress.marks import FROM_NODE, TABLE, TO_OUTSIDE
 from swarmd.ingress.node_sets import NodeSets, node_sets
-from swarmd.linux.ruleset import Chain, Set, Table, hook
+from swarmd.linux.firewall.ruleset import Chain, Set, Table, hook
 from swarmd.model.network import VNIS
 from swarmd.model.networking.dataplane import DataPlane
 from swarmd.model.networking.devices import (

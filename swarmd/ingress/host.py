@@ -34,8 +34,8 @@ from swarmd.ingress.udp_flows import (
 )
 from swarmd.legacy.hook import keep_old_names
 from swarmd.lib.layered import changed_keys
-from swarmd.linux.ruleset import Table, read_table
-from swarmd.linux.table_writer import TableWriter, list_table
+from swarmd.linux.firewall.ruleset import Table, read_table
+from swarmd.linux.firewall.table_writer import TableWriter, list_table
 from swarmd.model.ids import TaskID
 from swarmd.model.network import VNIS
 from swarmd.model.networking.dataplane import DataPlane

@@ -5,7 +5,7 @@ from collections.abc import Collection
 from swarmd.ingress.balance import IPV4, IPV6
 from swarmd.ingress.marks import TABLE
 from swarmd.ingress.udp_flows import flows_table, listed_backends
-from swarmd.linux.table_writer import list_table
+from swarmd.linux.firewall.table_writer import list_table
 from swarmd.ports import Kernel
 
 

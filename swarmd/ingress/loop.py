@@ -134,7 +134,7 @@ class MeshLoop:
             log.warning("could not move UDP flows off stopped tasks", extra={"reason": str(error)})
 
     async def forget_closed(self, backends: Mapping[str, NetworkID]) -> None:
-        """Delete the closed TCP connections of removed backends (`linux.conntrack`).
+        """Delete the closed TCP connections of removed backends (`linux.networking.conntrack`).
 
         `backends` has the network of each address.  Call after `settled`.
         """

@@ -7,7 +7,7 @@ from collections.abc import Collection, Sequence
 from swarmd.ingress.balance import IPV4, IPV6, Family
 from swarmd.ingress.marks import DIRECT_TABLE, FROM_OUTSIDE
 from swarmd.ingress.overlay_routes import build_table, has_old_routes, list_bridges, plan_routes
-from swarmd.linux.table_writer import TableWriter
+from swarmd.linux.firewall.table_writer import TableWriter
 from swarmd.model.ids import TaskID
 from swarmd.model.networking.dataplane import DataPlane
 from swarmd.ports import Kernel, Link, Route

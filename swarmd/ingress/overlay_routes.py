@@ -33,7 +33,7 @@ from swarmd.ingress.marks import (
     RULE_PROTOCOL,
     TO_OUTSIDE,
 )
-from swarmd.linux.ruleset import Chain, Table, hook
+from swarmd.linux.firewall.ruleset import Chain, Table, hook
 from swarmd.model.networking.devices import BRIDGE_PREFIX, ROUTED_MARK, TO_OVERLAY
 from swarmd.ports import MAIN_TABLE, Link, Route, RoutingRule
 

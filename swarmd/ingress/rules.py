@@ -44,7 +44,7 @@ from swarmd.ingress.published import (
     Way,
 )
 from swarmd.lib.layered import Members, changed_keys, edited
-from swarmd.linux.ruleset import Chain, Counter, Part, Set, Table, hook
+from swarmd.linux.firewall.ruleset import Chain, Counter, Part, Set, Table, hook
 from swarmd.model.ids import ServiceID
 from swarmd.model.networking.dataplane import DataPlane, Endpoint, PlaneNetwork, PlanePort
 from swarmd.model.networking.dataplane_diff import TasksHere, is_same_but_tasks, tasks_here

@@ -16,8 +16,8 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from swarmd.ingress.balance import IPV4, Family, family_of
 from swarmd.ingress.marks import FROM_OUTSIDE, LED_ON, TABLE
 from swarmd.lib.layered import Members, changed_keys
-from swarmd.linux.ruleset import element_lines, hook, removal
-from swarmd.linux.table_writer import list_set
+from swarmd.linux.firewall.ruleset import element_lines, hook, removal
+from swarmd.linux.firewall.table_writer import list_set
 from swarmd.ports import Kernel, Seconds
 
 #: Frontend → the addresses of its backends.  A *frontend* is what datagrams are sent to: a

@@ -15,9 +15,10 @@ from swarmd.errors import ProgramError
 from swarmd.keepalived import connections
 from swarmd.keepalived.check import find_program, run_config_test
 from swarmd.keepalived.config import CONFIG, FITNESS, RENEWED_AT, build_config, build_files
-from swarmd.linux import arp, programs
+from swarmd.linux import programs
 from swarmd.linux.background import STOPS_LAST, apart, runs_replaced_code
 from swarmd.linux.memory_files import MountedFiles
+from swarmd.linux.networking import arp
 from swarmd.ports import Kernel, MemoryFile, Seconds
 from swarmd.ports.vrrp import Fitness, VrrpConfig
 

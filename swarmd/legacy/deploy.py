@@ -21,7 +21,7 @@ from swarmd.deploy.planner.take_over import find_former_specs
 from swarmd.deploy.planner.tasks import TaskPlan
 from swarmd.deploy.pulls import Puller
 from swarmd.deploy.request import Logins
-from swarmd.model.rollout import PullPolicy
+from swarmd.model.deployment.rollout import PullPolicy
 
 _Warn = Callable[[str], None]
 _DryRun = Callable[[], PlannedClient]

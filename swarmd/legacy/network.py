@@ -5,7 +5,7 @@ from typing import Any
 
 from swarmd.ingress import entry_rules
 from swarmd.ingress.balance import IPV4
-from swarmd.linux.ruleset import Chain
+from swarmd.linux.firewall.ruleset import Chain
 from swarmd.model.networking.dataplane_diff import Difference, Revised
 from swarmd.net.connection_limits import Quota, QuotaEntry
 from swarmd.ports import Kernel

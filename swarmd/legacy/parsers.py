@@ -6,8 +6,8 @@ from typing import Any
 
 import msgspec
 
-from swarmd.compose.document import Document
-from swarmd.compose.reader import Reader
+from swarmd.compose.reading.document import Document
+from swarmd.compose.reading.reader import Reader
 from swarmd.engine.observe import decoded
 from swarmd.importing import stack
 from swarmd.importing.fields import Field

@@ -13,7 +13,7 @@ from pathlib import Path
 from swarmd.errors import BadRequestError
 from swarmd.linux import programs
 from swarmd.linux.disk import LOGS_FOLDER, replace_file
-from swarmd.linux.free_space import commit_deletions, is_nearly_full
+from swarmd.linux.storage.free_space import commit_deletions, is_nearly_full
 from swarmd.linux.thread import CallThread
 from swarmd.ports import DiskSpace
 

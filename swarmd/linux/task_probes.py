@@ -13,8 +13,8 @@ import ssl
 from collections.abc import Awaitable, Callable
 
 from swarmd.lib.sites import is_host
-from swarmd.linux import socket_tables
-from swarmd.linux.nft_sockets import inside
+from swarmd.linux.firewall.nft_sockets import inside
+from swarmd.linux.networking import socket_tables
 from swarmd.ports.task_probes import ProbeRequest
 
 _STATUS = re.compile(rb"HTTP/1\.[01] ([1-5]\d\d)(?:\s|$)")

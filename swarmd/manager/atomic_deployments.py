@@ -8,8 +8,8 @@ from functools import partial
 from swarmd.api.writes.atomic import conclude
 from swarmd.errors import SwarmError
 from swarmd.lib.bell import Bell
+from swarmd.model.deployment.stack import stack_in
 from swarmd.model.ids import NodeID, RequestID
-from swarmd.model.stack import stack_in
 from swarmd.ports import Seconds, Timestamp
 from swarmd.stacks.content import open_deployment
 from swarmd.store.apply import Touched

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from swarmd.errors import NotFoundError, ProgramError, UnavailableError
 from swarmd.lib.bell import Bell
-from swarmd.model.branch import CommitState, FollowedBranch
+from swarmd.model.deployment.branch import CommitState, FollowedBranch
 from swarmd.model.features import PROJECTS_LEVEL
 from swarmd.model.ids import RequestID
 from swarmd.model.payload import unseal

@@ -16,8 +16,8 @@ from swarmd.api.writes.expired import (
 )
 from swarmd.api.writes.ttl import count_down
 from swarmd.errors import SwarmError, UnavailableError
+from swarmd.model.deployment.stack import Expiry
 from swarmd.model.ids import NodeID, RequestID
-from swarmd.model.stack import Expiry
 from swarmd.ports import Seconds, Volume
 from swarmd.stacks.expiring import is_suspended
 from swarmd.store.sequencer import Write, nothing

@@ -12,7 +12,7 @@ import msgspec
 
 from swarmd.lib.memo import Memo
 from swarmd.model.payload import payload_ids, with_ids
-from swarmd.model.routes import is_in_mesh
+from swarmd.model.routing.routes import is_in_mesh
 from swarmd.model.spec import (
     ContainerSpec,
     EndpointSpec,

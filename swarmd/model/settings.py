@@ -12,8 +12,11 @@ from typing import Any
 from swarmd.errors import InvalidArgumentError
 from swarmd.legacy.hook import keep_old_names
 from swarmd.lib.printable import quote_word
-from swarmd.model import container_settings, features, project, rollout, routes
+from swarmd.model import features
+from swarmd.model.containers import container_settings
+from swarmd.model.deployment import project, rollout
 from swarmd.model.labels import ONE_SHOT_LABEL
+from swarmd.model.routing import routes
 from swarmd.model.setting_types import (
     COMMA_LIST,
     COMMAND,

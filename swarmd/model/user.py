@@ -4,7 +4,7 @@ import enum
 
 from swarmd.lib.redact import redacted
 from swarmd.model.base import Record
-from swarmd.model.branch import FollowedBranch
+from swarmd.model.deployment.branch import FollowedBranch
 from swarmd.model.names import match_stack
 from swarmd.ports import Timestamp
 

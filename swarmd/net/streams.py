@@ -23,7 +23,7 @@ from ipaddress import ip_address
 from typing import cast
 
 from swarmd.errors import WireError
-from swarmd.linux.netlink import own_addresses
+from swarmd.linux.networking.netlink import own_addresses
 from swarmd.net.addresses import split_address
 from swarmd.net.connection_limits import DEFAULTS, Limits, Quota, QuotaEntry
 from swarmd.net.contexts import client_context, peer_of, server_context

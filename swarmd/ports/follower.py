@@ -11,7 +11,7 @@ class FollowerJob(msgspec.Struct, frozen=True, kw_only=True):
     """The work of one process."""
 
     stack: str
-    #: a `model.branch.BranchSpec`, as JSON
+    #: a `model.deployment.branch.BranchSpec`, as JSON
     spec: bytes
     #: the commit to deploy; empty to only look up the branch's newest
     commit: str = ""

@@ -4,10 +4,11 @@ import re
 from collections.abc import Mapping, Sequence
 
 from swarmd.errors import InvalidArgumentError
-from swarmd.model import routes, settings
-from swarmd.model.auth_callbacks import admits_stack
-from swarmd.model.autoscale import policy_of
+from swarmd.model import settings
 from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.routing import routes
+from swarmd.model.routing.auth_callbacks import admits_stack
+from swarmd.model.scheduling.autoscale import policy_of
 from swarmd.model.service import Service
 from swarmd.model.spec import ServiceSpec
 from swarmd.ports.proxy import ForwardAuth, ProxyRoute, RouteKey

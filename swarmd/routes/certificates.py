@@ -10,12 +10,12 @@ from msgspec.structs import replace
 
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.sites import is_host, wildcard_for
-from swarmd.model import routes
-from swarmd.model.certificate import Certificate
 from swarmd.model.cluster import HOUR
 from swarmd.model.features import ROUTES_LEVEL
 from swarmd.model.payload import NONCE, seal
-from swarmd.model.routes import option
+from swarmd.model.routing import routes
+from swarmd.model.routing.certificate import Certificate
+from swarmd.model.routing.routes import option
 from swarmd.model.spec import SECOND
 from swarmd.ports import Crypto, Timestamp
 from swarmd.ports.acme import Account, AcmeError

@@ -14,8 +14,8 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from swarmd.lib.tasks import convert_bugs
-from swarmd.model.certificate import Certificate, DnsChallenge
 from swarmd.model.cluster import HOUR
+from swarmd.model.routing.certificate import Certificate, DnsChallenge
 from swarmd.model.spec import SECOND
 from swarmd.ports import Timestamp
 from swarmd.ports.acme import Account, Acme, AcmeError

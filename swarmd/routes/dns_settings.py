@@ -10,8 +10,8 @@ import msgspec
 
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.env_comments import strip_comment
-from swarmd.model import routes
 from swarmd.model.features import DNS_CHALLENGE_LEVEL
+from swarmd.model.routing import routes
 from swarmd.ports import Crypto
 from swarmd.ports.dns_zones import DnsProvider
 from swarmd.routes._dns_hazards import explain_refusal

@@ -16,7 +16,7 @@ from swarmd.model import settings
 from swarmd.model.cluster import RouteCA
 from swarmd.model.features import ROUTES_LEVEL
 from swarmd.model.ids import NodeID, RequestID
-from swarmd.model.routes import MAX_HEADER_SIZE, PROXY_PROTOCOL
+from swarmd.model.routing.routes import MAX_HEADER_SIZE, PROXY_PROTOCOL
 from swarmd.ports import Crypto, Peer, Seconds, Timestamp
 from swarmd.ports.proxy import ProxyRoute, ProxyTable, RouteKey, SiteCertificate
 from swarmd.routes.certificates import (

@@ -19,7 +19,7 @@ from swarmd.model.faults import Fault, FaultKind
 from swarmd.model.ids import ServiceID
 from swarmd.model.networking.dataplane import DataPlane
 from swarmd.model.networking.dataplane_diff import changed_services
-from swarmd.model.routes import HTTP_PORT, HTTPS_PORT
+from swarmd.model.routing.routes import HTTP_PORT, HTTPS_PORT
 from swarmd.peers import methods
 from swarmd.peers.pool import ConnectionPool
 from swarmd.ports import Kernel, Peer, Seconds

@@ -14,12 +14,12 @@ from msgspec.structs import replace
 from swarmd.errors import InvalidArgumentError, SequenceError, SwarmError, UnavailableError
 from swarmd.lib.bell import Bell
 from swarmd.lib.tasks import convert_bugs
-from swarmd.model.certificate import Certificate
 from swarmd.model.cluster import HOUR
 from swarmd.model.ids import RequestID
 from swarmd.model.node import NodeState
 from swarmd.model.reason import Cause, Reason
-from swarmd.model.routes import ACME_EMAIL
+from swarmd.model.routing.certificate import Certificate
+from swarmd.model.routing.routes import ACME_EMAIL
 from swarmd.model.spec import SECOND
 from swarmd.ports import Seconds, Timestamp
 from swarmd.ports.acme import Account, AcmeError

@@ -5,9 +5,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from swarmd.dispatcher.control.slots import Cleanliness
 from swarmd.dispatcher.control.versions import canary_share, last_good, list_failed_releases
 from swarmd.dispatcher.scheduler.readiness import is_up
+from swarmd.model.deployment.rollout import ANSWER_CHECK, CheckMode
 from swarmd.model.features import ANSWER_CHECK_LEVEL
-from swarmd.model.rollout import ANSWER_CHECK, CheckMode
-from swarmd.model.routes import COOKIE, TIMEOUT, routes_of
+from swarmd.model.routing.routes import COOKIE, TIMEOUT, routes_of
 from swarmd.model.sameness import is_equivalent
 from swarmd.model.service import AnswerCheck, CheckState, Figures, Service, StoredSpec
 from swarmd.model.settings import value

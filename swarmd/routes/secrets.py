@@ -7,9 +7,9 @@ import re
 from collections.abc import Iterator
 
 from swarmd.errors import InvalidArgumentError, WireError
-from swarmd.model import routes
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.payload import Secret, unseal
+from swarmd.model.routing import routes
 from swarmd.model.spec import ServiceSpec
 from swarmd.ports import Crypto
 from swarmd.store.view import View

@@ -14,14 +14,15 @@ from msgspec.structs import replace
 from swarmd.dispatcher.feed.targets import find_other_targets
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.sites import wildcard_for
-from swarmd.model import routes, settings
-from swarmd.model.auth_callbacks import is_callback, list_offered_callbacks
-from swarmd.model.autoscale import policy_of
+from swarmd.model import settings
 from swarmd.model.features import ROUTE_OPTIONS_LEVEL, ROUTES_LEVEL
 from swarmd.model.ids import ServiceID
 from swarmd.model.names import NAMESPACE_LABEL
-from swarmd.model.route_options import COMPRESSED_TYPES, IDENTITY_HEADERS, MAX_HEADERS
-from swarmd.model.routes import host_matches, option, routes_of
+from swarmd.model.routing import routes
+from swarmd.model.routing.auth_callbacks import is_callback, list_offered_callbacks
+from swarmd.model.routing.route_options import COMPRESSED_TYPES, IDENTITY_HEADERS, MAX_HEADERS
+from swarmd.model.routing.routes import host_matches, option, routes_of
+from swarmd.model.scheduling.autoscale import policy_of
 from swarmd.model.service import Service
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.traefik.middlewares import Defined, merged

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.sites import covers
-from swarmd.model import routes
+from swarmd.model.routing import routes
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.traefik.middlewares import Defined, Rules, rules_of
 from swarmd.model.traefik.routers import Router, leading_routers, traefik_labels

@@ -5,9 +5,9 @@ from collections.abc import Iterator, Sequence
 from msgspec.structs import replace
 
 from swarmd.errors import ConflictError
-from swarmd.model.branch import FollowedBranch
 from swarmd.model.cluster import Cluster
-from swarmd.model.project import Source
+from swarmd.model.deployment.branch import FollowedBranch
+from swarmd.model.deployment.project import Source
 from swarmd.model.user import Caller, Token
 from swarmd.stacks.content import ROLLBACK
 from swarmd.stacks.recording import Author, touched_stacks

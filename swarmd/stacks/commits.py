@@ -5,9 +5,9 @@ The records alone tell, so a new leader neither repeats a failed commit nor drop
 
 from msgspec.structs import replace
 
-from swarmd.model.branch import Commit, CommitState, FollowedBranch, describe_commit
+from swarmd.model.deployment.branch import Commit, CommitState, FollowedBranch, describe_commit
+from swarmd.model.deployment.stack import AtomicState, StackRevision
 from swarmd.model.settings import is_one_off
-from swarmd.model.stack import AtomicState, StackRevision
 from swarmd.ports import Timestamp
 from swarmd.stacks.content import open_deployment, revisions
 from swarmd.stacks.outcome import find_bystanders

@@ -6,9 +6,9 @@ from msgspec.structs import replace
 
 from swarmd.explain import fields
 from swarmd.explain.differences import Difference, FieldChange, field_changes
+from swarmd.model.deployment.stack import StackObject
 from swarmd.model.ids import NetworkID
 from swarmd.model.network import Network, NetworkSpec
-from swarmd.model.stack import StackObject
 from swarmd.stacks.content import KINDS, content_at
 from swarmd.store.tables import Tables
 from swarmd.store.view import View

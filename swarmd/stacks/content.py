@@ -5,14 +5,14 @@ from operator import attrgetter
 from typing import Any, NamedTuple, TypeAlias
 
 from swarmd.errors import NotFoundError
+from swarmd.model.deployment.stack import EXPIRE as EXPIRE  # noqa: PLC0414 - a released name
+from swarmd.model.deployment.stack import StackObject, StackRevision
 from swarmd.model.ids import PROPOSED
 from swarmd.model.names import APP_RECORD_LABEL, NAMESPACE_LABEL
 from swarmd.model.network import NetworkSpec
 from swarmd.model.payload import PayloadSpec
 from swarmd.model.settings import is_one_off
 from swarmd.model.spec import ServiceSpec
-from swarmd.model.stack import EXPIRE as EXPIRE  # noqa: PLC0414 - a released name
-from swarmd.model.stack import StackObject, StackRevision
 from swarmd.ports import Timestamp
 from swarmd.store.apply import change_one
 from swarmd.store.entry import Change, Kind

@@ -5,12 +5,12 @@ from collections.abc import Iterable, Iterator, Sequence
 from msgspec.structs import replace
 
 from swarmd.errors import ConflictError
-from swarmd.model.container_options import options_of
+from swarmd.model.containers.container_options import options_of
+from swarmd.model.deployment.stack import Expiry
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.settings import is_one_off
 from swarmd.model.spec import ContainerSpec, ServiceSpec
-from swarmd.model.stack import Expiry
 from swarmd.stacks.content import forked, live
 from swarmd.stacks.recording import Author, touched_stacks
 from swarmd.store.entry import Change, Delete, Kind, PutExpiry, PutSpec

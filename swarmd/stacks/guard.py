@@ -13,8 +13,8 @@ from swarmd.dispatcher.control.monitor import is_check_enforced
 from swarmd.dispatcher.control.rollback import judge_rollback
 from swarmd.dispatcher.control.versions import last_good
 from swarmd.legacy.hook import keep_old_names
+from swarmd.model.deployment.rollout import AUTO_ROLLBACK
 from swarmd.model.names import NAMESPACE_LABEL
-from swarmd.model.rollout import AUTO_ROLLBACK
 from swarmd.model.service import StoredSpec
 from swarmd.model.settings import is_one_off, value
 from swarmd.model.storage.migration import is_same_image

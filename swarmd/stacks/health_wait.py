@@ -9,7 +9,7 @@ from swarmd.dispatcher.control.slots import current_tasks
 from swarmd.dispatcher.control.versions import last_good
 from swarmd.dispatcher.scheduler.readiness import is_up
 from swarmd.lib.golang import duration_text
-from swarmd.model.rollout import AUTO_ROLLBACK, HEALTH_WAIT
+from swarmd.model.deployment.rollout import AUTO_ROLLBACK, HEALTH_WAIT
 from swarmd.model.service import Failure, Service
 from swarmd.model.settings import value
 from swarmd.model.spec import SECOND

@@ -6,9 +6,10 @@ remembers which of those a deployment's files have had.
 
 from collections.abc import Mapping
 
-from swarmd.model import routes, settings
+from swarmd.model import settings
 from swarmd.model.features import PROJECTS_LEVEL
 from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.routing import routes
 from swarmd.model.service import Service
 from swarmd.model.spec import ServiceSpec
 from swarmd.stacks.content import changed_in, revisions

@@ -5,11 +5,11 @@ from collections.abc import Container
 import msgspec
 
 from swarmd.dispatcher.control.slots import Cleanliness
+from swarmd.model.deployment.stack import CONVERGED, StackRevision
 from swarmd.model.ids import ServiceID
 from swarmd.model.sameness import in_one_order, is_same_work
 from swarmd.model.service import CheckState, Service, UpdateState
 from swarmd.model.spec import ServiceSpec
-from swarmd.model.stack import CONVERGED, StackRevision
 from swarmd.model.task import TaskState
 from swarmd.stacks.content import AUTOMATIC_ROLLBACK, changed_in, content_at, is_empty_at, revisions
 from swarmd.store.view import View

@@ -8,9 +8,9 @@ from collections.abc import Collection
 
 from swarmd.dispatcher.control.migrations import list_started_versions, shares_format
 from swarmd.dispatcher.swarm_logins import repository_of
-from swarmd.model.dependencies import awaited_names
 from swarmd.model.names import BUILT
 from swarmd.model.payload import payload_ids
+from swarmd.model.scheduling.dependencies import awaited_names
 from swarmd.model.service import StoredSpec
 from swarmd.model.settings import is_one_off
 from swarmd.model.storage.folders import find_versions

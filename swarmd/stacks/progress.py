@@ -25,12 +25,12 @@ from swarmd.dispatcher.control.restart import given_up_task, is_given_up, may_ru
 from swarmd.dispatcher.control.slots import current_tasks, key_of, roster
 from swarmd.dispatcher.scheduler.readiness import waiting_for, waits
 from swarmd.model.base import docker_name
-from swarmd.model.dependencies import awaited_names
+from swarmd.model.deployment.project import START_DEADLINE, is_compose
+from swarmd.model.deployment.rollout import PORT_WAIT, PREPARING, PULL_POLICY, PullPolicy
 from swarmd.model.ids import ServiceID
 from swarmd.model.names import BUILT, short_image
-from swarmd.model.project import START_DEADLINE, is_compose
-from swarmd.model.rollout import PORT_WAIT, PREPARING, PULL_POLICY, PullPolicy
-from swarmd.model.schedule import is_scheduled
+from swarmd.model.scheduling.dependencies import awaited_names
+from swarmd.model.scheduling.schedule import is_scheduled
 from swarmd.model.service import Awaited, CheckState, Failure, Service
 from swarmd.model.settings import progress_deadline, value
 from swarmd.model.spec import SECOND

@@ -15,11 +15,11 @@ from msgspec.structs import replace
 
 from swarmd.errors import ConflictError
 from swarmd.lib.printable import one_line
+from swarmd.model.deployment.stack import Atomic, AtomicState, StackFile, StackObject, StackRevision
 from swarmd.model.features import PROJECTS_LEVEL, STACKS_LEVEL
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.payload import payload_ids, with_ids
 from swarmd.model.spec import SECOND, ServiceMode, ServiceSpec
-from swarmd.model.stack import Atomic, AtomicState, StackFile, StackObject, StackRevision
 from swarmd.ports import Timestamp
 from swarmd.stacks.content import (
     AUTOMATIC_ROLLBACK,

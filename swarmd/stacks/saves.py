@@ -9,9 +9,9 @@ from collections.abc import Sequence
 from msgspec.structs import replace
 
 from swarmd.errors import ConflictError
+from swarmd.model.deployment.rollout import SAVE_BEFORE_RELEASE
 from swarmd.model.features import SAVES_LEVEL
 from swarmd.model.names import APP_RECORD_LABEL, NAMESPACE_LABEL
-from swarmd.model.rollout import SAVE_BEFORE_RELEASE
 from swarmd.model.sameness import is_same_work
 from swarmd.model.service import Order, Service, StoredSpec
 from swarmd.model.settings import is_one_off, is_sticky

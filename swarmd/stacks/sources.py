@@ -2,11 +2,11 @@
 
 from collections.abc import Iterator
 
-from swarmd.model.branch import FollowedBranch
+from swarmd.model.deployment.branch import FollowedBranch
+from swarmd.model.deployment.project import Source, is_compose
+from swarmd.model.deployment.stack import StackRevision
 from swarmd.model.names import APP_RECORD_LABEL, NAMESPACE_LABEL
-from swarmd.model.project import Source, is_compose
 from swarmd.model.spec import ServiceSpec
-from swarmd.model.stack import StackRevision
 from swarmd.stacks.branches import list_followed
 from swarmd.stacks.content import ROLLBACK, content_at, revisions
 from swarmd.store.view import View

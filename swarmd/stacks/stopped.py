@@ -7,7 +7,7 @@ from swarmd.defaults import UPDATE_MONITOR
 from swarmd.dispatcher.control.restart import is_given_up, is_lost
 from swarmd.dispatcher.control.slots import roster
 from swarmd.dispatcher.scheduler.readiness import may_finish
-from swarmd.model.routes import is_in_mesh
+from swarmd.model.routing.routes import is_in_mesh
 from swarmd.model.service import Service
 from swarmd.model.settings import ONE_SHOT
 from swarmd.model.spec import SECOND, ContainerSpec, ServiceSpec

@@ -6,8 +6,8 @@ A config's data stays in the stack's revisions, so a rollback brings it back.  A
 import re
 from collections.abc import Iterator
 
+from swarmd.model.deployment.stack import StackRevision
 from swarmd.model.payload import payload_references
-from swarmd.model.stack import StackRevision
 from swarmd.stacks.content import Content, Key, content_at, members
 from swarmd.store.entry import Kind
 from swarmd.store.find import find_newest

@@ -14,8 +14,8 @@ from typing import TypeVar
 import msgspec
 
 from swarmd.errors import WireError
-from swarmd.model.certificate import Certificate
 from swarmd.model.cluster import Cluster
+from swarmd.model.deployment.stack import Expiry, SavedPlan, StackObject, StackRevision
 from swarmd.model.ids import RequestID, TaskID, Version
 from swarmd.model.login import Login
 from swarmd.model.network import Network
@@ -24,8 +24,8 @@ from swarmd.model.node import Node
 from swarmd.model.payload import Config, Secret
 from swarmd.model.reason import Reason
 from swarmd.model.receiver import Receiver
+from swarmd.model.routing.certificate import Certificate
 from swarmd.model.service import Service, StoredSpec
-from swarmd.model.stack import Expiry, SavedPlan, StackObject, StackRevision
 from swarmd.model.storage.failover import Failover
 from swarmd.model.storage.handover import Handover
 from swarmd.model.storage.loss import Loss

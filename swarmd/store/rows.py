@@ -10,6 +10,7 @@ from typing import Any, Generic, TypeVar
 
 import msgspec
 
+from swarmd.model.deployment.stack import stack_in
 from swarmd.model.ids import (
     ConfigID,
     NetworkID,
@@ -20,7 +21,6 @@ from swarmd.model.ids import (
     Version,
 )
 from swarmd.model.service import StoredSpec
-from swarmd.model.stack import stack_in
 from swarmd.model.task import Task
 from swarmd.store.entry import (
     Kind,

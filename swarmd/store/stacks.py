@@ -5,9 +5,9 @@ So the log carries a spec or a config only once, and both records share it in me
 
 from msgspec.structs import replace
 
+from swarmd.model.deployment.stack import EXPIRE, StackObject
 from swarmd.model.service import StoredSpec
 from swarmd.model.spec import ServiceSpec
-from swarmd.model.stack import EXPIRE, StackObject
 from swarmd.store.view import View
 
 

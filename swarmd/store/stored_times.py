@@ -13,15 +13,15 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
-from swarmd.model.certificate import Certificate
 from swarmd.model.cluster import Cluster
+from swarmd.model.deployment.stack import Atomic, Expiry, SavedPlan, StackRevision
 from swarmd.model.login import Login
 from swarmd.model.meta import Meta
 from swarmd.model.node import Node, NodeStatus
 from swarmd.model.payload import Config, Secret
 from swarmd.model.receiver import Incident, Receiver
+from swarmd.model.routing.certificate import Certificate
 from swarmd.model.service import AnswerCheck, Following, JobStatus, StoredSpec, Trial, UpdateStatus
-from swarmd.model.stack import Atomic, Expiry, SavedPlan, StackRevision
 from swarmd.model.storage.failover import Failover, LostWrites
 from swarmd.model.storage.handover import Handover
 from swarmd.model.storage.mirror import MirrorCopy

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 import msgspec
 
 from swarmd.legacy.hook import keep_old_names
-from swarmd.model.certificate import Certificate
+from swarmd.model.deployment.stack import Expiry, SavedPlan, StackObject, StackRevision, stack_in
 from swarmd.model.ids import (
     ConfigID,
     NetworkID,
@@ -27,8 +27,8 @@ from swarmd.model.networking.standalone import StandaloneContainer
 from swarmd.model.node import Node
 from swarmd.model.payload import Config, Payload, Secret, payload_ids
 from swarmd.model.receiver import Receiver
+from swarmd.model.routing.certificate import Certificate
 from swarmd.model.service import Service, StoredSpec
-from swarmd.model.stack import Expiry, SavedPlan, StackObject, StackRevision, stack_in
 from swarmd.model.storage.failover import Failover
 from swarmd.model.storage.handover import Handover
 from swarmd.model.storage.loss import Loss

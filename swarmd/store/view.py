@@ -13,9 +13,8 @@ from typing import NamedTuple, TypeVar, cast
 
 from msgspec.structs import replace
 
-from swarmd.model.autoscale import scaled
-from swarmd.model.certificate import Certificate
 from swarmd.model.cluster import Cluster
+from swarmd.model.deployment.stack import Expiry, SavedPlan, StackObject, StackRevision
 from swarmd.model.ids import (
     ConfigID,
     NetworkID,
@@ -32,9 +31,10 @@ from swarmd.model.networking.standalone import StandaloneContainer
 from swarmd.model.node import Node
 from swarmd.model.payload import Config, Payload, Secret
 from swarmd.model.receiver import Receiver
+from swarmd.model.routing.certificate import Certificate
+from swarmd.model.scheduling.autoscale import scaled
 from swarmd.model.service import Service, StoredSpec
 from swarmd.model.spec import Replicated, ServiceMode, ServiceSpec
-from swarmd.model.stack import Expiry, SavedPlan, StackObject, StackRevision
 from swarmd.model.storage.failover import Failover
 from swarmd.model.storage.handover import Handover
 from swarmd.model.storage.loss import Loss

@@ -10,11 +10,11 @@ from msgspec.structs import replace
 
 from swarmd.lib.memo import Memo
 from swarmd.model.cluster import to_logical_time
+from swarmd.model.deployment.project import is_compose
 from swarmd.model.features import STAMPS_LEVEL
 from swarmd.model.ids import NO_NODE, ServiceID
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.node import Availability, Node, NodeSpec, Role
-from swarmd.model.project import is_compose
 from swarmd.model.settings import home_label, home_service, is_sticky
 from swarmd.model.spec import ServiceSpec, VolumeOptions
 from swarmd.model.storage.coverage import list_data_mounts

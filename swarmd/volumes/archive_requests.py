@@ -11,11 +11,11 @@ from swarmd.dispatcher.control.draft import Draft
 from swarmd.dispatcher.control.versions import untried
 from swarmd.dispatcher.scheduler.lost_data import describe_loss
 from swarmd.errors import InvalidArgumentError, PreconditionError
-from swarmd.model.constraints import check_placement
 from swarmd.model.features import ARCHIVES_LEVEL
 from swarmd.model.ids import ServiceID, Version, id_from
 from swarmd.model.names import dns_name_problem
 from swarmd.model.node import Node
+from swarmd.model.scheduling.constraints import check_placement
 from swarmd.model.service import Service
 from swarmd.model.settings import home_label, home_service
 from swarmd.model.spec import (

@@ -23,7 +23,7 @@ from swarmd.dispatcher.control.step import Step, Wake, earliest, stop_grace
 from swarmd.dispatcher.scheduler.stateful import doubt
 from swarmd.errors import PreconditionError
 from swarmd.lib.golang import duration_text
-from swarmd.model.container_options import options_of
+from swarmd.model.containers.container_options import options_of
 from swarmd.model.features import FAILOVER_LEVEL
 from swarmd.model.ids import id_from
 from swarmd.model.node import Availability, Node, NodeState, PoolState

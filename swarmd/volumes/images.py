@@ -8,8 +8,8 @@ from msgspec.structs import replace
 from swarmd.agent.actions import Pull
 from swarmd.errors import SwarmError
 from swarmd.lib.bell import Bell
+from swarmd.model.deployment.rollout import PullPolicy
 from swarmd.model.names import short_image
-from swarmd.model.rollout import PullPolicy
 from swarmd.ports import Seconds
 
 #: Somebody may prune an image that no container uses.  Each attempt may cost a registry's quota.

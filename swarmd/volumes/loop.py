@@ -9,12 +9,12 @@ from swarmd.dispatcher.control.draft import Draft
 from swarmd.errors import NotFoundError, SwarmError
 from swarmd.lib.bell import Bell
 from swarmd.lib.tasks import log_bug
+from swarmd.model.deployment.stack import stack_in
 from swarmd.model.ids import NodeID, RequestID
 from swarmd.model.node import Node
 from swarmd.model.service import Service
 from swarmd.model.settings import failover_max_loss, home_service, mirror_interval
 from swarmd.model.spec import SECOND
-from swarmd.model.stack import stack_in
 from swarmd.model.storage.homes import LeaseRenewal
 from swarmd.model.storage.saves import UndoState
 from swarmd.model.storage.stamps import StampReport

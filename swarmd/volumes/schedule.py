@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from swarmd.model.cluster import HOUR
 from swarmd.model.features import OPERATIONS_LEVEL, REPOSITORY_CHECKS_LEVEL
 from swarmd.model.ids import id_from
-from swarmd.model.schedule import backup_schedule
+from swarmd.model.scheduling.schedule import backup_schedule
 from swarmd.model.service import Service
 from swarmd.model.settings import BACKUP, BACKUP_TRIAL, home_label
 from swarmd.model.storage.loss import Loss

@@ -9,7 +9,13 @@ from collections.abc import Iterator
 import msgspec
 
 from swarmd.dispatcher.control.versions import untried
-from swarmd.model.container_options import DEVICES, PARTNER_LABELS, POST_START, PRE_STOP, PRIVILEGED
+from swarmd.model.containers.container_options import (
+    DEVICES,
+    PARTNER_LABELS,
+    POST_START,
+    PRE_STOP,
+    PRIVILEGED,
+)
 from swarmd.model.ids import ServiceID, Version, id_from
 from swarmd.model.node import Availability, Node
 from swarmd.model.service import Service

@@ -12,9 +12,9 @@ from swarmd.dispatcher.scheduler.filters import Needs, candidate, first_no, own_
 from swarmd.dispatcher.scheduler.stateful import find_project_homes
 from swarmd.errors import InvalidArgumentError, NotFoundError, PreconditionError
 from swarmd.legacy.hook import keep_old_names
-from swarmd.model.autoscale import scaled
-from swarmd.model.container_options import options_of
+from swarmd.model.containers.container_options import options_of
 from swarmd.model.node import Node, NodeState, PoolState
+from swarmd.model.scheduling.autoscale import scaled
 from swarmd.model.service import Service
 from swarmd.model.settings import BACKUP_COMMAND, home_label, home_service, is_sticky
 from swarmd.model.spec import Mount, ServiceSpec

@@ -11,16 +11,16 @@ from msgspec.structs import replace
 
 from swarmd.dispatcher.control.slots import new_task
 from swarmd.errors import PreconditionError
-from swarmd.model import container_options as options
-from swarmd.model.capabilities import capabilities
-from swarmd.model.dependencies import dependencies
+from swarmd.model.containers import container_options as options
+from swarmd.model.containers.capabilities import capabilities
+from swarmd.model.deployment.project import START_DEADLINE, container_name, short_name
+from swarmd.model.deployment.rollout import PULL_POLICY
 from swarmd.model.features import PROTECTION_LEVEL
 from swarmd.model.ids import NetworkID, ServiceID, id_from
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.network import Network, NetworkSpec
 from swarmd.model.node import Availability
-from swarmd.model.project import START_DEADLINE, container_name, short_name
-from swarmd.model.rollout import PULL_POLICY
+from swarmd.model.scheduling.dependencies import dependencies
 from swarmd.model.service import Service
 from swarmd.model.settings import DEPENDS_ON, is_one_off, is_sticky
 from swarmd.model.spec import (

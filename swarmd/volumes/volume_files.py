@@ -17,11 +17,12 @@ from pathlib import Path
 from typing import TypeVar
 
 from swarmd.errors import ProgramError
-from swarmd.linux import programs, staging, tar
+from swarmd.linux import programs
 from swarmd.linux.confinement import OldKernel
 from swarmd.linux.patching import patch_files
 from swarmd.linux.peer_socket import run_connected
-from swarmd.linux.trees import run_with_trees
+from swarmd.linux.storage import staging, tar
+from swarmd.linux.storage.trees import run_with_trees
 from swarmd.model.storage.stamps import MAX_STAMP_BYTES
 from swarmd.ports import Connection, Timestamp
 from swarmd.ports.volumes import Progress

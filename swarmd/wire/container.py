@@ -19,7 +19,7 @@ from swarmd.errors import InvalidArgumentError
 from swarmd.lib.gotemplate.literals import quoted
 from swarmd.lib.gotemplate.values import Struct
 from swarmd.model.base import Labels, Record
-from swarmd.model.container_options import options_of
+from swarmd.model.containers.container_options import options_of
 from swarmd.model.ids import ClusterID, NodeID, ServiceID, TaskID, Version
 from swarmd.model.labels import (
     NODE_ID_LABEL,

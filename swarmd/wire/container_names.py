@@ -3,8 +3,8 @@
 import hashlib
 import re
 
-from swarmd.model.container_options import options_of
-from swarmd.model.project import container_name, is_compose, main_address, short_name
+from swarmd.model.containers.container_options import options_of
+from swarmd.model.deployment.project import container_name, is_compose, main_address, short_name
 from swarmd.model.settings import is_autoscaled, port_map
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.task import Task

@@ -5,9 +5,9 @@ from collections.abc import Collection, Iterator, Mapping
 import msgspec
 
 from swarmd.errors import InvalidArgumentError
-from swarmd.model import task_api
-from swarmd.model.container_options import ContainerOptions, Hook
-from swarmd.model.grants import allow_flags, missing_grants
+from swarmd.model.containers import task_api
+from swarmd.model.containers.container_options import ContainerOptions, Hook
+from swarmd.model.containers.grants import allow_flags, missing_grants
 from swarmd.model.task import Task
 from swarmd.wire.container_body import CreateBody, HostConfig
 

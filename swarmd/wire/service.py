@@ -12,7 +12,7 @@ import msgspec
 from swarmd.defaults import RESTART_DELAY, STOP_GRACE, UPDATE_MONITOR, UPDATE_PARALLELISM
 from swarmd.errors import BadRequestError, UnsupportedError
 from swarmd.lib.memo import Memo
-from swarmd.model.container_options import MEMORY_SWAP
+from swarmd.model.containers.container_options import MEMORY_SWAP
 from swarmd.model.ids import NetworkID
 from swarmd.model.network import Network
 from swarmd.model.networking.port_addresses import Addresses, addresses_of, port_addresses

@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from swarmd import compose
-from swarmd.compose.schema import SERVICE_KEYS
+from swarmd.compose.format.schema import SERVICE_KEYS
 from swarmd.deploy.project import Asked, find
 from tests.real.single_engine import ENGINE_BIN
 

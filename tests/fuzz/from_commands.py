@@ -13,8 +13,8 @@ from swarmd.health.doctor import firewall
 from swarmd.health.doctor.collect import tunnels
 from swarmd.health.doctor.nftables import read_drops
 from swarmd.ingress.firewall import changes
-from swarmd.linux import netlink
-from swarmd.linux.ruleset import read_table
+from swarmd.linux.firewall.ruleset import read_table
+from swarmd.linux.networking import netlink
 from swarmd.model.networking.dataplane import DataPlane
 from tests.fuzz.damage import damaged, json
 from tests.fuzz.decoder import Decoder

@@ -11,7 +11,7 @@ from swarmd.api.read import parse_filters
 from swarmd.ca.locks import parse_unlock_key
 from swarmd.ca.tokens import join_token, parse_token
 from swarmd.compose import ComposeError, load, specs
-from swarmd.compose.envfile import parse_env_file, parse_service_env
+from swarmd.compose.reading.envfile import parse_env_file, parse_service_env
 from swarmd.compose.render import render
 from swarmd.dataplane.dns import packets
 from swarmd.dataplane.dns.sockets import take_packets

@@ -14,10 +14,12 @@ from swarmd.importing.stack import Stack
 from swarmd.lib import golang
 from swarmd.lib.gotemplate import template
 from swarmd.lib.gotemplate.errors import TemplateError
-from swarmd.model import constraints, container_options, settings
-from swarmd.model.autoscale import read_policy
-from swarmd.model.dependencies import parse_dependencies
-from swarmd.model.schedule import read_schedule
+from swarmd.model import settings
+from swarmd.model.containers import container_options
+from swarmd.model.scheduling import constraints
+from swarmd.model.scheduling.autoscale import read_policy
+from swarmd.model.scheduling.dependencies import parse_dependencies
+from swarmd.model.scheduling.schedule import read_schedule
 from swarmd.wire.service import decode_spec
 from tests.fuzz.damage import damaged, json, text
 from tests.fuzz.decoder import Decoder

@@ -84,10 +84,15 @@ IO = {
     "legacy.worker_crypto": "certificates",
     "lib": "bell tasks timeouts",
     "linux": (
-        "trees background ca_roots clock confinement conntrack core_dumps disk kernel listings log_files memory_files meters mounts "
-        "netlink nft_batch nft_sockets nftables patching port_users programs rtnetlink thread "
-        "_resets _scrub_speed arp exec_guard free_space overlay_sockets peer_socket pool pool_setup sandbox socket_tables staging tar task_probes"
+        "background ca_roots clock confinement core_dumps disk exec_guard log_files "
+        "memory_files meters mounts patching peer_socket programs sandbox task_probes thread"
     ),
+    "linux.firewall": ("nft_batch nft_sockets nftables"),
+    "linux.networking": (
+        "_resets arp conntrack kernel listings netlink overlay_sockets port_users rtnetlink "
+        "socket_tables"
+    ),
+    "linux.storage": ("_scrub_speed free_space pool pool_setup staging tar trees"),
     "manager": (
         "announce_leader atomic_deployments autolock ca_server canary_verdicts gossip_keys "
         "branch_following leader_loops manager raft_membership role_watcher secret_keys "

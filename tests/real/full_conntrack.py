@@ -7,7 +7,7 @@ import errno
 import itertools
 import socket
 
-from swarmd.linux.netlink import CREATE, NESTED, message, nft_socket, packed, refusals
+from swarmd.linux.networking.netlink import CREATE, NESTED, message, nft_socket, packed, refusals
 
 #: Of every entry, for `conntrack -D --mark`.
 MARK = 77

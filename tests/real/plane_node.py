@@ -17,7 +17,7 @@ from swarmd.errors import EngineError
 from swarmd.ingress import loop as mesh_loop
 from swarmd.ingress.loop import MeshLoop
 from swarmd.ingress.virtual_ips.loop import VipLoop
-from swarmd.linux.kernel import LinuxKernel
+from swarmd.linux.networking.kernel import LinuxKernel
 from swarmd.model.ids import NetworkID, TaskID
 from swarmd.model.networking.dataplane import DataPlane, LocalTask
 from swarmd.wire.task_networks import TaskNetworks

@@ -11,7 +11,7 @@ from swarmd.api import routes
 from swarmd.api.access.credentials import Credentials
 from swarmd.api.message import Request
 from swarmd.errors import ProgramError, SwarmError
-from swarmd.model.branch import describe_commit
+from swarmd.model.deployment.branch import describe_commit
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.ports.follower import FollowerResult
 from swarmd.stacks.branches import list_followed

@@ -14,11 +14,10 @@ from swarmd.api.access.images import image_grant, is_alias, may_be_id
 from swarmd.api.access.known_fields import unknown_fields
 from swarmd.api.access.ownership import Spec, known_stacks, stack_of, stack_of_name
 from swarmd.lib.memo import Memo
-from swarmd.model import container_options as options
-from swarmd.model import routes, settings
-from swarmd.model.capabilities import capabilities
-from swarmd.model.constraints import OF_ANOTHER, spread_keys, topology_terms
-from swarmd.model.dependencies import dependencies
+from swarmd.model import settings
+from swarmd.model.containers import container_options as options
+from swarmd.model.containers.capabilities import capabilities
+from swarmd.model.deployment.project import container_name
 from swarmd.model.names import (
     BUILT,
     NAMESPACE_LABEL,
@@ -30,7 +29,9 @@ from swarmd.model.names import (
 from swarmd.model.network import ENCRYPTED, MTU_OPTION, NetworkSpec
 from swarmd.model.networking.extensions import EXTENDS_LABEL
 from swarmd.model.payload import payload_references
-from swarmd.model.project import container_name
+from swarmd.model.routing import routes
+from swarmd.model.scheduling.constraints import OF_ANOTHER, spread_keys, topology_terms
+from swarmd.model.scheduling.dependencies import dependencies
 from swarmd.model.spec import (
     BindOptions,
     ContainerSpec,

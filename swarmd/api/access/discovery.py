@@ -34,7 +34,7 @@ from swarmd.errors import (
     NotPermittedError,
     UnavailableError,
 )
-from swarmd.model.container_options import options_of
+from swarmd.model.containers.container_options import options_of
 from swarmd.model.user import Caller, Rights, UserRole
 from swarmd.ports import Peer
 from swarmd.store.view import View

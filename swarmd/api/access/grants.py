@@ -10,7 +10,7 @@ from collections.abc import Iterable
 
 from swarmd.errors import BadRequestError
 from swarmd.lib.sites import is_host
-from swarmd.model.capabilities import capabilities
+from swarmd.model.containers.capabilities import capabilities
 
 BUILD, MANAGERS = "build", "managers"
 _PLAIN = (BUILD, "discover", "gpus", MANAGERS, "network-options", "privileged", "unconfined")

@@ -9,8 +9,8 @@ from msgspec.structs import replace
 
 from swarmd.api.access.admission import Need
 from swarmd.api.access.grants import MANAGERS
-from swarmd.model.constraints import parse
 from swarmd.model.node import Role
+from swarmd.model.scheduling.constraints import parse
 from swarmd.model.spec import Placement, ServiceSpec
 from swarmd.store.view import View
 

@@ -21,7 +21,7 @@ from swarmd.api.message import Response
 from swarmd.api.proxy.upstream import Upstream
 from swarmd.api.versions import agreed, split_version
 from swarmd.errors import BadRequestError, NotPermittedError, SwarmError
-from swarmd.model.task_api import SOCKET
+from swarmd.model.containers.task_api import SOCKET
 
 log = logging.getLogger(__name__)
 

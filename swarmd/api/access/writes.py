@@ -23,11 +23,11 @@ from swarmd.dispatcher.control.logins import login_for
 from swarmd.dispatcher.control.versions import last_good, list_failed_releases
 from swarmd.dispatcher.swarm_logins import repository_of
 from swarmd.errors import BadRequestError, NotPermittedError
-from swarmd.model.constraints import parse, placement_excess
 from swarmd.model.names import NAMESPACE_LABEL, registry_of
 from swarmd.model.network import Network
 from swarmd.model.node import Node, Role
 from swarmd.model.payload import Payload
+from swarmd.model.scheduling.constraints import parse, placement_excess
 from swarmd.model.service import Service, StoredSpec
 from swarmd.model.settings import BACKUP, home_service
 from swarmd.model.spec import (

@@ -8,7 +8,7 @@ from swarmd.api.writes.levels import check_level
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.features import DNS_CHALLENGE_LEVEL
 from swarmd.model.names import NAMESPACE_LABEL
-from swarmd.model.routes import ACME_DNS, ACME_DNS_RESOLVER, ACME_DNS_SECRET, ACME_EMAIL
+from swarmd.model.routing.routes import ACME_DNS, ACME_DNS_RESOLVER, ACME_DNS_SECRET, ACME_EMAIL
 from swarmd.model.settings import value
 from swarmd.ports import Crypto, Seconds
 from swarmd.ports.acme import AcmeError

@@ -29,18 +29,18 @@ from swarmd.dispatcher.control.slots import Cleanliness, SlotKey, key_of
 from swarmd.dispatcher.control.versions import canary_share, last_good, previous
 from swarmd.errors import InvalidArgumentError, NotPermittedError, UnclassifiedError
 from swarmd.lib.memo import Memo
-from swarmd.model.autoscale import policy_of, scaled
+from swarmd.model.containers.task_api import socket_warning
 from swarmd.model.features import DEPLOYMENTS_LEVEL
 from swarmd.model.names import NAMESPACE_LABEL, invented_name, short_image
-from swarmd.model.route_guards import describe_openings, list_guard_warnings
-from swarmd.model.routes import ROUTE, with_traefik
-from swarmd.model.schedule import is_scheduled, schedule_of
+from swarmd.model.routing.route_guards import describe_openings, list_guard_warnings
+from swarmd.model.routing.routes import ROUTE, with_traefik
+from swarmd.model.scheduling.autoscale import policy_of, scaled
+from swarmd.model.scheduling.schedule import is_scheduled, schedule_of
 from swarmd.model.service import Service, StoredSpec
 from swarmd.model.settings import autoscaled_hint
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.storage.volumes import SHARED_HOME
 from swarmd.model.task import TaskState
-from swarmd.model.task_api import socket_warning
 from swarmd.model.validation.pitfalls import pitfalls
 from swarmd.model.validation.spec_size import body_problem, size_problem
 from swarmd.model.validation.validate import check_service, normalised

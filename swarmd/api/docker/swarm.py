@@ -24,7 +24,7 @@ from swarmd.errors import (
 )
 from swarmd.model.cluster import ClusterSpec
 from swarmd.model.ids import id_of
-from swarmd.model.routes import ACME_DNS
+from swarmd.model.routing.routes import ACME_DNS
 from swarmd.model.settings import BACKUP_TO, FLOATING_ADDRESS
 from swarmd.volumes.messages import Departure
 from swarmd.wire.codec import decode

@@ -18,11 +18,11 @@ from swarmd.api.writes.handover_guards import check_idle, name_request
 from swarmd.api.writes.levels import check_level
 from swarmd.errors import BadRequestError, ConflictError, ErrorCode, NotFoundError
 from swarmd.model.cluster import HOUR
+from swarmd.model.deployment.stack import SavedPlan
 from swarmd.model.features import HANDOVER_LEVEL
 from swarmd.model.ids import NodeID, RequestID, id_from
 from swarmd.model.payload import KEY_BYTES, seal
 from swarmd.model.settings import home_service
-from swarmd.model.stack import SavedPlan
 from swarmd.model.storage.handover import Handover, Report, Site, Stage
 from swarmd.model.storage.take_over import Order
 from swarmd.model.storage.volumes import VOLUME_NAME

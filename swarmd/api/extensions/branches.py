@@ -16,8 +16,8 @@ from swarmd.api.read import read_json
 from swarmd.api.writes.levels import check_level
 from swarmd.errors import BadRequestError, ConflictError, NotFoundError
 from swarmd.lib.api_tokens import SECRET_BYTES
-from swarmd.model.branch import REF_PATTERN, BranchSpec, FollowedBranch
 from swarmd.model.cluster import HOUR
+from swarmd.model.deployment.branch import REF_PATTERN, BranchSpec, FollowedBranch
 from swarmd.model.features import BRANCHES_LEVEL
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.node import Role

@@ -11,7 +11,7 @@ from swarmd.api.extensions.volumes import VolumeHandlers
 from swarmd.api.message import Response
 from swarmd.api.read import read_json
 from swarmd.errors import ConflictError
-from swarmd.model.stack import Expiry
+from swarmd.model.deployment.stack import Expiry
 from swarmd.ports import Timestamp
 from swarmd.stacks.content import revisions
 from swarmd.stacks.expiring import is_suspended

@@ -10,7 +10,7 @@ from swarmd.errors import NotFoundError
 from swarmd.model.ids import NodeID
 from swarmd.model.networking.floating import FloatingPlan
 from swarmd.model.node import Availability
-from swarmd.model.routes import host_matches
+from swarmd.model.routing.routes import host_matches
 from swarmd.ports import Crypto, Timestamp
 from swarmd.routes.failures import DEFAULT_TAIL, MAX_TAIL, gather_failures
 from swarmd.routes.messages import ProxyReport

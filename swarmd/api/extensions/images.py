@@ -27,11 +27,11 @@ from swarmd.errors import (
 )
 from swarmd.images.fetch import Images
 from swarmd.images.on_nodes import PullRequest, select_nodes
+from swarmd.model.deployment.rollout import PullPolicy
 from swarmd.model.features import BUILT_IMAGES_LEVEL
 from swarmd.model.ids import ServiceID, Version
 from swarmd.model.names import BUILT, built_parts, built_prefix, is_image, registry_of
 from swarmd.model.node import Node
-from swarmd.model.rollout import PullPolicy
 from swarmd.model.service import Service
 from swarmd.model.user import Rights
 from swarmd.store.view import View

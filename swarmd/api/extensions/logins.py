@@ -21,8 +21,8 @@ from swarmd.errors import (
     PreconditionError,
     ProgramError,
 )
+from swarmd.model.containers.grants import allow_flags, is_program_name, program_grant
 from swarmd.model.features import LOGINS_LEVEL
-from swarmd.model.grants import allow_flags, is_program_name, program_grant
 from swarmd.model.ids import id_from
 from swarmd.model.login import Login
 from swarmd.model.node import Role

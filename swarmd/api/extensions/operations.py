@@ -33,9 +33,9 @@ from swarmd.errors import (
     SwarmError,
 )
 from swarmd.health.protection import list_protections
+from swarmd.model.deployment.project import is_compose
 from swarmd.model.features import ARCHIVES_LEVEL, DRAINS_LEVEL, OPERATIONS_LEVEL
 from swarmd.model.ids import id_from
-from swarmd.model.project import is_compose
 from swarmd.model.settings import home_label
 from swarmd.model.storage.failover import Failover
 from swarmd.model.storage.loss import Loss

@@ -20,11 +20,11 @@ from swarmd.api.read import read_json
 from swarmd.api.writes.levels import check_level
 from swarmd.engine.version import ApiVersion
 from swarmd.errors import BadRequestError, ConflictError, NotFoundError
+from swarmd.model.deployment.stack import AtomicState, SavedPlan, StackFile
 from swarmd.model.features import STACKS_LEVEL
 from swarmd.model.ids import id_from
 from swarmd.model.payload import KEY_BYTES, NONCE, seal
 from swarmd.model.spec import SECOND
-from swarmd.model.stack import AtomicState, SavedPlan, StackFile
 from swarmd.model.user import Caller
 from swarmd.ports import Crypto, Timestamp
 from swarmd.stacks.basis import Basis, basis_of, changed_since

@@ -13,8 +13,8 @@ import msgspec
 from swarmd.api import respond
 from swarmd.api.access.ownership import scoped
 from swarmd.api.message import Handler, Request, Response
-from swarmd.model.autoscale import policy_of
 from swarmd.model.ids import NodeID, ServiceID
+from swarmd.model.scheduling.autoscale import policy_of
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.usage import STEP_S, Current, Series
 from swarmd.ports.proxy import ANSWER_TIMES_MS

@@ -13,9 +13,9 @@ from swarmd.api.proxy.network_names import KnownNetworks
 from swarmd.api.proxy.upstream import Upstream
 from swarmd.api.read import filters_text, parse_filters
 from swarmd.errors import ConflictError, SwarmError
+from swarmd.model.deployment.project import is_compose
 from swarmd.model.labels import TASK_ID_LABEL
 from swarmd.model.names import NAMESPACE_LABEL
-from swarmd.model.project import is_compose
 from swarmd.model.storage.writers import COMPOSE_PROJECT_LABEL
 from swarmd.store.view import View
 

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 from swarmd.api.access.ownership import stack_of
 from swarmd.errors import PreconditionError
-from swarmd.model.autoscale import policy_of
+from swarmd.model.scheduling.autoscale import policy_of
 from swarmd.model.settings import is_sticky
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.storage.databases import find_database_volumes

@@ -6,9 +6,9 @@ from msgspec.structs import replace
 
 from swarmd.api.message import Request
 from swarmd.errors import InvalidArgumentError
-from swarmd.model.project import is_compose
-from swarmd.model.route_guards import describe_openings
-from swarmd.model.routes import with_traefik
+from swarmd.model.deployment.project import is_compose
+from swarmd.model.routing.route_guards import describe_openings
+from swarmd.model.routing.routes import with_traefik
 from swarmd.model.service import Service
 from swarmd.model.settings import describe_kept_settings
 from swarmd.model.spec import ServiceSpec

@@ -15,9 +15,9 @@ from swarmd.api.writes.rollback import RollbackDecision
 from swarmd.dispatcher.control.monitor import find_pending_check
 from swarmd.dispatcher.control.rollback import HOW_TO_KEEP
 from swarmd.errors import ConflictError
+from swarmd.model.deployment.stack import Atomic, AtomicState, StackRevision
 from swarmd.model.ids import RequestID, id_from
 from swarmd.model.spec import SECOND
-from swarmd.model.stack import Atomic, AtomicState, StackRevision
 from swarmd.ports import Timestamp
 from swarmd.stacks.content import (
     AUTOMATIC_ROLLBACK,

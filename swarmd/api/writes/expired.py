@@ -9,11 +9,11 @@ from swarmd.api.access.ownership import stack_of, stack_of_name
 from swarmd.api.writes import network, payload, service
 from swarmd.api.writes.transaction import Transaction
 from swarmd.errors import InvalidArgumentError, PreconditionError
+from swarmd.model.deployment.stack import Expiry
 from swarmd.model.ids import NodeID
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.node import NodeState
 from swarmd.model.settings import home_service
-from swarmd.model.stack import Expiry
 from swarmd.model.storage.folders import STORE_SUFFIX, is_store
 from swarmd.model.storage.operation import KEPT_SUFFIX, Action
 from swarmd.model.storage.volumes import OLD_COPY

@@ -52,7 +52,7 @@ from swarmd.model.network import (
 from swarmd.model.networking.devices import NETWORK_LABEL
 from swarmd.model.networking.extensions import EXTENDS_LABEL, read_extended
 from swarmd.model.node import NodeState
-from swarmd.model.routes import is_in_mesh
+from swarmd.model.routing.routes import is_in_mesh
 from swarmd.model.settings import encrypts_data
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, Delete, Kind, PutContainer, PutNetwork, level_of

@@ -29,12 +29,12 @@ from swarmd.dispatcher.scheduler.quota import (
     unlimited,
 )
 from swarmd.errors import BadRequestError, ConflictError
-from swarmd.model.autoscale import policy_of
 from swarmd.model.cluster import Quota
 from swarmd.model.features import QUOTAS_LEVEL
 from swarmd.model.names import find_scope_problem, match_stack
 from swarmd.model.sameness import is_same_work
-from swarmd.model.schedule import overlaps_runs
+from swarmd.model.scheduling.autoscale import policy_of
+from swarmd.model.scheduling.schedule import overlaps_runs
 from swarmd.model.service import Service
 from swarmd.model.spec import ResourceRequirements, ServiceSpec
 from swarmd.ports import Timestamp

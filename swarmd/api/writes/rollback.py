@@ -24,7 +24,8 @@ from swarmd.dispatcher.control.revisions import outdated
 from swarmd.dispatcher.control.versions import find_data_owner, last_good, missing, with_image_of
 from swarmd.dispatcher.scheduler.stateful import describe_wrong_home
 from swarmd.errors import ConflictError, InvalidArgumentError, PreconditionError, SwarmError
-from swarmd.model.autoscale import policy_of
+from swarmd.model.deployment.project import is_compose
+from swarmd.model.deployment.stack import StackObject, StackRevision
 from swarmd.model.features import CANARY_LEVEL, PROJECTS_LEVEL
 from swarmd.model.ids import RequestID, id_from
 from swarmd.model.names import NAMESPACE_LABEL, registry_of
@@ -35,15 +36,14 @@ from swarmd.model.payload import (
     payload_references,
     with_ids,
 )
-from swarmd.model.project import is_compose
-from swarmd.model.route_guards import describe_openings
-from swarmd.model.routes import with_traefik
+from swarmd.model.routing.route_guards import describe_openings
+from swarmd.model.routing.routes import with_traefik
 from swarmd.model.sameness import is_same_work
-from swarmd.model.schedule import is_scheduled
+from swarmd.model.scheduling.autoscale import policy_of
+from swarmd.model.scheduling.schedule import is_scheduled
 from swarmd.model.service import Order, Service, StoredSpec
 from swarmd.model.settings import CANARY, describe_kept_settings, is_sticky
 from swarmd.model.spec import ServiceSpec
-from swarmd.model.stack import StackObject, StackRevision
 from swarmd.model.storage.homes import describe_lost_protection
 from swarmd.model.storage.migration import explain_empty_start
 from swarmd.ports import Timestamp

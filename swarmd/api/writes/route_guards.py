@@ -2,7 +2,7 @@
 
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.printable import quote_word
-from swarmd.model.route_guards import (
+from swarmd.model.routing.route_guards import (
     describe_dropped_guard,
     describe_ineffective_guards,
     list_dropped_guards,

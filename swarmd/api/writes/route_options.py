@@ -4,8 +4,9 @@ from collections.abc import Mapping
 
 from swarmd.api.writes.levels import check_level, check_nodes
 from swarmd.errors import InvalidArgumentError
-from swarmd.model import routes, settings
+from swarmd.model import settings
 from swarmd.model.features import ROUTE_OPTIONS_LEVEL
+from swarmd.model.routing import routes
 from swarmd.store.view import View
 
 #: Label → the label without which it does nothing.

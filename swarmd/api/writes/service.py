@@ -37,9 +37,7 @@ from swarmd.errors import (
     UnclassifiedError,
     UnsupportedError,
 )
-from swarmd.model.autoscale import policy_of, read_policy
-from swarmd.model.constraints import parse
-from swarmd.model.container_options import NO_OPTIONS, ContainerOptions, options_of
+from swarmd.model.containers.container_options import NO_OPTIONS, ContainerOptions, options_of
 from swarmd.model.features import (
     CANARY_LEVEL,
     CONTAINER_OPTIONS_LEVEL,
@@ -63,9 +61,11 @@ from swarmd.model.ids import RequestID, ServiceID, Version, id_from
 from swarmd.model.names import invented_name, registry_of
 from swarmd.model.networking.segments import clear_text_problem
 from swarmd.model.payload import payload_ids
-from swarmd.model.routes import is_in_mesh, routes_of, with_traefik
+from swarmd.model.routing.routes import is_in_mesh, routes_of, with_traefik
 from swarmd.model.sameness import is_equivalent, is_same_work
-from swarmd.model.schedule import overlaps_runs
+from swarmd.model.scheduling.autoscale import policy_of, read_policy
+from swarmd.model.scheduling.constraints import parse
+from swarmd.model.scheduling.schedule import overlaps_runs
 from swarmd.model.service import Service, StoredSpec
 from swarmd.model.settings import CANARY, PREFER, PRUNE_IMAGES, PUBLISH_ON, STRATEGY, turned_on
 from swarmd.model.spec import NetworkAttachmentConfig, PortConfig, ServiceSpec

@@ -1,6 +1,6 @@
 """The secrets that the swarm's own settings name."""
 
-from swarmd.model.routes import ACME_BINDING, ACME_CA, ACME_DNS, ACME_DNS_SECRET, ACME_EMAIL
+from swarmd.model.routing.routes import ACME_BINDING, ACME_CA, ACME_DNS, ACME_DNS_SECRET, ACME_EMAIL
 from swarmd.model.settings import API_CERTIFICATE, API_LISTEN, BACKUP_SECRET, BACKUP_TO
 from swarmd.stacks.branches import list_followed
 from swarmd.store.view import View

@@ -6,7 +6,7 @@ from swarmd.api.writes import service as decide_service
 from swarmd.api.writes.levels import check_level
 from swarmd.errors import PreconditionError, SwarmError
 from swarmd.model.features import ROUTES_LEVEL
-from swarmd.model.routes import reads_traefik, with_traefik
+from swarmd.model.routing.routes import reads_traefik, with_traefik
 from swarmd.ports import Timestamp
 from swarmd.stacks.content import forked
 from swarmd.store.entry import Change, PutCluster

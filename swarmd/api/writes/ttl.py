@@ -12,11 +12,11 @@ from swarmd.api.writes.expired import Inventory, is_stack_volume, list_data_labe
 from swarmd.api.writes.levels import check_level
 from swarmd.errors import BadRequestError, ConflictError
 from swarmd.lib.golang import lifetime_text
+from swarmd.model.deployment.stack import Expiry
 from swarmd.model.features import DISK_LEVEL, PREVIEWS_LEVEL
 from swarmd.model.names import dns_name_problem
 from swarmd.model.node import Node
 from swarmd.model.spec import SECOND
-from swarmd.model.stack import Expiry
 from swarmd.ports import Timestamp
 from swarmd.stacks.branches import list_followed
 from swarmd.stacks.content import everything

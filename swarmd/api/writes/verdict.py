@@ -12,7 +12,7 @@ from swarmd.dispatcher.control.slots import Cleanliness
 from swarmd.dispatcher.control.step import update_config
 from swarmd.dispatcher.control.versions import canary_share, canary_shares
 from swarmd.model.features import ANSWER_CHECK_LEVEL
-from swarmd.model.routes import CANARY_VERDICT
+from swarmd.model.routing.routes import CANARY_VERDICT
 from swarmd.model.service import (
     AnswerCheck,
     Awaited,

@@ -8,7 +8,7 @@ from swarmd.cli.command import switch
 from swarmd.deploy.sources import DeployedProject
 from swarmd.errors import PreconditionError
 from swarmd.lib.printable import one_line
-from swarmd.model.project import Source
+from swarmd.model.deployment.project import Source
 
 replace_flag = switch(
     "--replace",

@@ -31,7 +31,7 @@ from swarmd.deploy.revision import Deployment
 from swarmd.deploy.up import addresses
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.printable import in_lines, one_line
-from swarmd.model.rollout import PullPolicy
+from swarmd.model.deployment.rollout import PullPolicy
 
 _ESCAPED = Messages(
     progress=lambda line: PRINTED.progress(in_lines(line)),

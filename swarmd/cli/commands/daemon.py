@@ -8,7 +8,7 @@ import click
 from swarmd.cli.command import Parsed, Session, command, repeated, switch
 from swarmd.cli.flags import parse
 from swarmd.errors import InvalidArgumentError
-from swarmd.model.grants import parse_grant
+from swarmd.model.containers.grants import parse_grant
 
 _LEVELS = ("debug", "info", "warning", "error")
 _FORMATS = ("text", "json")

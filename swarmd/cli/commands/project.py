@@ -24,7 +24,7 @@ from swarmd.cli.plan.project import ProjectPrinter, verbose_flag
 from swarmd.cli.registry import auth_header
 from swarmd.client.http import Client, Json
 from swarmd.client.polling import Deadline, retry
-from swarmd.compose.relations import name_in
+from swarmd.compose.dialects.relations import name_in
 from swarmd.deploy.commit import repeat_while_outdated
 from swarmd.deploy.down import (
     check_may_remove,
@@ -52,8 +52,8 @@ from swarmd.deploy.wording import FileNames
 from swarmd.errors import InvalidArgumentError, SwarmError
 from swarmd.lib.golang import nanoseconds
 from swarmd.lib.printable import in_lines, one_line
-from swarmd.model.project import Source
-from swarmd.model.rollout import PullPolicy
+from swarmd.model.deployment.project import Source
+from swarmd.model.deployment.rollout import PullPolicy
 
 
 def _project(flags: Mapping[str, Any], *, needs_files: bool = True) -> Project:

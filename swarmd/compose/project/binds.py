@@ -16,6 +16,7 @@ import msgspec
 from swarmd.compose import api
 from swarmd.compose.convert import StackSpecs
 from swarmd.compose.data_notes import pins
+from swarmd.compose.dialects.relations import name_in
 from swarmd.compose.load import Loaded
 from swarmd.compose.project.data import Group, Swarm
 from swarmd.compose.project.mounts import (
@@ -28,7 +29,6 @@ from swarmd.compose.project.mounts import (
     read_bound_paths,
 )
 from swarmd.compose.project.take_over import Origin
-from swarmd.compose.relations import name_in
 from swarmd.errors import PreconditionError
 from swarmd.lib.printable import quote_word
 from swarmd.model.storage.writers import is_within

@@ -17,7 +17,7 @@ from swarmd.compose.data_notes import pins
 from swarmd.compose.errors import ComposeError
 from swarmd.compose.project.protection import link_protected
 from swarmd.errors import ErrorCode
-from swarmd.model.container_options import PARTNER_LABELS
+from swarmd.model.containers.container_options import PARTNER_LABELS
 from swarmd.model.features import ROLLOUT_LEVEL
 from swarmd.model.settings import (
     BACKUP,

@@ -6,13 +6,13 @@ The manual's table is in docs/guide/move-in.md.  One-shots, builds and uploads h
 from collections.abc import Iterator, Mapping
 
 from swarmd.compose import api, model
+from swarmd.compose.dialects.relations import name_in
 from swarmd.compose.load import Loaded
 from swarmd.compose.notes import Remark, Risk
 from swarmd.compose.project.mounts import DATA_DIRECTORY, UNNAMED
-from swarmd.compose.relations import name_in
-from swarmd.model.project import COMPOSE
-from swarmd.model.routes import ROUTE, option
-from swarmd.model.task_api import is_engine_socket
+from swarmd.model.containers.task_api import is_engine_socket
+from swarmd.model.deployment.project import COMPOSE
+from swarmd.model.routing.routes import ROUTE, option
 
 _EDITS = "edits of mounted files arrive only with `up`"
 _WRITES = "writes to mounted folders stay in their volumes"

@@ -9,9 +9,9 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from swarmd.compose import api, model
+from swarmd.compose.dialects.relations import name_in
 from swarmd.compose.load import Loaded
 from swarmd.compose.payloads import SECTIONS
-from swarmd.compose.relations import name_in
 from swarmd.model.storage.folders import FINDER_FILE
 from swarmd.model.storage.writers import is_within
 

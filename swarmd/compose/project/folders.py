@@ -12,6 +12,7 @@ from dataclasses import replace
 
 from swarmd.compose import api, model
 from swarmd.compose.containers import volume_name
+from swarmd.compose.dialects.relations import name_in
 from swarmd.compose.load import Loaded
 from swarmd.compose.project.data import Swarm
 from swarmd.compose.project.mounts import (
@@ -25,7 +26,6 @@ from swarmd.compose.project.mounts import (
     name_data_directory,
     show_path,
 )
-from swarmd.compose.relations import name_in
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.settings import CANARY, MOVE_AFTER, STICKY, is_autoscaled, move_after
 from swarmd.model.storage.folders import (

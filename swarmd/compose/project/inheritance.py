@@ -10,11 +10,11 @@ from dataclasses import replace
 
 from swarmd.compose import api, model
 from swarmd.compose.convert import IMAGE_LABEL
+from swarmd.compose.dialects.relations import name_in
 from swarmd.compose.load import Loaded
 from swarmd.compose.project.data import Swarm
 from swarmd.compose.project.take_over import Origin
-from swarmd.compose.relations import name_in
-from swarmd.model.project import TAKEN_FROM_LABEL
+from swarmd.model.deployment.project import TAKEN_FROM_LABEL
 from swarmd.model.settings import PREFER, SHARE_IMAGE
 
 #: This is no setting: only the command line reads it.

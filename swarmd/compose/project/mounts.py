@@ -17,16 +17,16 @@ from dataclasses import dataclass, field, replace
 from typing import NamedTuple, cast
 
 from swarmd.compose import model
-from swarmd.compose.document import Place
 from swarmd.compose.load import Loaded
 from swarmd.compose.notes import Remark, Severity
-from swarmd.compose.paths import absolute
 from swarmd.compose.payloads import SECTIONS, Kind
+from swarmd.compose.reading.document import Place
+from swarmd.compose.reading.paths import absolute
 from swarmd.compose.unstartable import check_startable
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.golang import size_text
+from swarmd.model.deployment.project import COMPOSE
 from swarmd.model.limits import PAYLOAD_BYTES
-from swarmd.model.project import COMPOSE
 from swarmd.model.storage import folders as folder_names
 from swarmd.model.storage import volumes
 from swarmd.model.storage.folders import PLACEHOLDERS

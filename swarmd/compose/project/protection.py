@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from swarmd.compose import api
 from swarmd.compose.convert import StackSpecs
-from swarmd.model.container_options import NETWORK_OF, RUNTIME
+from swarmd.model.containers.container_options import NETWORK_OF, RUNTIME
 from swarmd.model.storage.protection import Protection, add_protection, has_own_settings
 from swarmd.model.storage.volumes import SHARED_HOME, volumes
 

@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 
 from swarmd.compose import api
-from swarmd.model.routes import ALLOW, AUTH, FORWARD_AUTH, ROUTE
+from swarmd.model.routing.routes import ALLOW, AUTH, FORWARD_AUTH, ROUTE
 from swarmd.model.settings import BACKUP
 from swarmd.model.storage.folders import is_store
 from swarmd.model.storage.volumes import (

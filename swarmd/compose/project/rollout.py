@@ -6,8 +6,8 @@ from dataclasses import replace
 from swarmd.compose import api
 from swarmd.compose.convert import StackSpecs
 from swarmd.compose.notes import Remark
-from swarmd.model.container_options import NETWORK_OF, READY
-from swarmd.model.rollout import (
+from swarmd.model.containers.container_options import NETWORK_OF, READY
+from swarmd.model.deployment.rollout import (
     ANSWER_CHECK,
     AUTO_ROLLBACK,
     HEALTH_WAIT,
@@ -16,7 +16,7 @@ from swarmd.model.rollout import (
     CheckMode,
     PullPolicy,
 )
-from swarmd.model.routes import ROUTE
+from swarmd.model.routing.routes import ROUTE
 from swarmd.model.settings import ONE_SHOT, PRE_PULL
 
 _PRE_PULL_TIMEOUT, _PORT_TIMEOUT = "30m", "1m"

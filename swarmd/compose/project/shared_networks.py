@@ -12,12 +12,12 @@ from typing import NamedTuple
 from swarmd.compose import api
 from swarmd.compose.convert import StackSpecs
 from swarmd.compose.data_notes import pins
+from swarmd.compose.dialects.relations import name_in
 from swarmd.compose.load import Loaded
 from swarmd.compose.networks import used_networks
 from swarmd.compose.project.data import Swarm
 from swarmd.compose.project.take_over import Origin
 from swarmd.compose.project.tasks import is_discovered, mounts_socket
-from swarmd.compose.relations import name_in
 from swarmd.lib.printable import one_line
 from swarmd.model.names import dns_name_problem
 from swarmd.model.networking.extensions import EXTENDS_LABEL, HostBridge, read_extended

@@ -13,11 +13,11 @@ from msgspec import structs
 from swarmd.compose import api, model
 from swarmd.compose.containers import volume_name
 from swarmd.compose.data_notes import pins
+from swarmd.compose.dialects.relations import name_in
 from swarmd.compose.load import Loaded
 from swarmd.compose.project.data import Swarm
 from swarmd.compose.project.folders import SUBPATH_ENGINE
 from swarmd.compose.project.mounts import find_uses, name_anonymous_volume, name_data_directory
-from swarmd.compose.relations import name_in
 from swarmd.errors import PreconditionError
 from swarmd.lib.printable import one_line
 from swarmd.model.features import HANDOVER_LEVEL

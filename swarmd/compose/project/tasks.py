@@ -9,17 +9,17 @@ from typing import Final
 from swarmd.compose import api, model
 from swarmd.compose.containers import volume_name
 from swarmd.compose.data_notes import pins
+from swarmd.compose.dialects.relations import name_in
 from swarmd.compose.load import Loaded
 from swarmd.compose.project.data import Group, Swarm
 from swarmd.compose.project.mounts import DATA_DIRECTORY, UNNAMED
-from swarmd.compose.relations import name_in
 from swarmd.compose.selection import chosen
 from swarmd.errors import InvalidArgumentError, PreconditionError
-from swarmd.model.project import COMPOSE, START_DEADLINE
-from swarmd.model.rollout import HEALTH_WAIT
+from swarmd.model.containers.task_api import is_engine_socket
+from swarmd.model.deployment.project import COMPOSE, START_DEADLINE
+from swarmd.model.deployment.rollout import HEALTH_WAIT
 from swarmd.model.settings import autoscaled_hint, is_autoscaled
 from swarmd.model.storage.operation import INCOMING_INFIX, KEPT_SUFFIX
-from swarmd.model.task_api import is_engine_socket
 
 #: Remembers `--node` for the next `up`.  It is no setting: only the command line reads it.
 _NODE_LABEL = "io.swarmd.project.node"

@@ -9,7 +9,7 @@ import contextlib
 import socket
 
 from swarmd.dataplane.dns.packets import ARE_YOU_THERE
-from swarmd.linux.overlay_sockets import overlay_socket
+from swarmd.linux.networking.overlay_sockets import overlay_socket
 from swarmd.model.networking.devices import RESOLVER_PORT
 from swarmd.ports import Seconds
 

@@ -15,8 +15,8 @@ from swarmd.dataplane.overlay.observed import Observed
 from swarmd.dataplane.overlay.subnet_conflicts import clash
 from swarmd.lib.bell import Bell, Broadcast
 from swarmd.lib.repairs import Pace
-from swarmd.linux.ruleset import Chain, Table, hook
-from swarmd.linux.table_writer import TableWriter
+from swarmd.linux.firewall.ruleset import Chain, Table, hook
+from swarmd.linux.firewall.table_writer import TableWriter
 from swarmd.model.ids import TaskID
 from swarmd.model.network import Segment, segment_index
 from swarmd.model.networking.dataplane import DataPlane, LocalTask, PlaneNetwork

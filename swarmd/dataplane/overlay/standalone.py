@@ -6,7 +6,7 @@ across restarts.
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
-from swarmd.linux.ruleset import Chain, Set, Table, hook
+from swarmd.linux.firewall.ruleset import Chain, Set, Table, hook
 from swarmd.model.ids import NetworkID, ServiceID, TaskID
 from swarmd.model.networking.dataplane import NO_TASK, DataPlane, LocalTask
 from swarmd.model.networking.devices import VXLAN_PREFIX, mac_of

@@ -16,8 +16,8 @@ from swarmd.dataplane.overlay.observed import way_mtu
 from swarmd.dataplane.overlay.tunnel_peers import Peers
 from swarmd.defaults import TUNNEL_PORT
 from swarmd.linux.background import STOPS_LAST, apart
-from swarmd.linux.ruleset import Chain, Table, hook, removal
-from swarmd.linux.table_writer import TableWriter
+from swarmd.linux.firewall.ruleset import Chain, Table, hook, removal
+from swarmd.linux.firewall.table_writer import TableWriter
 from swarmd.model.networking.dataplane import DataPlane, PlaneNetwork, PlaneNode
 from swarmd.model.networking.devices import TUNNEL, TUNNEL_PREFIX, tunnel_address
 from swarmd.ports import Kernel, Link

@@ -3,11 +3,11 @@
 import msgspec
 
 from swarmd import compose
+from swarmd.compose.dialects.relations import name_in
 from swarmd.compose.project import binds
 from swarmd.compose.project.data import Swarm
 from swarmd.compose.project.mounts import check_bound_paths
 from swarmd.compose.project.take_over import Origin
-from swarmd.compose.relations import name_in
 from swarmd.deploy.planner.facts import Facts
 from swarmd.model.storage.take_over import Installation
 

@@ -7,8 +7,8 @@ from typing import cast
 from swarmd import compose
 from swarmd.compose import api, model
 from swarmd.compose.convert import IMAGE_LABEL
-from swarmd.compose.document import Json
-from swarmd.compose.relations import name_in
+from swarmd.compose.dialects.relations import name_in
+from swarmd.compose.reading.document import Json
 from swarmd.deploy.ship.steps import with_images
 from swarmd.model.names import BUILT
 

@@ -7,14 +7,14 @@ from dataclasses import replace
 import msgspec
 
 from swarmd import compose
+from swarmd.compose.dialects.relations import name_in
 from swarmd.compose.project.data import Swarm
 from swarmd.compose.project.take_over import Origin
-from swarmd.compose.relations import name_in
 from swarmd.deploy import answers
 from swarmd.deploy.planner.facts import Facts
 from swarmd.errors import ErrorCode, PreconditionError
 from swarmd.lib.printable import one_line
-from swarmd.model.project import TAKEN_FROM_LABEL
+from swarmd.model.deployment.project import TAKEN_FROM_LABEL
 from swarmd.model.storage.take_over import Installation, Phase
 from swarmd.model.storage.volumes import old_copy_label
 

@@ -7,6 +7,7 @@ from pathlib import Path
 
 from swarmd import compose
 from swarmd.compose.convert import IMAGE_LABEL
+from swarmd.compose.dialects.relations import awaited, name_in
 from swarmd.compose.notes import Remark
 from swarmd.compose.project.data import Group, Swarm, groups, tied
 from swarmd.compose.project.finder_files import keep_finder_files
@@ -22,7 +23,6 @@ from swarmd.compose.project.mounts import (
 )
 from swarmd.compose.project.private_files import convert_private_configs
 from swarmd.compose.project.protection import keep_protection
-from swarmd.compose.relations import awaited, name_in
 from swarmd.compose.selection import only
 from swarmd.deploy.project import Project, confine, read_payload
 from swarmd.deploy.ship.platforms import architecture_of, node_platforms

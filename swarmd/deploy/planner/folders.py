@@ -10,11 +10,11 @@ import msgspec
 
 from swarmd import compose
 from swarmd.compose import api
+from swarmd.compose.dialects.relations import name_in
 from swarmd.compose.project.data import Group
 from swarmd.compose.project.folders import find_owner, mount_versions
 from swarmd.compose.project.mounts import Folder
 from swarmd.compose.project.versions import Scan, Update, plan_adoption, plan_update
-from swarmd.compose.relations import name_in
 from swarmd.deploy.folder_scans import scan_folder
 from swarmd.deploy.planner.data import DataPlan
 from swarmd.deploy.planner.facts import Facts

@@ -11,6 +11,7 @@ from dataclasses import replace
 from swarmd import compose
 from swarmd.compose import api
 from swarmd.compose.convert import IMAGE_LABEL
+from swarmd.compose.dialects.relations import name_in
 from swarmd.compose.notes import Remark, Risk, indent
 from swarmd.compose.project import adoption
 from swarmd.compose.project.data import Swarm, groups
@@ -21,7 +22,6 @@ from swarmd.compose.project.image_volumes import (
     make_source,
     plan_names,
 )
-from swarmd.compose.relations import name_in
 from swarmd.deploy import answers
 from swarmd.deploy.messages import Messages
 from swarmd.deploy.planner.data import DataPlan
@@ -30,9 +30,9 @@ from swarmd.deploy.planner.tasks import TaskPlan
 from swarmd.errors import ErrorCode, PreconditionError
 from swarmd.legacy.hook import keep_old_names
 from swarmd.lib.printable import one_line
+from swarmd.model.deployment.project import COMPOSE, read_adopted_paths
 from swarmd.model.features import IMAGE_VOLUMES_LEVEL
 from swarmd.model.names import BUILT, is_image, tagged_image
-from swarmd.model.project import COMPOSE, read_adopted_paths
 from swarmd.model.settings import home_label, home_service, is_sticky
 from swarmd.model.storage.operation import INCOMING_INFIX, KEPT_SUFFIX
 from swarmd.model.storage.undeclared import UNDECLARED_DATA, has_undeclared_data

@@ -9,16 +9,16 @@ from collections.abc import Iterator, Mapping, Sequence
 from swarmd import compose
 from swarmd.compose import api
 from swarmd.compose.convert import IMAGE_LABEL
-from swarmd.compose.relations import name_in
+from swarmd.compose.dialects.relations import name_in
 from swarmd.deploy.answers import NodeImage
 from swarmd.deploy.planner.data import DataPlan
 from swarmd.deploy.planner.facts import Facts
 from swarmd.errors import PreconditionError
 from swarmd.legacy.hook import keep_old_names
 from swarmd.lib.printable import one_line
+from swarmd.model.deployment.project import TAKEN_FROM_LABEL
+from swarmd.model.deployment.rollout import PullPolicy
 from swarmd.model.names import BUILT, is_mutable, tagged_image
-from swarmd.model.project import TAKEN_FROM_LABEL
-from swarmd.model.rollout import PullPolicy
 from swarmd.model.settings import prune_threshold, shares_image, updates_image
 
 

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field, replace
 
 from swarmd import compose
 from swarmd.compose import api
+from swarmd.compose.dialects.relations import name_in
 from swarmd.compose.fixed_options import check_volume_options
 from swarmd.compose.notes import Remark, Severity
 from swarmd.compose.project.backups import describe_backup_stops
@@ -24,7 +25,6 @@ from swarmd.compose.project.risks import (
 from swarmd.compose.project.shared_networks import SharedNetworks, plan_shared_networks
 from swarmd.compose.project.tasks import check_data_nodes, choose_proxy_node
 from swarmd.compose.project.versions import name_checkout
-from swarmd.compose.relations import name_in
 from swarmd.compose.selection import chosen, only
 from swarmd.deploy.messages import SILENT, record_warnings
 from swarmd.deploy.planner._binds import plan_binds
@@ -44,10 +44,10 @@ from swarmd.deploy.project import Project
 from swarmd.deploy.request import Request
 from swarmd.deploy.sources import DeployedProject
 from swarmd.errors import PreconditionError
+from swarmd.model.deployment.project import Source
+from swarmd.model.deployment.rollout import PullPolicy
 from swarmd.model.names import NOT_BUILT, registry_of
-from swarmd.model.project import Source
-from swarmd.model.rollout import PullPolicy
-from swarmd.model.routes import ROUTE
+from swarmd.model.routing.routes import ROUTE
 from swarmd.model.settings import describe_kept_settings
 from swarmd.model.storage.volumes import SHARED_HOME
 

@@ -9,7 +9,7 @@ from swarmd.deploy.planner.data import DataPlan
 from swarmd.deploy.planner.facts import Facts
 from swarmd.deploy.planner.images import ImagePlanner, read_policies
 from swarmd.legacy.hook import keep_old_names
-from swarmd.model.rollout import PullPolicy
+from swarmd.model.deployment.rollout import PullPolicy
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

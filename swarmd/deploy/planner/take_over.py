@@ -10,10 +10,10 @@ from msgspec import structs
 from swarmd import compose
 from swarmd.compose import api
 from swarmd.compose.convert import IMAGE_LABEL
+from swarmd.compose.dialects.relations import name_in
 from swarmd.compose.notes import Remark
 from swarmd.compose.project.data import Swarm
 from swarmd.compose.project.take_over import Origin, Use, has_handovers
-from swarmd.compose.relations import name_in
 from swarmd.compose.selection import chosen
 from swarmd.deploy.planner._builds import replace_builds
 from swarmd.deploy.planner.data import DataPlan
@@ -21,8 +21,8 @@ from swarmd.deploy.planner.facts import Facts
 from swarmd.errors import PreconditionError
 from swarmd.lib.golang import size_text
 from swarmd.lib.printable import one_line
+from swarmd.model.deployment.project import TAKEN_FROM_LABEL
 from swarmd.model.names import familiar_image, short_image
-from swarmd.model.project import TAKEN_FROM_LABEL
 from swarmd.model.settings import home_label
 from swarmd.model.storage.folders import FINDER_FILE
 from swarmd.model.storage.take_over import Copy, Order, Phase

@@ -5,15 +5,15 @@ from dataclasses import dataclass
 
 from swarmd import compose
 from swarmd.compose import api
+from swarmd.compose.dialects.relations import name_in
 from swarmd.compose.notes import Remark
 from swarmd.compose.project import tasks as project_tasks
 from swarmd.compose.project.data import Swarm
-from swarmd.compose.relations import name_in
 from swarmd.deploy import answers
 from swarmd.deploy.planner.facts import Facts
 from swarmd.legacy.hook import keep_old_names
+from swarmd.model.deployment.project import COMPOSE, START_DEADLINE
 from swarmd.model.features import COMPOSE_LEVEL
-from swarmd.model.project import COMPOSE, START_DEADLINE
 from swarmd.model.settings import ONE_SHOT
 
 

@@ -8,9 +8,10 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any, cast
 
-from swarmd.compose import Loaded, shapes
-from swarmd.compose.document import Json, Place
-from swarmd.compose.paths import absolute
+from swarmd.compose import Loaded
+from swarmd.compose.format import shapes
+from swarmd.compose.reading.document import Json, Place
+from swarmd.compose.reading.paths import absolute
 from swarmd.deploy.ship.platforms import chosen
 
 #: A context that is not a folder: a URL, a repository of git, an image.

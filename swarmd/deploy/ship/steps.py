@@ -15,8 +15,8 @@ from swarmd.client.background import run_in_background
 from swarmd.client.http import Client, Json, path
 from swarmd.client.progress import report_progress
 from swarmd.compose import Loaded, api
+from swarmd.compose.dialects.relations import in_start_order
 from swarmd.compose.model import Model
-from swarmd.compose.relations import in_start_order
 from swarmd.deploy.ship import tags
 from swarmd.deploy.ship._streaming import has_digest_names, stream_archive
 from swarmd.deploy.ship.archives import config_of, write_archive, write_layers

@@ -28,7 +28,7 @@ from swarmd.model.network import VNIS, IPAMConfig, Network
 from swarmd.model.networking.extensions import read_extended
 from swarmd.model.node import Node, NodeAddress
 from swarmd.model.reason import Cause, Reason
-from swarmd.model.routes import is_in_mesh
+from swarmd.model.routing.routes import is_in_mesh
 from swarmd.model.service import Service, VirtualIP
 from swarmd.model.spec import PortConfig, ServiceSpec
 from swarmd.model.task import Attachment, Task, TaskState, TaskStatus

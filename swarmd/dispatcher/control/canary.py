@@ -17,7 +17,7 @@ from swarmd.dispatcher.control.step import NOTHING, Portion, Step
 from swarmd.dispatcher.control.versions import canary_count, canary_shares
 from swarmd.lib.golang import duration_text
 from swarmd.model.reason import Cause, Reason
-from swarmd.model.routes import CANARY_VERDICT
+from swarmd.model.routing.routes import CANARY_VERDICT
 from swarmd.model.service import Awaited, Service, UpdateStatus
 from swarmd.model.settings import value
 from swarmd.model.task import Task, TaskState

@@ -3,8 +3,8 @@
 from collections.abc import Iterable
 
 from swarmd.dispatcher.scheduler.topology import neighbour_names
-from swarmd.model.dependencies import awaited_names
 from swarmd.model.ids import ServiceID
+from swarmd.model.scheduling.dependencies import awaited_names
 from swarmd.store.view import View
 
 

@@ -22,8 +22,8 @@ from swarmd.dispatcher.control.step import NOTHING, Portion, Step, Wake, earlies
 from swarmd.dispatcher.scheduler.constraints import matches
 from swarmd.dispatcher.scheduler.partners import lost_partner
 from swarmd.dispatcher.scheduler.resources import unfounded
-from swarmd.model.container_options import NO_OPTIONS, options_of
-from swarmd.model.grants import missing_grants
+from swarmd.model.containers.container_options import NO_OPTIONS, options_of
+from swarmd.model.containers.grants import missing_grants
 from swarmd.model.ids import NodeID, TaskID
 from swarmd.model.node import Availability, Node, NodeState
 from swarmd.model.reason import Cause, Reason

@@ -40,7 +40,13 @@ from swarmd.model.ids import Version
 from swarmd.model.payload import payload_ids, with_ids
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.sameness import is_same_work
-from swarmd.model.schedule import catches_up, is_scheduled, overlaps_runs, schedule_of, skips_runs
+from swarmd.model.scheduling.schedule import (
+    catches_up,
+    is_scheduled,
+    overlaps_runs,
+    schedule_of,
+    skips_runs,
+)
 from swarmd.model.service import JobStatus, Service
 from swarmd.model.settings import time_limit
 from swarmd.model.spec import SECOND, ReplicatedJob, ServiceSpec

@@ -4,8 +4,8 @@ from collections.abc import Iterator, Sequence
 
 from swarmd.dispatcher.control.versions import last_good, list_failed_releases, way_back
 from swarmd.dispatcher.swarm_logins import repository_of
-from swarmd.model.dependencies import Condition, dependencies
 from swarmd.model.names import NAMESPACE_LABEL, short_image
+from swarmd.model.scheduling.dependencies import Condition, dependencies
 from swarmd.model.service import Service, StoredSpec
 from swarmd.model.settings import is_one_off
 from swarmd.model.storage.migration import find_adopted_path, find_written_data, is_same_image

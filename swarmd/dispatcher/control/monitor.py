@@ -20,8 +20,8 @@ from swarmd.dispatcher.control.step import Wake, restart_policy, update_config
 from swarmd.dispatcher.control.versions import canary_share
 from swarmd.dispatcher.scheduler.quota import is_shut_out
 from swarmd.dispatcher.scheduler.readiness import is_confirmed, may_finish
+from swarmd.model.deployment.rollout import ANSWER_CHECK, CheckMode
 from swarmd.model.ids import TaskID
-from swarmd.model.rollout import ANSWER_CHECK, CheckMode
 from swarmd.model.service import CheckState, Failure, Service, StoredSpec, UpdateStatus
 from swarmd.model.settings import value
 from swarmd.model.spec import SECOND, FailureAction, UpdateConfig

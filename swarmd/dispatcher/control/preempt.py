@@ -29,12 +29,12 @@ from swarmd.dispatcher.scheduler.quota import waiting_for_room
 from swarmd.dispatcher.scheduler.readiness import unmet
 from swarmd.dispatcher.scheduler.stateful import held_back, homes, is_placed_by_slot
 from swarmd.dispatcher.scheduler.topology import neighbour_names
-from swarmd.model.container_options import options_of
-from swarmd.model.dependencies import awaited_names
+from swarmd.model.containers.container_options import options_of
 from swarmd.model.features import PLACEMENT_LEVEL
 from swarmd.model.ids import NodeID, ServiceID
 from swarmd.model.node import Node
 from swarmd.model.reason import Cause, Reason
+from swarmd.model.scheduling.dependencies import awaited_names
 from swarmd.model.service import Service
 from swarmd.model.settings import min_running
 from swarmd.model.task import Task, TaskState

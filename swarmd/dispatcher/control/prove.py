@@ -20,7 +20,7 @@ from swarmd.model.features import CANARY_LEVEL, GOOD_VERSIONS_LEVEL
 from swarmd.model.ids import Version
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.sameness import is_equivalent
-from swarmd.model.schedule import is_scheduled
+from swarmd.model.scheduling.schedule import is_scheduled
 from swarmd.model.service import CheckState, Service, StoredSpec
 from swarmd.model.settings import CANARY
 from swarmd.model.spec import SECOND

@@ -4,12 +4,19 @@ import re
 from collections.abc import Collection, Iterator
 
 from swarmd.defaults import VXLAN_PORT
-from swarmd.model.auth_callbacks import is_callback, list_offered_callbacks, yields_host
 from swarmd.model.features import AUTH_CALLBACKS_LEVEL
 from swarmd.model.ids import ServiceID
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.networking.devices import GOSSIP_PORT
-from swarmd.model.routes import HTTP_PORT, HTTPS_PORT, ROUTE, Route, reads_traefik, routes_of
+from swarmd.model.routing.auth_callbacks import is_callback, list_offered_callbacks, yields_host
+from swarmd.model.routing.routes import (
+    HTTP_PORT,
+    HTTPS_PORT,
+    ROUTE,
+    Route,
+    reads_traefik,
+    routes_of,
+)
 from swarmd.model.service import Service
 from swarmd.model.spec import PortConfig, ServiceSpec
 from swarmd.net.addresses import split_address

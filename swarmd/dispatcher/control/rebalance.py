@@ -20,7 +20,7 @@ from swarmd.dispatcher.scheduler.filters import Needs, candidate, first_no, own_
 from swarmd.dispatcher.scheduler.readiness import unmet
 from swarmd.dispatcher.scheduler.spread import label
 from swarmd.dispatcher.scheduler.topology import domain, groupings, neighbour_names
-from swarmd.model.container_options import options_of
+from swarmd.model.containers.container_options import options_of
 from swarmd.model.features import SCALING_LEVEL
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Node

@@ -40,13 +40,13 @@ from swarmd.dispatcher.control.step import (
     stop_grace,
 )
 from swarmd.dispatcher.control.versions import slot_version
-from swarmd.model.container_options import pre_stop_limit
+from swarmd.model.containers.container_options import pre_stop_limit
 from swarmd.model.features import ATTEMPTS_LEVEL
 from swarmd.model.ids import NO_NODE, NodeID, ServiceID, TaskID, Version
 from swarmd.model.networking.open_requests import request_limit
 from swarmd.model.node import NodeState
 from swarmd.model.reason import Cause, Reason
-from swarmd.model.schedule import is_scheduled
+from swarmd.model.scheduling.schedule import is_scheduled
 from swarmd.model.service import Service
 from swarmd.model.settings import RESTART_MAX_DELAY, is_one_off, value
 from swarmd.model.spec import SECOND, ModeKind, RestartCondition, RestartPolicy, ServiceSpec

@@ -29,12 +29,12 @@ from swarmd.dispatcher.control.slots import current_tasks
 from swarmd.dispatcher.control.versions import missing, way_back
 from swarmd.dispatcher.scheduler.readiness import cycle_problem
 from swarmd.legacy.hook import keep_old_names
-from swarmd.model.autoscale import policy_of
+from swarmd.model.deployment.project import is_compose
+from swarmd.model.deployment.rollout import AUTO_ROLLBACK
 from swarmd.model.names import NAMESPACE_LABEL, registry_of
-from swarmd.model.project import is_compose
-from swarmd.model.rollout import AUTO_ROLLBACK
-from swarmd.model.routes import reads_traefik
+from swarmd.model.routing.routes import reads_traefik
 from swarmd.model.sameness import is_same_work
+from swarmd.model.scheduling.autoscale import policy_of
 from swarmd.model.service import (
     Failure,
     Service,

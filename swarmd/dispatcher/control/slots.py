@@ -16,11 +16,11 @@ from typing import TypeAlias
 import msgspec
 
 from swarmd.dispatcher.scheduler.constraints import matches
-from swarmd.model.constraints import topology_terms
 from swarmd.model.ids import NO_NODE, NodeID, TaskID, Version, task_id
 from swarmd.model.networking.port_addresses import host_bindings
-from swarmd.model.routes import is_in_mesh
+from swarmd.model.routing.routes import is_in_mesh
 from swarmd.model.sameness import in_one_order
+from swarmd.model.scheduling.constraints import topology_terms
 from swarmd.model.service import Service
 from swarmd.model.spec import Driver, Placement, ServiceSpec, TaskSpec
 from swarmd.model.task import Task, TaskState, goal

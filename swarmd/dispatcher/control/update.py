@@ -54,7 +54,7 @@ from swarmd.lib.golang import duration_text
 from swarmd.model.features import GOOD_VERSIONS_LEVEL, IMAGES_LEVEL
 from swarmd.model.ids import NO_NODE, TaskID
 from swarmd.model.reason import Cause, Reason
-from swarmd.model.route_guards import describe_openings
+from swarmd.model.routing.route_guards import describe_openings
 from swarmd.model.sameness import is_equivalent
 from swarmd.model.service import (
     UPDATE_IN_PROGRESS,

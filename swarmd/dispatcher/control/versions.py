@@ -10,12 +10,18 @@ or deploying its file again does not change where a rollback leads.
 
 from msgspec.structs import replace
 
+from swarmd.model.deployment.project import is_compose
+from swarmd.model.deployment.rollout import (
+    ANSWER_CHECK,
+    AUTO_ROLLBACK,
+    PULL_POLICY,
+    CheckMode,
+    PullPolicy,
+)
 from swarmd.model.features import CANARY_LEVEL, GOOD_VERSIONS_LEVEL
 from swarmd.model.ids import ID_LENGTH, ServiceID, Version
 from swarmd.model.payload import payload_references
-from swarmd.model.project import is_compose
-from swarmd.model.rollout import ANSWER_CHECK, AUTO_ROLLBACK, PULL_POLICY, CheckMode, PullPolicy
-from swarmd.model.routes import routes_of
+from swarmd.model.routing.routes import routes_of
 from swarmd.model.sameness import is_equivalent, is_same_work
 from swarmd.model.service import AnswerCheck, Service, StoredSpec
 from swarmd.model.settings import CANARY, updates_image, value

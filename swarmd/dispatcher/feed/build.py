@@ -13,7 +13,7 @@ from swarmd.dispatcher.assignments import is_assigned
 from swarmd.dispatcher.control.spared import is_serving_unattended
 from swarmd.dispatcher.control.versions import canary_shares
 from swarmd.dispatcher.feed.targets import list_routed_ports
-from swarmd.model.autoscale import policy_of
+from swarmd.model.deployment.project import container_name
 from swarmd.model.ids import NetworkID, NodeID, ServiceID, TaskID
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.network import MTU_OPTION, Network
@@ -37,8 +37,8 @@ from swarmd.model.networking.extensions import read_extended
 from swarmd.model.networking.port_addresses import addresses_of, port_addresses
 from swarmd.model.networking.standalone import StandaloneContainer
 from swarmd.model.node import Node, NodeDescription, NodeState
-from swarmd.model.project import container_name
-from swarmd.model.routes import is_in_mesh
+from swarmd.model.routing.routes import is_in_mesh
+from swarmd.model.scheduling.autoscale import policy_of
 from swarmd.model.service import Service
 from swarmd.model.settings import (
     EARLY_NAMES,

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from msgspec.structs import replace
 
 from swarmd.lib.memo import Memo
-from swarmd.model.routes import PROTOCOL, Route, has_traefik_routers, routes_of
+from swarmd.model.routing.routes import PROTOCOL, Route, has_traefik_routers, routes_of
 from swarmd.model.sameness import is_same_work
 from swarmd.model.service import Service
 from swarmd.model.spec import ServiceSpec

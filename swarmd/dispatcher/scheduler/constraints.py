@@ -12,9 +12,9 @@ from functools import lru_cache
 from typing import TypeAlias
 
 from swarmd.lib.memo import Memo
-from swarmd.model.constraints import MAX_TERMS, NUMBER, Term, parse, placement_excess
 from swarmd.model.node import Node
-from swarmd.model.patterns import is_like
+from swarmd.model.scheduling.constraints import MAX_TERMS, NUMBER, Term, parse, placement_excess
+from swarmd.model.scheduling.patterns import is_like
 from swarmd.model.settings import TAINTS, TOLERATE
 
 NodeTest: TypeAlias = Callable[[Node], bool]

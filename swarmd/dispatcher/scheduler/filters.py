@@ -27,12 +27,12 @@ from swarmd.dispatcher.scheduler.stateful import (
 )
 from swarmd.dispatcher.scheduler.topology import Tally
 from swarmd.lib.memo import Memo
-from swarmd.model.constraints import Term, placement_excess, spread_keys, topology_terms
-from swarmd.model.container_options import options_of
+from swarmd.model.containers.container_options import options_of
+from swarmd.model.containers.grants import missing_grants
 from swarmd.model.features import FIRST_LEVEL, SEGMENTS_LEVEL
-from swarmd.model.grants import missing_grants
 from swarmd.model.ids import NodeID, ServiceID, TaskID
 from swarmd.model.node import Node
+from swarmd.model.scheduling.constraints import Term, placement_excess, spread_keys, topology_terms
 from swarmd.model.settings import home_label, is_sticky, priority
 from swarmd.model.spec import Placement, Reservations, ServiceSpec
 from swarmd.model.storage.databases import find_database_volumes

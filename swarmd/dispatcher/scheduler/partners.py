@@ -12,7 +12,7 @@ import msgspec
 from swarmd.dispatcher.control.slots import Slot, SlotKey, key_of, roster, slots_of
 from swarmd.dispatcher.scheduler.constraints import matches
 from swarmd.dispatcher.scheduler.readiness import is_up
-from swarmd.model.container_options import ContainerOptions, options_of
+from swarmd.model.containers.container_options import ContainerOptions, options_of
 from swarmd.model.ids import NodeID
 from swarmd.model.task import Partner, Task, TaskState, task_name
 from swarmd.store.view import View

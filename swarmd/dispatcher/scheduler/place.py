@@ -43,14 +43,14 @@ from swarmd.dispatcher.scheduler.stateful import (
     homes,
     is_placed_by_slot,
 )
-from swarmd.model.constraints import spread_keys
-from swarmd.model.container_options import options_of
-from swarmd.model.dependencies import dependencies
+from swarmd.model.containers.container_options import options_of
+from swarmd.model.deployment.project import COMPOSE
 from swarmd.model.features import CHOICES_LEVEL, PLACEMENT_LEVEL
 from swarmd.model.ids import NodeID, TaskID, Version
 from swarmd.model.node import Node
-from swarmd.model.project import COMPOSE
 from swarmd.model.reason import Cause, Reason
+from swarmd.model.scheduling.constraints import spread_keys
+from swarmd.model.scheduling.dependencies import dependencies
 from swarmd.model.service import Service
 from swarmd.model.settings import LEAST_LOAD, PREFER, STRATEGY
 from swarmd.model.spec import SECOND, ServiceSpec

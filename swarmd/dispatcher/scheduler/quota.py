@@ -18,11 +18,11 @@ from swarmd.dispatcher.control.step import update_config
 from swarmd.dispatcher.control.versions import canary_count, canary_share, canary_shares, way_back
 from swarmd.dispatcher.scheduler.constraints import matches
 from swarmd.lib.golang import size_text
-from swarmd.model.autoscale import policy_of, scaled
 from swarmd.model.cluster import Quota
 from swarmd.model.ids import TaskID
 from swarmd.model.names import NAMESPACE_LABEL, is_stack_pattern, match_stack
-from swarmd.model.schedule import overlaps_runs
+from swarmd.model.scheduling.autoscale import policy_of, scaled
+from swarmd.model.scheduling.schedule import overlaps_runs
 from swarmd.model.service import Service, UpdateState
 from swarmd.model.spec import FailureAction, Limits, ServiceSpec
 from swarmd.model.task import UNPLACED_STATES, Task

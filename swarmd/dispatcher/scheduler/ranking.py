@@ -5,8 +5,8 @@ from collections.abc import Mapping
 from swarmd.dispatcher.scheduler.constraints import node_test
 from swarmd.dispatcher.scheduler.filters import Candidate
 from swarmd.errors import InvalidArgumentError
-from swarmd.model.constraints import parse_preferences
 from swarmd.model.ids import NodeID
+from swarmd.model.scheduling.constraints import parse_preferences
 from swarmd.model.settings import BINPACK, STRATEGY
 
 

@@ -14,13 +14,13 @@ from swarmd.dispatcher.control.restart import given_up_task
 from swarmd.dispatcher.control.slots import current_tasks, key_of
 from swarmd.dispatcher.control.spared import is_serving_unattended
 from swarmd.dispatcher.scheduler.constraints import matches
-from swarmd.model.container_options import options_of
-from swarmd.model.dependencies import Condition, awaited_names, dependencies
+from swarmd.model.containers.container_options import options_of
+from swarmd.model.deployment.project import is_compose
+from swarmd.model.deployment.rollout import SAVE_BEFORE_RELEASE
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.node import NodeState
-from swarmd.model.project import is_compose
-from swarmd.model.rollout import SAVE_BEFORE_RELEASE
-from swarmd.model.schedule import is_scheduled
+from swarmd.model.scheduling.dependencies import Condition, awaited_names, dependencies
+from swarmd.model.scheduling.schedule import is_scheduled
 from swarmd.model.service import Service, StoredSpec
 from swarmd.model.settings import SCHEDULE
 from swarmd.model.spec import ServiceSpec

@@ -12,10 +12,10 @@ import msgspec
 from swarmd.dispatcher.scheduler.constraints import matches, value_of
 from swarmd.dispatcher.scheduler.resources import Free, can_claim
 from swarmd.lib.golang import size_text
-from swarmd.model.constraints import Term, parse
-from swarmd.model.grants import allow_flags
+from swarmd.model.containers.grants import allow_flags
 from swarmd.model.networking.devices import TUNNEL_REMEDY
 from swarmd.model.node import Availability, Node, NodeState
+from swarmd.model.scheduling.constraints import Term, parse
 from swarmd.model.spec import Platform, Reservations, kind_of
 from swarmd.store.usage import NodeUsage
 

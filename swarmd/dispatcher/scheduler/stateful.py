@@ -21,10 +21,10 @@ from swarmd.dispatcher.scheduler.misplaced_data import (
     format_confirmation,
 )
 from swarmd.dispatcher.scheduler.refusals import not_ready
+from swarmd.model.deployment.project import is_compose
 from swarmd.model.ids import NodeID, TaskID
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.node import Node, NodeState
-from swarmd.model.project import is_compose
 from swarmd.model.service import Service
 from swarmd.model.settings import home_label, is_ordered, is_sticky
 from swarmd.model.spec import ServiceSpec

@@ -9,10 +9,10 @@ from collections.abc import Iterable
 
 from swarmd.dispatcher.scheduler.constraints import matches, value_of
 from swarmd.dispatcher.scheduler.stateful import homes
-from swarmd.model.constraints import OF_ANOTHER, Term, topology_terms
 from swarmd.model.ids import ServiceID
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.node import Node
+from swarmd.model.scheduling.constraints import OF_ANOTHER, Term, topology_terms
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.task import Task
 from swarmd.store.view import View

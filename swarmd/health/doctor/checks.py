@@ -13,7 +13,7 @@ from swarmd.errors import SwarmError
 from swarmd.health.doctor.collect import collect_facts
 from swarmd.health.doctor.echo import SocketEcho
 from swarmd.health.doctor.facts import Answered, Asked, Examined, HostFacts, Reach, Way
-from swarmd.linux.kernel import LinuxKernel
+from swarmd.linux.networking.kernel import LinuxKernel
 from swarmd.model.faults import FaultKind
 from swarmd.model.networking.devices import RESOLVER_PORT
 from swarmd.model.node import Node, NodeState

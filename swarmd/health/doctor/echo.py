@@ -10,7 +10,7 @@ import socket
 import struct
 from collections.abc import Collection
 
-from swarmd.linux.overlay_sockets import overlay_socket
+from swarmd.linux.networking.overlay_sockets import overlay_socket
 from swarmd.ports import Seconds
 
 _TRIES = 3

@@ -18,7 +18,7 @@ from swarmd.model.networking.devices import (
     TUNNEL,
     VRRP_PROTOCOL,
 )
-from swarmd.model.routes import HTTP_PORT, HTTPS_PORT
+from swarmd.model.routing.routes import HTTP_PORT, HTTPS_PORT
 from swarmd.ports import Seconds
 from swarmd.wire.errors import LEAVE_SWARM_MODE
 

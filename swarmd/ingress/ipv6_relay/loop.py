@@ -14,7 +14,7 @@ from swarmd.ingress.published import NO_PORTS, NONE_TAKEN, Published, Taken
 from swarmd.ingress.stale_flows import StalePortFlows
 from swarmd.lib.bell import Bell
 from swarmd.linux.background import STOPS_LAST, own_command, start_apart
-from swarmd.linux.table_writer import TableWriter
+from swarmd.linux.firewall.table_writer import TableWriter
 from swarmd.ports import Kernel
 from swarmd.ports.kernel import IdleRelay
 

@@ -11,7 +11,7 @@ from swarmd.ingress.entry_rules import entry_chains, unserved
 from swarmd.ingress.marks import RELAY_NET, RELAY_PORT, TABLE, relay_address
 from swarmd.ingress.published import NO_PORTS, NONE_TAKEN, Published, Taken, Way
 from swarmd.lib.layered import Members
-from swarmd.linux.ruleset import Chain, Set, Table, hook
+from swarmd.linux.firewall.ruleset import Chain, Set, Table, hook
 from swarmd.model.networking.port_addresses import of_family
 
 IP6TABLES = ("ip6tables", "-w", "5")

@@ -9,7 +9,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 
 from swarmd.ingress.balance import family_of, ipv4
 from swarmd.ingress.marks import COUNTER_PREFIX, PACKETS_PREFIX, TABLE
-from swarmd.linux.ruleset import Chain, Counter, Part, hook
+from swarmd.linux.firewall.ruleset import Chain, Counter, Part, hook
 from swarmd.model.ids import ServiceID
 from swarmd.model.networking.dataplane import DataPlane, LocalTask, ServiceNetwork
 from swarmd.ports import Clock, Kernel, Seconds

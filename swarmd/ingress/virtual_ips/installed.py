@@ -5,7 +5,7 @@ import msgspec
 from swarmd.ingress.balance import Family
 from swarmd.ingress.udp_flows import has_lost, leading_rules, moved_rules
 from swarmd.ingress.virtual_ips.rules import ContainerTable
-from swarmd.linux.ruleset import changes
+from swarmd.linux.firewall.ruleset import changes
 
 
 class Written(msgspec.Struct, frozen=True):

@@ -39,8 +39,8 @@ from swarmd.legacy.hook import keep_old_names
 from swarmd.lib.bell import Bell, Broadcast
 from swarmd.lib.repairs import Pace, Repairs
 from swarmd.lib.settled import Settled
-from swarmd.linux.ruleset import removal
-from swarmd.linux.table_writer import TableWriter, list_table
+from swarmd.linux.firewall.ruleset import removal
+from swarmd.linux.firewall.table_writer import TableWriter, list_table
 from swarmd.model.ids import NetworkID, TaskID
 from swarmd.model.networking.dataplane import DataPlane, LocalTask
 from swarmd.ports import Kernel, Seconds

@@ -30,7 +30,7 @@ from swarmd.ingress.virtual_ips.shared_rules import (
     no_table,
 )
 from swarmd.lib.layered import Members
-from swarmd.linux.ruleset import Chain, Set, Table, hook
+from swarmd.linux.firewall.ruleset import Chain, Set, Table, hook
 from swarmd.model.ids import NetworkID, ServiceID, TaskID
 from swarmd.model.network import with_ipv6
 from swarmd.model.networking.dataplane import DataPlane, LocalTask

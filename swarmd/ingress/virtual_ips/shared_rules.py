@@ -14,7 +14,7 @@ from swarmd.ingress.marks import REFUSED, TABLE, UDP_COUNTER
 from swarmd.ingress.udp_flows import PortMap, Reachability
 from swarmd.ingress.virtual_ips.counters import Count, counting_sent, sent_to
 from swarmd.lib.layered import Members, changed_keys, edited
-from swarmd.linux.ruleset import Chain, Counter, Part, Set, Table, hook
+from swarmd.linux.firewall.ruleset import Chain, Counter, Part, Set, Table, hook
 from swarmd.model.ids import NetworkID
 from swarmd.model.networking.dataplane import DataPlane, ServiceNetwork
 from swarmd.model.networking.dataplane_diff import Derived

@@ -12,7 +12,7 @@ from swarmd.model.cluster import HOUR
 from swarmd.model.features import FOLLOW_IMAGE_LEVEL
 from swarmd.model.names import short_image, tag_of
 from swarmd.model.reason import Cause, Reason
-from swarmd.model.schedule import backup_schedule
+from swarmd.model.scheduling.schedule import backup_schedule
 from swarmd.model.service import Following, Service
 from swarmd.model.settings import FOLLOW_IMAGE, updates_image
 from swarmd.model.spec import SECOND

@@ -20,11 +20,11 @@ from swarmd.lib.printable import one_line
 from swarmd.lib.tasks import convert_bugs
 from swarmd.manager.following.manifests import list_nodes
 from swarmd.manager.following.releases import PullResult, decide_image
+from swarmd.model.deployment.project import is_compose
+from swarmd.model.deployment.rollout import PullPolicy
 from swarmd.model.features import IMAGE_VOLUMES_LEVEL
 from swarmd.model.ids import ServiceID
 from swarmd.model.node import Node
-from swarmd.model.project import is_compose
-from swarmd.model.rollout import PullPolicy
 from swarmd.model.service import Service
 from swarmd.model.settings import shares_image
 from swarmd.ports import Crypto, Seconds, Timestamp

@@ -16,11 +16,11 @@ from swarmd.compose.project.image_volumes import list_lost_paths
 from swarmd.errors import PreconditionError
 from swarmd.manager.following.checks import expand_tag
 from swarmd.manager.following.manifests import Comparison
-from swarmd.model.dependencies import Condition, dependencies
+from swarmd.model.deployment.project import short_name
+from swarmd.model.deployment.rollout import PULL_POLICY, PullPolicy
 from swarmd.model.names import NAMESPACE_LABEL, tag_of
-from swarmd.model.project import short_name
-from swarmd.model.rollout import PULL_POLICY, PullPolicy
-from swarmd.model.schedule import is_scheduled
+from swarmd.model.scheduling.dependencies import Condition, dependencies
+from swarmd.model.scheduling.schedule import is_scheduled
 from swarmd.model.service import Following, Service
 from swarmd.model.settings import FOLLOW_IMAGE, is_one_off, updates_image, value
 from swarmd.ports import Timestamp

@@ -16,14 +16,14 @@ from swarmd.dispatcher.control.versions import way_back
 from swarmd.errors import PreconditionError, SwarmError
 from swarmd.manager.following.checks import WINDOW, append_digests, put_state, track_spec
 from swarmd.manager.following.releases import PullResult, Release, decide_image
+from swarmd.model.deployment.project import is_compose
+from swarmd.model.deployment.rollout import AUTO_ROLLBACK
+from swarmd.model.deployment.stack import Atomic, AtomicState, StackRevision
 from swarmd.model.ids import TaskID, id_from
 from swarmd.model.names import NAMESPACE_LABEL, short_image
-from swarmd.model.project import is_compose
-from swarmd.model.rollout import AUTO_ROLLBACK
 from swarmd.model.service import Failure, Following, Service, UpdateState, UpdateStatus
 from swarmd.model.settings import BACKUP, updates_image
 from swarmd.model.spec import FailureAction
-from swarmd.model.stack import Atomic, AtomicState, StackRevision
 from swarmd.model.storage.operation import Action, Phase, operation_id
 from swarmd.model.storage.volumes import SHARED_HOME
 from swarmd.ports import Timestamp

@@ -5,12 +5,13 @@ from functools import lru_cache
 from ipaddress import IPv4Address, ip_address, ip_network
 from itertools import islice
 
-from swarmd.model import routes, settings
+from swarmd.model import settings
 from swarmd.model.base import Record
+from swarmd.model.containers.grants import find_floating_program
 from swarmd.model.features import FLOATING_LEVEL
-from swarmd.model.grants import find_floating_program
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Node
+from swarmd.model.routing import routes
 
 #: The holder advertises itself to each.
 MAX_CANDIDATES = 16

@@ -1,7 +1,7 @@
 """How long a task's stop signal waits for the open requests of its routes."""
 
 from swarmd.defaults import STOP_GRACE
-from swarmd.model.routes import routes_of
+from swarmd.model.routing.routes import routes_of
 from swarmd.model.spec import SECOND, ServiceSpec
 
 #: A long poll uses the whole wait, during which the task takes no new requests.

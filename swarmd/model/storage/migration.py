@@ -1,6 +1,6 @@
 """Whether one version of a service may leave data that another cannot read."""
 
-from swarmd.model.project import is_compose, read_adopted_paths
+from swarmd.model.deployment.project import is_compose, read_adopted_paths
 from swarmd.model.service import StoredSpec
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.storage.coverage import list_data_mounts

@@ -11,7 +11,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from swarmd.lib.sites import covers, path_key
-from swarmd.model import routes
+from swarmd.model.routing import routes
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.traefik.routers import (
     Router,

@@ -7,8 +7,8 @@ from typing import NamedTuple, TypeVar
 from swarmd.errors import InvalidArgumentError
 from swarmd.lib.golang import nanoseconds
 from swarmd.lib.sites import covers, stem
-from swarmd.model import route_options
-from swarmd.model.route_options import COMPRESSED_TYPES, AuthAddress, Headers
+from swarmd.model.routing import route_options
+from swarmd.model.routing.route_options import COMPRESSED_TYPES, AuthAddress, Headers
 from swarmd.model.traefik.redirects import Redirect, read_redirect
 from swarmd.model.traefik.routers import Section, is_true, listed, local_name, unknown_label
 

@@ -2,7 +2,7 @@
 
 import re
 
-from swarmd.model.container_options import options_of
+from swarmd.model.containers.container_options import options_of
 from swarmd.model.features import (
     BUILT_IMAGES_LEVEL,
     ENCRYPTION_LEVEL,

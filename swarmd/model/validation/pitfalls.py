@@ -5,10 +5,11 @@ from collections.abc import Iterator
 
 import msgspec
 
-from swarmd.model import container_settings, settings
-from swarmd.model.autoscale import policy_of
-from swarmd.model.constraints import parse
+from swarmd.model import settings
+from swarmd.model.containers import container_settings
 from swarmd.model.networking.port_addresses import host_bindings
+from swarmd.model.scheduling.autoscale import policy_of
+from swarmd.model.scheduling.constraints import parse
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.storage.coverage import (
     COVERS_NONE,

@@ -1,7 +1,7 @@
 """Checks that the labels for redirects and canaries fit a service's routes."""
 
 from swarmd.errors import InvalidArgumentError
-from swarmd.model.routes import (
+from swarmd.model.routing.routes import (
     CANARY_HEADER,
     CANARY_PREVIEW,
     CANARY_VERDICT,

@@ -7,8 +7,8 @@ Templates are counted while they run (`wire.templates`), and bytes when the spec
 import msgspec
 
 from swarmd.model import settings
-from swarmd.model.autoscale import timetable_excess
-from swarmd.model.constraints import (
+from swarmd.model.scheduling.autoscale import timetable_excess
+from swarmd.model.scheduling.constraints import (
     pattern_characters,
     pattern_excess,
     placement_excess,

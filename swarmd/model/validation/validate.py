@@ -13,13 +13,13 @@ from collections.abc import Iterable
 import msgspec
 
 from swarmd.errors import BadRequestError, InvalidArgumentError, UnsupportedError
-from swarmd.model.autoscale import read_policy
-from swarmd.model.constraints import check_placement, parse_preferences
-from swarmd.model.container_options import check_options
-from swarmd.model.dependencies import parse_dependencies
+from swarmd.model.containers.container_options import check_options
 from swarmd.model.names import PROTOCOLS, dns_name_problem, is_image
 from swarmd.model.networking.port_addresses import check_addresses
-from swarmd.model.schedule import check_schedule, check_zone, overlaps_runs
+from swarmd.model.scheduling.autoscale import read_policy
+from swarmd.model.scheduling.constraints import check_placement, parse_preferences
+from swarmd.model.scheduling.dependencies import parse_dependencies
+from swarmd.model.scheduling.schedule import check_schedule, check_zone, overlaps_runs
 from swarmd.model.settings import (
     CANARY,
     ORDERED,

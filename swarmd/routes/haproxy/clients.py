@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from swarmd.model.routes import HTTP_PORT, HTTPS_PORT
+from swarmd.model.routing.routes import HTTP_PORT, HTTPS_PORT
 from swarmd.ports.proxy import ProxyTable
 
 #: The networks of `--trusted-proxies`, as the operator has named them.

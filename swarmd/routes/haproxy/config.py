@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from swarmd.errors import ProgramError
 from swarmd.lib.sites import BEGINS, path_key, stem
-from swarmd.model.route_options import MAX_ADDED_HEADER_BYTES, Headers
+from swarmd.model.routing.route_options import MAX_ADDED_HEADER_BYTES, Headers
 from swarmd.ports.acme import CHALLENGE_PATH
 from swarmd.ports.proxy import ProxyRoute, ProxyTable, RouteKey, Servers, Target, Tasks
 from swarmd.routes.haproxy import (

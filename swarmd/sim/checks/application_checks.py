@@ -7,10 +7,10 @@ from collections.abc import Iterator, Set
 
 from swarmd.defaults import UPDATE_MONITOR
 from swarmd.dispatcher.control.versions import last_good
+from swarmd.model.deployment.stack import AtomicState
 from swarmd.model.labels import TASK_ID_LABEL
 from swarmd.model.service import Service, UpdateState
 from swarmd.model.spec import SECOND, ServiceSpec, UpdateOrder
-from swarmd.model.stack import AtomicState
 from swarmd.model.task import Task, TaskState
 from swarmd.ports import Container
 from swarmd.sim.fakes.engine_state import SICK

@@ -9,7 +9,7 @@ from swarmd.model.labels import TASK_ID_LABEL
 from swarmd.model.network import Network
 from swarmd.model.networking.devices import BRIDGE_PREFIX, VXLAN_PREFIX, bridge_name, vxlan_name
 from swarmd.model.node import Node
-from swarmd.model.routes import reads_traefik, routes_of
+from swarmd.model.routing.routes import reads_traefik, routes_of
 from swarmd.model.service import Service
 from swarmd.model.settings import PUBLISH_ON
 from swarmd.model.task import Task

@@ -257,7 +257,7 @@ class EngineState:
         return self.links.get(volume_path(name), volume_path(name))
 
     def follow_link(self, volume: Volume) -> Volume:
-        """As `linux.pool.follow_link`."""
+        """As `linux.storage.pool.follow_link`."""
         path = self.links.get(volume.path)
         return msgspec.structs.replace(volume, path=path, link=volume.path) if path else volume
 

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Sequence
 from random import Random
 
-from swarmd.model.container_options import LIVE, READY, options_of
+from swarmd.model.containers.container_options import LIVE, READY, options_of
 from swarmd.model.task import EXITED, NOT_LIVE, UNREACHABLE, Task, TaskState
 from swarmd.ports.task_probes import ProbeRequest
 from swarmd.sim.fakes.engine_state import BROKEN, EngineState, fate_of

@@ -12,8 +12,8 @@ from typing import Any
 
 from swarmd.errors import InvalidArgumentError, NotFoundError, SwarmError
 from swarmd.model import settings
+from swarmd.model.deployment.rollout import AUTO_ROLLBACK
 from swarmd.model.names import NAMESPACE_LABEL
-from swarmd.model.rollout import AUTO_ROLLBACK
 from swarmd.model.spec import SECOND
 from swarmd.model.storage.per_slot import PER, expand_per_slot
 from swarmd.sim.checks.history import UnansweredError

@@ -7,8 +7,8 @@ import json
 from random import Random
 
 from swarmd.errors import NotFoundError
-from swarmd.model.rollout import ANSWER_CHECK, CheckMode
-from swarmd.model.routes import ROUTE
+from swarmd.model.deployment.rollout import ANSWER_CHECK, CheckMode
+from swarmd.model.routing.routes import ROUTE
 from swarmd.model.service import CheckState
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.storage.coverage import list_data_mounts

@@ -6,7 +6,7 @@ from typing import Any
 
 from swarmd.errors import InvalidArgumentError, NotFoundError, SwarmError
 from swarmd.model import settings
-from swarmd.model.container_options import POST_START, PRE_STOP
+from swarmd.model.containers.container_options import POST_START, PRE_STOP
 from swarmd.model.storage.per_slot import PER, expand_per_slot
 from swarmd.model.storage.volumes import DUMP_COVERS, FAILOVER_MAX_LOSS, MIRROR, SHARED_HOME
 from swarmd.sim.checks.history import UnansweredError

@@ -11,7 +11,7 @@ from random import Random
 from typing import Any, ClassVar
 
 from swarmd.model.names import NAMESPACE_LABEL
-from swarmd.model.routes import ROUTE
+from swarmd.model.routing.routes import ROUTE
 from swarmd.model.settings import DEPENDS_ON, FLOATING_ADDRESS, STICKY
 from swarmd.model.spec import SECOND
 from swarmd.ports import Container

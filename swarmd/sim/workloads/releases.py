@@ -10,9 +10,10 @@ from random import Random
 import msgspec
 
 from swarmd.errors import InvalidArgumentError, NotFoundError, SwarmError
-from swarmd.model import routes, settings
+from swarmd.model import settings
 from swarmd.model.ids import ServiceID
 from swarmd.model.node import Availability, NodeState
+from swarmd.model.routing import routes
 from swarmd.model.service import Awaited, Service, UpdateState
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.task import TaskState

@@ -5,7 +5,7 @@ import json
 
 from swarmd.api.access.credentials import Credentials
 from swarmd.errors import ProgramError, SwarmError
-from swarmd.model.branch import CommitState, describe_commit
+from swarmd.model.deployment.branch import CommitState, describe_commit
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.ports.follower import FollowerJob, FollowerResult
 from swarmd.sim.checks.history import UnansweredError

@@ -8,9 +8,9 @@ from random import Random
 import msgspec
 
 from swarmd.errors import ConflictError, NotFoundError, SwarmError
-from swarmd.model.container_options import API
-from swarmd.model.project import COMPOSE
-from swarmd.model.routes import (
+from swarmd.model.containers.container_options import API
+from swarmd.model.deployment.project import COMPOSE
+from swarmd.model.routing.routes import (
     ACME_DIRECTORY,
     ACME_DNS,
     ACME_DNS_SECRET,

@@ -4,8 +4,8 @@ from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from swarmd.errors import PreconditionError
+from swarmd.model.deployment.project import is_compose, short_name
 from swarmd.model.node import Node
-from swarmd.model.project import is_compose, short_name
 from swarmd.model.service import Service
 from swarmd.model.settings import is_one_off
 from swarmd.model.storage.databases import find_database_volumes

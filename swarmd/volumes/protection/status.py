@@ -5,8 +5,8 @@ from collections.abc import Iterator, Sequence
 from msgspec.structs import replace
 
 from swarmd.lib.golang import duration_text
-from swarmd.model.project import short_name
-from swarmd.model.routes import routes_of
+from swarmd.model.deployment.project import short_name
+from swarmd.model.routing.routes import routes_of
 from swarmd.model.settings import BACKUP, FLOATING_ADDRESS, home_label
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.storage.coverage import list_data_mounts, list_uncopied_mounts

@@ -8,11 +8,11 @@ import posixpath
 from collections.abc import Iterator, Mapping
 
 from swarmd.errors import PreconditionError
-from swarmd.model.container_options import options_of
+from swarmd.model.containers.container_options import options_of
+from swarmd.model.deployment.project import TAKEN_FROM_LABEL, short_name
 from swarmd.model.ids import NodeID, ServiceID, TaskID, Version, id_from
 from swarmd.model.names import NAMESPACE_LABEL, short_image
 from swarmd.model.node import Node
-from swarmd.model.project import TAKEN_FROM_LABEL, short_name
 from swarmd.model.settings import is_one_off, is_sticky
 from swarmd.model.spec import Mount, ServiceSpec
 from swarmd.model.storage.coverage import list_data_mounts

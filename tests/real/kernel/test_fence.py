@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from swarmd.agent.fences import build_fence
-from swarmd.linux.kernel import LinuxKernel
+from swarmd.linux.networking.kernel import LinuxKernel
 from swarmd.model.spec import SECOND
 from tools.lab.linux import CLONE_NEWNET, setns
 

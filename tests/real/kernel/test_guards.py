@@ -7,7 +7,7 @@ import pytest
 from msgspec.structs import replace
 
 from swarmd.dataplane.overlay import tunnel
-from swarmd.linux.ruleset import changes
+from swarmd.linux.firewall.ruleset import changes
 from tests.planes import HostTables, plane
 
 pytestmark = pytest.mark.real

@@ -11,7 +11,7 @@ pytestmark = pytest.mark.real
 _NETWORK = """
 import asyncio, ctypes, socket, subprocess, threading
 from swarmd.keepalived.connections import read_arp_settings, retain, start_relay
-from swarmd.linux.kernel import LinuxKernel
+from swarmd.linux.networking.kernel import LinuxKernel
 from swarmd.ports.vrrp import VrrpConfig
 
 ADDRESS, CLIENT = "198.51.100.100", 9

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from swarmd.ingress.balance import IPV6, to_addresses
 from swarmd.ingress.udp_flows import leading_rules, move_idle_flows
 from swarmd.ingress.virtual_ips.loop import VipLoop
-from swarmd.linux.ruleset import Chain, Table, changes, hook
+from swarmd.linux.firewall.ruleset import Chain, Table, changes, hook
 from tests.beside import beside
 from tests.real.kernel.test_netlink_writes import new_namespace, run
 from tests.real.kernel.test_table_writer import inside  # noqa: F401  a fixture

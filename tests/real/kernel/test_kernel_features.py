@@ -3,7 +3,7 @@
 import pytest
 
 from swarmd.health.doctor.collect import missing_features
-from swarmd.linux.kernel import LinuxKernel
+from swarmd.linux.networking.kernel import LinuxKernel
 
 pytestmark = pytest.mark.real
 

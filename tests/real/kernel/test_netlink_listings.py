@@ -5,8 +5,8 @@ import socket
 
 import pytest
 
-from swarmd.linux import listings
-from swarmd.linux.port_users import port_users
+from swarmd.linux.networking import listings
+from swarmd.linux.networking.port_users import port_users
 from swarmd.ports import Entry, Route, RoutingRule, Vxlan
 from tests.real.kernel.test_netlink_writes import new_namespace, run
 

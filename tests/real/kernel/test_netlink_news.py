@@ -6,7 +6,7 @@ from ipaddress import ip_address
 
 import pytest
 
-from swarmd.linux import netlink
+from swarmd.linux.networking import netlink
 from tests.real.kernel.test_netlink_writes import new_namespace, run
 
 pytestmark = pytest.mark.real

@@ -14,13 +14,13 @@ from swarmd.ingress.balance import NO_TARGETS, family_of, to_addresses, to_ports
 from swarmd.ingress.routes import moved_work
 from swarmd.ingress.udp_flows import leading_rules, moved_rules
 from swarmd.ingress.virtual_ips.rules import ContainerRules
-from swarmd.linux.conntrack import forget_closed
-from swarmd.linux.netlink import hairpin_modes
-from swarmd.linux.nft_batch import encode_batch
-from swarmd.linux.nft_sockets import NftSockets, inside
-from swarmd.linux.nftables import Nftables
-from swarmd.linux.rtnetlink import parse_lines, send_requests
-from swarmd.linux.ruleset import Chain, Counter, Table, changes
+from swarmd.linux.firewall.nft_batch import encode_batch
+from swarmd.linux.firewall.nft_sockets import NftSockets, inside
+from swarmd.linux.firewall.nftables import Nftables
+from swarmd.linux.firewall.ruleset import Chain, Counter, Table, changes
+from swarmd.linux.networking.conntrack import forget_closed
+from swarmd.linux.networking.netlink import hairpin_modes
+from swarmd.linux.networking.rtnetlink import parse_lines, send_requests
 from swarmd.model.networking.dataplane import PlanePort, PlaneService, ServiceNetwork
 from tests.planes import STACK, WEB_1, WEB_2, HostTables, backends_at, plane, without_tasks
 from tests.unit.ingress.test_rules import WEB
@@ -174,10 +174,10 @@ def open_sockets():
 
 @pytest.mark.parametrize("room", [0, 1])
 def test_one_socket_serves_a_namespace_and_is_closed_later_if_there_is_room(monkeypatch, room):
-    monkeypatch.setattr("swarmd.linux.nft_sockets._MOST_LINGERING", room)
+    monkeypatch.setattr("swarmd.linux.firewall.nft_sockets._MOST_LINGERING", room)
     first, change = CHANGES["addresses"]
     may_close = threading.Event()
-    monkeypatch.setattr("swarmd.linux.nft_sockets.select", lambda *_: may_close.wait())
+    monkeypatch.setattr("swarmd.linux.firewall.nft_sockets.select", lambda *_: may_close.wait())
     before, nftables = set(threading.enumerate()), Nftables()
     with new_namespace(), contextlib.ExitStack() as busy:
         busy.callback(may_close.set)

@@ -15,7 +15,7 @@ PRELUDE = """
 import subprocess
 from swarmd.ingress.balance import IPV4
 from swarmd.ingress.overlay_routes import list_bridges, plan_routes
-from swarmd.linux import listings
+from swarmd.linux.networking import listings
 def run(lines):
     return subprocess.check_output(["ip", "-batch", "-"], input=lines, text=True)
 def plan():

@@ -47,7 +47,7 @@ from swarmd.ingress.ipv6_relay import main, rules
 from swarmd.ingress.ipv6_relay._sockets import has_holder
 from swarmd.ingress.ipv6_relay.on_demand import OnDemandRelay
 from swarmd.ingress.marks import RELAY_ENTRY, RELAY_PORT, relay_address
-from swarmd.linux.kernel import LinuxKernel
+from swarmd.linux.networking.kernel import LinuxKernel
 
 RELAY = '''
 from swarmd.ingress.ipv6_relay import main

@@ -12,8 +12,8 @@ from collections import Counter
 import pytest
 
 from swarmd.ingress.virtual_ips.loop import VipLoop
-from swarmd.linux.kernel import LinuxKernel
-from swarmd.linux.table_writer import TableWriter
+from swarmd.linux.firewall.table_writer import TableWriter
+from swarmd.linux.networking.kernel import LinuxKernel
 from tests.beside import beside
 from tests.planes import HostTables, plane, with_replicas
 from tests.unit.ingress.test_loops import task
@@ -183,7 +183,7 @@ async def test_a_process_that_is_gone_or_on_the_host_is_left_out(pids):
 
 
 async def test_a_container_s_devices_go_when_it_ends(pids, monkeypatch):
-    monkeypatch.setattr("swarmd.linux.nft_sockets._LINGER_S", 600)
+    monkeypatch.setattr("swarmd.linux.firewall.nft_sockets._LINGER_S", 600)
     kernel = LinuxKernel()
     vips = VipLoop(kernel)
     async with asyncio.timeout(60), beside(vips.run()):
@@ -208,7 +208,7 @@ async def test_a_foreign_change_is_noticed_even_if_it_did_swarmd_s_next_one(pids
 
 def test_one_counter_is_read_by_its_name(pids):
     script = (
-        "import asyncio; from swarmd.linux.kernel import LinuxKernel\n"
+        "import asyncio; from swarmd.linux.networking.kernel import LinuxKernel\n"
         "for name in 'ab': print(asyncio.run(LinuxKernel().counter('t', name)))"
     )
     nft(pids[0], "add table ip t; add counter ip t a packets 7 bytes 9")

@@ -11,9 +11,9 @@ from swarmd.dataplane.overlay import tunnel
 from swarmd.ingress.listing import listed_tables
 from swarmd.ingress.udp_flows import leading_rules, listed_backends
 from swarmd.ingress.virtual_ips.rules import ContainerRules
-from swarmd.linux.kernel import LinuxKernel
-from swarmd.linux.ruleset import Chain, Set, Table, hook
-from swarmd.linux.table_writer import TableWriter
+from swarmd.linux.firewall.ruleset import Chain, Set, Table, hook
+from swarmd.linux.firewall.table_writer import TableWriter
+from swarmd.linux.networking.kernel import LinuxKernel
 from swarmd.model.networking.dataplane import DataPlane
 from tests.planes import NODES, WEB_1, WEB_2, HostTables, plane, without_tasks
 from tests.unit.ingress.test_rules import WEB
@@ -181,7 +181,7 @@ async def test_what_somebody_changed_is_reported_once_and_repaired(inside, damag
 CONNECT = """
 import asyncio, json, os, socket
 from swarmd.ingress.loop import MeshLoop
-from swarmd.linux.kernel import LinuxKernel
+from swarmd.linux.networking.kernel import LinuxKernel
 os.system("ip link set lo up; ip address replace 10.0.0.1/24 dev lo")
 with socket.create_server(("", 80)):
     for _ in range(3):

@@ -11,7 +11,7 @@ import pytest
 from msgspec.structs import replace
 
 from swarmd.ingress.guards import ipv6_guards
-from swarmd.linux.ruleset import changes
+from swarmd.linux.firewall.ruleset import changes
 from swarmd.model.ids import NetworkID
 from tests.planes import HostTables, plane
 from tests.real.kernel.test_guards import PRELUDE

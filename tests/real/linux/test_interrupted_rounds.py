@@ -15,7 +15,8 @@ from types import SimpleNamespace
 import pytest
 
 from swarmd.errors import SwarmError
-from swarmd.linux import pool, pool_setup, programs
+from swarmd.linux import programs
+from swarmd.linux.storage import pool, pool_setup
 from swarmd.model.storage.mirror import Mirror
 from swarmd.model.storage.operation import Action, Operation, SlotVolume
 from swarmd.ports import Peer, Volume

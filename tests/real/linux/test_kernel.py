@@ -8,7 +8,7 @@ import threading
 
 import pytest
 
-from swarmd.linux.kernel import LinuxKernel
+from swarmd.linux.networking.kernel import LinuxKernel
 
 pytestmark = pytest.mark.real
 
@@ -27,7 +27,7 @@ async def test_a_write_that_was_given_up_while_it_waited_never_runs(monkeypatch,
         began.set()
         written.append(go.wait(30))
 
-    monkeypatch.setattr(f"swarmd.linux.kernel.{writer}", slowly)
+    monkeypatch.setattr(f"swarmd.linux.networking.kernel.{writer}", slowly)
     kernel = LinuxKernel()
     async with asyncio.TaskGroup() as group:
         _, second, _ = (group.create_task(write(kernel)) for _ in range(3))
@@ -57,7 +57,7 @@ async def test_what_is_not_one_line_is_no_command_and_the_others_are_tried(line:
 
 _WITHOUT_FILES = """
 import os, resource, sys
-from swarmd.linux.nftables import Nftables
+from swarmd.linux.firewall.nftables import Nftables
 nftables = Nftables()
 first = os.open("/dev/null", os.O_RDONLY)
 resource.setrlimit(resource.RLIMIT_NOFILE, (first + int(sys.argv[1]), 4096))
@@ -80,7 +80,7 @@ def test_a_daemon_without_free_files_is_not_ended_by_the_library(free: int) -> N
 
 _WITH_MANY_FILES = """
 import asyncio, os, resource
-from swarmd.linux.kernel import LinuxKernel
+from swarmd.linux.networking.kernel import LinuxKernel
 resource.setrlimit(resource.RLIMIT_NOFILE, (2048, 4096))
 held = [os.open("/dev/null", os.O_RDONLY) for _ in range(1100)]
 asyncio.run(LinuxKernel().nft("add table inet crowded"))

@@ -16,9 +16,9 @@ import pytest
 
 from swarmd.engine.client import DockerEngine
 from swarmd.errors import PoolFullError, PreconditionError, ProgramError
-from swarmd.linux import pool_setup
 from swarmd.linux.log_files import HostLogFiles
-from swarmd.linux.pool import BtrfsPool, follow_link, inspect_pool
+from swarmd.linux.storage import pool_setup
+from swarmd.linux.storage.pool import BtrfsPool, follow_link, inspect_pool
 from swarmd.ports import Volume
 from swarmd.ports.pool import Scrub
 from swarmd.volumes.volume_files import HostVolumeFiles
@@ -118,7 +118,7 @@ async def test_a_pool_is_removed_during_a_scrub(hosts: tuple[Host, Host], monkey
         return b"running" in told.stdout
 
     home = hosts[0]
-    monkeypatch.setattr("swarmd.linux._scrub_speed._SCRUB_BYTES_PER_S", 1 << 20)
+    monkeypatch.setattr("swarmd.linux.storage._scrub_speed._SCRUB_BYTES_PER_S", 1 << 20)
     (home.pool / "table").write_bytes(os.urandom(64 << 20))
     await POOL.reclaim(str(home.pool))
     scrub = asyncio.get_running_loop().create_task(POOL.scrub(str(home.pool)))

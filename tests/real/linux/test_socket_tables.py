@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from swarmd.linux import socket_tables
+from swarmd.linux.networking import socket_tables
 
 pytestmark = pytest.mark.real
 

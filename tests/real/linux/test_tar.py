@@ -12,7 +12,7 @@ import pytest
 
 from swarmd.deploy.tar_streams import open_source, read_folder
 from swarmd.errors import InvalidArgumentError, ProgramError
-from swarmd.linux import tar
+from swarmd.linux.storage import tar
 
 pytestmark = pytest.mark.real
 

@@ -35,7 +35,7 @@ def test_no_request_is_lost(serving: RealSwarm, move: str) -> None:
 
 
 def test_a_client_that_reuses_its_ports_loses_no_connection_when_a_task_exits(serving: RealSwarm):
-    """The engine deletes the task's conntrack entries by the client's port (`linux.conntrack`)."""
+    """The engine deletes the task's conntrack entries by the client's port (`linux.networking.conntrack`)."""
     with steady.reusing_ports(serving, serving.running(steady.SERVICE)[0].place) as ways:
         for _ in range(2):
             MOVES["update"](serving, REPLICAS)

@@ -5,7 +5,7 @@ import contextlib
 
 import pytest
 
-from swarmd.linux.kernel import LinuxKernel
+from swarmd.linux.networking.kernel import LinuxKernel
 from swarmd.ports.proxy import ProxyRoute, ProxyTable, Serving
 from swarmd.routes.haproxy import health, process
 from tests.real.linux.test_volume_files import own_network  # noqa: F401 - a fixture

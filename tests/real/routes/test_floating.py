@@ -170,7 +170,7 @@ def test_a_swarmd_that_is_killed_in_a_hand_over_attracts_no_client_and_cleans_up
     site.await_holder(unless=old)
     assert site.address in site.read_retention(old)
     probe = f"print(len(asyncio.run(probe('eth0', ['{site.address}']))['{site.address}']))"
-    code = f"import asyncio; from swarmd.linux.arp import probe; {probe}"
+    code = f"import asyncio; from swarmd.linux.networking.arp import probe; {probe}"
     assert site.shell(OUTSIDE, f'{sys.executable} -c "{code}"') == "1\n"
     site.update_node(old, "--availability=active")
     swarm.start(old)

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator
 import pytest
 from msgspec.structs import replace
 
-from swarmd.model.route_options import COMPRESSED_TYPES
+from swarmd.model.routing.route_options import COMPRESSED_TYPES
 from swarmd.ports.proxy import ForwardAuth, ProxyRoute, ProxyTable, RateLimit, Serving, Target
 from swarmd.ports.traffic import Ending, Traffic
 from swarmd.routes.haproxy import config, forward_auth, limits, request_log

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from swarmd.linux.kernel import LinuxKernel
+from swarmd.linux.networking.kernel import LinuxKernel
 from swarmd.model.networking.dataplane import DataPlane, PlaneService, ServiceNetwork
 from swarmd.ports.proxy import ProxyRoute, ProxyTable, Serving
 from swarmd.routes.haproxy import config, process, watchdog

@@ -20,7 +20,7 @@ _CHECK = """
 import asyncio
 from swarmd.errors import ProgramError
 from swarmd.keepalived.check import check_config
-from swarmd.linux.kernel import LinuxKernel
+from swarmd.linux.networking.kernel import LinuxKernel
 from swarmd.ports.vrrp import VrrpConfig
 
 config = VrrpConfig(address="192.0.2.9", source="192.0.2.1", **{fields!r})

@@ -11,7 +11,7 @@ from swarmd.console import planner
 from swarmd.console.stacks import PROJECT_VERSION
 from swarmd.deploy.followed_commit import send_commit
 from swarmd.errors import SwarmError
-from swarmd.model.branch import BranchSpec
+from swarmd.model.deployment.branch import BranchSpec
 from swarmd.ports.follower import FollowerJob
 from tests.unit.cli.conftest import Ran
 

@@ -4,7 +4,7 @@ import pytest
 
 from swarmd.dispatcher.control import jobs, preempt, rebalance
 from swarmd.dispatcher.scheduler import filters, topology
-from swarmd.model.autoscale import Policy
+from swarmd.model.scheduling.autoscale import Policy
 from swarmd.model.service import JobStatus
 from swarmd.sim.outcome import Mix
 from swarmd.volumes import phases

@@ -8,7 +8,7 @@ import msgspec
 import pytest
 
 from swarmd.client.http import Client
-from swarmd.compose.envfile import format_variables
+from swarmd.compose.reading.envfile import format_variables
 from swarmd.console import chores
 from swarmd.console.applications import identify_files
 from swarmd.errors import SwarmError

@@ -10,8 +10,8 @@ from swarmd.api.message import Request
 from swarmd.client.http import Client as HttpClient
 from swarmd.dispatcher.control.homes import evict_slots
 from swarmd.errors import UnavailableError
+from swarmd.model.deployment.rollout import PULL_POLICY
 from swarmd.model.names import short_image
-from swarmd.model.rollout import PULL_POLICY
 from swarmd.model.settings import home_label
 from swarmd.model.task import Task
 from swarmd.sim.fakes.engine_state import volume_path

@@ -19,7 +19,7 @@ from swarmd.deploy.followed_commit import send_commit
 from swarmd.deploy.pipeline import Request, plan_project
 from swarmd.deploy.project import Asked
 from swarmd.errors import InvalidArgumentError, PreconditionError, ProgramError, SwarmError
-from swarmd.model.branch import BranchSpec
+from swarmd.model.deployment.branch import BranchSpec
 from swarmd.model.settings import BACKUP
 from swarmd.model.spec import ServiceSpec
 from swarmd.ports.follower import FollowerJob, FollowerResult

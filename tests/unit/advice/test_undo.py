@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from swarmd.model.deployment.rollout import SAVE_BEFORE_RELEASE
 from swarmd.model.names import APP_RECORD_LABEL, NAMESPACE_LABEL
-from swarmd.model.rollout import SAVE_BEFORE_RELEASE
 from swarmd.model.storage.saves import KEPT_SAVES, StackData, UndoState
 from swarmd.model.storage.volumes import PROTECTED
 from swarmd.ports import Container

@@ -13,7 +13,7 @@ from swarmd.client.polling import pause
 from swarmd.deploy import commit
 from swarmd.deploy.pipeline import ProjectPlan
 from swarmd.model.names import NAMESPACE_LABEL
-from swarmd.model.routes import ALLOW, ROUTE
+from swarmd.model.routing.routes import ALLOW, ROUTE
 from swarmd.model.settings import FOLLOW_IMAGE
 from swarmd.sim.fakes import engine_state
 from swarmd.sim.fakes.engine_state import volume_path

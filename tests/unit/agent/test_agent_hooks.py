@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from swarmd.errors import EngineError, InvalidArgumentError
-from swarmd.model.container_options import PARSERS, POST_START, PRE_STOP
+from swarmd.model.containers.container_options import PARSERS, POST_START, PRE_STOP
 from swarmd.model.ids import TaskID
 from swarmd.model.settings import home_label
 from swarmd.model.spec import SECOND

@@ -6,7 +6,7 @@ import pytest
 
 from swarmd.agent.probes import Readiness, choose_port_interval
 from swarmd.errors import InvalidArgumentError
-from swarmd.model.container_options import LIVE, PARSERS, READY
+from swarmd.model.containers.container_options import LIVE, PARSERS, READY
 from swarmd.model.ids import TaskID
 from swarmd.model.spec import SECOND
 from swarmd.model.task import TaskStatus

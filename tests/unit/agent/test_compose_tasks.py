@@ -6,10 +6,10 @@ import pytest
 from msgspec.structs import replace
 
 from swarmd.agent.actions import Signal
-from swarmd.model.container_options import NETWORK_OF
+from swarmd.model.containers.container_options import NETWORK_OF
+from swarmd.model.deployment.project import COMPOSE, START_DEADLINE
 from swarmd.model.mode import Replicated, ServiceMode
 from swarmd.model.names import NAMESPACE_LABEL
-from swarmd.model.project import COMPOSE, START_DEADLINE
 from swarmd.model.spec import SECOND, NetworkAttachmentConfig, ServiceSpec
 from swarmd.model.task import Attachment, TaskState
 from swarmd.wire.container import ContainerHost, container_request

@@ -20,7 +20,7 @@ from swarmd.compose.project.mounts import Folder
 from swarmd.compose.project.versions import Update, name_checkout, plan_adoption, plan_update
 from swarmd.deploy.folder_scans import pack_version, scan_folder
 from swarmd.errors import InvalidArgumentError, PreconditionError
-from swarmd.linux.trees import _HostTree, run_with_trees
+from swarmd.linux.storage.trees import _HostTree, run_with_trees
 from swarmd.model.storage.merge import FolderVersion
 from swarmd.ports.trees import EntryKind
 

@@ -10,7 +10,7 @@ from swarmd.agent.masking import mask
 from swarmd.errors import EngineError
 from swarmd.lib.gotemplate.literals import quoted
 from swarmd.model.assignment import PayloadData
-from swarmd.model.container_options import COMMAND_SECRETS, POST_START
+from swarmd.model.containers.container_options import COMMAND_SECRETS, POST_START
 from swarmd.model.spec import FileTarget, SecretReference
 from tests.unit.agent.scene import spec, task
 from tests.unit.agent.whole import World

@@ -13,7 +13,7 @@ from swarmd.api.writes import service as decide_service
 from swarmd.autoscale.demand import Demand, measured, queried
 from swarmd.autoscale.scaler import Scaler, current_scaling, rescaled, woken
 from swarmd.errors import InvalidArgumentError, PreconditionError
-from swarmd.model.autoscale import read_policy
+from swarmd.model.scheduling.autoscale import read_policy
 from swarmd.model.service import Scaling
 from swarmd.model.spec import (
     SECOND,

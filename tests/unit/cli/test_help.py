@@ -122,7 +122,7 @@ def test_every_duration_has_the_same_metavar(contexts):
     ("args", "unneeded"),
     [
         ("--help", ("swarmd.cli.commands", "swarmd.model")),
-        ("service ls", ("swarmd.cli.help", "swarmd.model.container_options")),
+        ("service ls", ("swarmd.cli.help", "swarmd.model.containers.container_options")),
     ],
 )
 def test_help_and_commands_do_not_import_each_other(cli, args, unneeded):

@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 import pytest
 
 from swarmd.compose import ComposeError, Loaded, StackSpecs, load, specs
-from swarmd.compose.document import Json
+from swarmd.compose.reading.document import Json
 from swarmd.errors import InvalidArgumentError
 
 FOLDER = "/srv/app"

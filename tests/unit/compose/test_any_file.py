@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given, settings, strategies
 
 from swarmd.compose import ComposeError, load, specs
-from swarmd.compose.document import Json
+from swarmd.compose.reading.document import Json
 from swarmd.compose.render import render
 from tests.unit.compose.files import FOLDER, read_data, stack
 

@@ -7,8 +7,8 @@ import pytest
 
 from swarmd import compose
 from swarmd.client import files
-from swarmd.compose.budget import MAX_CHAIN, MAX_STEPS
-from swarmd.compose.envfile import parse_as_compose
+from swarmd.compose.reading.budget import MAX_CHAIN, MAX_STEPS
+from swarmd.compose.reading.envfile import parse_as_compose
 from swarmd.errors import InvalidArgumentError
 from swarmd.importing.sources import import_files
 from swarmd.importing.stack import Stack

@@ -4,7 +4,7 @@ import msgspec
 import pytest
 
 from swarmd.compose import specs
-from swarmd.compose.document import Json
+from swarmd.compose.reading.document import Json
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.network import NetworkSpec
 from swarmd.model.spec import ServiceSpec

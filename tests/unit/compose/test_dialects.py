@@ -8,7 +8,7 @@ import pytest
 
 from swarmd.api.writes.rehearsal import rehearse
 from swarmd.compose import ComposeError, Loaded, load, specs, within_grants
-from swarmd.compose.differences import with_differences
+from swarmd.compose.dialects.differences import with_differences
 from tests.unit.compose.files import FOLDER, container, loaded, read_data, refusal, service, stack
 
 FILES = {"quoted.env": 'A="b" # c\n', "plain.env": "A=b\n"}

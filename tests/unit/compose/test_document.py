@@ -3,7 +3,7 @@ import math
 import pytest
 
 from swarmd.compose import ComposeError
-from swarmd.compose.document import Document, Json, parse
+from swarmd.compose.reading.document import Document, Json, parse
 
 
 def only(text: str) -> Document:

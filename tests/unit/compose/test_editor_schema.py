@@ -10,9 +10,9 @@ from jsonschema import Draft7Validator
 
 from swarmd.cli.main import run
 from swarmd.compose import ComposeError
-from swarmd.compose.document import Place, parse
-from swarmd.compose.editor_schema import build_editor_schema
-from swarmd.compose.schema import FILE, SERVICE_KEYS
+from swarmd.compose.format.editor_schema import build_editor_schema
+from swarmd.compose.format.schema import FILE, SERVICE_KEYS
+from swarmd.compose.reading.document import Place, parse
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.settings import SETTINGS
 from tests.unit.compose.files import service

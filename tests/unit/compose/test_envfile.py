@@ -2,7 +2,7 @@ import pytest
 
 from swarmd.cli.flags.parse import env_file
 from swarmd.compose import Variables, load, parse_env_file
-from swarmd.compose.envfile import parse_service_env
+from swarmd.compose.reading.envfile import parse_service_env
 from swarmd.errors import InvalidArgumentError
 from tests.unit.compose.files import loaded, refusal, service
 

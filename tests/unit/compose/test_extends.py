@@ -5,7 +5,7 @@ from collections.abc import Mapping
 import pytest
 
 from swarmd.compose import ComposeError, Loaded, load
-from swarmd.compose.schema import FORBIDDEN
+from swarmd.compose.format.schema import FORBIDDEN
 
 MAIN = "deploy/stack.yml"
 

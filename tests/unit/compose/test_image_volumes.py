@@ -8,7 +8,7 @@ from swarmd.api.writes.rehearsal import rehearse
 from swarmd.compose import ComposeError, StackSpecs
 from swarmd.compose.project.data import groups, tied
 from swarmd.compose.project.image_volumes import add_mounts, plan_names
-from swarmd.model.project import COMPOSE
+from swarmd.model.deployment.project import COMPOSE
 from swarmd.model.storage.volumes import clean_paths
 from tests.unit.compose.test_project_data import planned, swarm
 

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given, strategies
 
 from swarmd.compose import ComposeError, load
-from swarmd.compose.interpolate import TemplateError, substitute
+from swarmd.compose.reading.interpolate import TemplateError, substitute
 from tests.unit.compose.files import container, loaded, refusal, service, spec, stack
 
 ENVIRONMENT = {"A": "a", "EMPTY": "", "_x1": "under"}

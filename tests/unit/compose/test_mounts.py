@@ -1,7 +1,7 @@
 import pytest
 
 from swarmd.compose import ComposeError, load, specs
-from swarmd.compose.document import Json
+from swarmd.compose.reading.document import Json
 from tests.unit.compose.files import FOLDER, at, container, loaded, read_data, refusal, service
 
 VOLUMES = """

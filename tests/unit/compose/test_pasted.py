@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given, strategies
 
 from swarmd.compose import ComposeError, load
-from swarmd.compose.pasted import mended
+from swarmd.compose.reading.pasted import mended
 from swarmd.compose.render import render
 from tests.unit.compose.files import loaded, refusal
 

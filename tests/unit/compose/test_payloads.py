@@ -4,7 +4,7 @@ import base64
 
 import pytest
 
-from swarmd.compose.document import Json
+from swarmd.compose.reading.document import Json
 from swarmd.compose.render import render
 from tests.unit.compose.files import FOLDER, container, loaded, refusal, service, stack
 

@@ -1,6 +1,6 @@
 import pytest
 
-from swarmd.compose.document import Json
+from swarmd.compose.reading.document import Json
 from tests.unit.compose.files import loaded, refusal, service, spec, stack
 
 

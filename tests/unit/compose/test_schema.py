@@ -1,7 +1,7 @@
 import pytest
 
 from swarmd.compose import ComposeError, NotYetError, load
-from swarmd.compose.schema import FORBIDDEN
+from swarmd.compose.format.schema import FORBIDDEN
 from swarmd.errors import InvalidArgumentError
 from tests.unit.compose.files import FOLDER, at, container, loaded, refusal, service, spec, stack
 

@@ -13,7 +13,7 @@ from swarmd.compose import (
     UpdateService,
     stack_plan,
 )
-from swarmd.compose.document import Json
+from swarmd.compose.reading.document import Json
 from swarmd.errors import InvalidArgumentError
 from tests.unit.compose.files import at, stack
 

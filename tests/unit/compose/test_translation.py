@@ -9,7 +9,7 @@ import pytest
 from swarmd.compose import specs, within_grants
 from swarmd.compose.check import checked
 from swarmd.errors import InvalidArgumentError
-from swarmd.model.grants import parse_grant
+from swarmd.model.containers.grants import parse_grant
 from swarmd.model.ids import ClusterID, NodeID, ServiceID, TaskID, Version
 from swarmd.model.node import NodeDescription
 from swarmd.model.spec import ServiceSpec

@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from swarmd.compose.envfile import format_variables, parse_as_compose
+from swarmd.compose.reading.envfile import format_variables, parse_as_compose
 from swarmd.console.applications import _link_repository
 from swarmd.model.names import NAMESPACE_LABEL
 from tests.unit.api.fake_cluster import service

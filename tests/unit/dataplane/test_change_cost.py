@@ -14,7 +14,7 @@ from swarmd.dataplane.overlay.entries import moved
 from swarmd.dataplane.overlay.prober import Prober
 from swarmd.ingress.routes import moved_work
 from swarmd.ingress.virtual_ips.rules import ContainerRules
-from swarmd.linux.ruleset import changes
+from swarmd.linux.firewall.ruleset import changes
 from swarmd.model.networking.dataplane import ServiceNetwork
 from swarmd.model.networking.dataplane_delta import PlaneChange, PlaneMirror
 from tests.planes import HostTables

@@ -21,7 +21,7 @@ from swarmd.dataplane.overlay.entries import (
 from swarmd.ingress.published import Taken
 from swarmd.ingress.routes import moved_work, route_work, wanted_routes
 from swarmd.ingress.virtual_ips.rules import ContainerRules
-from swarmd.linux.ruleset import changes
+from swarmd.linux.firewall.ruleset import changes
 from swarmd.model.networking.dataplane import (
     Backend,
     Endpoint,

@@ -9,7 +9,7 @@ from swarmd.deploy import follower
 from swarmd.deploy.followed_commit import deploy_commit
 from swarmd.errors import InvalidArgumentError, PreconditionError
 from swarmd.linux import sandbox
-from swarmd.model.branch import BranchSpec
+from swarmd.model.deployment.branch import BranchSpec
 from swarmd.ports.follower import FollowerJob
 
 

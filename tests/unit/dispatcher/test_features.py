@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from swarmd.agent.description import NodeFacts, describe
-from swarmd.model.container_options import IPC, IPC_OF, PID_OF, POST_START, PRE_STOP
+from swarmd.model.containers.container_options import IPC, IPC_OF, PID_OF, POST_START, PRE_STOP
 from swarmd.model.features import (
     FIRST_LEVEL,
     ISOLATION_LEVEL,

@@ -7,7 +7,7 @@ import time
 import pytest
 
 from swarmd.errors import InvalidArgumentError
-from swarmd.model.patterns import MAX_LENGTH, is_like, parse_pattern
+from swarmd.model.scheduling.patterns import MAX_LENGTH, is_like, parse_pattern
 
 PIECES = (
     r"a a B . . - ( (?: ) ) | * + ? {2} {1,} {,2} {0} {} ^ $ \b \d \. \x61 [^a] []a] [(|*] (a|b)"

@@ -6,8 +6,8 @@ import pytest
 
 from swarmd.errors import InvalidArgumentError, ProgramError
 from swarmd.keepalived.config import build_config
+from swarmd.model.containers.grants import parse_grant
 from swarmd.model.features import FLOATING_LEVEL
-from swarmd.model.grants import parse_grant
 from swarmd.model.networking.floating import MAX_CANDIDATES, plan_floating
 from swarmd.model.node import Availability, Node, NodeDescription, NodeSpec, NodeStatus, Role
 from swarmd.model.settings import FLOATING_ADDRESS

@@ -14,7 +14,7 @@ from swarmd.errors import InvalidArgumentError
 from swarmd.importing.fields import Outcome
 from swarmd.importing.sources import import_files
 from swarmd.importing.stack import Stack
-from swarmd.model.container_options import LIVE, PARSERS, READY
+from swarmd.model.containers.container_options import LIVE, PARSERS, READY
 
 FOLDER = Path(__file__).parent
 SHOP, GROUP = ((FOLDER / name).read_text() for name in ("shop.yml", "group.json"))

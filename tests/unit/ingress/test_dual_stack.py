@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from swarmd.dataplane.dns.zone import Zones, resolve
 from swarmd.ingress.virtual_ips.rules import ContainerRules
-from swarmd.linux.nft_batch import encode_batch
+from swarmd.linux.firewall.nft_batch import encode_batch
 from swarmd.model.network import with_ipv6
 from swarmd.model.networking.dataplane import DataPlane
 from tests.planes import CLIENT_3, INGRESS, WEB_1, WEB_2, plane, without_tasks

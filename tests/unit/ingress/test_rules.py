@@ -9,7 +9,7 @@ from swarmd.ingress.guards import ipv6_guards
 from swarmd.ingress.published import NO_PORTS, NONE_TAKEN, Taken
 from swarmd.ingress.rules import HostRules
 from swarmd.ingress.virtual_ips.rules import ContainerRules
-from swarmd.linux.ruleset import changes
+from swarmd.linux.firewall.ruleset import changes
 from swarmd.model.ids import NetworkID, ServiceID
 from swarmd.model.networking.dataplane import (
     DataPlane,

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from swarmd.ingress.balance import IPV4, NO_SLOTS, NO_TARGETS
 from swarmd.ingress.virtual_ips.loop import GATHER_S, VipLoop
-from swarmd.linux.ruleset import changes
+from swarmd.linux.firewall.ruleset import changes
 from swarmd.model.networking.dataplane import DataPlane
 from tests.beside import beside
 from tests.planes import HostTables, backends_at, plane, with_replicas

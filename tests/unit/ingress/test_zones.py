@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from swarmd.linux.ruleset import Set, Table
+from swarmd.linux.firewall.ruleset import Set, Table
 from swarmd.model.ids import TaskID
 from swarmd.model.networking.dataplane import Endpoint
 from tests.planes import NODES, HostTables, plane

@@ -96,7 +96,7 @@ def test_a_compose_file_is_loaded_through_the_old_forms(monkeypatch, tmp_path):
 
     monkeypatch.setattr(old("compose.load:"), "Reader", make_reader)
     monkeypatch.setattr(
-        "swarmd.compose.legacy.translate_single_host",
+        "swarmd.compose.dialects.legacy.translate_single_host",
         lambda services, **_: translate(services, is_version_2=True),
     )
     file = tmp_path / "stack.yml"

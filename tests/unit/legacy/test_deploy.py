@@ -9,7 +9,7 @@ from swarmd.deploy import pipeline
 from swarmd.deploy.messages import SILENT
 from swarmd.deploy.project import Project
 from swarmd.deploy.request import Request
-from swarmd.model.rollout import PullPolicy
+from swarmd.model.deployment.rollout import PullPolicy
 from tests.house.tree import ROOT
 from tests.unit.advice.conftest import site  # noqa: F401 - a fixture
 from tests.unit.advice.test_sources import HOST

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from swarmd.linux.background import STOPS_LAST, apart, is_journal, runs_replaced_code
-from swarmd.linux.kernel import LinuxKernel
+from swarmd.linux.networking.kernel import LinuxKernel
 
 ROOT = Path(__file__).parents[3]
 

@@ -6,7 +6,7 @@ import socket
 import psutil
 import pytest
 
-from swarmd.linux.kernel import LinuxKernel
+from swarmd.linux.networking.kernel import LinuxKernel
 
 
 async def test_a_command_that_fails_is_an_oserror_with_its_own_words() -> None:
@@ -86,7 +86,7 @@ def test_a_port_is_held_on_addresses_of_one_family() -> None:
 
 async def test_tasks_that_stop_together_share_a_sweep_of_conntrack(monkeypatch) -> None:
     sweeps = []
-    monkeypatch.setattr("swarmd.linux.kernel.forget_closed", sweeps.append)
+    monkeypatch.setattr("swarmd.linux.networking.kernel.forget_closed", sweeps.append)
     kernel = LinuxKernel()
     async with asyncio.TaskGroup() as group:
         for address in ("10.0.0.5", "10.0.0.6", "10.0.0.7"):

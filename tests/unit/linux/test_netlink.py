@@ -2,7 +2,7 @@
 
 import struct
 
-from swarmd.linux.netlink import deleted, touched
+from swarmd.linux.networking.netlink import deleted, touched
 
 NEWLINK, DELLINK, NEWRULE, DELRULE = 16, 17, 32, 33
 

@@ -8,7 +8,7 @@ from swarmd.errors import InvalidArgumentError
 from swarmd.manager.following import checks, updates
 from swarmd.manager.following.checks import MINUTE
 from swarmd.model.names import BUILT, STACK_IMAGE_LABEL, tag_of
-from swarmd.model.schedule import check_schedule
+from swarmd.model.scheduling.schedule import check_schedule
 from swarmd.model.service import Following, Service, StoredSpec
 from swarmd.model.settings import FOLLOW_IMAGE, TIME_ZONE
 from swarmd.model.spec import ContainerSpec, ServiceMode, ServiceSpec, TaskSpec

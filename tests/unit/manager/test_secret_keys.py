@@ -5,11 +5,11 @@ import pytest
 
 from swarmd.errors import UnavailableError
 from swarmd.manager.secret_keys import LOOK_AGAIN_S
+from swarmd.model.deployment.stack import SavedPlan
 from swarmd.model.ids import RequestID, SecretID
 from swarmd.model.node import Role
 from swarmd.model.payload import PayloadSpec, Secret
 from swarmd.model.spec import SECOND
-from swarmd.model.stack import SavedPlan
 from swarmd.peers.identity import Identity
 from swarmd.sim.world import Machine
 from swarmd.store.entry import Change, Delete, Kind, PutPlan, PutSecret

@@ -2,7 +2,7 @@
 
 import pytest
 
-from swarmd.model.capabilities import effective_capabilities
+from swarmd.model.containers.capabilities import effective_capabilities
 
 
 @pytest.mark.parametrize(

@@ -5,8 +5,8 @@ import re
 
 import pytest
 
-from swarmd.model import container_options
-from swarmd.model.container_options import NO_OPTIONS, with_label
+from swarmd.model.containers import container_options
+from swarmd.model.containers.container_options import NO_OPTIONS, with_label
 from swarmd.model.settings import SETTINGS
 from swarmd.model.spec import ContainerSpec
 from swarmd.model.validation.needed_level import feature_level_needed

@@ -6,7 +6,7 @@ from zoneinfo import ZoneInfo
 import pytest
 
 from swarmd.errors import InvalidArgumentError
-from swarmd.model.schedule import check_schedule, read_schedule
+from swarmd.model.scheduling.schedule import check_schedule, read_schedule
 from swarmd.model.settings import check_settings
 
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from swarmd.model.rollout import SAVE_BEFORE_RELEASE
+from swarmd.model.deployment.rollout import SAVE_BEFORE_RELEASE
 from tests.sim.commands import ways
 from tests.unit.protection.conftest import DB, PROTECT, WEB, Blog
 

@@ -3,9 +3,9 @@
 import pytest
 
 from swarmd.errors import InvalidArgumentError
-from swarmd.model.certificate import Certificate
 from swarmd.model.cluster import HOUR
-from swarmd.model.routes import ACME_DIRECTORY, ACME_EMAIL, option
+from swarmd.model.routing.certificate import Certificate
+from swarmd.model.routing.routes import ACME_DIRECTORY, ACME_EMAIL, option
 from swarmd.model.spec import SECOND
 from swarmd.ports.acme import Account, AcmeError
 from swarmd.routes.certificates import Wish, account_failed, failed, paused_until, renewal

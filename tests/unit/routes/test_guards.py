@@ -4,15 +4,16 @@ import re
 
 import pytest
 
-from swarmd.model import container_options, settings
-from swarmd.model.route_guards import (
+from swarmd.model import settings
+from swarmd.model.containers import container_options
+from swarmd.model.routing.route_guards import (
     describe_ineffective_guards,
     describe_openings,
     list_dropped_guards,
     list_guard_gaps,
     list_guard_warnings,
 )
-from swarmd.model.routes import ALLOW, AUTH, FORWARD_AUTH, ROUTE
+from swarmd.model.routing.routes import ALLOW, AUTH, FORWARD_AUTH, ROUTE
 from swarmd.model.spec import ServiceMode, ServiceSpec, TaskSpec
 from tests.unit.routes.test_swarm import create, do, routes
 from tests.unit.routes.test_traefik import labels as traefik_labels

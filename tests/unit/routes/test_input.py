@@ -10,7 +10,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
 from swarmd.ca.crypto import X509Crypto
 from swarmd.errors import InvalidArgumentError
-from swarmd.model.routes import ROUTE, Route, option
+from swarmd.model.routing.routes import ROUTE, Route, option
 from swarmd.model.settings import check_settings
 from swarmd.routes.secrets import users_in
 

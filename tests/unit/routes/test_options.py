@@ -9,7 +9,7 @@ from swarmd.api.writes.route_options import check_route_options
 from swarmd.ca.crypto import X509Crypto
 from swarmd.errors import PreconditionError
 from swarmd.model.networking.dataplane import DataPlane, PlaneNetwork, PlaneNode
-from swarmd.model.routes import COMPRESS, STRIP_PATH, option
+from swarmd.model.routing.routes import COMPRESS, STRIP_PATH, option
 from swarmd.ports.kernel import Link
 from swarmd.ports.proxy import ForwardAuth, ProxyRoute, ProxyTable, RateLimit
 from swarmd.routes.haproxy.build import Lua, describe_unsupported

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from swarmd.dispatcher.control.versions import last_good
-from swarmd.model.rollout import ANSWER_CHECK
+from swarmd.model.deployment.rollout import ANSWER_CHECK
 from swarmd.model.service import CheckState
 from tests.unit.health.notify.test_loop import add, got
 from tests.unit.routes.test_swarm import do, proxies

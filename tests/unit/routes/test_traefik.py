@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from swarmd.model.route_options import COMPRESSED_TYPES
+from swarmd.model.routing.route_options import COMPRESSED_TYPES
 from swarmd.model.spec import ServiceMode, ServiceSpec, TaskSpec
 from swarmd.model.traefik.middlewares import merged
 from swarmd.model.traefik.routers import traefik_labels

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from swarmd.health.deployments import of_stack
-from swarmd.model.rollout import HEALTH_WAIT, PORT_WAIT
+from swarmd.model.deployment.rollout import HEALTH_WAIT, PORT_WAIT
 from swarmd.model.task import TaskState
 from tests.advice import find_commands
 from tests.unit.cli.conftest import Ran

@@ -3,9 +3,9 @@
 import pytest
 
 from swarmd.agent.statuses import UNHEALTHY
+from swarmd.model.deployment.project import COMPOSE, START_DEADLINE
+from swarmd.model.deployment.rollout import AUTO_ROLLBACK, HEALTH_WAIT
 from swarmd.model.names import NAMESPACE_LABEL
-from swarmd.model.project import COMPOSE, START_DEADLINE
-from swarmd.model.rollout import AUTO_ROLLBACK, HEALTH_WAIT
 from swarmd.model.settings import DEPENDS_ON, ONE_SHOT, STICKY, STRATEGY
 from swarmd.model.spec import (
     SECOND,

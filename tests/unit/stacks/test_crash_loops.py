@@ -5,7 +5,7 @@ import pytest
 from swarmd.health.problem import Problem, Topic
 from swarmd.health.services import Examiner
 from swarmd.manager.following.updates import _describe_start
-from swarmd.model.branch import BranchSpec, Commit, CommitState, FollowedBranch
+from swarmd.model.deployment.branch import BranchSpec, Commit, CommitState, FollowedBranch
 from swarmd.model.spec import SECOND
 from swarmd.model.task import TaskState
 from swarmd.stacks.commits import judge_commit

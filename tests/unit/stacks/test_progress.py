@@ -2,8 +2,8 @@
 
 import pytest
 
+from swarmd.model.deployment.rollout import PULL_POLICY
 from swarmd.model.names import built_name
-from swarmd.model.rollout import PULL_POLICY
 from swarmd.model.settings import PRE_PULL, PROGRESS_DEADLINE, SCHEDULE
 from swarmd.model.spec import GlobalJob, RestartCondition, ServiceMode, ServiceSpec
 from swarmd.model.task import Task, TaskState

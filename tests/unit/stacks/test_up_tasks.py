@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from swarmd.model.project import COMPOSE, START_DEADLINE
+from swarmd.model.deployment.project import COMPOSE, START_DEADLINE
 from swarmd.model.task import Task
 from tests.unit.cli.conftest import Ran
 from tests.unit.stacks.simulated import Shop

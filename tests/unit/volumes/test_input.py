@@ -7,7 +7,7 @@ import pytest
 from swarmd.client.operations import chosen_backup
 from swarmd.errors import InvalidArgumentError, SwarmError
 from swarmd.model import settings
-from swarmd.model.schedule import check_schedule
+from swarmd.model.scheduling.schedule import check_schedule
 from swarmd.model.spec import ContainerSpec, Mount, ServiceMode, ServiceSpec, TaskSpec
 from swarmd.model.validation.pitfalls import pitfalls
 from swarmd.volumes.repository import read_credentials

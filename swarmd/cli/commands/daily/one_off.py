@@ -8,14 +8,14 @@ from swarmd.cli.commands.daily.target import ONE_OFF_OF_LABEL
 from swarmd.cli.flags import parse
 from swarmd.client.http import Json
 from swarmd.compose.convert import IMAGE_LABEL
+from swarmd.compose.dialects.single_host import escape_templates
 from swarmd.compose.project.mounts import UNNAMED
-from swarmd.compose.single_host import escape_templates
 from swarmd.errors import PreconditionError
 from swarmd.model import settings
-from swarmd.model.capabilities import capabilities
-from swarmd.model.container_options import LIVE, POST_START, PRE_STOP, READY
+from swarmd.model.containers.capabilities import capabilities
+from swarmd.model.containers.container_options import LIVE, POST_START, PRE_STOP, READY
+from swarmd.model.deployment.rollout import PULL_POLICY
 from swarmd.model.names import NAMESPACE_LABEL
-from swarmd.model.rollout import PULL_POLICY
 from swarmd.model.storage.volumes import SHARED_HOME
 
 #: They say where a task may run.  Routes, schedules, backups and scaling stay with the service.

@@ -28,8 +28,8 @@ from swarmd.client.planned import PlannedClient
 from swarmd.client.services import warnings_of
 from swarmd.compose import api
 from swarmd.compose.convert import IMAGE_LABEL
-from swarmd.compose.envfile import parse_as_compose
-from swarmd.compose.relations import name_in
+from swarmd.compose.dialects.relations import name_in
+from swarmd.compose.reading.envfile import parse_as_compose
 from swarmd.compose.selection import chosen
 from swarmd.deploy.commit import repeat_while_outdated
 from swarmd.deploy.facts import ClientFacts, fetch_project
@@ -38,9 +38,9 @@ from swarmd.deploy.pipeline import ProjectPlan, plan_project, start_servers
 from swarmd.deploy.request import Request
 from swarmd.deploy.sources import DeployedProject
 from swarmd.errors import InvalidArgumentError, PreconditionError
+from swarmd.model.deployment.project import Source
 from swarmd.model.features import ONE_OFF_LEVEL
 from swarmd.model.names import MAX_DNS_NAME
-from swarmd.model.project import Source
 from swarmd.model.storage.volumes import SHARED_HOME, Spec
 
 _PULL = ("policy", "missing", "always", "never")

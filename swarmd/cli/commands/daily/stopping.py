@@ -13,7 +13,7 @@ from swarmd.client.http import ApiError, Client, Json, filters, path
 from swarmd.client.nodes import list_down_nodes
 from swarmd.client.polling import Deadline, poll
 from swarmd.compose import model
-from swarmd.compose.relations import in_start_order
+from swarmd.compose.dialects.relations import in_start_order
 from swarmd.compose.selection import chosen
 from swarmd.defaults import STOP_GRACE
 from swarmd.errors import ErrorCode, InvalidArgumentError, PreconditionError

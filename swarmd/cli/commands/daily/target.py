@@ -11,7 +11,7 @@ from swarmd import compose
 from swarmd.cli.command import Session
 from swarmd.cli.swarm_choice import PinError
 from swarmd.client.http import Json, filters, path
-from swarmd.compose.relations import name_in
+from swarmd.compose.dialects.relations import name_in
 from swarmd.deploy.project import Asked, NoProjectError, find, may_be_pinned
 from swarmd.errors import ErrorCode, InvalidArgumentError, PreconditionError, SwarmError
 from swarmd.lib.printable import in_lines

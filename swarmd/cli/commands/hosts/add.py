@@ -23,7 +23,7 @@ from swarmd.client.nodes import update_node
 from swarmd.defaults import API_HOST, LISTEN_ADDRESS
 from swarmd.errors import InvalidArgumentError, PreconditionError, UnavailableError
 from swarmd.lib.printable import one_line
-from swarmd.model.routes import PROXY
+from swarmd.model.routing.routes import PROXY
 from swarmd.model.settings import WITNESS
 
 _DOCTOR = "/swarmd/doctor"

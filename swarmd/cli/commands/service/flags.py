@@ -14,7 +14,7 @@ import click
 from swarmd.cli.command import Command, Parsed
 from swarmd.cli.flags import mounts, parse, ports
 from swarmd.cli.flags.settings import list_flag_settings, setting_options
-from swarmd.model.container_options import OFF, PARSERS
+from swarmd.model.containers.container_options import OFF, PARSERS
 
 Kind = tuple[str, Callable[[str], Any]]
 

@@ -14,8 +14,8 @@ from swarmd.cli.flags.settings import list_flag_settings, setting_labels
 from swarmd.cli.format.tables import Json
 from swarmd.defaults import RESTART_DELAY, UPDATE_MONITOR, UPDATE_PARALLELISM
 from swarmd.errors import InvalidArgumentError
-from swarmd.model.capabilities import effective_capabilities
-from swarmd.model.container_options import OFF
+from swarmd.model.containers.capabilities import effective_capabilities
+from swarmd.model.containers.container_options import OFF
 from swarmd.model.networking.port_addresses import to_label
 from swarmd.model.settings import PUBLISH_ON
 from swarmd.model.storage.per_slot import expand_per_slot

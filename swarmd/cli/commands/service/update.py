@@ -22,7 +22,7 @@ from swarmd.cli.flags.parse import key_values, swarm_hosts
 from swarmd.cli.flags.settings import setting_labels
 from swarmd.cli.format.tables import Json
 from swarmd.errors import InvalidArgumentError
-from swarmd.model.capabilities import capabilities
+from swarmd.model.containers.capabilities import capabilities
 from swarmd.model.networking.port_addresses import HOST_IP, from_label, to_label
 from swarmd.model.settings import PUBLISH_ON
 from swarmd.model.storage.per_slot import expand_per_slot

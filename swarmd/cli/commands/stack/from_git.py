@@ -18,8 +18,8 @@ from swarmd.deploy.checkout import name_project, open_checkout
 from swarmd.deploy.facts import fetch_project
 from swarmd.deploy.project import Asked
 from swarmd.errors import PreconditionError
-from swarmd.model.branch import BranchSpec, describe_commit
-from swarmd.model.project import Source
+from swarmd.model.deployment.branch import BranchSpec, describe_commit
+from swarmd.model.deployment.project import Source
 
 _NOTICE = (
     "Nothing is built from git: a service with `build` runs its `image`.\n"

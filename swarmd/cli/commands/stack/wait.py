@@ -23,7 +23,7 @@ from swarmd.deploy.wording import FileNames
 from swarmd.errors import PreconditionError, SwarmError
 from swarmd.lib.golang import duration_text
 from swarmd.lib.printable import one_line
-from swarmd.model.rollout import PREPARING
+from swarmd.model.deployment.rollout import PREPARING
 
 _LOG_LINES, _LOG_CHARS, _LOG_S = 10, 300, 5.0
 #: Pauses between requests.  A leader before 0.4 answers at once, without waiting for a change.

@@ -17,7 +17,7 @@ from swarmd.defaults import API_PROBLEM, LISTEN_ADDRESS
 from swarmd.errors import ErrorCode, InvalidArgumentError, PreconditionError, SwarmError
 from swarmd.lib.printable import one_line
 from swarmd.model.features import DNS_CHALLENGE_LEVEL
-from swarmd.model.routes import ACME_DNS, TRUSTED_PROXIES, networks
+from swarmd.model.routing.routes import ACME_DNS, TRUSTED_PROXIES, networks
 from swarmd.model.settings import BACKUP_SECRET, BACKUP_TO
 
 #: A manager looks at the API's settings once a second.

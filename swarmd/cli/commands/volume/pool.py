@@ -12,8 +12,8 @@ from swarmd.cli.command import LazyGroup, Parsed, Session, command
 from swarmd.errors import InvalidArgumentError, NotPermittedError, PreconditionError
 from swarmd.lib.golang import size_bytes, size_text
 from swarmd.lib.printable import one_line
-from swarmd.linux import pool_setup
-from swarmd.linux.pool import inspect_pool
+from swarmd.linux.storage import pool_setup
+from swarmd.linux.storage.pool import inspect_pool
 
 pool = LazyGroup(
     "pool",

@@ -32,7 +32,7 @@ async def test_a_stored_spec_beyond_the_limits_is_readable_and_can_be_left(
     assert await update(TOO_MANY) == 400
     with monkeypatch.context() as older:
         older.setattr("swarmd.model.validation.validate.size_problem", lambda *_: "")
-        older.setattr("swarmd.model.constraints.placement_excess", lambda *_: "")
+        older.setattr("swarmd.model.scheduling.constraints.placement_excess", lambda *_: "")
         assert await update(TOO_MANY) == 200
     await api.cluster.settle()
     assert (await api.get("service_inspect", web))["Spec"]["Labels"] == TOO_MANY

@@ -7,7 +7,7 @@ from swarmd.dataplane.overlay.observed import Observed
 from swarmd.dataplane.overlay.plan import CANNOT_ENCRYPT, plan
 from swarmd.dataplane.overlay.tunnel import Tunnel, encrypted_vnis, link_mtu, rules
 from swarmd.dataplane.overlay.tunnel_peers import STALE_S, Peers
-from swarmd.linux.ruleset import changes
+from swarmd.linux.firewall.ruleset import changes
 from swarmd.model.ids import NetworkID, NodeID
 from swarmd.model.networking.dataplane import DataPlane, Endpoint, PlaneNetwork, PlaneNode
 from swarmd.model.networking.devices import tunnel_address

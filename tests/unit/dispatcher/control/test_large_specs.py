@@ -6,7 +6,7 @@ import pytest
 from swarmd.dispatcher.scheduler import constraints as matching
 from swarmd.errors import InvalidArgumentError
 from swarmd.model import settings
-from swarmd.model.autoscale import policy_of
+from swarmd.model.scheduling.autoscale import policy_of
 from swarmd.model.spec import (
     ContainerSpec,
     EndpointSpec,

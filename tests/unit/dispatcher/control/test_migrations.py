@@ -5,9 +5,9 @@ from msgspec.structs import replace
 
 from swarmd.api.writes.verdict import weigh
 from swarmd.dispatcher.control.rollback import judge_rollback
+from swarmd.model.deployment.project import COMPOSE
 from swarmd.model.names import NAMESPACE_LABEL
-from swarmd.model.project import COMPOSE
-from swarmd.model.routes import CANARY_VERDICT, ROUTE
+from swarmd.model.routing.routes import CANARY_VERDICT, ROUTE
 from swarmd.model.service import Figures, UpdateState
 from swarmd.model.settings import CANARY, DEPENDS_ON
 from swarmd.model.spec import ContainerSpec, FailureAction, Mount, ServiceSpec

@@ -6,7 +6,7 @@ import pytest
 from swarmd.dataplane.dns.zone import Zones, resolve
 from swarmd.errors import InvalidArgumentError
 from swarmd.explain.service import explain
-from swarmd.model.container_options import READY, check_options
+from swarmd.model.containers.container_options import READY, check_options
 from swarmd.model.features import PROBES_LEVEL
 from swarmd.model.node import Availability
 from swarmd.model.service import UpdateState

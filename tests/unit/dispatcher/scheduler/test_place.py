@@ -4,8 +4,8 @@ import pytest
 
 from swarmd.dispatcher.scheduler.constraints import matches
 from swarmd.errors import InvalidArgumentError
-from swarmd.model.constraints import parse
 from swarmd.model.node import Availability
+from swarmd.model.scheduling.constraints import parse
 from swarmd.model.spec import (
     EndpointSpec,
     Placement,

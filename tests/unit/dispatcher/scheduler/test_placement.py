@@ -8,8 +8,8 @@ import pytest
 from swarmd.dispatcher.scheduler import place
 from swarmd.errors import PreconditionError, SwarmError
 from swarmd.explain.task import explain_task
-from swarmd.model.constraints import parse_preferences
 from swarmd.model.node import Availability
+from swarmd.model.scheduling.constraints import parse_preferences
 from swarmd.model.settings import PREFER, STRATEGY, TAINTS, TOLERATE
 from swarmd.model.spec import (
     Placement,

@@ -9,7 +9,7 @@ from swarmd.dispatcher.control.passes import DirtySet, control
 from swarmd.errors import InvalidArgumentError, PreconditionError
 from swarmd.explain.forecast import Forecast
 from swarmd.explain.service import explain
-from swarmd.model.container_options import (
+from swarmd.model.containers.container_options import (
     IPC_OF,
     NETWORK_OF,
     PID_OF,

@@ -8,7 +8,7 @@ import pytest
 from swarmd.ingress.ipv6_relay.loop import RelayLoop
 from swarmd.ingress.ipv6_relay.rules import firewall_changes
 from swarmd.ingress.published import NO_PORTS, Taken
-from swarmd.linux.ruleset import changes
+from swarmd.linux.firewall.ruleset import changes
 from swarmd.model.networking.dataplane import DataPlane, PlanePort
 from swarmd.ports import PortUser
 from tests.beside import beside

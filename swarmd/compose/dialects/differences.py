@@ -1,0 +1,79 @@
+"""Notes where a stack file means something else to Compose.  It is read in both dialects.
+
+The notes name keys and variables, and never their values, which may be passwords.
+"""
+
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import replace
+from typing import Any
+
+from swarmd.compose.load import Loaded
+from swarmd.compose.model import DERIVED_MOUNT_KEYS
+from swarmd.compose.notes import Note, Severity
+from swarmd.compose.reading.reader import SECTIONS
+from swarmd.errors import SwarmError
+
+_MERGED = "Compose merges the files, or `extends`, to another value: write it in one place"
+_LINE = "Compose cuts this line into other words: write a list"
+_VARIABLES = (
+    "Compose gives {} another value. A stack keeps the quotes, comments and $ of an env_file, "
+    "fills an empty variable from the client, and lets no empty value override"
+)
+#: Each has a note of its own, or reads the same in the end.
+_TOLD = frozenset({"depends_on", "tmpfs", "security_opt"})
+#: Whose order counts.
+_ORDERED = frozenset({"command", "entrypoint", "test"})
+_MAX_NAMES = 5
+
+
+def with_differences(loaded: Loaded, as_compose: Callable[[], Loaded]) -> Loaded:
+    """The stack with a note for each key that `swarmd up` would deploy otherwise, and that has none."""
+    try:
+        other = as_compose()
+    except (SwarmError, OSError):
+        return loaded  # it has no meaning there, or one that notes have told already
+    told = {(note.service, note.key.partition(".")[0]) for note in loaded.notes if note.service}
+    found = [note for note in _notes(loaded, other) if (note.service, note.key) not in told]
+    return replace(loaded, notes=(*loaded.notes, *found))
+
+
+def _notes(loaded: Loaded, other: Loaded) -> Iterator[Note]:
+    ours: Mapping[str, Any] = loaded.written
+    theirs: Mapping[str, Any] = other.written
+    for section in SECTIONS:
+        for name in sorted(ours[section].keys() & theirs[section].keys()):
+            entry, same = ours[section][name], theirs[section][name]
+            for key in sorted((entry.keys() | same.keys()) - _TOLD):
+                if why := _difference(key, entry.get(key), same.get(key)):
+                    yield loaded.place(section, name, key).remark(Severity.DIFFERENT, why)
+    for name, service in loaded.model["services"].items():
+        deploy = service.get("deploy", {})
+        is_decided = "restart_policy" in deploy or deploy.get("mode", "").endswith("-job")
+        if service.get("restart") == "no" and not is_decided:
+            why = (
+                "the task is restarted whenever it ends: set deploy.restart_policy.condition: none"
+            )
+            yield loaded.place("services", name, "restart").remark(Severity.DIFFERENT, why)
+
+
+def _difference(key: str, ours: Any, theirs: Any) -> str:
+    if key == "environment":
+        ours, theirs = ours or {}, theirs or {}
+        names = [name for name in theirs if name in ours and ours[name] != theirs[name]]
+        more = " and others" if len(names) > _MAX_NAMES else ""
+        return _VARIABLES.format(", ".join(names[:_MAX_NAMES]) + more) if names else ""
+    if key == "entrypoint" and theirs == []:
+        return 'an empty one is dropped, and does not clear the entrypoint: write [""]'
+    if key.startswith("x-") or _normalize(key, ours) == _normalize(key, theirs):
+        return ""
+    return _LINE if key in _ORDERED and theirs else _MERGED
+
+
+def _normalize(key: str, value: Any) -> object:
+    """The value without zeros, repetitions, and an order that means nothing."""
+    if isinstance(value, dict):
+        items = ((name, _normalize(name, value[name])) for name in sorted(value))
+        return [item for item in items if item[1] and item[0] not in DERIVED_MOUNT_KEYS] or None
+    if isinstance(value, list) and key not in _ORDERED:
+        return sorted({repr(_normalize("", item)) for item in value}) or None
+    return value or None

@@ -1,0 +1,285 @@
+"""Translates the keys that name other services: `depends_on`, `volumes_from`, `network_mode`, `pid`, `ipc`."""
+
+import graphlib
+import itertools
+from collections.abc import Iterator, Mapping
+
+from swarmd.compose import model
+from swarmd.compose.dialects.translation import Translation
+from swarmd.compose.format import shapes
+from swarmd.compose.notes import Severity
+from swarmd.compose.reading.document import Json, Place
+from swarmd.errors import InvalidArgumentError
+from swarmd.model.containers.container_options import IPC_OF, NETWORK_OF, PID_OF, VOLUMES_FROM
+from swarmd.model.routing.routes import FORWARD_AUTH
+from swarmd.model.scheduling.dependencies import Condition
+from swarmd.model.settings import DEPENDS_ON, ONE_SHOT
+
+Services = Mapping[str, Translation]
+
+SHARED_MEMORY = "/dev/shm"  # noqa: S108 - in the container
+_CONDITIONS = {
+    "service_started": Condition.STARTED,
+    "service_healthy": Condition.HEALTHY,
+    "service_completed_successfully": Condition.COMPLETED,
+}
+_DEPENDENCY = shapes.fields(
+    {
+        "condition": shapes.one_of(*_CONDITIONS),
+        "required": shapes.boolean,
+        "restart": shapes.boolean,
+    },
+    keeps=("required",),
+)
+
+
+def translate_relations(services: Services) -> None:
+    """Translate the relations of all services.  Raises ComposeError."""
+    for translation in services.values():
+        with translation.leniently("depends_on") as at:
+            for name, entry in _entries(translation.written("depends_on"), at):
+                _depend(translation, name, entry, services)
+        _share_network(translation, services)
+        if translation.locate().is_compose:
+            _share_processes(translation, services)
+        _share_volumes(translation, services)
+        _add_implied(translation, services)
+    _check_cycles(services)
+    for translation in services.values():
+        if translation.service.get("waits_for"):
+            translation.moved["depends_on"] = f"deploy.labels.{DEPENDS_ON}"
+        if "network_of" in translation.service:
+            network_owner(translation, services).add_alias(translation.name)
+
+
+def name_in(stack: str, name: str) -> str:
+    """The full name of a service or network.  That is one label of DNS, so it has no dot."""
+    return f"{stack}_{name.replace('.', '-')}"
+
+
+def network_owner(one: Translation, services: Services) -> Translation:
+    """The service whose network namespace this one's containers are in; itself, as a rule."""
+    while "network_of" in one.service:
+        one = services[one.service["network_of"]]
+    return one
+
+
+def in_start_order(services: Mapping[str, model.Service]) -> list[str]:
+    """The names, each after those that it waits for, otherwise sorted.  Raises CycleError.
+
+    An auth service comes before the services that it guards, unless that makes a cycle.
+    """
+    needs = {name: services.keys() & awaited(service) for name, service in services.items()}
+    with_auth = {
+        name: needs[name] | (services.keys() & {_find_auth_service(service)} - {name})
+        for name, service in services.items()
+    }
+    try:
+        return _sort(with_auth)
+    except graphlib.CycleError:
+        return _sort(needs)
+
+
+def _find_auth_service(service: model.Service) -> str:
+    return service.get("deploy", {}).get("labels", {}).get(FORWARD_AUTH, "").partition(":")[0]
+
+
+def _sort(needs: Mapping[str, set[str]]) -> list[str]:
+    sorter = graphlib.TopologicalSorter(needs)
+    sorter.prepare()
+    order: list[str] = []
+    while ready := sorter.get_ready():
+        order += sorted(ready)
+        sorter.done(*ready)
+    return order
+
+
+def service_labels(service: model.Service, stack: str) -> model.Labels:
+    """The service labels for its dependencies, and for being one."""
+    entries = [
+        f"{name_in(stack, name)}:{until}" for name, until in service.get("waits_for", {}).items()
+    ]
+    labels = {DEPENDS_ON: ",".join(sorted(entries))} if entries else {}
+    return labels | {ONE_SHOT: "yes"} if service.get("is_one_shot") else labels
+
+
+def container_labels(service: model.Service, stack: str) -> model.Labels:
+    """The container labels for what it shares with other services."""
+    labels = {label: name_in(stack, name) for label, name in _joined(service).items()}
+    if service.get("volumes_from"):
+        labels[VOLUMES_FROM] = ",".join(name_in(stack, entry) for entry in service["volumes_from"])
+    return labels
+
+
+def _joined(service: model.Service) -> dict[str, str]:
+    """Label → the service whose namespace it names."""
+    names = service.get("network_of"), service.get("pid_of"), service.get("ipc_of")
+    return {
+        label: name for label, name in zip((NETWORK_OF, PID_OF, IPC_OF), names, strict=True) if name
+    }
+
+
+def _shared(service: model.Service) -> list[str]:
+    sources = [entry.partition(":")[0] for entry in service.get("volumes_from", [])]
+    return [*sources, *_joined(service).values()]
+
+
+def awaited(service: model.Service) -> list[str]:
+    """The services that its tasks wait for."""
+    return [*service.get("waits_for", {}), *_shared(service)]
+
+
+def _entries(value: Json, at: Place) -> Iterator[tuple[str, Mapping[str, Json]]]:
+    if isinstance(value, dict):
+        for name, entry in value.items():
+            yield name, shapes.mapped(_DEPENDENCY(entry or {}, at / name), at)
+    else:
+        for name in shapes.texts(value or [], at, expected="must be a mapping or list"):
+            yield name, {}
+
+
+def _depend(
+    translation: Translation, name: str, entry: Mapping[str, Json], services: Services
+) -> None:
+    at = translation.at("depends_on")
+    if name not in services:
+        at.note(Severity.IGNORED, f"{name} is not part of this deployment")
+        return
+    if entry.get("required") is False:
+        at.note(Severity.IGNORED, f"{name} is optional, so tasks do not wait for it")
+        return
+    if entry.get("restart"):
+        (at / name / "restart").note(Severity.IGNORED, f"tasks keep running when {name} is updated")
+    condition = _CONDITIONS[str(entry.get("condition", "service_started"))]
+    translation.service.setdefault("waits_for", {})[name] = condition.value
+    if condition is Condition.COMPLETED:
+        _let_finish(services[name], f"{translation.name} waits for it to complete")
+        services[name].service["is_one_shot"] = _runs_once(services[name].service)
+
+
+def _add_implied(translation: Translation, services: Services) -> None:
+    """In Compose, a service starts after those that it links to, or shares something with."""
+    with translation.leniently("links") as at:
+        links = shapes.texts(translation.written("links") or [], at) if at.is_compose else []
+        if at.is_compose:
+            for link in [*links, *_shared(translation.service)]:
+                if (name := link.partition(":")[0]) in services:
+                    translation.service.setdefault("waits_for", {}).setdefault(
+                        name, Condition.STARTED.value
+                    )
+
+
+def _let_finish(translation: Translation, why: str) -> None:
+    """A swarm restarts a container that exits with 0, unless told otherwise.  Compose does not."""
+    deploy = translation.service.setdefault("deploy", {})
+    is_decided = "restart_policy" in deploy or translation.service.get("restart", "no") != "no"
+    if not is_decided and not deploy.get("mode", "").endswith("-job"):
+        condition = "none" if "restart" in translation.service else "on-failure"
+        deploy["restart_policy"] = {"condition": condition}
+        translation.moved["restart"] = f"deploy.restart_policy ({condition}, because {why})"
+
+
+def _runs_once(service: model.Service) -> bool:
+    """Whether it is no job, and is not restarted after it has exited with 0."""
+    deploy = service.get("deploy", {})
+    if "restart_policy" in deploy:
+        is_once = deploy["restart_policy"].get("condition") in ("none", "on-failure")
+    else:
+        is_once = service.get("restart", "").startswith("on-failure")
+    return is_once and not deploy.get("mode", "").endswith("-job")
+
+
+def _partner(translation: Translation, key: str, services: Services) -> str:
+    """The NAME of `key: service:NAME`; empty for other values.  Raises InvalidArgumentError."""
+    kind, _, name = str(translation.written(key)).partition(":")
+    if kind == "service" and name not in services:
+        raise InvalidArgumentError(
+            f"{name} is not part of this deployment: add that service, or enable its profile"
+        )
+    return name if kind == "service" else ""
+
+
+def _share_processes(translation: Translation, services: Services) -> None:
+    with translation.leniently("pid"):
+        if name := _partner(translation, "pid", services):
+            translation.service["pid_of"], translation.moved["pid"] = name, f"labels.{PID_OF}"
+    with translation.leniently("ipc"):
+        if name := _partner(translation, "ipc", services):
+            _check_shareable(services[name])
+            translation.service["ipc_of"], translation.moved["ipc"] = name, f"labels.{IPC_OF}"
+
+
+def _check_shareable(translation: Translation) -> None:
+    """The engine would refuse to start the container that joins it."""
+    mode = translation.written("ipc")
+    if mode in (None, "", "private", "none"):
+        raise InvalidArgumentError(
+            f"{translation.name} does not share its IPC namespace: give it `ipc: shareable`"
+        )
+    mounts = [mount.get("target") for mount in translation.service.get("volumes", [])]
+    mounts += [
+        entry.partition(":")[0]
+        for entry in shapes.texts(translation.written("tmpfs") or [], translation.at("tmpfs"))
+    ]
+    if mode == "shareable" and SHARED_MEMORY in mounts:
+        raise InvalidArgumentError(
+            f"{translation.name} cannot share a mount on {SHARED_MEMORY}: give it `shm_size` instead"
+        )
+
+
+def _share_network(translation: Translation, services: Services) -> None:
+    with translation.leniently("network_mode"):
+        if not (name := _partner(translation, "network_mode", services)):
+            return
+        if own := [key for key in ("networks", "ports") if translation.service.get(key)]:
+            raise InvalidArgumentError(f"move the service's {' and '.join(own)} to {name} first")
+        translation.service["network_of"] = name
+        translation.moved["network_mode"] = f"labels.{NETWORK_OF}"
+        for key in ("hostname", "extra_hosts", "dns", "dns_opt", "dns_search"):
+            if translation.service.pop(key, None):  # type: ignore[misc]  # each is a key of Service
+                translation.leave_out(
+                    key, f"the container uses the network of {name}: set it there"
+                )
+
+
+def _share_volumes(translation: Translation, services: Services) -> None:
+    entries = [
+        entry.removeprefix("service:") for entry in translation.service.get("volumes_from", [])
+    ]
+    for entry in entries:
+        name, colon, mode = entry.partition(":")
+        if name not in services or (colon and mode not in ("ro", "rw")):
+            raise translation.at("volumes_from").refusal(
+                f'"{entry}" is invalid: write SERVICE or SERVICE:ro, for a service of this stack'
+            )
+        _let_finish(services[name], f"{translation.name} uses its volumes")
+    if entries:
+        translation.service["volumes_from"] = list(dict.fromkeys(entries))
+        translation.moved["volumes_from"] = f"labels.{VOLUMES_FROM}"
+
+
+def _check_cycles(services: Services) -> None:
+    """Refuse cycles, except through a plain list: Docker deploys those, so they are only broken."""
+    while cycle := _cycle(services):
+        problem = f"dependency cycle: {' → '.join(cycle)}"
+        listed = [
+            (services[name], other)
+            for name, other in itertools.pairwise(cycle)
+            if isinstance(services[name].written("depends_on"), list)
+            and other in services[name].service.get("waits_for", {})
+        ]
+        if not listed:
+            raise (
+                services[cycle[0]].locate().refusal(f"{problem}. Remove one of these dependencies")
+            )
+        for translation, other in listed:
+            del translation.service["waits_for"][other]
+            translation.leave_out("depends_on", f"{problem}. Tasks do not wait for {other}")
+
+
+def _cycle(services: Services) -> list[str]:
+    try:
+        in_start_order({name: translation.service for name, translation in services.items()})
+    except graphlib.CycleError as error:
+        return list(reversed(error.args[1]))
+    return []

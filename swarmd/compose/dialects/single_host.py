@@ -1,0 +1,116 @@
+"""Translates the keys that only Compose's dialect honours.  `legacy` has those that version 2 shares."""
+
+import base64
+import json
+import re
+import shlex
+from collections.abc import Callable
+from typing import Any, cast
+
+from swarmd.compose import model
+from swarmd.compose.dialects.relations import Services, network_owner
+from swarmd.compose.dialects.translation import Translation
+from swarmd.errors import InvalidArgumentError
+from swarmd.model.containers.container_options import IPC, PID, POST_START, PRE_STOP, RUNTIME
+
+#: The beginnings of templates that can only be meant for a swarm.
+_FOR_A_SWARM = re.compile(r"""\{\{-? *(?:secret +"|\.(?:Task|Node|Service)\.[A-Z])""")
+_OPTION = re.compile(r"([a-z-]+)(?:[=:](.*))?", re.DOTALL)
+_SELINUX = ("user", "role", "type", "level")
+
+
+def translate(one: Translation, services: Services) -> None:
+    """Give the service's own keys Compose's meaning.  Raises ComposeError."""
+    service = one.service
+    _name_services(one, services)
+    if one.written("network_mode") in ("host", "none") and service.get("networks"):
+        raise one.at("network_mode").refusal("it excludes `networks`: remove one of the two")
+    if service.get("entrypoint") == []:
+        service["entrypoint"] = [""]  # the engine's word for none
+    if not one.written("restart") and not one.written("deploy.restart_policy"):
+        # With `none`, a drain or a lost node would end the service for good.
+        service["restart"] = "on-failure"
+    variables = service.get("environment", {})
+    variables.update({name: escape_templates(value) for name, value in variables.items() if value})
+    for key, label, usual in (
+        ("pid", PID, ()),
+        ("ipc", IPC, ("private",)),
+        ("runtime", RUNTIME, ("runc",)),
+    ):
+        with one.leniently(key):
+            value = str(one.written(key) or "")
+            if value not in ("", *usual) and (key == "runtime" or not value.startswith("service:")):
+                one.set_options(key, {label: value})
+    for key, label in (("post_start", POST_START), ("pre_stop", PRE_STOP)):
+        with one.leniently(key):
+            if hooks := cast("list[dict[str, Any]]", one.written(key)):
+                one.set_options(
+                    key, {label: json.dumps(list(map(_hook, hooks)), ensure_ascii=False)}
+                )
+
+
+def _hook(written: dict[str, Any]) -> dict[str, Any]:
+    """In the form of its label.  In one line, a plan can hide the passwords of a command."""
+    kept = {key: value for key, value in written.items() if value and not key.startswith("x-")}
+    return {**kept, "command": shlex.join(written.get("command", ()))}
+
+
+def _name_services(translation: Translation, services: Services) -> None:
+    """Replace `container:NAME` by the service that has this `container_name`."""
+
+    def named(key: str, value: str) -> str:
+        if not value.startswith("container:"):
+            return value
+        name, colon, mode = value.removeprefix("container:").partition(":")
+        for other in services.values():
+            if other.written("container_name") == name:
+                return f"service:{other.name}{colon}{mode}"
+        raise translation.at(key).refusal(
+            f"no service of this deployment has the container_name {name}, and a task cannot join "
+            "other containers: make that one a service, and write service:NAME"
+        )
+
+    changed: dict[str, Any] = {
+        key: named(key, value)
+        for key in ("network_mode", "pid", "ipc")
+        if isinstance(value := translation.written(key), str)
+    }
+    if sources := translation.service.get("volumes_from"):
+        changed["volumes_from"] = [named("volumes_from", entry) for entry in sources]
+    translation.service.update(cast("model.Service", changed))
+
+
+def add_name(one: Translation, services: Services) -> None:
+    """Make `container_name` resolve, once the service's networks are known."""
+    if name := one.written("container_name"):
+        network_owner(one, services).add_alias(str(name))
+
+
+def escape_templates(value: str) -> str:
+    """The value of a variable, which a node would take for a template."""
+    return value if _FOR_A_SWARM.search(value) else value.replace("{{", '{{"{{"}}')
+
+
+def privileges(options: list[str], read: Callable[[str], bytes]) -> dict[str, Any]:
+    """`security_opt` as members of Privileges; `read` reads a profile.  Raises InvalidArgumentError."""
+    found: dict[str, Any] = {}
+    for option in options:
+        match = _OPTION.fullmatch(option)
+        name, value = (match[1], match[2] or "") if match else ("", "")
+        part, _, text = value.partition(":")
+        if name == "no-new-privileges" and value.lower() in ("", "true", "false"):
+            found["NoNewPrivileges"] = value.lower() != "false"
+        elif name == "seccomp" and value in ("unconfined", "builtin"):
+            found["Seccomp"] = {"Mode": value.replace("builtin", "default")}
+        elif name == "seccomp" and value:
+            found["Seccomp"] = {"Mode": "custom", "Profile": base64.b64encode(read(value)).decode()}
+        elif name == "apparmor" and value in ("unconfined", "docker-default"):
+            found["AppArmor"] = {"Mode": "disabled" if value == "unconfined" else "default"}
+        elif name == "label" and (value == "disable" or part in _SELINUX):
+            found.setdefault("SELinuxContext", {})[part.capitalize()] = text or True
+        else:
+            raise InvalidArgumentError(
+                f"a task cannot have {option}: it can have no-new-privileges, seccomp, label and "
+                "apparmor=unconfined"
+            )
+    return found

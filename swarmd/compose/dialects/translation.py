@@ -1,0 +1,72 @@
+"""One service while the keys that Docker's stack command ignores are translated.
+
+Docker deploys a file whatever most of these keys contain.  So a value that cannot be translated is
+left out with a note, and is not an error.  In Compose's dialect it is one.
+"""
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+
+from swarmd.compose import model
+from swarmd.compose.errors import ComposeError
+from swarmd.compose.notes import Severity
+from swarmd.compose.reading.document import Json, Place
+from swarmd.errors import InvalidArgumentError
+from swarmd.model.containers.container_options import NO_OPTIONS, with_label
+
+
+@dataclass(frozen=True, slots=True)
+class Translation:
+    """A service that is changed in place, and the record of what became of its keys."""
+
+    name: str
+    service: model.Service
+    #: finds a path below the service in the files
+    locate: Callable[..., Place]
+    #: key → what it became, for `stack check`
+    moved: dict[str, str] = field(default_factory=dict)
+
+    def at(self, key: str) -> Place:
+        """Where a dotted key of the service was written."""
+        return self.locate(*key.split("."))
+
+    def written(self, key: str) -> Json:
+        """The unchecked value of a dotted key; None if it is absent."""
+        value: object = self.service
+        for part in key.split("."):
+            value = value.get(part) if isinstance(value, dict) else None
+        return value  # type: ignore[return-value]  # the model is made of JSON
+
+    def leave_out(self, key: str, why: str) -> None:
+        """Note that the key, or a part of it, has no effect."""
+        self.at(key).note(Severity.UNSUPPORTED, why)
+
+    @contextmanager
+    def leniently(self, key: str) -> Iterator[Place]:
+        """Turn an error in the key's value into a note."""
+        try:
+            yield self.at(key)
+        except ComposeError as error:
+            if self.at(key).is_compose:
+                raise
+            self.leave_out(key, error.problem)
+        except InvalidArgumentError as error:
+            if self.at(key).is_compose:
+                raise self.at(key).refusal(str(error)) from error
+            self.leave_out(key, str(error))
+
+    def set_options(self, key: str, labels: model.Labels) -> None:
+        """Translate the key to container labels.  Raises InvalidArgumentError for a bad value."""
+        labels = {label: text for label, text in labels.items() if text}
+        for label, text in labels.items():
+            with_label(NO_OPTIONS, label, text)
+        self.service.setdefault("options", {})[key] = labels
+        self.moved[key] = ", ".join(f"labels.{label}" for label in labels)
+
+    def add_alias(self, alias: str) -> None:
+        """Make the service answer to another name in all its networks."""
+        networks = self.service["networks"] = self.service.get("networks") or {"default": None}
+        for name, written in networks.items():
+            network = networks[name] = written or {}
+            network["aliases"] = list(dict.fromkeys([*network.get("aliases", []), alias]))

@@ -1,0 +1,34 @@
+"""Valid compose keys that this version of swarmd does not support.
+
+It is read, checked, merged and printed like everything else; only a deployment refuses it, before
+anything is made, with the place where it stands.  (A manager would refuse it as well, but knows no
+files.)  Whoever implements a part removes its lines here.
+"""
+
+from swarmd.compose import model
+from swarmd.compose.errors import NotYetError
+from swarmd.compose.load import Loaded
+from swarmd.compose.reading.document import Place
+
+
+def refuse_not_yet(loaded: Loaded) -> None:
+    """Raises NotYetError for the first unsupported feature."""
+    for name, secret in loaded.model["secrets"].items():
+        if "driver" in secret and not secret.get("external"):
+            at = loaded.place("secrets", name, "driver")
+            what = f"the driver {secret['driver']}"
+            raise _unsupported(at, what, "give the data with file or environment")
+    for name, service in sorted(loaded.model["services"].items()):
+        _refuse_service(loaded, name, service)
+
+
+def _refuse_service(loaded: Loaded, name: str, service: model.Service) -> None:
+    if "config" in service.get("credential_spec", {}):
+        at = loaded.place("services", name, "credential_spec", "config")
+        raise _unsupported(
+            at, "a credential spec that is a config", "remove it, as it is only for Windows"
+        )
+
+
+def _unsupported(at: Place, what: str, advice: str) -> NotYetError:
+    return NotYetError(at.refusal(f"{what} is not supported yet: {advice}"), what)

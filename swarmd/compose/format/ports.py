@@ -1,0 +1,147 @@
+"""Converts `ports` from `[[address:]published[-last]:]target[-last][/protocol]` to long syntax.
+
+The address may be a prefix (`model.networking.port_addresses`).
+No published port asks the swarm to choose one.  `8000-8002:80` publishes three ports to one
+target; two ranges go pairwise.
+"""
+
+import re
+
+from swarmd.compose.format import shapes
+from swarmd.compose.format.json_schema import (
+    INTEGER,
+    STRING,
+    accepts,
+    describe,
+    either,
+    list_of,
+)
+from swarmd.compose.notes import Severity
+from swarmd.compose.reading.document import Json, Place
+from swarmd.errors import InvalidArgumentError
+from swarmd.model.names import PROTOCOLS
+from swarmd.model.networking.port_addresses import normal_address, split_short
+
+_SHORT = re.compile(
+    r"(?:(?P<published>\[[^\]]*\]|[^:]*):)?(?P<target>[^:/]*)(?:/(?P<protocol>[^/]*))?"
+)
+_RANGE = re.compile(r"([0-9]{1,5})(?:-([0-9]{1,5}))?", re.ASCII)
+
+
+@accepts(lambda: list_of(either(either(STRING, INTEGER), describe(_FIELDS))))
+def ports(value: Json, at: Place) -> list[Json]:
+    """All ports in long syntax, in the order in which they were written."""
+    found: list[Json] = []
+    for index, item in enumerate(shapes.listed(value, at)):
+        place = at / index
+        if isinstance(item, dict):
+            found.append(_long(item, place))
+        elif isinstance(item, bool) or not isinstance(item, str | int):
+            raise place.mismatch("must be a number, string or mapping")
+        else:
+            address, rest = split_short(str(item))
+            host_ip = _host_ip(address, place)
+            limit = {"host_ip": host_ip} if host_ip else {}
+            found.extend(port | limit for port in _expanded(rest, place))
+    return found
+
+
+def _expanded(spec: str, at: Place) -> list[dict[str, Json]]:
+    match = _SHORT.fullmatch(spec)
+    if match is None:
+        raise at.refusal(f"invalid port: {spec}")
+    published = match["published"]
+    protocol = (match["protocol"] or "tcp").lower()
+    if protocol not in PROTOCOLS:
+        raise at.refusal(f"invalid proto: {protocol}")
+    if not match["target"]:
+        raise at.refusal(f"no port specified: {spec}<empty>")
+    first, last = _range(match["target"], at, "containerPort")
+    targets = range(first, last + 1)
+    at.spend(len(targets) - 1)
+    if not published or not published.strip("0"):
+        return [_port(target, 0, protocol) for target in targets]
+    first, last = _range(published, at, "hostPort")
+    wanted = range(first, last + 1)
+    if len(targets) == 1:
+        at.spend(len(wanted) - 1)
+        if len(wanted) > 1 and at.is_compose:
+            at.note(Severity.DIFFERENT, f"all of {published} are published, and not one of them")
+        return [_port(targets[0], port, protocol) for port in wanted]
+    if len(targets) != len(wanted):
+        raise at.refusal(
+            "invalid ranges specified for container and host Ports: "
+            f"{match['target']} and {published}"
+        )
+    return [_port(*pair, protocol) for pair in zip(targets, wanted, strict=True)]
+
+
+def _range(text: str, at: Place, what: str) -> tuple[int, int]:
+    match = _RANGE.fullmatch(text)
+    if match is not None:
+        first = int(match[1])
+        last = int(match[2]) if match[2] else first
+        if 0 < first <= last <= 65535:
+            return first, last
+    raise at.refusal(f"invalid {what}: {text}")
+
+
+def _port(target: int, published: int, protocol: str) -> dict[str, Json]:
+    port: dict[str, Json] = {"mode": "ingress", "target": target}
+    if published:
+        port["published"] = published
+    return {**port, "protocol": protocol}
+
+
+def _number(value: Json, at: Place) -> int:
+    """Newer files quote published ports; a range or a variable may stand in the quotes."""
+    if isinstance(value, str) and re.fullmatch(r"[0-9]{1,5}", value):
+        value = int(value)
+    port = shapes.integer(value, at)
+    if not 0 <= port <= 65535:
+        raise at.refusal(f"invalid port: {port}")
+    return port
+
+
+def _target(value: Json, at: Place) -> int:
+    port = _number(value, at)
+    if port == 0:
+        raise at.refusal("missing mandatory field 'target'")
+    return port
+
+
+def _protocol(value: Json, at: Place) -> Json:
+    return _ONE_PROTOCOL(shapes.text(value, at).lower(), at)
+
+
+def _mode(value: Json, at: Place) -> Json:
+    return _ONE_MODE(shapes.text(value, at).lower(), at)
+
+
+def _host_ip(value: Json, at: Place) -> str | None:
+    try:
+        return normal_address(shapes.text(value, at)) or None
+    except InvalidArgumentError as error:
+        raise at.refusal(str(error)) from error
+
+
+_ONE_MODE = shapes.one_of("ingress", "host")
+_ONE_PROTOCOL = shapes.one_of(*PROTOCOLS)
+_FIELDS: shapes.Shape = shapes.fields(
+    {
+        "mode": _mode,
+        "target": _target,
+        "published": _number,
+        "protocol": _protocol,
+        "name": shapes.text,
+        "host_ip": _host_ip,
+        "app_protocol": shapes.text,
+    }
+)
+
+
+def _long(value: Json, at: Place) -> Json:
+    port = shapes.mapped(_FIELDS(value, at), at)
+    if "target" not in port:
+        raise at.refusal("missing mandatory field 'target'")
+    return {"mode": "ingress", "protocol": "tcp"} | port if at.is_compose else port

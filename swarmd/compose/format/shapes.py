@@ -1,0 +1,411 @@
+"""Shapes: readers of one kind of value, from which the schema is put together.
+
+A shape takes a value as YAML (after interpolation) gave it and the place where it stands, and
+returns it in the normal form that `stack config` prints: long syntax, durations and sizes as
+canonical text, lists of pairs as mappings.  It raises ComposeError for what the format does not
+allow, in the words of Docker's JSON schema.  A text may stand for a number or a truth value: it
+came out of an interpolation, or out of a program that quotes everything.
+
+`accepts` says the same to editors; see `json_schema`.
+"""
+
+import re
+from collections.abc import Callable, Mapping
+from typing import TypeAlias, TypeVar
+
+from swarmd.compose.format.json_schema import (
+    BOOLEAN,
+    INTEGER,
+    NULL,
+    NUMBER,
+    SCALAR,
+    STRING,
+    accepts,
+    describe,
+    either,
+    list_of,
+    mapping_of,
+    object_with,
+    string_matching,
+)
+from swarmd.compose.notes import Severity
+from swarmd.compose.reading.document import Json, Place
+from swarmd.compose.reading.interpolate import Substituted, plain
+from swarmd.lib import golang
+
+Shape: TypeAlias = Callable[[Json, Place], Json]
+T = TypeVar("T")
+
+#: How classic Swarm's scheduling rules in `environment` begin.
+CLASSIC_RULES = ("constraint:", "affinity:", "reschedule:")
+_TRUE = ("y", "yes", "true", "on")
+_FALSE = ("n", "no", "false", "off")
+#: Decimal digits that are the permissions people write in octal, and whose number stands for none.
+_FORGOTTEN_ZERO = re.compile(r"1?[4-7][04-7]{2}")
+_SHELL_PIECE = re.compile(
+    r"""'[^']*'|"(?:[^"\\]|\\.)*"|\\.|(?P<operator>(?<!\S)\d>|[;&|<>])|.""", re.DOTALL
+)
+
+
+@accepts(lambda: STRING)
+def text(value: Json, at: Place) -> str:
+    """A string; numbers and booleans are refused."""
+    if not isinstance(value, str):
+        raise at.mismatch("must be a string")
+    return str(value)
+
+
+@accepts(lambda: either(INTEGER, string_matching("-?[0-9]+")))
+def integer(value: Json, at: Place) -> int:
+    """A whole number."""
+    if isinstance(value, str):
+        return _cast(_whole_number, value, at, "must be a integer", "strconv.Atoi: parsing")
+    value = _as_whole(value)
+    if isinstance(value, bool) or not isinstance(value, int):
+        raise at.mismatch("must be a integer")
+    return value
+
+
+def _as_whole(value: Json) -> Json:
+    """`2.0` and `1e9` are whole numbers to a JSON schema."""
+    return int(value) if isinstance(value, float) and value.is_integer() else value
+
+
+def _whole_number(text: str) -> int:
+    """Without Python's own ideas of blanks and underscores."""
+    if not text.removeprefix("-").isdecimal():
+        raise ValueError(text)
+    return int(text)
+
+
+@accepts(lambda: describe(integer) | {"minimum": 0})
+def count(value: Json, at: Place) -> int:
+    """A whole number that is not negative."""
+    number = integer(value, at)
+    if number < 0:
+        raise at.mismatch("must not be negative")
+    return number
+
+
+def permissions(value: Json, at: Place) -> int:
+    """A file's mode.  `444` is a decimal number, as in Docker, and gives other rights than `0444`."""
+    mode = count(value, at)
+    if _FORGOTTEN_ZERO.fullmatch(str(mode)):
+        what = f"{mode} is a decimal number, which stands for the permissions {mode:04o}"
+        at.note(Severity.DOUBTFUL, f"{what}: write 0{mode}")
+    return mode
+
+
+@accepts(lambda: either(STRING, NUMBER))
+def number(value: Json, at: Place) -> float:
+    """A number of any kind."""
+    if isinstance(value, str):
+        return _cast(float, value, at, "must be a number", "strconv.ParseFloat: parsing")
+    if isinstance(value, bool) or not isinstance(value, int | float):
+        raise at.mismatch("must be a number")
+    return value
+
+
+@accepts(lambda: either(BOOLEAN, STRING))
+def boolean(value: Json, at: Place) -> bool:
+    """True or false; a text may say yes, on, no, off too."""
+    if isinstance(value, str) and value.lower() in _TRUE + _FALSE:
+        return value.lower() in _TRUE
+    if isinstance(value, Substituted):
+        raise _make_cast_error(at, f"invalid boolean: {value}")
+    if not isinstance(value, bool):
+        raise at.mismatch("must be a boolean")
+    return value
+
+
+@accepts(lambda: either(STRING, NUMBER))
+def text_or_number(value: Json, at: Place) -> str:
+    """A string, or a number formatted as Go prints it."""
+    if isinstance(value, int | float) and not isinstance(value, bool):
+        return golang.number_text(value)
+    if not isinstance(value, str):
+        raise at.mismatch("must be a string or number")
+    return str(value)
+
+
+def parsed(read: Callable[[str], T], value: Json, at: Place) -> T:
+    """The result of `read` for the value's text; a ValueError becomes a ComposeError at `at`."""
+    content = text_or_number(value, at)
+    try:
+        return read(content)
+    except ValueError as error:
+        raise at.refusal(str(error)) from error
+
+
+@accepts(lambda: string_matching(golang.DURATION_PATTERN))
+def duration(value: Json, at: Place) -> str:
+    """A duration in Go's normal form: `90s` → `1m30s`."""
+    return golang.duration_text(parsed(golang.nanoseconds, text(value, at), at))
+
+
+@accepts(lambda: either(STRING, NUMBER))
+def size(value: Json, at: Place) -> str:
+    """A size in bytes, as a string: `64m` → `"67108864"`."""
+    return str(bytes_count(value, at))
+
+
+@accepts(lambda: either(STRING, NUMBER))
+def bytes_count(value: Json, at: Place) -> int:
+    """A size in bytes, as a number: `64m` → 67108864."""
+    return parsed(golang.size_bytes, _as_whole(value), at)
+
+
+@accepts(lambda: either(STRING, NUMBER))
+def cpus(value: Json, at: Place) -> str:
+    """A valid number of CPUs, such as `0.5`, kept as written."""
+    parsed(golang.nano_cpus, value, at)
+    return text_or_number(value, at)
+
+
+@accepts(lambda: either(STRING, list_of(STRING)))
+def command(value: Json, at: Place) -> list[str]:
+    """A list of words, or a line that is cut into words."""
+    if not isinstance(value, str):
+        return texts(value, at, expected="must be a string or list")
+    return parsed(golang.split_command, _as_compose_cuts(value, at) if at.is_compose else value, at)
+
+
+def _as_compose_cuts(line: str, at: Place) -> str:
+    """To Compose a `#` is a letter, and a shell's operator ends the line."""
+    pieces: list[str] = []
+    for piece in _SHELL_PIECE.finditer(line):
+        if piece["operator"]:
+            why = f"no shell reads this line, so it ends before {piece[0]}: write sh -c '…'"
+            at.note(Severity.DOUBTFUL, why)
+            break
+        pieces.append("\\#" if piece[0] == "#" else piece[0])
+    return "".join(pieces)
+
+
+@accepts(lambda: either(STRING, list_of(STRING)))
+def strings(value: Json, at: Place) -> list[str]:
+    """One string, or a list of them."""
+    return [str(value)] if isinstance(value, str) else unique(value, at, "must be a string or list")
+
+
+@accepts(lambda: list_of(STRING))
+def unique(value: Json, at: Place, expected: str = "must be a list") -> list[str]:
+    """A list of strings, without repetitions: Compose drops them too."""
+    return list(dict.fromkeys(texts(value, at, expected=expected)))
+
+
+@accepts(lambda: list_of(STRING))
+def texts(value: Json, at: Place, *, expected: str = "must be a list") -> list[str]:
+    """A list of strings."""
+    return [text(item, at / index) for index, item in enumerate(listed(value, at, expected))]
+
+
+@accepts(lambda: either(mapping_of(SCALAR), list_of(STRING)))
+def pairs(value: Json, at: Place) -> dict[str, Json]:
+    """A sorted mapping, from a mapping or a list of `KEY=value`; a missing value becomes ""."""
+    found = _pairs(value, at)
+    return {key: "" if item is None else item for key, item in found.items()}
+
+
+@accepts(lambda: describe(pairs))
+def environment(value: Json, at: Place) -> dict[str, Json]:
+    """Like `pairs`, but a missing value becomes None, which means the client's own variable."""
+    found: dict[str, Json] = dict(_pairs(value, at))
+    if isinstance(value, list) and at.document.major_version != "3" and not at.is_compose:
+        # Rules stay whole: `constraint:node!=a` and `constraint:node!=b` are not one variable.
+        found = {name: item for name, item in found.items() if not name.startswith(CLASSIC_RULES)}
+        found |= {line: None for line in texts(value, at) if line.startswith(CLASSIC_RULES)}
+    return found
+
+
+@accepts(lambda: mapping_of(SCALAR))
+def options(value: Json, at: Place) -> dict[str, Json]:
+    """A sorted mapping of strings or numbers; null becomes ""."""
+    entries = mapped(value, at)
+    return {key: _text_or_nothing(entries[key], at / key) or "" for key in sorted(entries)}
+
+
+@accepts(lambda: either(mapping_of(describe(strings)), list_of(STRING)))
+def hosts(value: Json, at: Place) -> list[str]:
+    """`name:address`, also from `name=address` and from a mapping; brackets of IPv6 removed."""
+    if isinstance(value, dict):
+        lines = [
+            f"{name}:{address}"
+            for name in sorted(value)
+            for address in strings(value[name], at / name)
+        ]
+    else:
+        lines = unique(value, at, "must be a mapping or list")
+    found: list[str] = []
+    for index, line in enumerate(lines):
+        name, separator, address = line.partition("=" if "=" in line else ":")
+        if not separator:
+            raise (at if isinstance(value, dict) else at / index).refusal(f"bad format: {line!r}")
+        addresses = address.split(",") if at.is_compose else [address]
+        for part in addresses:
+            bare = part[1:-1] if part.startswith("[") and part.endswith("]") else part
+            found.append(f"{name}:{bare}")
+    return found
+
+
+def fields(
+    table: Mapping[str, Shape], *, keeps: tuple[str, ...] = (), needs: tuple[str, ...] = ()
+) -> Shape:
+    """A mapping with the keys of `table`, in its order, and any `x-...`.
+
+    Zero values (`""`, 0, false, empty) are left out, so that they override nothing when files are
+    merged.  Keys in `keeps` are exempt, since their zero differs from their absence.  In
+    Compose's dialect a zero overrides, so it stays.
+
+    A null value counts as an absent key, as in Compose, except for keys in `needs`.  `docker
+    compose config` writes nulls, and commenting out a whole list leaves one.
+    """
+
+    @accepts(lambda: object_with({key: describe(shape) for key, shape in table.items()}, "^x-"))
+    def read(value: Json, at: Place) -> dict[str, Json]:
+        entries = mapped(value, at)
+        for key in entries:
+            if key not in table and not key.startswith("x-"):
+                raise at.stray(key)
+        found: dict[str, Json] = {}
+        for key, shape in table.items():
+            if entries.get(key) is not None or (key in needs and key in entries):
+                item = shape(entries[key], at / key)
+                if item or key in keeps or (at.is_compose and item is not None):
+                    found[key] = item
+        for key in sorted(entries):
+            if key not in table:
+                found[key] = plain(entries[key])
+        return found
+
+    return read
+
+
+def named(shape: Shape) -> Shape:
+    """A mapping from names of the user's choice, sorted, to `shape`."""
+
+    @accepts(lambda: mapping_of(describe(shape)))
+    def read(value: Json, at: Place) -> dict[str, Json]:
+        entries = mapped(value, at)
+        for name in entries:
+            if not name or not set(name) <= _NAME_CHARACTERS:
+                raise at.stray(name)
+        return {name: shape(entries[name], at / name) for name in sorted(entries)}
+
+    return read
+
+
+def each(shape: Shape) -> Shape:
+    """A list of `shape`."""
+
+    @accepts(lambda: list_of(describe(shape)))
+    def read(value: Json, at: Place) -> list[Json]:
+        return [shape(item, at / index) for index, item in enumerate(listed(value, at))]
+
+    return read
+
+
+def or_null(shape: Shape) -> Shape:
+    """Like `shape`, but reads null as an empty mapping."""
+
+    @accepts(lambda: either(describe(shape), NULL))
+    def read(value: Json, at: Place) -> Json:
+        return shape({} if value is None else value, at)
+
+    return read
+
+
+def one_of(*words: str) -> Shape:
+    """One of a few words."""
+    expected = ", ".join(f'"{word}"' for word in words)
+
+    @accepts(lambda: string_matching("|".join(words)))
+    def read(value: Json, at: Place) -> str:
+        found = text(value, at)
+        if found not in words:
+            raise at.mismatch(f"must be one of the following: {expected}")
+        return found
+
+    return read
+
+
+def without_effect(severity: Severity, why: str) -> Shape:
+    """A shape that accepts any value unchanged, and adds the note `why`."""
+
+    @accepts(lambda: {"description": f"Note: {why}."})
+    def read(value: Json, at: Place) -> Json:
+        at.note(severity, why)
+        return plain(value)
+
+    return read
+
+
+def by_dialect(*, stack: Shape, compose: Shape) -> Shape:
+    """One shape for Docker's stacks, and another for Compose, which editors get."""
+
+    @accepts(lambda: describe(compose))
+    def read(value: Json, at: Place) -> Json:
+        return (compose if at.is_compose else stack)(value, at)
+
+    return read
+
+
+def mapped(value: Json, at: Place, expected: str = "must be a mapping") -> dict[str, Json]:
+    """The value, if it is a mapping."""
+    if not isinstance(value, dict):
+        raise at.mismatch(expected)
+    return value
+
+
+def listed(value: Json, at: Place, expected: str = "must be a list") -> list[Json]:
+    """The value, if it is a list."""
+    if not isinstance(value, list):
+        raise at.mismatch(expected)
+    return value
+
+
+def _pairs(value: Json, at: Place) -> dict[str, str | None]:
+    if isinstance(value, str) and value.startswith("-"):
+        raise at.mismatch("must be a mapping or list; a dash needs a space after it")
+    if isinstance(value, list):
+        for index, item in enumerate(value):
+            if isinstance(item, dict):
+                raise (at / index).mismatch("must be a string; write KEY=value after a dash")
+        cut = [line.partition("=") for line in texts(value, at)]
+        found = {key: content if equals else None for key, equals, content in cut}
+    else:
+        entries = mapped(value, at, "must be a mapping or list")
+        found = {key: _text_or_nothing(item, at / key) for key, item in entries.items()}
+    return {key: found[key] for key in sorted(found)}
+
+
+def _text_or_nothing(value: Json, at: Place) -> str | None:
+    if value is None:
+        return None
+    if not isinstance(value, str | int | float):
+        raise at.mismatch("must be a string, number or null")
+    return _truth_text(value) or text_or_number(value, at)
+
+
+def _truth_text(value: Json) -> str:
+    """`true` or `false` for a truth value, which Compose takes for a text; else empty."""
+    return str(value).lower() if isinstance(value, bool) else ""
+
+
+def _cast(read: Callable[[str], T], value: str, at: Place, expected: str, reader: str) -> T:
+    """The number that a text stands for."""
+    try:
+        return read(value)
+    except ValueError as error:
+        if not isinstance(value, Substituted):
+            raise at.mismatch(expected) from error
+        raise _make_cast_error(at, f"{reader} {golang.quoted(value)}: invalid syntax") from error
+
+
+def _make_cast_error(at: Place, problem: str) -> Exception:
+    return at.error(
+        f"error while interpolating {at.dotted}: failed to cast to expected type: {problem}"
+    )
+
+
+_NAME_CHARACTERS = frozenset("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-")

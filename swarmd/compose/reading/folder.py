@@ -1,0 +1,64 @@
+"""Resolves a file's relative paths against its directory, and reads files there."""
+
+import posixpath
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from swarmd.compose.reading.budget import file_steps
+from swarmd.compose.reading.document import Document, Place, parse
+from swarmd.errors import InvalidArgumentError
+
+#: A path from the first file's folder → the text.  Raises OSError, InvalidArgumentError.
+ReadFile = Callable[[str], str]
+_OPEN_STEPS = 10
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Folder:
+    """The folder of the first file, or of one that it extends or includes."""
+
+    #: absolute, for mounts and the files of secrets
+    path: str
+    #: as shown in messages
+    shown: str
+    #: from the first file's folder; empty for that itself
+    inner: str = ""
+    read_file: ReadFile | None
+
+    def below(self, path: str) -> "Folder":
+        """Another folder, by its path from this one."""
+        return Folder(
+            path=posixpath.normpath(posixpath.join(self.path, path)),
+            shown=posixpath.join(self.shown, path),
+            inner=posixpath.join(self.inner, path),
+            read_file=self.read_file,
+        )
+
+    def text(self, path: str, at: Place) -> str:
+        """Read the file of variables `path`, which the compose file names at `at`.
+
+        Raises FileNotFoundError; ComposeError if there is a file that cannot be read.
+        """
+        text = self._read(path, at)
+        at.spend(file_steps(text))
+        return text
+
+    def _read(self, path: str, at: Place) -> str:
+        at.spend(_OPEN_STEPS)
+        if self.read_file is None:
+            raise at.refusal(f"{path} cannot be read from here")
+        try:
+            return self.read_file(posixpath.join(self.inner, path))
+        except FileNotFoundError:
+            raise
+        except (OSError, UnicodeError, InvalidArgumentError) as error:
+            raise at.refusal(f"cannot read {path}: {error}") from error
+
+    def documents(self, path: str, at: Place) -> tuple[Document, ...]:
+        """The documents of another compose file.  Raises ComposeError."""
+        try:
+            text = self._read(path, at)
+        except FileNotFoundError as error:
+            raise at.refusal(f"{path} not found") from error
+        name = posixpath.normpath(posixpath.join(self.shown, path))
+        return parse(name, text, at.document.budget, is_compose=at.is_compose)

@@ -1,0 +1,185 @@
+"""Merges override files and the files that they include.
+
+An included file is a separate model: its paths are relative to its own directory, and a `.env`
+there gives defaults for its variables.  The including files override its declarations.  Two included
+files are not merged, so a name that both declare must have the same definition.
+"""
+
+import posixpath
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+
+from swarmd.compose.format import shapes
+from swarmd.compose.reading.budget import MAX_CHAIN
+from swarmd.compose.reading.document import Document, Json, Path, Place
+from swarmd.compose.reading.merge import erased, merge, merge_service
+from swarmd.compose.reading.reader import IN_DEPLOY, SECTIONS, Reader, section, variables_of
+from swarmd.compose.reading.variables import Variables
+
+
+def without_erased(documents: Sequence[Document]) -> tuple[Document, ...]:
+    """The documents, each without the keys that a later one resets or overrides."""
+    found: list[Document] = []
+    for document in documents:
+        for path in document.erased:
+            Place(document, path).spend(sum(1 + _copy_steps(included.values) for included in found))
+            found = [
+                replace(earlier, values=shapes.mapped(erased(earlier.values, path), Place(earlier)))
+                for earlier in found
+            ]
+        found.append(document)
+    return tuple(found)
+
+
+def _copy_steps(file: Mapping[str, Json]) -> int:
+    """What it costs to copy a file's sections without their contents."""
+    return sum(len(part) for part in (file, *file.values()) if isinstance(part, dict)) // 64
+
+
+def combined(
+    documents: Sequence[Document], reader: Reader, above: Sequence[Sequence[str]] = ()
+) -> dict[str, Json]:
+    """Merge the documents, in normal form; `above` are the files that include them.
+
+    Raises ComposeError.
+    """
+    draft = _merge_documents(documents, reader, above)
+    services = {name: draft.finish("services", name) for name in section(draft.file, "services")}
+    return {**draft.file, "services": services}
+
+
+@dataclass(slots=True)
+class _Draft:
+    """Merged files.  In Compose's dialect an `env_file` is read last, below all `environment`."""
+
+    file: dict[str, Json] = field(default_factory=dict)
+    #: by service: who reads its `env_file`, and where errors point
+    readers: dict[str, tuple[Reader, Place]] = field(default_factory=dict)
+
+    def finish(self, kind: str, name: str) -> Json:
+        """One entry, with the variables and labels of the files that it names."""
+        entries = section(self.file, kind)
+        if kind != "services" or name not in self.readers:
+            return entries[name]
+        reader, at = self.readers[name]
+        return reader.with_files(section(entries, name), at)
+
+    def list_conflicts(self, other: "_Draft") -> Iterator[tuple[str, str]]:
+        """The section and name of each entry that the two declare differently."""
+        for kind in SECTIONS:
+            for name in sorted(section(self.file, kind).keys() & section(other.file, kind).keys()):
+                if self.finish(kind, name) != other.finish(kind, name):
+                    yield kind, name
+
+    def add(self, other: "_Draft", at: Place) -> None:
+        """Take the other's entries, in place of those with the same names."""
+        at.spend(_copy_steps(self.file))
+        for kind in SECTIONS:
+            if more := section(other.file, kind):
+                self.file[kind] = dict(sorted({**section(self.file, kind), **more}.items()))
+        services = section(other.file, "services")
+        self.readers |= {name: entry for name, entry in other.readers.items() if name in services}
+
+
+def _merge_documents(
+    documents: Sequence[Document], reader: Reader, above: Sequence[Sequence[str]]
+) -> _Draft:
+    above = (*above, [document.name for document in documents])
+    files = [reader.read(document) for document in documents]
+    includes = [
+        _Include(reader, shapes.mapped(entry, at), at, above)
+        for document, file in zip(documents, files, strict=True)
+        for at in [Place(document, ("include",))]
+        for entry in shapes.listed(file.pop("include", []), at)
+    ]
+    Place(documents[-1]).spend((len(files) - 1) * sum(map(_copy_steps, files)))
+    own = _Draft(merge(files, is_compose=documents[0].is_compose))
+    if documents[0].is_compose:
+        for name in section(own.file, "services"):
+            key = ("services", name, "env_file")
+            document = max(reversed(documents), key=lambda document: document.depth(key))
+            own.readers[name] = reader, Place(document, key[:2])
+    if includes:
+        included = _load_includes(includes)
+        _override(included, own, documents)
+        own.add(included, includes[0].at)
+    return own
+
+
+def _load_includes(includes: Sequence["_Include"]) -> _Draft:
+    included = _Draft()
+    for include in includes:
+        draft = include.load()
+        for kind, name in included.list_conflicts(draft):
+            raise include.at.error(
+                f"include: {kind}.{name} is declared differently in two included files: rename one "
+                "of the two, or list both files in one `path` to merge them"
+            )
+        included.add(draft, include.at)
+    return included
+
+
+def _override(included: _Draft, own: _Draft, documents: Sequence[Document]) -> None:
+    """Change the included entries as the including files do, by Compose's rules."""
+    for document in documents:
+        for path in document.erased:
+            at = Place(document, path)
+            at.spend(1 + _copy_steps(included.file))
+            included.file = dict(shapes.mapped(erased(included.file, _locate(path)), at))
+    for kind, name in list(included.list_conflicts(own)):
+        entries, override = section(included.file, kind), section(section(own.file, kind), name)
+        entries[name] = merge_service(section(entries, name), override, is_compose=True)
+        if "env_file" in override and name in own.readers:
+            included.readers[name] = own.readers[name]
+
+
+def _locate(path: Path) -> Path:
+    """Where the normal form has what was written at this path."""
+    if path[0] == "services" and path[2:] and path[2] in IN_DEPLOY:
+        return (*path[:2], "deploy", *IN_DEPLOY[str(path[2])])
+    return path
+
+
+@dataclass(frozen=True, slots=True)
+class _Include:
+    """One entry of `include`."""
+
+    reader: Reader
+    entry: Mapping[str, Json]
+    at: Place
+    above: Sequence[Sequence[str]]
+
+    def load(self) -> _Draft:
+        """What the entry's files declare."""
+        if len(self.above) > MAX_CHAIN:
+            raise self.at.refusal(f"more than {MAX_CHAIN} files are nested: include them directly")
+        folder = self.reader.folder
+        paths = [str(path) for path in shapes.listed(self.entry["path"], self.at)]
+        documents = without_erased(
+            [document for path in paths for document in folder.documents(path, self.at)]
+        )
+        for document in documents:
+            if any(document.name in names for names in self.above):
+                raise self.at.error(f"include: {document.name} includes itself")
+        self.reader.others.extend(documents)
+        home = str(self.entry.get("project_directory") or posixpath.dirname(paths[0]))
+        reader = replace(
+            self.reader,
+            folder=folder.below(home),
+            environment=Variables(self.reader.environment, lambda: self._defaults(home)),
+        )
+        return _merge_documents(documents, reader, self.above)
+
+    def _defaults(self, home: str) -> dict[str, str]:
+        """The variables of the entry's `env_file`, or of the `.env` in its folder."""
+        named = [str(path) for path in shapes.listed(self.entry.get("env_file", []), self.at)]
+        found: dict[str, str] = {}
+        for path in named or [posixpath.join(home, ".env")]:
+            try:
+                text = self.reader.folder.text(path, self.at)
+            except FileNotFoundError as error:
+                if named:
+                    raise self.at.refusal(f"{path} not found") from error
+                return {}
+            found.update(variables_of(text, self.reader.environment, path, self.at))
+        return found

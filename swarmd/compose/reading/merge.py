@@ -1,0 +1,184 @@
+"""Merges compose files: later ones add to and override earlier ones.
+
+Docker's rules.  A scalar replaces, unless it is a zero that cannot be told from absence (such were
+left out when the file was read).  Mappings are merged, lists are appended; except, in a service:
+ports replace those with the same published port, mounts those with the same target, secrets and
+configs those with the same source, and all of these are then sorted by that; commands, the
+health check's test, ulimits and a network's aliases replace; logging options are merged only for
+the same driver.  Outside services, a later entry replaces the earlier one of its name.
+(Docker appends the health check's test, which cannot have been meant, and takes `53/tcp` and
+`53/udp` for the same port.)
+
+Compose's rules differ.  A zero replaces too.  Lists keep their order and have each entry once;
+ports are the same only if all of them is, and secrets, configs and devices if their target is.
+Aliases and hooks are appended.  Entries outside services are merged like services.
+"""
+
+from collections.abc import Callable, Mapping, Sequence
+from typing import TypeAlias
+
+from swarmd.compose.reading.document import Json, Path
+
+Section: TypeAlias = Mapping[str, Json]
+_Key: TypeAlias = Callable[[Section], tuple[str | int, ...]]
+
+
+def merge(files: Sequence[Section], *, is_compose: bool = False) -> dict[str, Json]:
+    """Merge one or more files in normal form; later ones override earlier ones."""
+    merged = dict(files[0])
+    for override in files[1:]:
+        for key, value in override.items():
+            of_stacks = merge_service if key == "services" else _replace
+            merge_entry = _composed if is_compose else of_stacks
+            earlier = merged.get(key)
+            if isinstance(earlier, dict) and isinstance(value, dict):
+                merged[key] = _entries(earlier, value, merge_entry)
+            else:
+                merged[key] = value
+    return merged
+
+
+def erased(values: Json, path: Path) -> Json:
+    """A file's values without the entry at `path`, which may be a `KEY=value` item of a list."""
+    name, rest = path[0], path[1:]
+    if isinstance(values, dict):
+        if name not in values:
+            return values
+        if rest:
+            return {**values, name: erased(values[name], rest)}
+        return {key: value for key, value in values.items() if key != name}
+    if isinstance(values, list) and not rest:
+        return [item for item in values if str(item).partition("=")[0] != name]
+    return values
+
+
+def _entries(
+    base: Section, override: Section, merge_entry: Callable[[Section, Section], Section]
+) -> dict[str, Json]:
+    """Two sections, entry by entry, sorted by name."""
+    found = {**base, **override}
+    for name in base:
+        earlier, later = base[name], override.get(name)
+        if isinstance(earlier, dict) and isinstance(later, dict):
+            found[name] = merge_entry(earlier, later)
+    return {name: found[name] for name in sorted(found)}
+
+
+def _replace(base: Section, override: Section) -> Section:
+    del base
+    return override
+
+
+def merge_service(base: Section, override: Section, *, is_compose: bool = False) -> dict[str, Json]:
+    """Merge two definitions of a service; `override` wins."""
+    return _composed(base, override) if is_compose else _mapping(base, override, ())
+
+
+def _composed(base: Section, override: Section, path: tuple[str, ...] = ()) -> dict[str, Json]:
+    merged = dict(base)
+    for key, value in override.items():
+        merged[key] = _composed_value(merged.get(key), value, (*path, key))
+    return merged
+
+
+def _composed_value(base: Json, override: Json, path: tuple[str, ...]) -> Json:
+    if override is None and path[0] != "environment":
+        return base
+    if path == ("depends_on",):
+        base, override = _as_mapping(base), _as_mapping(override)
+    if isinstance(base, dict) and isinstance(override, dict):
+        is_other = path == ("logging",) and _has_other_driver(base, override)
+        return override if is_other else _composed(base, override, path)
+    if isinstance(base, list) and isinstance(override, list) and path not in _REPLACED:
+        both = [*base, *override]
+        return both if path in (("post_start",), ("pre_stop",)) else once_each(both, path[-1])
+    return override
+
+
+def once_each(items: Sequence[Json], key: str) -> list[Json]:
+    """The list of this key as Compose leaves it: a later entry takes the place of its like."""
+    return list({_identity(item, key): item for item in items}.values())
+
+
+def _identity(item: Json, key: str) -> str:
+    if not isinstance(item, dict):
+        parts = str(item).split(":")
+        return {"devices": parts[:2][-1], "tmpfs": parts[0]}.get(key, str(item))
+    if key == "ports":
+        return str((item.get("host_ip"), item.get("target"), _port(item)))
+    return str(item.get("target") or item.get("source") or item.get("subnet") or item)
+
+
+def _mapping(base: Section, override: Section, path: tuple[str, ...]) -> dict[str, Json]:
+    merged = dict(base)
+    for key, value in override.items():
+        is_empty = value is None or value in ("", [], {})
+        if key not in merged:
+            merged[key] = value
+        elif not is_empty:
+            merged[key] = _value(merged[key], value, (*path, key))
+    return merged
+
+
+def _value(base: Json, override: Json, path: tuple[str, ...]) -> Json:
+    if path in _REPLACED or path[:-1] == ("ulimits",) or path[2:] == ("aliases",):
+        return override
+    if path == ("depends_on",) and type(base) is not type(override):
+        base, override = _as_mapping(base), _as_mapping(override)
+    if isinstance(base, dict) and isinstance(override, dict):
+        if path == ("logging",) and _has_other_driver(base, override):
+            return override
+        return _mapping(base, override, path)
+    if isinstance(base, list) and isinstance(override, list):
+        identity = _KEYED.get(path)
+        return [*base, *override] if identity is None else _keyed(base, override, identity)
+    return override
+
+
+def _as_mapping(names: Json) -> Json:
+    return {str(name): {} for name in names} if isinstance(names, list) else names
+
+
+def _has_other_driver(base: Section, override: Section) -> bool:
+    drivers = (base.get("driver"), override.get("driver"))
+    return all(drivers) and drivers[0] != drivers[1]
+
+
+def _keyed(base: Sequence[Json], override: Sequence[Json], identity: _Key) -> list[Json]:
+    found = _by_identity(base, identity) | _by_identity(override, identity)
+    return [entry for key in sorted(found) for entry in found[key].values()]
+
+
+def _by_identity(
+    items: Sequence[Json], identity: _Key
+) -> dict[tuple[str | int, ...], dict[str, Json]]:
+    """One file may have a port once for each address."""
+    found: dict[tuple[str | int, ...], dict[str, Json]] = {}
+    for item in items:
+        if isinstance(item, dict):
+            found.setdefault(identity(item), {})[str(item.get("host_ip", ""))] = item
+    return found
+
+
+def _port(entry: Section) -> tuple[str | int, ...]:
+    # Ports that the swarm chooses (published 0) do not replace each other.
+    published = int(str(entry.get("published", 0)))
+    target = 0 if published else int(str(entry["target"]))
+    return (published, target, str(entry.get("protocol", "tcp")))
+
+
+def _target(entry: Section) -> tuple[str | int, ...]:
+    return (str(entry.get("target", "")),)
+
+
+def _source(entry: Section) -> tuple[str | int, ...]:
+    return (str(entry.get("source", "")),)
+
+
+_REPLACED = (("command",), ("entrypoint",), ("healthcheck", "test"))
+_KEYED: Mapping[tuple[str, ...], _Key] = {
+    ("ports",): _port,
+    ("volumes",): _target,
+    ("secrets",): _source,
+    ("configs",): _source,
+}

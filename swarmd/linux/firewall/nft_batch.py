@@ -1,0 +1,264 @@
+"""Encodes the nftables transaction of a change of backends or services as netlink messages.
+
+libnftables reads all chains and sets of a table before each transaction, which costs more than the
+change itself.  So the few kinds of lines that such a change has are encoded here, as the library
+would.  A transaction with any other line is left to the library.
+
+Attribute numbers are those of linux/netfilter/nf_tables.h.
+"""
+
+import re
+import socket
+import struct
+from collections.abc import Iterator
+from functools import lru_cache
+from typing import NamedTuple
+
+from swarmd.linux.networking.netlink import CREATE, NESTED, message, packed
+
+_BEGIN, _END, _NFTABLES = 16, 17, 10
+_NEWCHAIN, _DELCHAIN, _NEWRULE, _DELRULE = 3, 5, 6, 8
+_NEWSET, _NEWSETELEM, _DELSETELEM, _NEWOBJ, _DELOBJ = 9, 12, 14, 18, 20
+#: Verdicts.
+_DROP, _GOTO = 0, -4 & 0xFFFF_FFFF
+_APPEND = 0x800
+#: Refuses an element that exists.  The kernel would not count that transaction (`nftables`).
+_EXCLUSIVE = 0x200
+#: Registers: the first two of 16 bytes, and the first of 4 bytes.  Both kinds share their memory.
+_FIRST, _SECOND, _FIRST_WORD = 1, 2, 8
+_PROTOCOLS = {"tcp": 6, "udp": 17, "sctp": 132}
+#: (header, offset, length) of a packet's fields.
+_FIELDS = {
+    "ip saddr": (1, 12, 4),
+    "ip daddr": (1, 16, 4),
+    "udp sport": (2, 0, 2),
+    "udp dport": (2, 2, 2),
+}
+#: Elements in one message; an attribute holds 64 KiB.
+_PORTION = 1000
+#: The kernel numbers anonymous maps.
+_MAP = "__map%d"
+_ANONYMOUS_CONSTANT_MAP = 0xB
+#: nft's data types.
+_INTEGER, _PORT = 4, 13
+#: Tells `nft list` that a map's keys are in host byte order.
+_HOST_ORDER = struct.pack("=BBI", 0, 4, 1)
+
+_LINE = re.compile(r"(\w+ \w+) (ip6?) (\w+) (\w+)(?: (.+))?")
+_COUNT = re.compile(r'counter name "(\w+)"')
+_MARK = re.compile(r"meta mark set (0x[\da-f]+)")
+_DNAT = re.compile(r"(?:meta l4proto (tcp|udp|sctp) )?dnat (.+)")
+_TO_ONE = re.compile(r"to (?:([\d.]+|\[[\da-f:]+\]):(\d+)|([\d.]+|[\da-f:]+))")
+_ROUND_ROBIN = re.compile(r"(ip6? addr \. port )?to numgen inc mod (\d+) map \{ (.+) \}")
+_DRAW = re.compile(r"to numgen inc mod (\d+) map @(\w+)(?::(\d+))?")
+_TO_CHAIN = re.compile(r"goto (\w+)")
+_ZONE = re.compile(r"add @zones \{ (.+) : (\d+) \}")
+
+
+class _Family(NamedTuple):
+    number: int
+    #: of an address: nft's data type, and its bytes
+    kind: int
+    size: int
+
+
+_FAMILIES = {"ip": _Family(socket.AF_INET, 7, 4), "ip6": _Family(socket.AF_INET6, 8, 16)}
+
+
+# Containers in the same networks get the same transaction.
+@lru_cache(maxsize=4)
+def encode_batch(text: str) -> bytes | None:
+    """The netlink batch of a transaction; None if it has a line that is not supported here."""
+    try:
+        body = [one for n, line in enumerate(text.splitlines(), 1) for one in _messages(n, line)]
+    except (ValueError, KeyError, OSError, struct.error):  # inet_pton raises OSError
+        return None
+    head = _NFTABLES.to_bytes(4)
+    return b"".join((message(_BEGIN, 0, head), *body, message(_END, 0, head)))
+
+
+def _messages(number: int, line: str) -> Iterator[bytes]:
+    verb, keyword, table, name, rest = _groups(_LINE, line)
+    family = _FAMILIES[keyword]
+    place = _fields({1: table, 2: name})
+    if not rest:
+        yield _message(family, *_whole_object(verb, table, name))
+    elif verb == "add rule":
+        maps, expressions = _rule(family, table, number, rest)
+        yield from maps
+        yield _message(family, _NEWRULE, CREATE | _APPEND, place + _nested(4, expressions))
+    elif verb in ("add element", "delete element"):
+        texts = rest.removeprefix("{ ").removesuffix(" }").split(", ")
+        elements = [_nested(1, _element(name, text)) for text in texts]
+        yield from _elements(family, place, elements, is_added=verb == "add element")
+    else:
+        raise ValueError(line)
+
+
+def _whole_object(verb: str, table: str, name: str) -> tuple[int, int, bytes]:
+    """The kind, flags and attributes of a message about a regular chain or a counter."""
+    chain = _fields({1: table, 3: name})
+    counter = _fields({1: table, 2: name, 3: 1})  # the object's type is 1
+    return {
+        "add chain": (_NEWCHAIN, CREATE, chain),
+        "delete chain": (_DELCHAIN, 0, chain),
+        "flush chain": (_DELRULE, 0, _fields({1: table, 2: name})),
+        "add counter": (_NEWOBJ, CREATE, counter + _nested(4, b"")),
+        "delete counter": (_DELOBJ, 0, counter),
+    }[verb]
+
+
+def _element(name: str, text: str) -> bytes:
+    """A line does not tell the type of its set, so only sets with these names are supported."""
+    key, _, value = text.partition(" : ")
+    if name.startswith("slots_"):
+        return _data(1, struct.pack("=I", int(key))) + (_data(2, _value(value)) if value else b"")
+    if name.startswith("relay_"):
+        return _data(1, struct.pack("!H", int(key))) + (_data(2, _value(value)) if value else b"")
+    if name not in ("local", "ports", "served", "vips", "virtual"):
+        raise ValueError(name)
+    goto = _verdict(2, {1: _GOTO, 2: _groups(_TO_CHAIN, value)[0]}) if value else b""
+    return _data(1, _value(key)) + goto
+
+
+def _rule(family: _Family, table: str, map_id: int, rule: str) -> tuple[list[bytes], bytes]:
+    """The messages of the rule's anonymous map, if it has one, and the rule's expressions."""
+    if " dnat " in f" {rule}":
+        return _translation(family, table, map_id, rule)
+    if rule == "drop":
+        drop = _field(1, 0) + _verdict(2, {1: _DROP})  # the register of verdicts
+        return [], _nested(1, _field(1, "immediate") + _nested(2, drop))
+    if found := _COUNT.fullmatch(rule):
+        return [], _expression("objref", {1: 1, 2: found[1]})  # type: counter; name
+    if found := _MARK.fullmatch(rule):
+        mark = _load(_FIRST, struct.pack("=I", int(found[1], 16)))
+        return [], mark + _expression("meta", {2: 3, 3: _FIRST})  # mark; from
+    fields, zone = _groups(_ZONE, rule)
+    return [], _into_zone(fields.split(" . "), int(zone))
+
+
+def _translation(family: _Family, table: str, map_id: int, rule: str) -> tuple[list[bytes], bytes]:
+    protocol, target = _groups(_DNAT, rule)
+    match = _is_protocol(protocol) if protocol else b""
+    if found := _TO_ONE.fullmatch(target):
+        load = _load(_FIRST, socket.inet_pton(family.number, found[3] or found[1].strip("[]")))
+        return [], match + load + _dnat_to_port(family, found[2])
+    if found := _DRAW.fullmatch(target):
+        return [], match + _draw(found[1], {1: found[2]}) + _dnat_to_port(family, found[3])
+    ports, count, picks = _groups(_ROUND_ROBIN, target)
+    pick = _draw(count, {1: _MAP, 4: map_id})
+    maps = _map(family, table, map_id, picks.split(", "), has_ports=bool(ports))
+    return list(maps), match + pick + _dnat(family, _FIRST_WORD + family.size // 4 if ports else 0)
+
+
+def _draw(count: str, of_map: dict[int, int | str | bytes]) -> bytes:
+    """Load the next value of a map, which is given by its name and, if it is new, its id."""
+    number = _expression("numgen", {1: _FIRST, 2: int(count), 3: 0})  # to; modulus; incremental
+    return number + _expression("lookup", {**of_map, 2: _FIRST, 3: _FIRST})  # from; to
+
+
+def _dnat_to_port(family: _Family, port: str | None) -> bytes:
+    return _load(_SECOND, _value(port)[:2]) + _dnat(family, _SECOND) if port else _dnat(family)
+
+
+def _map(
+    family: _Family, table: str, map_id: int, picks: list[str], *, has_ports: bool
+) -> Iterator[bytes]:
+    place = _fields({1: table, 2: _MAP})
+    kind, size = family.kind, family.size
+    if has_ports:
+        kind, size = kind << 6 | _PORT, size + 4
+    # flags; type and length of keys; type and length of values; id
+    shape = _fields({3: _ANONYMOUS_CONSTANT_MAP, 4: _INTEGER, 5: 4, 6: kind, 7: size, 10: map_id})
+    capacity = _nested(9, _fields({1: len(picks)}))
+    yield _message(family, _NEWSET, CREATE, place + shape + capacity + packed(13, _HOST_ORDER))
+    # All elements have the same attribute headers: 12 bytes before the key, 8 before the value.
+    blank = _nested(1, _data(1, bytes(4)) + _data(2, bytes(size)))
+    element, before, between = struct.Struct(f"=12sI8s{size}s"), blank[:12], blank[16:24]
+    pairs = [pick.split(" : ") for pick in picks]
+    elements = [element.pack(before, int(key), between, _value(value)) for key, value in pairs]
+    yield from _elements(family, place + _fields({4: map_id}), elements, is_added=True)
+
+
+def _elements(
+    family: _Family, place: bytes, elements: list[bytes], *, is_added: bool
+) -> Iterator[bytes]:
+    kind, flags = (_NEWSETELEM, CREATE | _EXCLUSIVE) if is_added else (_DELSETELEM, 0)
+    for start in range(0, len(elements), _PORTION):
+        portion = b"".join(elements[start : start + _PORTION])
+        yield _message(family, kind, flags, place + _nested(3, portion))
+
+
+def _into_zone(fields: list[str], zone: int) -> bytes:
+    parts = [_FIELDS[field] for field in fields]
+    key = b"".join(
+        _expression("payload", {1: register, 2: header, 3: offset, 4: length})
+        for register, (header, offset, length) in enumerate(parts, _FIRST_WORD)
+    )
+    add = _expression("dynset", {1: "zones", 3: 0, 4: _FIRST, 5: _SECOND})  # set; add; key; value
+    return _is_protocol("udp") + key + _load(_SECOND, struct.pack("=H", zone)) + add
+
+
+@lru_cache
+def _is_protocol(name: str) -> bytes:
+    load = _expression("meta", {1: _FIRST, 2: 16})  # to; l4proto
+    return load + _expression("cmp", {1: _FIRST, 2: 0, 3: bytes([_PROTOCOLS[name]])})  # equal
+
+
+@lru_cache
+def _dnat(family: _Family, port_register: int = 0) -> bytes:
+    port = {5: port_register} if port_register else {}
+    return _expression("nat", {1: 1, 2: family.number, 3: _FIRST, **port})  # DNAT; family; address
+
+
+def _load(register: int, value: bytes) -> bytes:
+    return _expression("immediate", {1: register, 2: value})
+
+
+@lru_cache(maxsize=32_768)
+def _value(text: str) -> bytes:
+    """An address, a protocol, a port, or several joined by " . "; each fills four bytes or more."""
+    first, _, rest = text.partition(" . ")
+    if rest:
+        return _value(first) + _value(rest)
+    if text in _PROTOCOLS:
+        return struct.pack("Bxxx", _PROTOCOLS[text])
+    if ":" in text:
+        return socket.inet_pton(socket.AF_INET6, text)
+    return socket.inet_pton(socket.AF_INET, text) if "." in text else struct.pack("!Hxx", int(text))
+
+
+def _groups(pattern: re.Pattern[str], text: str) -> tuple[str, ...]:
+    if found := pattern.fullmatch(text):
+        return found.groups("")
+    raise ValueError(text)
+
+
+def _message(family: _Family, kind: int, flags: int, attributes: bytes) -> bytes:
+    return message(_NFTABLES << 8 | kind, flags, bytes([family.number, 0, 0, 0]) + attributes)
+
+
+def _expression(name: str, fields: dict[int, int | str | bytes]) -> bytes:
+    return _nested(1, _field(1, name) + _nested(2, _fields(fields)))
+
+
+def _fields(fields: dict[int, int | str | bytes]) -> bytes:
+    return b"".join(map(_field, fields, fields.values()))
+
+
+def _field(kind: int, value: int | str | bytes) -> bytes:
+    if isinstance(value, int):
+        return packed(kind, struct.pack("!I", value))
+    return packed(kind, value.encode() + b"\0") if isinstance(value, str) else _data(kind, value)
+
+
+def _data(kind: int, value: bytes) -> bytes:
+    return _nested(kind, packed(1, value))
+
+
+def _verdict(kind: int, fields: dict[int, int | str | bytes]) -> bytes:
+    return _nested(kind, _nested(2, _fields(fields)))
+
+
+def _nested(kind: int, attributes: bytes) -> bytes:
+    return packed(NESTED | kind, attributes)

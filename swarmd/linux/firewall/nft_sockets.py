@@ -1,0 +1,197 @@
+"""Sockets to nftables in the network namespaces of the host and of containers.
+
+Opening a socket in a container costs more than a small transaction.  Closing one blocks until the
+kernel has freed the rules that were last replaced there, about 10 ms.  So a socket stays open while
+it is used, and is closed in another thread.  It keeps its namespace and the devices there alive, so
+all are closed when a container ends.
+"""
+
+import contextlib
+import ctypes
+import fcntl
+import os
+import socket
+import threading
+from collections.abc import Callable, Iterable, Iterator
+from functools import partial
+from pathlib import Path
+from select import select
+from typing import TypeVar
+
+from swarmd.linux.networking.netlink import nft_socket
+
+T = TypeVar("T")
+
+_OWN_NAMESPACE = Path("/proc/self/ns/net")
+_LIBC = ctypes.CDLL(None, use_errno=True)
+_CLONE_NEWNET = 0x40000000
+#: An unused socket is closed after one or two such periods.  The periodic comparisons use it sooner.
+_LINGER_S = 6.0
+#: Unused sockets at most.
+_MOST_LINGERING = 256
+#: libnftables waits by select(), which takes no descriptor from this one on (FD_SETSIZE).
+MOST_WATCHED = 1024
+
+
+class NftSockets:
+    """Lends a socket for each namespace."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        #: by `inode_of`: sockets used since the closing thread last woke, and those used before
+        self._fresh: dict[int, socket.socket] = {}
+        self._aging: dict[int, socket.socket] = {}
+        self._is_closing = False
+
+    @contextlib.contextmanager
+    def of(self, namespace: int | None) -> Iterator[socket.socket]:
+        """A socket in an open namespace, or in this thread's.  Raises OSError."""
+        inode = inode_of(namespace)
+        kernel = self._take(inode) or _open(namespace)
+        is_kept = False
+        try:
+            yield kernel
+            is_kept = self._keep(inode, kernel)
+        finally:
+            if not is_kept:  # After an error it may hold unread answers.
+                kernel.close()
+
+    def each(self, pids: Iterable[int], use: Callable[[int, socket.socket], T]) -> dict[int, T]:
+        """Call `use` with the inode and a socket of each process's namespace, at the least cost.
+
+        Leaves out processes that are gone, and those where it raises OSError.
+        """
+        results = {}
+        for pid in pids:
+            kernel = None
+            try:
+                # No socket is kept under the inode of the host's namespace.
+                inode = os.stat(f"/proc/{pid}/ns/net").st_ino  # noqa: PTH116 - twice as quick
+                if (kernel := self._take(inode)) is None:
+                    with namespace_of(pid) as namespace:
+                        inode, kernel = inode_of(namespace), _open(namespace)
+                results[pid] = use(inode, kernel)
+                if self._keep(inode, kernel):
+                    kernel = None
+            except OSError:
+                continue
+            finally:
+                if kernel is not None:
+                    kernel.close()
+        return results
+
+    def release(self) -> None:
+        """Close all unused sockets now, in another thread."""
+        with self._lock:
+            due, self._aging, self._fresh = (*self._aging.values(), *self._fresh.values()), {}, {}
+        if due:
+            _in_background(partial(_close, due))
+
+    def _take(self, inode: int) -> socket.socket | None:
+        with self._lock:
+            return self._fresh.pop(inode, None) or self._aging.pop(inode, None)
+
+    def _keep(self, inode: int, kernel: socket.socket) -> bool:
+        with self._lock:
+            if inode in self._fresh or len(self._fresh) + len(self._aging) >= _MOST_LINGERING:
+                return False
+            if not self._is_closing:
+                _in_background(self._close_unused)
+                self._is_closing = True
+            self._fresh[inode] = kernel
+            return True
+
+    def _close_unused(self) -> None:
+        """Returns when none is left."""
+        while True:
+            with self._lock:
+                due, self._aging, self._fresh = self._aging, self._fresh, {}
+                has_more = self._is_closing = bool(self._aging)
+            _close(due.values())
+            if not has_more:
+                return
+            select((), (), (), _LINGER_S)  # `time.sleep` fails under libfaketime
+
+
+def _in_background(close: Callable[[], None]) -> None:
+    threading.Thread(target=close, name="nftables-close", daemon=True).start()
+
+
+def _close(sockets: Iterable[socket.socket]) -> None:
+    for kernel in sockets:
+        kernel.close()
+
+
+def _open(namespace: int | None) -> socket.socket:
+    """It leaves the low descriptors to libnftables, if the limit of open files allows that."""
+    with inside(namespace):
+        kernel = nft_socket()
+    try:
+        moved = fcntl.fcntl(kernel, fcntl.F_DUPFD_CLOEXEC, MOST_WATCHED)
+    except OSError:
+        return kernel
+    with kernel:
+        return socket.socket(kernel.family, kernel.type, kernel.proto, moved)
+
+
+@contextlib.contextmanager
+def namespace_of(pid: int) -> Iterator[int | None]:
+    """Open the network namespace of a process; None for pid 0, which stands for the host.
+
+    Raises ProcessLookupError as `check_elsewhere` does.
+    """
+    if not pid:
+        yield None
+        return
+    try:
+        namespace = os.open(f"/proc/{pid}/ns/net", os.O_RDONLY | os.O_CLOEXEC)
+    except FileNotFoundError as error:
+        raise ProcessLookupError(f"process {pid} is gone") from error
+    try:
+        if inode_of(namespace) == _OWN_NAMESPACE.stat().st_ino:
+            raise ProcessLookupError(f"process {pid} is not in a container's network")
+        yield namespace
+    finally:
+        os.close(namespace)
+
+
+def check_elsewhere(pid: int) -> None:
+    """Raises ProcessLookupError if a process is gone, or is in this network namespace.
+
+    The number of a process that has ended is given to another, and a container's table would take
+    the place of the host's.
+    """
+    try:
+        theirs = Path(f"/proc/{pid}/ns/net").stat().st_ino
+    except FileNotFoundError as error:
+        raise ProcessLookupError(f"process {pid} is gone") from error
+    if theirs == _OWN_NAMESPACE.stat().st_ino:
+        raise ProcessLookupError(f"process {pid} is not in a container's network")
+
+
+def inode_of(namespace: int | None) -> int:
+    """What identifies an open namespace for as long as it exists; 0 for None."""
+    return 0 if namespace is None else os.fstat(namespace).st_ino
+
+
+@contextlib.contextmanager
+def inside(namespace: int | None) -> Iterator[None]:
+    """Move this thread into an open network namespace; with None it stays."""
+    if namespace is None:
+        yield
+        return
+    own = os.open("/proc/thread-self/ns/net", os.O_RDONLY | os.O_CLOEXEC)
+    try:
+        _enter(namespace)
+        try:
+            yield
+        finally:
+            _enter(own)
+    finally:
+        os.close(own)
+
+
+def _enter(namespace: int) -> None:
+    if _LIBC.setns(namespace, _CLONE_NEWNET):
+        number = ctypes.get_errno()
+        raise OSError(number, f"network namespace not entered: {os.strerror(number)}")

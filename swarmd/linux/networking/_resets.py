@@ -1,0 +1,98 @@
+"""Ends the TCP connections to tasks that are gone without having closed them.
+
+A socket on this machine is destroyed, as by `ss --kill`, so that a blocked read fails too.
+
+A client of a published port has its socket elsewhere, and accepts a reset only with the right sequence
+number, which conntrack does not tell.  So its connection is led to the host itself, and it is sent a
+*tickle*: a segment that makes it repeat its last acknowledgement.  The host answers that with a reset.
+The tickle is a SYN-ACK, because a router with NAT refuses other segments with wrong numbers.
+"""
+
+import errno
+import socket
+import struct
+from _socket import inet_pton  # pysyncobj replaces the one in `socket`
+from collections.abc import Collection, Iterable, Iterator
+
+from swarmd.linux.networking.conntrack import TcpFlow, find_backend, take_over
+from swarmd.linux.networking.netlink import ask, nft_socket
+
+#: linux/netlink.h and linux/sock_diag.h: the protocol, and its requests.
+_SOCK_DIAG, _LIST, _DESTROY = 4, 20, 21
+#: ESTABLISHED, SYN_SENT, FIN_WAIT1 and FIN_WAIT2: those in which a socket waits for its peer.
+_WAITING = sum(1 << state for state in (1, 2, 4, 5))
+#: inet_diag_req_v2 up to the socket's id, and the place of that id in an inet_diag_msg.
+_REQUEST = struct.Struct("=BBxxI")
+_ID = slice(4, 52)
+_ENDS = struct.Struct("!HH16s16s")
+_IPV4_MAPPED = bytes(10) + b"\xff\xff"
+_SYN_ACK = 0x12
+_SEND_TIMEOUT_S = 1.0
+
+
+def destroy_sockets(own: Iterable[str], peers: Iterable[str], vips: Iterable[str]) -> None:
+    """As `Kernel.reset_connections`, in this thread's network namespace.  Blocks."""
+    sources, dead, virtual = _pack(own), _pack(peers), _pack(vips)
+    with (
+        socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _SOCK_DIAG) as kernel,
+        nft_socket() as conntrack,
+    ):
+        for request, flow in _list_sockets(kernel):
+            if flow.source in sources:
+                is_virtual = flow.destination in virtual
+                if (find_backend(conntrack, flow) if is_virtual else flow.destination) in dead:
+                    _destroy(kernel, request)
+
+
+def _pack(addresses: Iterable[str]) -> set[bytes]:
+    return {inet_pton(socket.AF_INET6 if ":" in one else socket.AF_INET, one) for one in addresses}
+
+
+def _list_sockets(kernel: socket.socket) -> Iterator[tuple[bytes, TcpFlow]]:
+    """Yield each socket that waits for its peer: a request that names it, and its ends."""
+    for family, size in ((socket.AF_INET, 4), (socket.AF_INET6, 16)):
+        head = _REQUEST.pack(family, socket.IPPROTO_TCP, _WAITING)
+        any_id = bytes(_ID.stop - _ID.start)
+        for body in ask(kernel, _LIST, head + any_id, "the TCP sockets", is_dump=True):
+            source_port, port, *ends = _ENDS.unpack_from(body, _ID.start)
+            source, destination = (end[:size].removeprefix(_IPV4_MAPPED) for end in ends)
+            yield head + body[_ID], TcpFlow(source, source_port, destination, port)
+
+
+def _destroy(kernel: socket.socket, request: bytes) -> None:
+    try:
+        ask(kernel, _DESTROY, request, "a socket destroyed")
+    except OSError as error:
+        if error.errno == errno.EOPNOTSUPP:
+            raise OSError(
+                "the kernel lacks CONFIG_INET_DIAG_DESTROY: restart the clients, and install "
+                "a kernel with that option"
+            ) from error
+        if error.errno not in (errno.ENOENT, errno.ESTALE):  # it has been closed meanwhile
+            raise
+
+
+def reset_clients(backends: Collection[str]) -> None:
+    """As `Kernel.reset_clients`.  Blocks.  Raises OSError after it has tried all clients."""
+    if not (flows := take_over(backends)):
+        return
+    failure: OSError | None = None
+    with socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_RAW) as raw:
+        raw.settimeout(_SEND_TIMEOUT_S)
+        for flow in flows:
+            try:
+                raw.sendto(_build_tickle(flow), (socket.inet_ntoa(flow.source), 0))
+            except OSError as error:
+                failure = error
+    if failure:
+        raise OSError(f"a client of a published port was not reached: {failure}") from failure
+
+
+def _build_tickle(flow: TcpFlow) -> bytes:
+    """An IPv4 packet to the flow's client.  The kernel fills in its length and its checksum."""
+    addresses = flow.destination + flow.source
+    head = struct.pack("!HH8xBBH", flow.port, flow.source_port, 5 << 4, _SYN_ACK, 1024)
+    covered = addresses + struct.pack("!HH", socket.IPPROTO_TCP, len(head) + 4) + head
+    checksum = -int.from_bytes(covered) % 0xFFFF
+    ip_head = struct.pack("!B7xBB2x", 0x45, 64, socket.IPPROTO_TCP)
+    return ip_head + addresses + head + struct.pack("!H2x", checksum)

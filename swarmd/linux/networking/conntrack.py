@@ -1,0 +1,240 @@
+"""Deletes conntrack entries: of stale UDP flows, and of TCP connections to removed backends.
+
+A TCP client that reuses its source port, as load balancers do, could otherwise lose the new connection:
+
+- When a container exits, the engine lists the entries with its address, then deletes each by the
+  *client's* address and port.  By then that may be a new connection to another backend.
+- If a packet arrived after the client's reset, conntrack does not replace the entry.  It sends the
+  new connection to the old backend.
+
+Here an entry is named by its reply, which has the backend's address.  That cannot hit a new connection.
+From Linux 5.8 to 5.15, kernels built before December 2021 have a broken filter, and list nothing.
+"""
+
+import errno
+import os
+import socket
+import struct
+from _socket import inet_ntop  # pysyncobj replaces the one in `socket` with a function for Windows
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from typing import NamedTuple
+
+from swarmd.linux.networking.netlink import (
+    CREATE,
+    NESTED,
+    ask,
+    attribute,
+    dump,
+    message,
+    nft_socket,
+    packed,
+    refusals,
+)
+from swarmd.ports import UdpFlow
+
+#: linux/netfilter/nfnetlink_conntrack.h: messages, an entry's attributes, and those inside them.
+_NEW, _GET, _DELETE = 0x100, 0x101, 0x102
+_REPLY, _STATUS, _PROTOCOL_INFO, _FILTER = NESTED | 2, 3, NESTED | 4, NESTED | 25
+_ADDRESSES, _SOURCE = NESTED | 1, 1
+_ORIGINAL, _DESTINATION, _SOURCE6, _DESTINATION6 = NESTED | 1, 2, 3, 4
+_PORTS, _PROTOCOL, _SOURCE_PORT, _DESTINATION_PORT = NESTED | 2, 1, 2, 3
+_ORIGINAL_FIELDS, _BY_PROTOCOL, _BY_DESTINATION_PORT = 1, 1 << 3, 1 << 5
+_UDP = bytes([socket.IPPROTO_UDP])
+_TCP, _STATE = NESTED | 1, 1
+_REPLY_FIELDS, _BY_SOURCE = 2, struct.pack("=I", 1)
+#: nf_conntrack_common.h: IPS_DST_NAT.
+_TRANSLATED = 1 << 5
+#: nf_conntrack_tcp.h: TIME_WAIT and CLOSE.
+_CLOSED = (b"\7", b"\10")
+_SYN_SENT, _ESTABLISHED = b"\1", b"\3"
+#: Of a new entry: its time-out's attribute and seconds, and IPS_SEEN_REPLY with IPS_CONFIRMED.
+_TIMEOUT, _ENTRY_S, _ANSWERED = 7, 10, 1 << 1 | 1 << 3
+#: The attributes of each direction's flags, and IP_CT_TCP_FLAG_BE_LIBERAL with its mask.
+_TCP_FLAGS, _LIBERAL = (4, 5), b"\10\10"
+#: NLM_F_EXCL
+_EXCLUSIVE = 0x200
+#: nfgenmsg
+_HEAD, _HEAD6 = bytes((socket.AF_INET, 0, 0, 0)), bytes((socket.AF_INET6, 0, 0, 0))
+#: Requests at once; the socket's buffer holds an error for each.
+_PORTION = 100
+#: The kernel walks its table once for each address or port; for more, parsing all entries is quicker.
+_MOST_FILTERED = 16
+
+
+class TcpFlow(NamedTuple):
+    """A connection as its client sees it.  The addresses are packed."""
+
+    source: bytes
+    source_port: int
+    destination: bytes
+    port: int
+
+
+def _pack_tuple(flow: TcpFlow) -> bytes:
+    source, destination = (
+        (_SOURCE, _DESTINATION) if len(flow.source) == 4 else (_SOURCE6, _DESTINATION6)
+    )
+    addresses = packed(source, flow.source) + packed(destination, flow.destination)
+    ports = packed(_PROTOCOL, bytes([socket.IPPROTO_TCP]))
+    ports += packed(_SOURCE_PORT, flow.source_port.to_bytes(2))
+    ports += packed(_DESTINATION_PORT, flow.port.to_bytes(2))
+    return packed(_ADDRESSES, addresses) + packed(_PORTS, ports)
+
+
+def find_backend(kernel: socket.socket, flow: TcpFlow) -> bytes:
+    """The packed address that NAT leads a connection to; empty if unknown.  Raises OSError."""
+    head, source = (_HEAD, _SOURCE) if len(flow.source) == 4 else (_HEAD6, _SOURCE6)
+    query = head + packed(_ORIGINAL, _pack_tuple(flow))
+    try:
+        (body,) = ask(kernel, _GET, query, "a tracked connection")
+    except FileNotFoundError:
+        return b""
+    return attribute(attribute(attribute(body[len(head) :], _REPLY), _ADDRESSES), source)
+
+
+def take_over(backends: Collection[str]) -> list[TcpFlow]:
+    """Take the open connections away from these IPv4 addresses.  Blocks.  Raises OSError.
+
+    Returns the established ones, which lead to the host itself for some seconds.  Its firewall still
+    takes them for established.  The clients of the others repeat their SYN, and get another backend.
+    """
+    with nft_socket() as kernel:
+        entries = _list_entries(kernel, backends, (_SYN_SENT, _ESTABLISHED))
+        _delete(kernel, _HEAD, (attribute(entry, _REPLY) for entry in entries))
+        flows = [_read_tcp_flow(entry) for entry in entries if _read_state(entry) == _ESTABLISHED]
+        # If a client has sent something meanwhile, it has an entry, and has been reset.
+        _send(kernel, list(map(_build_entry, flows)), errno.EEXIST)
+    return flows
+
+
+def _build_entry(flow: TcpFlow) -> bytes:
+    """The request for an entry without NAT, which accepts any sequence numbers."""
+    reply = TcpFlow(flow.destination, flow.port, flow.source, flow.source_port)
+    tcp = packed(_STATE, _ESTABLISHED) + b"".join(packed(kind, _LIBERAL) for kind in _TCP_FLAGS)
+    attributes = (
+        packed(_ORIGINAL, _pack_tuple(flow)),
+        packed(_REPLY, _pack_tuple(reply)),
+        packed(_STATUS, _ANSWERED.to_bytes(4)),
+        packed(_TIMEOUT, _ENTRY_S.to_bytes(4)),
+        packed(_PROTOCOL_INFO, packed(_TCP, tcp)),
+    )
+    return message(_NEW, CREATE | _EXCLUSIVE, _HEAD + b"".join(attributes))
+
+
+def _read_tcp_flow(entry: bytes) -> TcpFlow:
+    original = attribute(entry, _ORIGINAL)
+    addresses, ports = attribute(original, _ADDRESSES), attribute(original, _PORTS)
+    return TcpFlow(
+        attribute(addresses, _SOURCE),
+        int.from_bytes(attribute(ports, _SOURCE_PORT)),
+        attribute(addresses, _DESTINATION),
+        int.from_bytes(attribute(ports, _DESTINATION_PORT)),
+    )
+
+
+def forget_closed(backends: Collection[str]) -> None:
+    """Delete the closed connections to these IPv4 addresses.  Blocks.  Raises OSError."""
+    with nft_socket() as kernel:
+        entries = _list_entries(kernel, backends, _CLOSED)
+        _delete(kernel, _HEAD, (attribute(entry, _REPLY) for entry in entries))
+
+
+def forget_udp_flows(
+    is_stale: Callable[[UdpFlow], bool], ports: Collection[int], *, is_ipv6: bool
+) -> None:
+    """As `Kernel.forget_udp_flows`, in this thread's network namespace.  Blocks."""
+    head = _HEAD6 if is_ipv6 else _HEAD
+    with nft_socket() as kernel:
+        flows = _list_udp_flows(kernel, head, ports)
+        _delete(kernel, head, (reply for flow, reply in flows if is_stale(flow)))
+
+
+def _list_udp_flows(
+    kernel: socket.socket, head: bytes, ports: Collection[int]
+) -> Iterator[tuple[UdpFlow, bytes]]:
+    """Yield at least the flows to `ports`, or all if there are none; each with its reply."""
+    port_filters = ports if 0 < len(ports) <= _MOST_FILTERED else (0,)
+    for port in port_filters:
+        is_filtered = True
+        for body in dump(kernel, _GET, head + _udp_filter(port), _NEW, "the tracked connections"):
+            entry = body[len(head) :]
+            flow = _read_udp_flow(entry, head[0])
+            is_filtered = is_filtered and flow is not None and flow.port == port
+            if flow is not None:
+                yield flow, attribute(entry, _REPLY)
+        if not is_filtered:  # the kernel has listed everything
+            return
+
+
+def _udp_filter(port: int) -> bytes:
+    """The attributes that select UDP flows to a port; 0 = to any."""
+    values = packed(_PROTOCOL, _UDP) + packed(_DESTINATION_PORT, port.to_bytes(2))
+    fields = struct.pack("=I", _BY_PROTOCOL | (_BY_DESTINATION_PORT if port else 0))
+    original = packed(_ORIGINAL, packed(_PORTS, values))
+    return original + packed(_FILTER, packed(_ORIGINAL_FIELDS, fields))
+
+
+def _read_udp_flow(entry: bytes, family: int) -> UdpFlow | None:
+    """None for an entry of another protocol."""
+    original = attribute(entry, _ORIGINAL)
+    ports = attribute(original, _PORTS)
+    if attribute(ports, _PROTOCOL) != _UDP:
+        return None
+    is_ipv4 = family == socket.AF_INET
+    source, destination = (_SOURCE, _DESTINATION) if is_ipv4 else (_SOURCE6, _DESTINATION6)
+    backend = attribute(attribute(attribute(entry, _REPLY), _ADDRESSES), source)
+    is_translated = int.from_bytes(attribute(entry, _STATUS)) & _TRANSLATED
+    return UdpFlow(
+        inet_ntop(family, attribute(attribute(original, _ADDRESSES), destination)),
+        int.from_bytes(attribute(ports, _DESTINATION_PORT)),
+        inet_ntop(family, backend) if is_translated else "",
+    )
+
+
+def _delete(kernel: socket.socket, head: bytes, replies: Iterable[bytes]) -> None:
+    requests = [message(_DELETE, 0, head + packed(_REPLY, reply)) for reply in replies]
+    _send(kernel, requests, errno.ENOENT)  # those have expired, or were replaced
+
+
+def _send(kernel: socket.socket, requests: Sequence[bytes], harmless: int) -> None:
+    errors: set[int] = set()
+    for start in range(0, len(requests), _PORTION):
+        kernel.send(b"".join(requests[start : start + _PORTION]))
+        errors.update(refusals(kernel))
+    errors.discard(harmless)
+    if number := min(errors, default=0):
+        raise OSError(number, f"conntrack: {os.strerror(number)}")
+
+
+def _list_entries(
+    kernel: socket.socket, addresses: Collection[str], states: Collection[bytes]
+) -> list[bytes]:
+    """The TCP connections in these states that were translated to these addresses."""
+    backends, found = {socket.inet_aton(address) for address in addresses}, []
+    backend_filters = backends if len(backends) <= _MOST_FILTERED else (b"",)
+    for wanted in backend_filters:
+        is_filtered = True
+        for body in dump(kernel, _GET, _query(wanted), _NEW, "the tracked connections"):
+            entry = body[len(_HEAD) :]
+            reply = attribute(entry, _REPLY)
+            source = attribute(attribute(reply, _ADDRESSES), _SOURCE)
+            is_filtered = is_filtered and source == wanted
+            if source in backends and _read_state(entry) in states:
+                found.append(entry)
+        if not is_filtered:  # Linux before 5.8 has listed everything
+            break
+    return found
+
+
+def _query(source: bytes) -> bytes:
+    """The request for entries whose replies come from `source`, or for all if it is empty."""
+    if not source:
+        return _HEAD
+    reply = packed(_REPLY, packed(_ADDRESSES, packed(_SOURCE, source)))
+    return _HEAD + reply + packed(_FILTER, packed(_REPLY_FIELDS, _BY_SOURCE))
+
+
+def _read_state(entry: bytes) -> bytes:
+    """Empty unless it is a translated TCP connection."""
+    state = attribute(attribute(attribute(entry, _PROTOCOL_INFO), _TCP), _STATE)
+    return state if int.from_bytes(attribute(entry, _STATUS)) & _TRANSLATED else b""

@@ -1,0 +1,210 @@
+"""Lists links, routes, routing rules, and neighbour and forwarding entries by rtnetlink(7).
+
+What `ip` and `bridge` print differs between distributions.  Ubuntu's `ip` even crashes on the VXLAN
+devices of newer kernels.  Each function blocks, asks this thread's network namespace, and raises
+OSError.
+"""
+
+import errno
+import socket
+import struct
+import sys
+from _socket import inet_ntop  # pysyncobj replaces the one in `socket` with a function for Windows
+from collections.abc import Callable, Iterator, Mapping
+from functools import cache
+
+from swarmd.linux.networking.netlink import attributes_of, packed, route_dump, route_query
+from swarmd.ports import Entry, Link, Route, RoutingRule, Vxlan
+
+#: linux/rtnetlink.h: the requests for listings.
+_GETLINK, _GETADDR, _GETROUTE, _GETNEIGH, _GETRULE = 18, 22, 26, 30, 34
+
+#: linux/if_link.h.  ifinfomsg: index, flags
+_LINK = struct.Struct("=4xiI4x")
+_MAC, _NAME, _MTU, _PEER, _MASTER, _INFO, _ALIAS, _FILTER = 1, 3, 4, 5, 10, 18, 20, 29
+_KIND, _DATA = 1, 2
+_VNI, _THROUGH, _LOCAL4, _LEARNING, _PROXY, _PORT, _LOCAL6 = 1, 3, 4, 7, 11, 15, 17
+_UP, _WITHOUT_STATISTICS = 1, 8
+
+#: linux/if_addr.h.  ifaddrmsg: family, prefix length, flags, link
+_ADDRESS = struct.Struct("=BBBxi")
+_REMOTE, _OWN, _TEMPORARY = 1, 2, 1
+
+#: linux/rtnetlink.h.  rtmsg: prefix lengths of destination and source, table, protocol, type, flags
+_ROUTE = struct.Struct("=xBBxBBxBI")
+_DESTINATION, _SOURCE, _DEVICE, _GATEWAY, _TABLE = 1, 2, 4, 5, 15
+#: The types blackhole, unreachable and prohibit.
+_REJECTING = (6, 7, 8)
+#: The types local, broadcast and throw; the flag of a cached route.
+_LEADS_NOWHERE, _CACHED = (2, 3, 9), 0x200
+
+#: linux/fib_rules.h: a rule has the header of a route, and the same attributes for source and table.
+_PRIORITY, _MARK, _MASK = 6, 10, 16
+
+#: linux/neighbour.h.  ndmsg: link, state
+_NEIGHBOUR = struct.Struct("=4xiH2x")
+_ENTRY_ADDRESS, _ENTRY_MAC, _PERMANENT = 1, 2, 0x80
+
+_Attributes = Mapping[int, bytes]
+
+
+def links() -> list[Link]:
+    """All links, with their addresses."""
+    brief = packed(_FILTER, _WITHOUT_STATISTICS.to_bytes(4, sys.byteorder))
+    rows = list(_rows(_GETLINK, _LINK, socket.AF_UNSPEC, "links", brief))
+    names = {index: _text(found, _NAME) for (index, _), found in rows}
+    subnets, temporary = _addresses()
+    return [
+        Link(
+            name=names[index],
+            index=index,
+            mac=found.get(_MAC, b"").hex(":"),
+            mtu=_number(found, _MTU),
+            is_up=bool(flags & _UP),
+            master=names.get(_number(found, _MASTER), ""),
+            peer=_number(found, _PEER),
+            alias=_text(found, _ALIAS),
+            kind=_text(info := attributes_of(found.get(_INFO, b"")), _KIND),
+            vxlan=_vxlan(info, names),
+            subnets=tuple(subnets.get(index, ())),
+            temporary=tuple(temporary.get(index, ())),
+        )
+        for (index, flags), found in rows
+    ]
+
+
+def _addresses() -> tuple[dict[int, list[str]], dict[int, list[str]]]:
+    """`Link.subnets` and `Link.temporary` by the index of the link."""
+    subnets: dict[int, list[str]] = {}
+    temporary: dict[int, list[str]] = {}
+    rows = _rows(_GETADDR, _ADDRESS, socket.AF_UNSPEC, "addresses")
+    for (family, length, flags, index), found in rows:
+        if family in (socket.AF_INET, socket.AF_INET6):
+            # A point-to-point link has both.
+            address = _address(found, _OWN) or _address(found, _REMOTE)
+            subnets.setdefault(index, []).append(f"{address}/{length}")
+            if family == socket.AF_INET6 and flags & _TEMPORARY:
+                temporary.setdefault(index, []).append(address)
+    return subnets, temporary
+
+
+def _vxlan(info: _Attributes, names: Mapping[int, str]) -> Vxlan | None:
+    if _text(info, _KIND) != "vxlan":
+        return None
+    found = attributes_of(info.get(_DATA, b""))
+    return Vxlan(
+        vni=_number(found, _VNI),
+        local=_address(found, _LOCAL4) or _address(found, _LOCAL6),
+        port=int.from_bytes(found.get(_PORT, b""), "big"),
+        learning=bool(_number(found, _LEARNING)),
+        proxy=bool(_number(found, _PROXY)),
+        link=names.get(_number(found, _THROUGH), ""),
+    )
+
+
+def routes(*, is_ipv6: bool = False) -> list[Route]:
+    """As `Kernel.list_routes`."""
+    name_of = _names()
+    rows = _rows(_GETROUTE, _ROUTE, socket.AF_INET6 if is_ipv6 else socket.AF_INET, "routes")
+    return [
+        Route(
+            _prefix(_address(found, _DESTINATION), length) or "default",
+            name_of(_number(found, _DEVICE)),
+            _address(found, _GATEWAY),
+            _number(found, _TABLE) or table,
+            protocol,
+            kind in _REJECTING,
+        )
+        for (length, _, table, protocol, kind, flags), found in rows
+        if kind not in _LEADS_NOWHERE and not flags & _CACHED
+    ]
+
+
+def has_route_to(address: str) -> bool:
+    """The kernel's own lookup for an IPv4 address.  It follows routing rules, and sends nothing."""
+    header = bytes([socket.AF_INET, 32]).ljust(_ROUTE.size, b"\0")
+    try:
+        route_query(_GETROUTE, header + packed(_DESTINATION, socket.inet_aton(address)), "a route")
+    except OSError as error:
+        if error.errno != errno.ENETUNREACH:
+            raise
+        return False
+    return True
+
+
+def _prefix(address: str, length: int) -> str:
+    if not length:
+        return ""
+    return address if length == (128 if ":" in address else 32) else f"{address}/{length}"
+
+
+def rules(*, is_ipv6: bool = False) -> list[RoutingRule]:
+    """As `Kernel.list_rules`."""
+    family = socket.AF_INET6 if is_ipv6 else socket.AF_INET
+    return [
+        RoutingRule(
+            _number(found, _PRIORITY),
+            _number(found, _MARK),
+            _number(found, _MASK),
+            _number(found, _TABLE),
+            _prefix(_address(found, _SOURCE), length),
+        )
+        for (_, length, *_), found in _rows(_GETRULE, _ROUTE, family, "routing rules")
+    ]
+
+
+def neighbours() -> list[Entry]:
+    """The permanent neighbour entries of both families."""
+    name_of = _names()
+    return [
+        Entry(name_of(index), found[_ENTRY_MAC].hex(":"), _address(found, _ENTRY_ADDRESS))
+        for (index, state), found in _rows(_GETNEIGH, _NEIGHBOUR, socket.AF_UNSPEC, "neighbours")
+        if state & _PERMANENT and _ENTRY_MAC in found
+    ]
+
+
+def forwarding() -> list[Entry]:
+    """The forwarding entries that lead to another host."""
+    name_of = _names()
+    rows = _rows(_GETNEIGH, _NEIGHBOUR, socket.AF_BRIDGE, "forwarding entries")
+    return [
+        Entry(name_of(index), found[_ENTRY_MAC].hex(":"), _address(found, _ENTRY_ADDRESS))
+        for (index, _), found in rows
+        if _ENTRY_ADDRESS in found and _ENTRY_MAC in found
+    ]
+
+
+def _rows(
+    request: int, header: struct.Struct, family: int, what: str, more: bytes = b""
+) -> Iterator[tuple[tuple[int, ...], _Attributes]]:
+    """The fields of the header and the attributes of each answer."""
+    query = bytes([family]).ljust(header.size, b"\0") + more
+    for body in route_dump(request, query, f"the {what}"):
+        yield header.unpack_from(body), attributes_of(body, header.size)
+
+
+def _names() -> Callable[[int], str]:
+    """Looks up the names of links for one listing; empty for a link that is gone."""
+
+    @cache
+    def name_of(index: int) -> str:
+        try:
+            return socket.if_indextoname(index)
+        except OSError:
+            return ""
+
+    return name_of
+
+
+def _number(found: _Attributes, kind: int) -> int:
+    return int.from_bytes(found.get(kind, b""), sys.byteorder)
+
+
+def _text(found: _Attributes, kind: int) -> str:
+    return found.get(kind, b"").rstrip(b"\0").decode(errors="replace")
+
+
+def _address(found: _Attributes, kind: int) -> str:
+    raw = found.get(kind, b"")
+    family = {4: socket.AF_INET, 16: socket.AF_INET6}.get(len(raw))
+    return inet_ntop(family, raw) if family else ""

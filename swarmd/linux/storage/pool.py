@@ -1,0 +1,499 @@
+"""The Pool port, by the `btrfs` command."""
+
+import asyncio
+import contextlib
+import ctypes
+import fcntl
+import os
+import re
+import shutil
+import sys
+import time
+import uuid
+from collections.abc import Sequence
+from pathlib import Path
+
+import msgspec
+
+from swarmd.errors import PoolFullError, ProgramError
+from swarmd.lib.decoding import UNREADABLE
+from swarmd.lib.golang import size_text
+from swarmd.linux import programs
+from swarmd.linux.confinement import OldKernel
+from swarmd.linux.peer_socket import run_connected
+from swarmd.linux.storage._scrub_speed import limit_scrub_speed
+from swarmd.model.storage.pool import (
+    PARTIAL_SUFFIX,
+    POOL_NAME,
+    RECEIVED,
+    SUBVOLUME,
+    UNMOUNTED_MARK,
+    VOLUME_ID,
+    resolve_link,
+)
+from swarmd.ports import Connection, Volume
+from swarmd.ports.meters import DiskSpace
+from swarmd.ports.pool import MissingParentError, PoolInfo, Scrub
+from swarmd.ports.volumes import Progress
+
+NO_PROGRAM = "btrfs is not installed: install the package btrfs-progs"
+_BTRFS_MAGIC = 0x9123683E
+#: The root directory of every subvolume has this inode number.
+_SUBVOLUME_INODE = 256
+#: As the engine's directory of volumes: a container of a remapped user must pass through.
+_DIRECTORY_MODE = 0o701
+#: Before 6.10.1, `btrfs receive` finds no source of a clone in a snapshot that its own host has sent.
+_MISSING_PARENT = re.compile("cannot find parent|did not find source subvol")
+_DISK_FAULT = re.compile("Read-only file system|Input/output error")
+_PROBE_FILE, _SCRUB_FILE = ".probe", ".scrub"
+#: The exit status of a scrub that has found uncorrectable errors.
+_DAMAGED = 3
+#: BTRFS_IOC_GET_SUBVOL_INFO, and some fields of its `btrfs_ioctl_get_subvol_info_args`.
+_GET_SUBVOL_INFO, _SUBVOL_INFO_BYTES = 0x81F8943C, 504
+_UUID, _PARENT_UUID, _CTRANSID = slice(296, 312), slice(312, 328), slice(344, 352)
+_GENERATION, _OTRANSID = slice(280, 288), slice(352, 360)
+#: BTRFS_IOC_FS_INFO, and the file system's id in its answer.
+_GET_FS_INFO, _FS_INFO_BYTES, _FSID = 0x8400941F, 1024, slice(16, 32)
+_LOOP_SET_DIRECT_IO = 0x4C08
+_AT_FDCWD, _RENAME_EXCHANGE = -100, 2
+
+_libc = ctypes.CDLL(None, use_errno=True)
+
+
+def is_btrfs(path: Path) -> bool:
+    """Whether the path lies in a btrfs file system.  Raises OSError."""
+    fields = (ctypes.c_ulong * 32)()  # `struct statfs` begins with the type
+    if _libc.statfs(bytes(path), fields):
+        raise _make_os_error(path)
+    return bool(fields[0] & 0xFFFFFFFF == _BTRFS_MAGIC)
+
+
+def locate_file(engine_root: Path) -> Path:
+    """The file of a pool that has no device."""
+    return engine_root / f"{POOL_NAME}.img"
+
+
+def allocate(file: Path, size_bytes: int) -> None:
+    """Reserve the file's blocks.  `posix_fallocate` may fall back to writes, which would damage it."""
+    with file.open("r+b") as opened:
+        if _libc.fallocate64(opened.fileno(), 0, ctypes.c_int64(0), ctypes.c_int64(size_bytes)):
+            raise _make_os_error(file)
+        os.fsync(opened.fileno())
+
+
+def follow_link(volume: Volume) -> Volume:
+    """The engine's volume with the path of its files in the pool, if it is there."""
+    if volume.driver == "local" and not volume.options:  # any other may hang
+        with contextlib.suppress(OSError):
+            if path := resolve_link(volume.path, str(Path(volume.path).readlink())):
+                return msgspec.structs.replace(volume, path=path, link=volume.path)
+    return volume
+
+
+def inspect_pool(engine_root: Path) -> PoolInfo | None:
+    """See `Pool.inspect`."""
+    path = engine_root / POOL_NAME
+    place = path if path.is_dir() else engine_root
+    if not _is_usable(place):
+        problem = f"its pool is not mounted: run `mount {path}` there"
+        return PoolInfo(path=str(path), problem=problem) if place is path else None
+    try:
+        programs.find("btrfs")
+    except ProgramError:
+        return PoolInfo(path=str(path), problem=NO_PROGRAM) if place is path else None
+    usage = shutil.disk_usage(place)
+    return PoolInfo(
+        path=str(path),
+        is_separate=path.is_mount(),
+        space=DiskSpace(used_bytes=usage.used, total_bytes=usage.used + usage.free),
+    )
+
+
+def _differs(tree: Path, snapshot: Path) -> bool:
+    """A snapshot has its origin's id, and the number of the last transaction that changed that.
+
+    Writes that btrfs replays from its log after a crash show only in the tree's generation.
+    """
+    live, taken = (_ask(path, _GET_SUBVOL_INFO, _SUBVOL_INFO_BYTES) for path in (tree, snapshot))
+    written_in, taken_in = (
+        int.from_bytes(field, sys.byteorder) for field in (live[_GENERATION], taken[_OTRANSID])
+    )
+    is_same = (taken[_PARENT_UUID], taken[_CTRANSID]) == (live[_UUID], live[_CTRANSID])
+    return not is_same or written_in > taken_in
+
+
+def _ask(directory: Path, request: int, size: int) -> bytes:
+    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        return fcntl.ioctl(descriptor, request, bytes(size))
+    finally:
+        os.close(descriptor)
+
+
+def _locate_in_sysfs(directory: Path) -> Path:
+    fsid = uuid.UUID(bytes=_ask(directory, _GET_FS_INFO, _FS_INFO_BYTES)[_FSID])
+    return Path(f"/sys/fs/btrfs/{fsid}")
+
+
+def _list_devices(btrfs: Path) -> list[Path]:
+    """The directories in /sys of the file system's block devices."""
+    return list(_locate_in_sysfs(btrfs).glob("devices/*"))
+
+
+def bypass_page_cache(pool: Path) -> None:
+    """Have the pool's loop device write directly to its file, which no mount option asks for.
+
+    Commits get faster, and nothing is cached twice.  A disk that cannot do it works as before.
+    """
+    with contextlib.suppress(OSError):
+        for device in _list_devices(pool):
+            if (device / "loop/dio").read_text().strip() == "0":
+                with Path("/dev", device.name).open("rb", buffering=0) as opened:
+                    fcntl.ioctl(opened, _LOOP_SET_DIRECT_IO, 1)
+
+
+def _count_disk_writes(pool: Path) -> int:
+    """A loop device completes nothing during a flush, so the disk below its file is asked."""
+    place = pool.parent if locate_file(pool.parent).exists() else pool
+    if is_btrfs(place):
+        files = [device / "stat" for device in _list_devices(place)]
+    else:
+        device = place.stat().st_dev
+        files = [Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat")]
+    return sum(int(file.read_text().split()[4]) for file in files)
+
+
+def _is_usable(place: Path) -> bool:
+    return place.is_dir() and is_btrfs(place) and not (place / UNMOUNTED_MARK).exists()
+
+
+def _inspect_and_refill(engine_root: Path) -> PoolInfo | None:
+    """`fstrim` makes the pool's file sparse, and before util-linux 2.38 no option keeps it off."""
+    info, file = inspect_pool(engine_root), locate_file(engine_root)
+    if info and not info.problem and file.exists():
+        bypass_page_cache(Path(info.path))
+        status = file.stat()
+        try:
+            if status.st_blocks * 512 < status.st_size:
+                allocate(file, status.st_size)
+        except OSError as error:
+            why = (
+                f"the space of {file} is no longer reserved ({error.strerror}): make room beside it"
+            )
+            return msgspec.structs.replace(info, problem=why)
+    return info
+
+
+class BtrfsPool:
+    """See `ports.pool.Pool`."""
+
+    async def inspect(self, engine_root: str) -> PoolInfo | None:
+        """See `Pool`."""
+        return await asyncio.to_thread(_inspect_and_refill, Path(engine_root))
+
+    async def probe(self, path: str, *, should_write: bool) -> str:
+        """See `Pool`.  In a process, since nothing ends a call that a frozen file system holds."""
+        if not await asyncio.to_thread(_is_usable, Path(path)):
+            return ""  # containers may still write to a pool that was unmounted here
+        # Removing what is absent fails on a read-only file system, and blocks on a frozen one.
+        argv = ["rmdir", f"{path}/{_PROBE_FILE}.absent"]
+        if should_write:
+            argv = ["dd", "if=/dev/urandom", f"of={path}/{_PROBE_FILE}", "count=8", "conv=fsync"]
+        ended = await programs.run(argv, environment={"LC_ALL": "C"})
+        fault = _DISK_FAULT.search(" ".join(ended.errors))
+        return fault[0] if fault else ""
+
+    async def count_disk_writes(self, path: str) -> int:
+        """See `Pool`."""
+        try:
+            return await asyncio.to_thread(_count_disk_writes, Path(path))
+        except OSError:  # such as a file on ZFS or NFS
+            return 0
+
+    async def scrub(self, path: str) -> Scrub:
+        """See `Pool`.  `-f` ignores the status file of a scrub that a crash has ended."""
+        with limit_scrub_speed(await asyncio.to_thread(_locate_in_sysfs, Path(path))):
+            ended = await programs.run(("btrfs", "scrub", "start", "-B", "-f", "-c3", path))
+        if ended.status != _DAMAGED:
+            _check(ended)
+        outcome = Scrub(at=time.time_ns(), has_found_damage=ended.status == _DAMAGED)
+        with contextlib.suppress(OSError):  # a full or read-only pool is reported as such
+            await asyncio.to_thread(
+                Path(path, _SCRUB_FILE).write_bytes, msgspec.json.encode(outcome)
+            )
+        return outcome
+
+    async def read_scrub(self, path: str) -> Scrub:
+        """See `Pool`.  A record that cannot be read counts as none, so the pool is scrubbed."""
+        try:
+            data = await asyncio.to_thread(Path(path, _SCRUB_FILE).read_bytes)
+            return msgspec.json.decode(data, type=Scrub)
+        except (OSError, *UNREADABLE):
+            return Scrub()
+
+    async def mount(self, path: str) -> None:
+        """See `Pool`."""
+        if not await asyncio.to_thread(_is_usable, Path(path)):
+            _check(await programs.run(("mount", "--target", path)), "mount")
+
+    async def reclaim(self, path: str) -> None:
+        """See `Pool`."""
+        for kind in ("filesystem", "subvolume", "filesystem"):
+            await _btrfs(kind, "sync", path)
+
+    async def list_names(self, directory: str) -> Sequence[str]:
+        """See `Pool`."""
+        return [path.name for path in await asyncio.to_thread(_list_entries, Path(directory))]
+
+    async def create_tree(self, tree: str) -> None:
+        """See `Pool`."""
+        await _create_subvolume(Path(tree))
+
+    async def clone(self, snapshot: str, tree: str, volumes: Sequence[str]) -> None:
+        """See `Pool`.  Nothing else of another node's making stays where root would use it."""
+        partial = Path(tree + PARTIAL_SUFFIX)
+        await self.delete(str(partial))
+        await asyncio.to_thread(_make_directories, partial.parent)
+        await _btrfs("subvolume", "snapshot", Path(snapshot, SUBVOLUME), partial)
+        for path in await asyncio.to_thread(_list_strays, partial, volumes):
+            await self.delete(str(path))
+        await asyncio.to_thread(partial.rename, tree)
+        await _btrfs("filesystem", "sync", tree)
+
+    async def add_volume(self, path: str, volume_id: str) -> None:
+        """See `Pool`."""
+        if await asyncio.to_thread(_add_volume, Path(path), volume_id):
+            await _btrfs("filesystem", "sync", path)
+
+    async def link(self, mountpoint: str, path: str) -> None:
+        """See `Pool`."""
+        former = Path(mountpoint).with_name("swarmd-replaced")
+        await self.delete(str(former))
+        _exchange_for_link(Path(mountpoint), Path(path), former)  # no cancellation may overtake it
+        await asyncio.to_thread(_sync_directory, former.parent)
+        await self.delete(str(former))
+
+    async def pass_owner(self, mountpoint: str) -> None:
+        """See `Pool`."""
+        status = await asyncio.to_thread(os.lstat, mountpoint)
+        if status.st_uid or status.st_gid:
+            os.chown(mountpoint, status.st_uid, status.st_gid)
+            os.lchown(mountpoint, 0, 0)
+
+    async def take_snapshot(self, tree: str, snapshot: str) -> None:
+        """See `Pool`."""
+        if nested := await _btrfs("subvolume", "list", "-o", tree):
+            raise ProgramError(
+                f"a snapshot would leave out the subvolume {nested[0].partition(' path ')[2]}: "
+                "make it a plain directory"
+            )
+        partial = await self._begin(snapshot)
+        await _btrfs("subvolume", "snapshot", "-r", tree, partial / SUBVOLUME)
+        await asyncio.to_thread(partial.rename, snapshot)
+
+    async def has_changed(self, tree: str, snapshot: str) -> bool:
+        """See `Pool`.  Writes that are still in memory count only after a flush."""
+        paths = Path(tree), Path(snapshot) / SUBVOLUME
+        if await asyncio.to_thread(_differs, *paths):
+            return True
+        ended = await programs.run(("sync", "--file-system", tree))
+        return bool(ended.status) or await asyncio.to_thread(_differs, *paths)
+
+    async def _begin(self, snapshot: str) -> Path:
+        partial = Path(snapshot + PARTIAL_SUFFIX)
+        # `btrfs receive` finds a parent only below a mount of a subvolume.
+        await _create_subvolume(partial.parent)
+        await self.delete(str(partial))
+        await asyncio.to_thread(partial.mkdir, 0o700)
+        return partial
+
+    async def send(self, snapshot: str, parent: str, connection: Connection) -> None:
+        """See `Pool`."""
+        options = ("-p", f"{parent}/{SUBVOLUME}") if parent else ()
+        argv = ("btrfs", "send", "-q", *options, f"{snapshot}/{SUBVOLUME}")
+        _check(await run_connected(connection, lambda end: programs.run(argv, stdout=end)))
+
+    async def receive(
+        self,
+        snapshot: str,
+        volumes: Sequence[str],
+        connection: Connection,
+        progress: Progress,
+        *,
+        reserve_bytes: int,
+    ) -> None:
+        """See `Pool`.  The stream is applied in a chroot, and can open no device that it makes."""
+        partial, is_full = await self._begin(snapshot), False
+        directory = str(partial.parent)
+        # The free space counts a write only once it has reached the disk.
+        budget = shutil.disk_usage(directory).free
+
+        def check_room(done_bytes: int) -> None:
+            nonlocal is_full
+            progress(done_bytes)
+            free = min(shutil.disk_usage(directory).free, budget - done_bytes)
+            if is_full := free < reserve_bytes:
+                raise ConnectionAbortedError  # a closed connection would still deliver its buffer
+
+        argv = ("btrfs", "receive", "--chroot", "-e", "-m", directory, str(partial))
+        try:
+            ended = await run_connected(
+                connection,
+                lambda end: programs.run(
+                    argv, stdin=end, volumes=[directory], old_kernel=OldKernel.RUN
+                ),
+                check_room,
+            )
+            if is_full and ended.status:
+                why = f"less than {size_text(reserve_bytes)} are free in the pool: make room"
+                raise PoolFullError(f"btrfs failed: {why}")
+            _check(ended)
+            await _verify(partial, volumes)
+            await asyncio.to_thread(_note_volumes, partial / RECEIVED, volumes)
+            # Any commit would make the final name durable, but not the files' data.
+            await _btrfs("filesystem", "sync", partial)
+            await asyncio.to_thread(partial.rename, snapshot)
+        except (ProgramError, OSError):
+            await self.delete(str(partial))
+            raise
+        await asyncio.to_thread(_sync_directory, partial.parent)
+
+    async def delete(self, path: str) -> None:
+        """See `Pool`."""
+        for subvolume in await asyncio.to_thread(_list_subvolumes, Path(path)):
+            await _btrfs("subvolume", "delete", subvolume)
+        if await asyncio.to_thread(os.path.lexists, path):
+            _check(await programs.run(("rm", "-rf", "--", path)), "rm")
+
+    async def delete_if_unused(self, tree: str) -> None:
+        """See `Pool`."""
+        places = await asyncio.to_thread(_list_entries, Path(tree))
+        if not any([await asyncio.to_thread((place / "_data").exists) for place in places]):
+            await self.delete(tree)
+
+
+async def _btrfs(*words: str | Path) -> list[str]:
+    lines: list[bytes] = []
+    _check(await programs.run(("btrfs", *map(str, words)), stdout=lines.append))
+    return [line.decode(errors="replace") for line in lines]
+
+
+def _check(ended: programs.Ended, name: str = "btrfs") -> None:
+    if ended.status:
+        errors = [line.removeprefix("ERROR: ") for line in ended.errors if "ERROR" in line]
+        why = next(iter(errors or ended.errors), f"it {ended.how}")
+        kind = MissingParentError if _MISSING_PARENT.search(why) else ProgramError
+        raise kind(f"{name} failed: {why}")
+
+
+async def _create_subvolume(path: Path) -> None:
+    if not await asyncio.to_thread(path.exists):
+        await asyncio.to_thread(_make_directories, path.parent)
+        await _btrfs("subvolume", "create", path)
+    await asyncio.to_thread(path.chmod, _DIRECTORY_MODE)  # whatever the umask
+
+
+async def _verify(partial: Path, volumes: Sequence[str]) -> None:
+    """`btrfs receive` makes a subvolume read-only once its stream has ended."""
+    subvolume = partial / SUBVOLUME
+    is_alone = await asyncio.to_thread(_list_entries, partial) == [subvolume]
+    if not (is_alone and _is_subvolume(subvolume)):
+        raise ProgramError("the other node has sent no snapshot of a tree")
+    if await _btrfs("property", "get", "-ts", subvolume, "ro") != ["ro=true"]:
+        raise ProgramError("the transfer broke off")
+    if missing := [name for name in volumes if not _has_volume(subvolume / name)]:
+        raise ProgramError(f"the snapshot lacks volume {', '.join(missing)}")
+
+
+def _note_volumes(directory: Path, volumes: Sequence[str]) -> None:
+    directory.mkdir()
+    for name in volumes:
+        (directory / name).touch()
+
+
+def _is_directory(path: Path) -> bool:
+    return not path.is_symlink() and path.is_dir()
+
+
+def _is_subvolume(path: Path) -> bool:
+    return _is_directory(path) and path.lstat().st_ino == _SUBVOLUME_INODE and is_btrfs(path)
+
+
+def _has_volume(place: Path) -> bool:
+    return _is_directory(place) and _is_directory(place / "_data")
+
+
+def _list_entries(directory: Path) -> list[Path]:
+    return sorted(directory.iterdir()) if _is_directory(directory) else []
+
+
+def _list_subvolumes(path: Path) -> list[Path]:
+    """Those at the path and up to two levels below it, innermost first."""
+    entries = _list_entries(path)
+    below = [inner for entry in entries for inner in _list_entries(entry)]
+    return list(filter(_is_subvolume, (*below, *entries, path)))
+
+
+def _list_strays(tree: Path, volumes: Sequence[str]) -> list[Path]:
+    places = _list_entries(tree)
+    kept = [place for place in places if place.name in volumes and _has_volume(place)]
+    beside = (
+        path
+        for place in kept
+        for path in _list_entries(place)
+        if path.name != "_data" and not VOLUME_ID.fullmatch(path.name)
+    )
+    return [*(place for place in places if place not in kept), *beside]
+
+
+def _make_directories(directory: Path) -> None:
+    """One of the pool's top level, and on the engine's own disk the pool itself."""
+    if not _is_usable(directory.parent if directory.parent.exists() else directory.parents[1]):
+        raise ProgramError(f"the pool is not mounted: run `mount {directory.parent}`")
+    for path in (directory.parent, directory):
+        path.mkdir(exist_ok=True)
+        path.chmod(_DIRECTORY_MODE)
+
+
+def _add_volume(path: Path, volume_id: str) -> bool:
+    """Returns whether it is new.  An engine that remaps users gives volumes to its own root."""
+    if path.exists():
+        return False
+    remapped = re.fullmatch(r"([0-9]+)\.([0-9]+)", path.parents[4].name)
+    path.parent.mkdir(exist_ok=True)
+    path.parent.chmod(_DIRECTORY_MODE)
+    path.with_name(volume_id).touch()
+    path.mkdir()
+    path.chmod(0o755)
+    if remapped:
+        os.chown(path, int(remapped[1]), int(remapped[2]))
+    return True
+
+
+def _exchange_for_link(mountpoint: Path, path: Path, former: Path) -> None:
+    """The link is relative, so that it survives a move of the engine's data directory."""
+    text = os.path.relpath(path, mountpoint.parent)
+    if (
+        not resolve_link(str(mountpoint), text)
+        or (mountpoint.parent / text).resolve() != path.resolve()
+    ):
+        raise ProgramError(
+            f"a link in {mountpoint.parent} does not reach the pool: mount the engine's directory "
+            "of volumes, instead of linking to it"
+        )
+    former.symlink_to(text)
+    if _libc.renameat2(_AT_FDCWD, bytes(former), _AT_FDCWD, bytes(mountpoint), _RENAME_EXCHANGE):
+        raise _make_os_error(mountpoint)
+
+
+def _sync_directory(directory: Path) -> None:
+    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)
+
+
+def _make_os_error(path: Path) -> OSError:
+    number = ctypes.get_errno()
+    return OSError(number, os.strerror(number), str(path))

@@ -1,0 +1,304 @@
+"""Makes, enlarges and removes the pool of this host's engine.  `/etc/fstab` mounts it at each boot.
+
+Every function needs root, and raises SwarmError or OSError.
+"""
+
+import asyncio
+import contextlib
+import os
+import shutil
+import stat
+import subprocess
+import threading
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+from swarmd.errors import InvalidArgumentError, PreconditionError, ProgramError
+from swarmd.lib.golang import size_text
+from swarmd.linux.storage.pool import NO_PROGRAM, allocate, bypass_page_cache, is_btrfs, locate_file
+from swarmd.model.storage.pool import (
+    LIVE,
+    POOL_NAME,
+    SAVED,
+    SNAPSHOTS,
+    UNMOUNTED_MARK,
+    resolve_link,
+)
+from swarmd.model.storage.saves import KEPT_DAYS
+
+FSTAB = Path("/etc/fstab")
+MIN_BYTES = 1 << 30
+#: What a pool's file leaves free on the engine's disk.
+_RESERVE_BYTES = 1 << 30
+#: A host boots without its pool, and its engine starts after it.
+_OPTIONS = "noatime,nofail,x-systemd.before=docker.service"
+#: A discard would make the file sparse, and a pool whose disk is full then stops.
+_FILE_OPTIONS = f"loop,nodiscard,X-fstrim.notrim,{_OPTIONS}"
+_DEVICE_OPTIONS = f"{_OPTIONS},x-systemd.device-timeout=20s"
+_SCRUB_END_TRIES = 20
+_PATH = "/usr/sbin:/usr/bin:/sbin:/bin"
+
+
+def check_programs() -> None:
+    """Raise unless the host can make and use a pool."""
+    if not all(shutil.which(name, path=_PATH) for name in ("btrfs", "mkfs.btrfs")):
+        raise PreconditionError(NO_PROGRAM)
+
+
+def create_in_file(engine_root: Path, size_bytes: int) -> None:
+    """Make the pool of a new file, all of whose blocks are allocated."""
+    _check_absent(engine_root)
+    if is_btrfs(engine_root):
+        raise PreconditionError("the engine's disk is btrfs, and serves as the pool: nothing to do")
+    if size_bytes < MIN_BYTES:
+        raise InvalidArgumentError(f"a pool needs at least {size_text(MIN_BYTES)}")
+    file = locate_file(engine_root)
+    _check_room(engine_root, size_bytes)
+    file.touch(0o600, exist_ok=False)
+    with contextlib.ExitStack() as undo:
+        undo.callback(file.unlink)
+        allocate(file, size_bytes)
+        _run("mkfs.btrfs", "--nodiscard", file)
+        _mount(engine_root, str(file), _FILE_OPTIONS)
+        undo.pop_all()
+    bypass_page_cache(engine_root / POOL_NAME)
+
+
+def _check_device(device: Path) -> None:
+    if not (device.exists() and stat.S_ISBLK(device.stat().st_mode)):
+        raise InvalidArgumentError(f"{device} is no block device: name one that `lsblk` lists")
+    if signatures := _run("wipefs", "--noheadings", "--output=TYPE", device).split():
+        raise PreconditionError(
+            f"{device} is not empty ({', '.join(sorted(set(signatures)))}): choose another device"
+        )
+
+
+def create_on_device(engine_root: Path, device: Path) -> None:
+    """Make the pool of an empty block device."""
+    _check_absent(engine_root)
+    _check_device(device)
+    _run("mkfs.btrfs", device)
+    with contextlib.ExitStack() as undo:
+        undo.callback(_run, "wipefs", "--all", device)
+        uuid = _run("blkid", "--probe", "--match-tag=UUID", "--output=value", device).strip()
+        _mount(engine_root, f"UUID={uuid}", _DEVICE_OPTIONS, device)
+        undo.pop_all()
+
+
+def _check_kernel(*, needs_loop: bool) -> None:
+    with contextlib.suppress(ProgramError):  # it may be built in
+        _run("modprobe", "btrfs")
+    if "btrfs" not in Path("/proc/filesystems").read_text().split():
+        raise PreconditionError("its kernel lacks btrfs: install that module")
+    if needs_loop and not Path("/dev/loop-control").exists():
+        raise PreconditionError("it has no loop devices: name a disk with --pool-device")
+
+
+class HostPoolMaker:
+    """See `ports.pool.PoolMaker`."""
+
+    def __init__(self) -> None:
+        #: A thread goes on when its caller is cancelled.
+        self._lock = threading.Lock()
+
+    async def check(self, engine_root: str, device: str) -> int:
+        """See `PoolMaker`."""
+        return await asyncio.to_thread(self._check, Path(engine_root), device)
+
+    def _check(self, engine_root: Path, device: str) -> int:
+        with self._lock:
+            _check_absent(engine_root)
+        _check_kernel(needs_loop=not device)
+        if not device:
+            return 0
+        _check_device(Path(device))
+        with Path(device).open("rb") as opened:
+            return opened.seek(0, os.SEEK_END)
+
+    async def create(self, engine_root: str, device: str, size_bytes: int) -> None:
+        """See `PoolMaker`."""
+        await asyncio.to_thread(self._create, Path(engine_root), device, size_bytes)
+
+    def _create(self, engine_root: Path, device: str, size_bytes: int) -> None:
+        with self._lock:
+            if device:
+                create_on_device(engine_root, Path(device))
+            else:
+                create_in_file(engine_root, size_bytes)
+
+
+def grow(engine_root: Path, size_bytes: int | None) -> None:
+    """Enlarge the pool's file to that size, and let the pool fill its file or device."""
+    path, file = engine_root / POOL_NAME, locate_file(engine_root)
+    if not path.is_mount():
+        raise PreconditionError("no pool of its own is mounted here: see `swarmd volume pool show`")
+    if file.exists() != (size_bytes is not None):
+        raise InvalidArgumentError(
+            "give the new size of the pool's file with --size"
+            if size_bytes is None
+            else "this pool is on a device: enlarge that, and run this command without --size"
+        )
+    if size_bytes is not None:
+        if size_bytes < (present := file.stat().st_size):
+            raise InvalidArgumentError(f"the pool has {size_text(present)}: it cannot shrink")
+        _check_room(engine_root, size_bytes - present)
+        allocate(file, size_bytes)
+        for device in _run(
+            "losetup", "--noheadings", "--output=NAME", "--associated", file
+        ).split():
+            _run("losetup", "--set-capacity", device)
+    _run("btrfs", "filesystem", "resize", "max", path)
+
+
+def remove(engine_root: Path, *, is_in_swarm: bool = True) -> None:
+    """Unmount a pool that holds nothing, and delete its file.  A device is left as it is."""
+    path = engine_root / POOL_NAME
+    if not path.is_mount():
+        raise PreconditionError("no pool of its own is mounted here: see `swarmd volume pool show`")
+    if names := list_volumes(engine_root):
+        advice = (
+            "remove --mirror from their services and move those slots, also to this very node. "
+            "Then remove the old copies"
+            if is_in_swarm
+            else "this host is in no swarm, and may have the only copy. Save what you need of "
+            "those volumes, and remove them with docker"
+        )
+        raise PreconditionError(f"the pool has volume {', '.join(names)}: {advice}")
+    if orphans := list_orphans(engine_root):
+        raise PreconditionError(
+            f"no volume leads to {', '.join(map(str, orphans))} any more: save what you need of that, and delete it"
+        )
+    if slots := list_snapshot_slots(engine_root):
+        advice = (
+            "drain this node, or remove --mirror"
+            if is_in_swarm
+            else f"save what you need of {path / SNAPSHOTS}, delete its snapshots with "
+            "`btrfs subvolume delete`, and then that directory"
+        )
+        raise PreconditionError(f"the pool has the mirror of {', '.join(slots)}: {advice}")
+    if is_in_swarm and any(path.glob(f"{SAVED}/*")):
+        raise PreconditionError(
+            f"the pool has data from before a release, which stays for {KEPT_DAYS} days: try again then"
+        )
+    _unmount(path)
+    _write_fstab(path, "")
+    _remove_mount_point(path)
+    locate_file(engine_root).unlink(missing_ok=True)
+
+
+def _unmount(path: Path) -> None:
+    """A scrub keeps the pool busy, and its program does so for a moment after it is cancelled."""
+    with contextlib.suppress(ProgramError):  # none runs
+        _run("btrfs", "scrub", "cancel", path)
+        for _ in range(_SCRUB_END_TRIES):
+            with contextlib.suppress(ProgramError):
+                _run("umount", path)
+                return
+            time.sleep(0.5)
+    _run("umount", path)
+
+
+def _read_links(engine_root: Path) -> dict[str, Path]:
+    links = (path for path in (engine_root / "volumes").glob("*") if (path / "_data").is_symlink())
+    targets = {
+        path.name: resolve_link(str(path / "_data"), str((path / "_data").readlink()))
+        for path in links
+    }
+    return {name: Path(target) for name, target in targets.items() if target}
+
+
+def list_volumes(engine_root: Path) -> list[str]:
+    """The engine's volumes that are in the pool."""
+    return sorted(_read_links(engine_root))
+
+
+def list_orphans(engine_root: Path) -> list[Path]:
+    """The files of volumes that were removed while the pool was not mounted."""
+    paths = (engine_root / POOL_NAME / LIVE).glob("*/*/_data")
+    return sorted(set(paths) - set(_read_links(engine_root).values()))
+
+
+def list_snapshot_slots(engine_root: Path) -> list[str]:
+    """The slots of which the pool has snapshots."""
+    return sorted({path.parent.name for path in (engine_root / POOL_NAME / SNAPSHOTS).glob("*/*")})
+
+
+def _check_absent(engine_root: Path) -> None:
+    check_programs()
+    path = engine_root / POOL_NAME
+    if path.is_mount():
+        raise PreconditionError("this host has a pool already: see `swarmd volume pool show`")
+    if locate_file(engine_root).exists() or any(_is_entry(line, path) for line in _read_fstab()):
+        raise PreconditionError(
+            f"this host has a pool that is not mounted: run `mount {path}`. Only if it is lost, "
+            f"delete its line in {FSTAB} and its file {locate_file(engine_root)} first"
+        )
+    if list_snapshot_slots(engine_root) or any(path.glob(f"{LIVE}/*")):
+        raise PreconditionError("the engine's disk serves as the pool, and holds mirrored data")
+
+
+def _check_room(directory: Path, size_bytes: int) -> None:
+    if (free := shutil.disk_usage(directory).free) < size_bytes + _RESERVE_BYTES:
+        raise PreconditionError(
+            f"that takes {size_text(size_bytes)}, and {size_text(free)} are free in {directory}, of "
+            f"which {size_text(_RESERVE_BYTES)} must stay: choose a smaller size, or use a device"
+        )
+
+
+def _mount(engine_root: Path, source: str, options: str, device: Path | None = None) -> None:
+    """`device` is for a source that udev has not named yet."""
+    path = engine_root / POOL_NAME
+    with contextlib.ExitStack() as undo:
+        path.mkdir(exist_ok=True)
+        undo.callback(_remove_mount_point, path)
+        (path / UNMOUNTED_MARK).touch()
+        _run("mount", "-t", "btrfs", "-o", options, device or source, path)
+        undo.callback(_run, "umount", path)
+        _write_fstab(path, f"{_escape(source)} {_escape(str(path))} btrfs {options} 0 0\n")
+        undo.pop_all()
+
+
+def _remove_mount_point(path: Path) -> None:
+    (path / UNMOUNTED_MARK).unlink(missing_ok=True)
+    for directory in (*path.iterdir(), path):
+        directory.rmdir()
+
+
+def _escape(field: str) -> str:
+    return "".join(f"\\{ord(char):03o}" if char in " \t\n\\" else char for char in field)
+
+
+def _read_fstab() -> Iterator[str]:
+    with contextlib.suppress(FileNotFoundError):
+        text = FSTAB.read_text(errors="surrogateescape")
+        yield from (f"{line}\n" for line in text.removesuffix("\n").split("\n") if text)
+
+
+def _is_entry(line: str, path: Path) -> bool:
+    return not line.lstrip().startswith("#") and line.split()[1:2] == [_escape(str(path))]
+
+
+def _write_fstab(path: Path, entry: str) -> None:
+    """Replace the line of this mount point, atomically."""
+    lines = [line for line in _read_fstab() if not _is_entry(line, path)]
+    target = FSTAB.resolve()
+    new = target.with_name(f".{target.name}.swarmd")
+    with new.open("w", errors="surrogateescape") as file:
+        file.write("".join((*lines, entry)))
+        file.flush()
+        os.fchmod(file.fileno(), stat.S_IMODE(target.stat().st_mode) if target.exists() else 0o644)
+        os.fsync(file.fileno())
+    new.rename(target)
+    if Path("/run/systemd/system").is_dir():
+        subprocess.run(["systemctl", "daemon-reload"], check=False, capture_output=True)
+
+
+def _run(name: str, *words: str | Path) -> str:
+    program = shutil.which(name, path=_PATH)
+    if program is None:
+        raise ProgramError(f"{name} is not installed on this host: install it, and try again")
+    ended = subprocess.run([program, *words], check=False, capture_output=True, text=True)
+    if ended.returncode:
+        raise ProgramError(f"{name} failed: {' '.join(ended.stderr.split())}")
+    return ended.stdout

@@ -1,0 +1,152 @@
+"""Replaces the content of a host's folder or file by a copy that was staged beside it.
+
+Other users may own the folders on the way.  So each part of a path is opened from the one before,
+and no link is followed.  A folder keeps its inode, because shells and containers may have it open.
+"""
+# ruff: noqa: PTH104, PTH208 - a `Path` for each entry of a large folder would add to the downtime
+
+import contextlib
+import errno
+import os
+import shutil
+from collections.abc import Iterable, Iterator, Sequence
+from pathlib import Path
+
+from swarmd.errors import ProgramError
+from swarmd.linux.confinement import list_mounts
+from swarmd.linux.storage.trees import sync_file_system
+
+_DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW
+_PRIVATE = 0o700
+
+
+@contextlib.contextmanager
+def _pin(path: Path, start: Path = Path("/")) -> Iterator[Path]:
+    """A path that stays with the directory which is at `path` below `start` now."""
+    descriptor = os.open(start, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        for part in path.relative_to(path.anchor).parts:
+            try:
+                child = os.open(part, _DIRECTORY, dir_fd=descriptor)
+            except OSError as error:
+                if error.errno in (errno.ELOOP, errno.ENOTDIR):
+                    raise ProgramError(f"{path} leads through a link or a file") from error
+                raise OSError(error.errno, error.strerror, str(path)) from error
+            os.close(descriptor)
+            descriptor = child
+        yield Path(f"/proc/self/fd/{descriptor}")
+    finally:
+        os.close(descriptor)
+
+
+def _locate_area(root: Path) -> Path:
+    """The staging area.  A rename crosses no mount, so a mount point has it inside."""
+    is_mounted = root in list_mounts(root.parent) or (root.is_dir() and root.is_mount())
+    return (root if is_mounted else root.parent) / f".{root.name}.swarmd-incoming"
+
+
+def _check_private(area: Path, shown: Path) -> None:
+    status = area.stat()
+    if status.st_uid != os.geteuid() or status.st_mode & 0o077:
+        raise ProgramError(f"other users can reach {shown}: remove it, or use a Linux file system")
+
+
+def create(root: str, name: str) -> None:
+    """See `VolumeFiles.create_staged`."""
+    for mount_point in list_mounts(Path(root)):
+        raise ProgramError(f"{mount_point} is a mount inside {root}: unmount it first")
+    area = _locate_area(Path(root))
+    with _pin(area.parent) as parent:
+        (parent / area.name).mkdir(_PRIVATE, exist_ok=True)
+    with _pin(area) as pinned:
+        _check_private(pinned, area)
+        (pinned / name).mkdir()
+        if Path(root).is_dir():
+            _check_renames(pinned, Path(root))
+
+
+def _check_renames(area: Path, root: Path) -> None:
+    """A folder with a project quota lets files be renamed out, but not in."""
+    (probe := area / ".swarmd-probe").mkdir()
+    with _pin(root) as folder:
+        try:
+            probe.rename(folder / probe.name).rmdir()
+        except OSError as error:
+            raise ProgramError(
+                f"nothing can be moved into {root} ({error.strerror}): make it writable, or lift its quota"
+            ) from error
+
+
+@contextlib.contextmanager
+def open_staged(root: str, name: str) -> Iterator[str]:
+    """See `VolumeFiles.open_staged`."""
+    with _pin(area := _locate_area(Path(root))) as pinned, _pin(Path(name), pinned) as staged:
+        _check_private(pinned, area)
+        yield str(staged)
+
+
+def discard(root: str) -> None:
+    """See `VolumeFiles.discard_staged`."""
+    area = _locate_area(Path(root))
+    with contextlib.suppress(FileNotFoundError), _pin(area.parent) as parent:
+        with _pin(Path(area.name), parent) as pinned:
+            _check_private(pinned, area)
+            for staged in pinned.iterdir():
+                shutil.rmtree(staged)
+        (parent / area.name).rmdir()
+
+
+def install(root: str, name: str, path: str, suffix: str, file_name: str) -> str:
+    """See `VolumeFiles.install_staged`."""
+    area, target = _locate_area(Path(root)), Path(path)
+    kept = area.with_name(".".join(target.relative_to(Path(root).parent).parts) + suffix)
+    with open_staged(root, name) as staged, _pin(kept.parent) as beside:
+        if file_name:
+            _replace_file(target, Path(staged, file_name), beside / kept.name)
+        else:
+            _replace_entries(target, Path(staged), kept, area)
+        sync_file_system(int(beside.name), path)
+        return str(kept) if os.path.lexists(beside / kept.name) else ""
+
+
+def _replace_file(target: Path, staged: Path, kept: Path) -> None:
+    # The engine would follow a link when it mounts the file.
+    if staged.is_symlink() or not staged.is_file():
+        raise ProgramError(f"the swarm has no regular file for {target}")
+    with _pin(target.parent) as parent:
+        file = parent / target.name
+        _rename_all([(file, kept), (staged, file)] if os.path.lexists(file) else [(staged, file)])
+
+
+def _replace_entries(target: Path, staged: Path, kept: Path, area: Path) -> None:
+    with _pin(target.parent) as parent:
+        (parent / target.name).mkdir(exist_ok=True)
+    with _pin(target) as folder, contextlib.ExitStack() as stack:
+        renames = []
+        if old := set(os.listdir(folder)) - {area.name if area.parent == target else ""}:
+            (stack.enter_context(_pin(kept.parent)) / kept.name).mkdir(_PRIVATE)
+            _check_private(aside := stack.enter_context(_pin(kept)), kept)
+            if kept.parent == target.parent:
+                _copy_access(folder, aside)
+            renames = _pair(old, folder, aside)
+        _rename_all(renames + _pair(os.listdir(staged), staged, folder))
+        _copy_access(staged, folder)
+
+
+def _pair(names: Iterable[str], source: Path, target: Path) -> list[tuple[str, str]]:
+    return [(f"{source}/{name}", f"{target}/{name}") for name in names]
+
+
+def _rename_all(renames: Sequence[tuple[Path | str, Path | str]]) -> None:
+    """All or none: a database would take a folder that is left empty for a new one."""
+    with contextlib.ExitStack() as undo:
+        for old, new in renames:
+            os.rename(old, new)
+            undo.callback(os.rename, new, old)
+        undo.pop_all()
+
+
+def _copy_access(source: Path, target: Path) -> None:
+    status = source.stat()
+    os.chown(target, status.st_uid, status.st_gid)
+    shutil.copystat(source, target)

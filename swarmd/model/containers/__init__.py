@@ -1,0 +1,8 @@
+"""What a task's container may have beyond Docker's service spec.
+
+container_options   devices, privileges, sharing and probes, stored in container labels
+container_settings  their rows in the table of settings
+capabilities        Linux capabilities to add and drop
+grants              which options a node allows
+task_api            the socket in a task with `--api discover`
+"""

@@ -1,0 +1,7 @@
+"""Stacks and projects: their revisions, sources and safeguards.
+
+stack    revisions of stacks, and saved plans
+branch   the git branch that a stack follows
+project  the settings with which tasks behave like containers of Compose
+rollout  settings that make deployments safe
+"""

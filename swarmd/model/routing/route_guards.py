@@ -1,0 +1,224 @@
+"""The labels that keep strangers from a service's routes, and the slips by which one gets lost."""
+
+import difflib
+import ipaddress
+import re
+from collections.abc import Iterator, Mapping
+from functools import cache, partial
+from itertools import islice
+
+from swarmd.errors import InvalidArgumentError
+from swarmd.lib.memo import Memo
+from swarmd.lib.sites import covers, path_key
+from swarmd.model import settings
+from swarmd.model.networking.port_addresses import addresses_of, opened, port_addresses
+from swarmd.model.routing import routes
+from swarmd.model.spec import ServiceSpec
+from swarmd.model.traefik.guards import RouterGuard, find_router_guards
+from swarmd.model.traefik.middlewares import MAX_STEPS, rules_of
+from swarmd.model.traefik.routers import leading_routers, listed, local_name, traefik_labels
+
+_GUARDS = (routes.ALLOW, routes.AUTH, routes.FORWARD_AUTH)
+#: What other proxies call them.
+_SYNONYMS = {
+    "route-basic-auth": routes.AUTH,
+    "route-allowlist": routes.ALLOW,
+    "route-whitelist": routes.ALLOW,
+}
+_LABELS_BY_NAME = {label.partition(".")[2]: label for label in routes.SETTINGS} | _SYNONYMS
+_MIN_SIMILARITY = 0.75
+_MAX_DOUBTS = 3
+_PREFIXED = re.compile(r"(?:io\.)?([a-z]{4,8})[._-](.{1,40})")
+_MIDDLEWARES = re.compile(r"traefik\.http\.routers\.([^.]+)\.middlewares")
+
+
+def describe_ineffective_guards(spec: ServiceSpec) -> Iterator[str]:
+    """A sentence for each label that is meant as a guard, but misspelt or on the container."""
+    if not routes.routes_of(spec):
+        return
+    for label, value in spec.labels.items():
+        if value and (guard := _guess_guard(label)) and not spec.labels.get(guard):
+            yield f"the label {label} is unknown: write {guard}, or remove it"
+    container = spec.task_template.container_spec
+    labels = container.labels if container else {}
+    misplaced = {label: _guess_guard(label) for label in labels if labels[label]}
+    misplaced |= {label: label for label in _list_guards(labels, spec)}
+    for label, guard in misplaced.items():
+        if guard and not spec.labels.get(guard):
+            yield (
+                f"the label {label} has no effect on a container: "
+                f"set {guard} under deploy.labels, or with --label"
+            )
+
+
+@Memo
+def list_guard_gaps(spec: ServiceSpec) -> tuple[str, ...]:
+    """A sentence, with its remedy, for each way to the service's pages that lacks their guard."""
+    if not routes.routes_of(spec):
+        return ()
+    dropped = (describe_dropped_guard(spec, *pair) for pair in list_dropped_guards(spec))
+    return (*_describe_bypass_ports(spec), *describe_ineffective_guards(spec), *islice(dropped, 1))
+
+
+def list_guard_warnings(spec: ServiceSpec) -> list[str]:
+    """The gaps, and for a plan also what may be a guard of Traefik's but often is none."""
+    doubts = {guard: address for address, guard in _list_unreplaced(spec) if guard.is_doubtful}
+    described = (describe_dropped_guard(spec, address, guard) for guard, address in doubts.items())
+    return [*list_guard_gaps(spec), *islice(described, _MAX_DOUBTS)]
+
+
+def list_dropped_guards(spec: ServiceSpec) -> list[tuple[str, RouterGuard]]:
+    """The addresses of `swarmd.route`, each with a guard in Traefik's labels that it lacks."""
+    return [(address, guard) for address, guard in _list_unreplaced(spec) if not guard.is_doubtful]
+
+
+def _list_unreplaced(spec: ServiceSpec) -> list[tuple[str, RouterGuard]]:
+    if not spec.labels.get(routes.ROUTE):
+        return []
+    own = set(filter(spec.labels.get, _GUARDS))
+    return [
+        (route.address, guard)
+        for route, guard in find_router_guards(spec)
+        if not (guard.replacement in own if guard.replacement else own)
+    ]
+
+
+def describe_dropped_guard(spec: ServiceSpec, address: str, guard: RouterGuard) -> str:
+    """Say what a route lacks, and what to write."""
+    doubt = ", which may be a guard" if guard.is_doubtful or not guard.replacement else ""
+    labels = guard.replacement or f"{routes.ALLOW}, {routes.AUTH} or {routes.FORWARD_AUTH}"
+    return (
+        f"the route {address} of {spec.name} lacks Traefik's {guard.name}{doubt}: set {labels} "
+        f"under deploy.labels. To do without it, {guard.waiver}"
+    )
+
+
+def _describe_bypass_ports(spec: ServiceSpec) -> Iterator[str]:
+    if not spec.ports:
+        return
+    has_guard, middlewares = any(map(spec.labels.get, _GUARDS)), _map_middlewares(spec)
+    guarded = {
+        route.port
+        for route in routes.routes_of(spec)
+        if has_guard or middlewares.get((route.host, route.path))
+    }
+    accepted = settings.value(spec.labels, routes.BYPASS_PORTS) or frozenset()
+    for port in spec.ports:
+        number = port.published_port or port.target_port
+        if port.protocol != "tcp" or port.target_port not in guarded or number in accepted:
+            continue
+        addresses = addresses_of(port_addresses(spec, is_ingress=port.is_ingress), port)
+        if addresses and all(ipaddress.ip_network(address).is_loopback for address in addresses):
+            continue
+        name = f"port {number}" if port.published_port else f"the published port to {number}"
+        reset = " (`ports: !reset []` in an override file)" if len(spec.ports) == 1 else ""
+        numbers = ",".join(map(str, sorted({*accepted, number})))
+        yield (
+            f"{name} reaches {spec.name} without the guards of its routes: remove the port{reset}, "
+            f'or publish it on 127.0.0.1. To accept it, add `{routes.BYPASS_PORTS}: "{numbers}"` '
+            f"to deploy.labels, or give a service the flag --route-bypass-ports {numbers}"
+        )
+
+
+def list_lost_guards(old: ServiceSpec, new: ServiceSpec) -> list[str]:
+    """The labels that guard the routes of `old`, but no longer those of `new`."""
+    if not (routes.routes_of(old) and routes.routes_of(new)):
+        return []
+    kept = {label.lower() for label in _list_guards(new.labels, new)}
+    return [
+        label
+        for label in _list_guards(old.labels, old)
+        if label.lower() not in kept and (label in _GUARDS or _names_middlewares(label, new))
+    ]
+
+
+def describe_openings(old: ServiceSpec, new: ServiceSpec) -> list[str]:
+    """Warnings about the routes and ports that an update or a rollback opens to more clients."""
+    lost = list_lost_guards(old, new)
+    reported = {local_name(name) for label in lost for name in listed(old.labels[label])}
+    middlewares = (name for name in list_lost_middlewares(old, new) if name not in reported)
+    lost += (f"the middleware {name:.80}" for name in middlewares)
+    return [
+        *(f"the routes of {new.name} are no longer guarded by {guard}" for guard in lost),
+        *opened(old, new),
+    ]
+
+
+def list_guarding_middlewares(spec: ServiceSpec) -> set[str]:
+    """Return the names of the middlewares that guard any route of the service."""
+    return {name for guards in _map_middlewares(spec).values() for name in guards.values()}
+
+
+def list_lost_middlewares(old: ServiceSpec, new: ServiceSpec) -> list[str]:
+    """Return the names of the middlewares that guard a route of `old`, but not its successor.
+
+    Their router may have a new name or fewer middlewares, or `swarmd.route` may have replaced it.
+    """
+    if not old.reads_traefik:
+        return []
+    lost = set[str]()
+    before, after = _map_middlewares(old), _map_middlewares(new)
+    for (host, path), guards in before.items():
+        # The route with the longest path gets these requests now.
+        successors = [key for key in after if key[0] == host and covers(key[1], path)]
+        if not successors:
+            continue
+        kept = after[max(successors, key=lambda key: len(path_key(key[1])))]
+        for kind, name in guards.items():
+            if not (kind in kept or name in kept.values() or new.labels.get(kind)):
+                lost.add(name)
+    return sorted(lost)
+
+
+def _map_middlewares(spec: ServiceSpec) -> dict[tuple[str, str], dict[str, str]]:
+    """Return, for each route's host and path, the names of its guarding middlewares by kind."""
+    if not spec.reads_traefik:
+        return {(route.host, route.path): {} for route in routes.routes_of(spec)}
+    list_kinds = cache(partial(_list_kinds, spec=spec))
+    return {
+        address: {
+            kind: name
+            for name in map(local_name, router.middlewares[:MAX_STEPS])
+            for kind in list_kinds(name)
+        }
+        for address, (router, *_) in leading_routers(spec).items()
+    }
+
+
+def _guess_guard(label: str) -> str:
+    """The guard that the label is, or resembles more than any other option; empty if none."""
+    match = _PREFIXED.fullmatch(label.lower())
+    if not (match and difflib.get_close_matches(match[1], ["swarmd"], 1, _MIN_SIMILARITY)):
+        return ""
+    name = re.sub("[._]", "-", match[2])
+    close = difflib.get_close_matches(name, _LABELS_BY_NAME, 1, _MIN_SIMILARITY)
+    meant = _LABELS_BY_NAME.get(close[0] if close else f"route-{name}", "")
+    return meant if meant in _GUARDS else ""
+
+
+def _list_guards(labels: Mapping[str, str], spec: ServiceSpec) -> Iterator[str]:
+    """Those of the labels that would guard a route of the service."""
+    yield from filter(labels.get, _GUARDS)
+    for label, value in labels.items():
+        if _names_middlewares(label, spec) and _list_kinds(value, spec):
+            yield label
+
+
+def _names_middlewares(label: str, spec: ServiceSpec) -> bool:
+    match = _MIDDLEWARES.fullmatch(label.lower())
+    routers = traefik_labels(spec).routers if spec.reads_traefik else ()
+    return match is not None and any(router.name == match[1] for router in routers)
+
+
+def _list_kinds(middlewares: str, spec: ServiceSpec) -> list[str]:
+    """Return the `_GUARDS` that the middlewares stand for.  Unknown ones are a kind of their own."""
+    try:
+        rules = rules_of(listed(middlewares), traefik_labels(spec).middlewares)
+    except InvalidArgumentError:  # another service may define them
+        return [f"middleware {middlewares}"]
+    kinds = {
+        routes.ALLOW: rules.allowed,
+        routes.AUTH: rules.users,
+        routes.FORWARD_AUTH: rules.forward_auth,
+    }
+    return [kind for kind, value in kinds.items() if value]

@@ -1,0 +1,8 @@
+"""Where and when tasks run, and how many.
+
+constraints   parses placement constraints and preferences
+patterns      matches their regular expressions
+dependencies  what a service waits for
+schedule      cron schedules of jobs
+autoscale     the autoscaling policy of a service
+"""

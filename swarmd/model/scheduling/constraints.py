@@ -1,0 +1,221 @@
+"""Parses placement constraints: Swarm's `==` and `!=`, and swarmd's further operators.
+
+Whatever Swarm accepts keeps Swarm's meaning, even `a==b || c`, whose value is `b || c`.  Only an
+expression that Swarm refuses is read with the other operators.
+"""
+
+import re
+from collections.abc import Mapping, Sequence
+from functools import lru_cache
+
+import msgspec
+
+from swarmd.errors import InvalidArgumentError, UnknownCodeError
+from swarmd.model.scheduling.patterns import parse_pattern
+from swarmd.model.settings import PREFER
+from swarmd.model.spec import ServiceSpec
+
+_KEY = re.compile(r"^[a-z_][a-z0-9\-_.]+$", re.IGNORECASE)
+_VALUE = re.compile(r"^[a-z0-9:\-_\s\.\*\(\)\?\+\[\]\\\^\$\|\/]+$", re.IGNORECASE)
+_KNOWN_KEY = re.compile(
+    r"node\.(id|ip|hostname|role|platform\.(os|arch))|(node|engine)\.labels\..+", re.IGNORECASE
+)
+NUMBER = re.compile(r"-?[0-9]{1,18}(\.[0-9]{1,18})?")
+
+#: Operator → the form of its value, and its description for errors.
+_FORMS = {
+    "IS": (r".+", "a value"),
+    **dict.fromkeys(("IN", "!IN"), (r"\([^(),]+(,[^(),]+)*\)", "a list such as (a, b)")),
+    **dict.fromkeys(("=~", "!~", "LIKE", "UNLIKE"), (r".+", "a regular expression")),
+    **dict.fromkeys((">", ">=", "<", "<="), (NUMBER.pattern, "a number")),
+    "UNIQUE": (r"", "no value"),
+    "MAX_PER": (r"[1-9][0-9]{0,8}", "a positive count"),
+    "GROUP_BY": (r"([1-9][0-9]{0,8})?", "a positive count, or no value"),
+    "CLUSTER": (r".*", "a value, or none"),
+    **dict.fromkeys(("NEAR", "APART"), (r"[\w.-]+", "the name of a service")),
+}
+_SYNONYMS = {"IS": "==", "LIKE": "=~", "UNLIKE": "!~"}
+#: Operators whose value names another service.
+OF_ANOTHER = ("NEAR", "APART")
+_TOPOLOGY = frozenset(("UNIQUE", "MAX_PER", "GROUP_BY", "CLUSTER", "NEAR", "APART"))
+_PREFERENCE = re.compile(r"\s*(?:(-?[0-9]{1,4})\s*:)?(.*)", re.DOTALL)
+_NOT_IN = re.compile(r"[\w.-]+\s+(not[\s_]*|!\s+)in\b", re.ASCII | re.IGNORECASE)
+_TERM = re.compile(r"([\w.-]+)(?:\s*(=~|!~|[<>]=?)|\s+(!?\w+))(.*)", re.ASCII | re.DOTALL)
+_HAS_PATTERN = re.compile(r"[=!]~|\s(un)?like\b", re.ASCII | re.IGNORECASE)
+#: Of one spec: terms, their characters, and the characters of those with a regular expression.
+MAX_TERMS, MAX_CHARACTERS, _MAX_PATTERN_CHARACTERS = 200, 32_768, 512
+#: Those that an older version stored are evaluated up to this length.
+_STORED_PATTERN_CHARACTERS = 2048
+#: Each of these is counted over all nodes and tasks.
+MAX_TOPOLOGY_TERMS = 16
+_HAS_TOPOLOGY = re.compile(rf"\s*(?a:[\w.-]+\s+({'|'.join(sorted(_TOPOLOGY))})\b)", re.IGNORECASE)
+
+
+class Term(msgspec.Struct, frozen=True):
+    """`KEY OPERATOR VALUE`."""
+
+    key: str
+    operator: str
+    value: str
+
+    @property
+    def is_topology(self) -> bool:
+        """Whether it depends on where other tasks are, and not on the node alone."""
+        return self.operator in _TOPOLOGY
+
+    def __str__(self) -> str:
+        return f"{self.key} {self.operator} {self.value}".rstrip()
+
+
+class Constraint(msgspec.Struct, frozen=True):
+    """One parsed expression; it holds if any of its terms does."""
+
+    terms: tuple[Term, ...]
+    #: Swarm and older managers would refuse it
+    is_extended: bool
+
+
+@lru_cache(maxsize=4096)
+def parse(expression: str) -> Constraint:
+    """Parse a constraint.  Raises InvalidArgumentError, with swarmkit's message for its operators."""
+    try:
+        return Constraint((_swarm_term(expression),), is_extended=False)
+    except InvalidArgumentError:
+        terms = tuple(_term(part.strip()) for part in expression.split("||"))
+    for term in terms:
+        if not _KNOWN_KEY.fullmatch(term.key):
+            raise InvalidArgumentError(
+                f"key '{term.key}' is unknown: write node.hostname or node.labels.NAME, for example"
+            )
+        if term.is_topology and len(terms) > 1:
+            raise InvalidArgumentError(f"'{term}' cannot be combined with ||: give it separately")
+    return Constraint(terms, is_extended=True)
+
+
+def spread_keys(spec: ServiceSpec) -> list[str]:
+    """The labels that the spec's preferences spread over."""
+    placement = spec.task_template.placement
+    preferences = placement.preferences if placement else ()
+    return [one.spread.spread_descriptor for one in preferences if one.spread]
+
+
+def placement_excess(expressions: Sequence[str], spreads: Sequence[str] = ()) -> str:
+    """Which limit these exceed together, and what to do; otherwise empty.  Parses nothing."""
+    if len(expressions) + len(spreads) > MAX_TERMS:
+        return _too_many(len(expressions) + len(spreads))
+    if (size := sum(map(len, (*expressions, *spreads)))) > MAX_CHARACTERS:
+        return (
+            f"the constraints and preferences have {size} characters; the limit is "
+            f"{MAX_CHARACTERS}: label the nodes instead"
+        )
+    return _excess(tuple(expressions), len(spreads))
+
+
+@lru_cache(maxsize=4096)
+def _excess(expressions: tuple[str, ...], spreads: int) -> str:
+    terms = [term for expression in expressions for term in expression.split("||")]
+    if len(terms) + spreads > MAX_TERMS:
+        return _too_many(len(terms) + spreads)
+    if (count := sum(bool(_HAS_TOPOLOGY.match(term)) for term in terms)) > MAX_TOPOLOGY_TERMS:
+        return (
+            f"{count} constraints, such as UNIQUE or APART, depend on other tasks; the limit is "
+            f"{MAX_TOPOLOGY_TERMS}: remove some"
+        )
+    return pattern_excess(expressions, _STORED_PATTERN_CHARACTERS)
+
+
+def pattern_characters(expressions: Sequence[str]) -> int:
+    """The length of all terms with a regular expression."""
+    terms = (term for expression in expressions for term in expression.split("||"))
+    return sum(len(term) for term in terms if _HAS_PATTERN.search(term))
+
+
+def pattern_excess(expressions: Sequence[str], tolerated: int) -> str:
+    """What to do if their regular expressions exceed both the limit and `tolerated`."""
+    size = pattern_characters(expressions)
+    if size <= max(_MAX_PATTERN_CHARACTERS, tolerated):
+        return ""
+    return (
+        f"the terms with regular expressions have {size} characters; the limit is "
+        f"{_MAX_PATTERN_CHARACTERS}: label the nodes, or list values as in KEY in (a, b)"
+    )
+
+
+def _too_many(terms: int) -> str:
+    return (
+        f"the constraints and preferences have {terms} terms; the limit is {MAX_TERMS}: "
+        "label the nodes, or list values as in KEY in (a, b)"
+    )
+
+
+def topology_terms(spec: ServiceSpec) -> list[Term]:
+    """The spec's topology constraints; none if an older version stored too many to evaluate."""
+    if not spec.constraints or placement_excess(spec.constraints):
+        return []
+    return [term for one in spec.constraints for term in parse(one).terms if term.is_topology]
+
+
+def parse_preferences(labels: Mapping[str, str]) -> list[tuple[int, str]]:
+    """(weight, constraint) of each preference.  Raises InvalidArgumentError."""
+    found = []
+    entries = list(filter(str.strip, labels.get(PREFER, "").split(";")))
+    if excess := placement_excess(entries):
+        raise InvalidArgumentError(f"label {PREFER}: {excess}")
+    for entry in entries:
+        match = _PREFERENCE.fullmatch(entry)
+        assert match is not None  # it matches any text
+        try:
+            term = parse(match[2]).terms[0]
+        except InvalidArgumentError as error:
+            raise InvalidArgumentError(f"label {PREFER}: {error}") from error
+        if term.is_topology:
+            raise InvalidArgumentError(
+                f"label {PREFER}: {term.operator} works only in --constraint"
+            )
+        found.append((int(match[1] or 1), match[2]))
+    return found
+
+
+def check_placement(spec: ServiceSpec) -> None:
+    """Raise for an invalid constraint; bad syntax is UnknownCodeError, as in Docker."""
+    if not spec.constraints:
+        return
+    try:
+        terms = topology_terms(spec)
+    except InvalidArgumentError as error:
+        raise UnknownCodeError(str(error)) from error
+    if any(t.operator in OF_ANOTHER and t.value.lower() == spec.name.lower() for t in terms):
+        raise InvalidArgumentError(
+            "NEAR and APART cannot name the service itself: use CLUSTER or UNIQUE"
+        )
+    if spec.mode.kind.is_per_node and terms:
+        raise InvalidArgumentError(f"the constraint '{terms[0]}' needs a replicated service or job")
+
+
+def _swarm_term(text: str) -> Term:
+    for operator in ("==", "!="):
+        key, found, value = text.partition(operator)
+        if not found:
+            continue
+        key, value = key.strip(), value.strip()
+        if not _KEY.match(key):
+            raise InvalidArgumentError(f"key '{key}' is invalid")
+        if not _VALUE.match(value):
+            raise InvalidArgumentError(f"value '{value}' is invalid")
+        return Term(key, operator, value)
+    raise InvalidArgumentError("constraint expected one operator from ==, !=")
+
+
+def _term(text: str) -> Term:
+    if _NOT_IN.match(text):
+        raise InvalidArgumentError(f"constraint '{text}': write !in, as in KEY !in (a, b)")
+    match = _TERM.fullmatch(text)
+    if match is None or (operator := (match[2] or match[3]).upper()) not in _FORMS:
+        return _swarm_term(text)
+    value, (form, description) = match[4].strip(), _FORMS[operator]
+    if not re.fullmatch(form, value):
+        raise InvalidArgumentError(f"constraint '{text}': {operator} takes {description}")
+    operator = "==" if operator == "CLUSTER" and value else _SYNONYMS.get(operator, operator)
+    if operator in ("=~", "!~"):
+        parse_pattern(value)
+    return Term(match[1], operator, value)

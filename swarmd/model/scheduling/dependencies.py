@@ -1,0 +1,53 @@
+"""Dependencies between services: the label `swarmd.depends-on=db:healthy,migrate:completed`."""
+
+import re
+from collections.abc import Mapping
+from enum import StrEnum
+from typing import TYPE_CHECKING
+
+from swarmd.errors import InvalidArgumentError
+from swarmd.model.containers.container_options import options_of
+from swarmd.model.settings import DEPENDS_ON
+
+if TYPE_CHECKING:  # the CLI imports this module, and specs are slow to import
+    from swarmd.model.spec import ServiceSpec
+
+
+class Condition(StrEnum):
+    """What a dependency must have reached before a task starts."""
+
+    STARTED = "started"
+    HEALTHY = "healthy"
+    COMPLETED = "completed"
+
+
+_ENTRY = re.compile(rf"([\w.-]+)(?::({'|'.join(Condition)}))?", re.ASCII)
+
+
+def parse_dependencies(labels: Mapping[str, str]) -> dict[str, Condition]:
+    """Service name → condition.  Raises InvalidArgumentError."""
+    text = labels.get(DEPENDS_ON, "")
+    found: dict[str, Condition] = {}
+    if text:
+        for entry in text.split(","):
+            match = _ENTRY.fullmatch(entry.strip())
+            if match is None:
+                raise InvalidArgumentError(
+                    f'label {DEPENDS_ON}: "{entry}" is invalid: write SERVICE, SERVICE:healthy or '
+                    "SERVICE:completed"
+                )
+            found[match[1]] = Condition(match[2] or Condition.STARTED)
+    return found
+
+
+def dependencies(spec: "ServiceSpec") -> dict[str, Condition]:
+    """The dependencies of a stored spec."""
+    try:
+        return parse_dependencies(spec.labels)
+    except InvalidArgumentError:
+        return {}  # written before the label had a meaning
+
+
+def awaited_names(spec: "ServiceSpec") -> list[str]:
+    """The lower-case names of the services that the spec depends on or shares something with."""
+    return [name.lower() for name in (*dependencies(spec), *options_of(spec).shared)]
