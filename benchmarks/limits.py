@@ -27,9 +27,19 @@ from swarmd.model.spec import Mount, ServiceSpec
 from swarmd.model.validation.pitfalls import pitfalls
 from swarmd.wire.service import decode_spec
 from tests.unit.api.fake_cluster import NEWEST_API
-from tests.unit.compose.test_budget import MULTIPLYING, load
+from tests.unit.compose.helpers.budget import MULTIPLYING, load
 from tests.unit.dispatcher.cluster import spec
-from tests.unit.dispatcher.control import test_large_specs as large
+from tests.unit.dispatcher.control.helpers.large_specs import (
+    TOO_LARGE,
+    WIDE,
+    check,
+    container,
+    placed,
+    ports,
+    spreading,
+    timetable,
+    variables,
+)
 
 NOW = 1_800_000_000 * 10**9
 
@@ -47,27 +57,27 @@ def largest_specs() -> dict[str, ServiceSpec]:
     optional = "".join(f"{chr(0x100 + n)}?" for n in range(250))
     hosts = ",".join(f"10.{n // 250}.{n % 250}.1" for n in range(2700))
     return {
-        "5,000 variables, 1 MiB": large.variables(5000, "x" * 195),
+        "5,000 variables, 1 MiB": variables(5000, "x" * 195),
         "5,000 labels": spec(labels={f"l{n}": "x" for n in range(5000)}),
-        "5,000 mounts": large.container(mounts=tuple(Mount(target=f"/{n}") for n in range(5000))),
-        "17,000 ports": large.ports(17_000),
-        "17,000 host ports, global": large.ports(17_000, "host", replicas=None),
+        "5,000 mounts": container(mounts=tuple(Mount(target=f"/{n}") for n in range(5000))),
+        "17,000 ports": ports(17_000),
+        "17,000 host ports, global": ports(17_000, "host", replicas=None),
         "100 unknown settings": spec(labels={f"swarmd.restart-x{n}": "" for n in range(100)}),
-        "200 terms": large.placed(*_others(200)),
-        "16 of them on topology": large.placed(
+        "200 terms": placed(*_others(200)),
+        "16 of them on topology": placed(
             *(f"node.id {'MAX_PER' if n < 16 else '!='} {n + 1}" for n in range(200))
         ),
-        "2,700 addresses": large.placed(f"node.ip !in ({hosts})"),
+        "2,700 addresses": placed(f"node.ip !in ({hosts})"),
         "200 preferences": spec(100, labels={PREFER: ";".join(_others(200))}),
-        "200 spreads": large.spreading(*(f"node.labels.x{n}" for n in range(200))),
-        "wide classes": large.placed(large.WIDE),
-        "250 optional characters": large.placed(f"node.id !~ {optional}"),
-        "100 bounded repeats": large.placed("node.id =~ " + ".{,1}" * 100),
-        "39 regular expressions": large.placed(*(f"node.id !~ {n}" for n in range(39))),
-        "50 rare times": large.timetable(50, "{} 8 * 2 1#5", "Europe/Berlin"),
-        "550 templates": large.variables(550, "{{.Service.Name}}"),
-        "a long loop": large.variables(1, '{{range 1600}}{{printf "%q" "a"}}{{end}}'),
-        "long quoting": large.variables(1, '{{printf "%60000s" "" | printf "%+q"}}'),
+        "200 spreads": spreading(*(f"node.labels.x{n}" for n in range(200))),
+        "wide classes": placed(WIDE),
+        "250 optional characters": placed(f"node.id !~ {optional}"),
+        "100 bounded repeats": placed("node.id =~ " + ".{,1}" * 100),
+        "39 regular expressions": placed(*(f"node.id !~ {n}" for n in range(39))),
+        "50 rare times": timetable(50, "{} 8 * 2 1#5", "Europe/Berlin"),
+        "550 templates": variables(550, "{{.Service.Name}}"),
+        "a long loop": variables(1, '{{range 1600}}{{printf "%q" "a"}}{{end}}'),
+        "long quoting": variables(1, '{{printf "%60000s" "" | printf "%+q"}}'),
     }
 
 
@@ -77,7 +87,7 @@ def _others(count: int) -> list[str]:
 
 def _admit(body: bytes) -> None:
     wanted = decode_spec(body, NEWEST_API)
-    large.check(wanted)
+    check(wanted)
     pitfalls(wanted)
 
 
@@ -85,7 +95,7 @@ def specs(rows: int | None) -> None:
     """Print a row for each spec."""
     print(f"{'':42} {'check':>7} {'3 nodes':>8} {'100':>8}")
     accepted = {"a plain spec": spec(), **largest_specs()}
-    refused = {f"refused: {name}": one for name, one in large.TOO_LARGE.items()}
+    refused = {f"refused: {name}": one for name, one in TOO_LARGE.items()}
     for name, wanted in list(accepted.items())[:rows] + list(refused.items())[:rows]:
         row = f"{name:42} {timed(partial(_admit, msgspec.json.encode(wanted))):7.0f}"
         for nodes in (3, 100):

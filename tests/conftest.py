@@ -2,11 +2,16 @@
 
 import gc
 from collections.abc import Generator
+from pathlib import Path
 
 import pytest
 from hypothesis import HealthCheck, settings
 from hypothesis.internal.conjecture import providers
 
+_ROOT = Path(__file__).parents[1]
+pytest.register_assert_rewrite(
+    *(".".join(folder.relative_to(_ROOT).parts) for folder in _ROOT.glob("tests/**/helpers"))
+)
 pytest_plugins = [
     "tests.loopback_only",
     "tests.missing_tools",

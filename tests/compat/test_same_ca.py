@@ -10,7 +10,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from swarmd.ca.crypto import X509Crypto
 from swarmd.linux.clock import SystemClock
 from tests.compat.twins import Twin, Twins
-from tests.unit.ca.test_roots import own
+from tests.unit.ca.helpers.roots import own
 
 pytestmark = pytest.mark.real
 

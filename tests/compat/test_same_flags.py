@@ -11,7 +11,8 @@ from collections.abc import Iterator, Sequence
 
 import pytest
 
-from tests.compat import test_same_daemon, test_same_swarms
+from tests.compat.helpers.same_daemon import LISTS, WRITES
+from tests.compat.helpers.same_swarms import OUTSIDE
 from tests.compat.twins import Ran, Twin, Twins
 from tests.real.single_engine import DOCKER
 
@@ -251,7 +252,7 @@ def test_no_flag_is_left_out() -> None:
     """Of those that the CLI's help names."""
     compared = [
         *_SHOWN, *(args for story in _STORIES.values() for args in story),
-        *test_same_daemon.LISTS, *test_same_daemon.WRITES, *test_same_swarms.OUTSIDE,
+        *LISTS, *WRITES, *OUTSIDE,
     ]  # fmt: skip
     missing = []
     for noun in _NOUNS:

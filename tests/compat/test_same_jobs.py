@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from tests.compat.test_same_specs import _stored
+from tests.compat.helpers.same_specs import _stored
 from tests.compat.twins import Ran, Twin, Twins
 
 pytestmark = pytest.mark.real

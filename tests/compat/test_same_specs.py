@@ -6,10 +6,10 @@ sentence.  Clients that are not the docker CLI depend on it.
 
 import itertools
 from collections.abc import Mapping
-from typing import Any
 
 import pytest
 
+from tests.compat.helpers.same_specs import _stored
 from tests.compat.twins import Twin, Twins
 
 pytestmark = pytest.mark.real
@@ -93,18 +93,6 @@ _BODIES = [
     *({"TaskTemplate": {"ContainerSpec": {"Image": "busybox"}, **one}} for one in _TEMPLATES),
     *({"TaskTemplate": {"ContainerSpec": {"Image": "busybox"}}, **one} for one in _SPECS),
 ]
-
-
-def _stored(twin: Twin, body: Mapping[str, object]) -> tuple[int, Any]:
-    """(status, the spec as stored and with defaults, or the refusal)."""
-    whole = {"Name": "raw", "Mode": {"Replicated": {"Replicas": 0}}, **body}
-    status, answer = twin.ask("POST", "/services/create", whole)
-    if status != 201:
-        return status, answer
-    path = f"/services/{answer['ID']}"
-    shown = [twin.ask("GET", path + query)[1]["Spec"] for query in ("", "?insertDefaults=true")]
-    assert twin.ask("DELETE", path)[0] == 200
-    return status, shown
 
 
 @pytest.mark.parametrize("body", _BODIES, ids=map("{:03}".format, itertools.count()))

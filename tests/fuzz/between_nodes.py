@@ -63,9 +63,9 @@ from swarmd.wire.packed import unpack
 from tests.fuzz.damage import damaged, json, packed
 from tests.fuzz.decoder import Decoder
 from tests.fuzz.sample import packed_sample
-from tests.unit.engine.test_archive import CONFIG, INDEX, LAYER, MANIFEST, archive_of, rewritten
-from tests.unit.gossip.test_wire import CRYPTO, KEYS, MESSAGES, RANDOM
-from tests.unit.raft.test_messages import EVERY
+from tests.unit.engine.helpers.archive import CONFIG, INDEX, LAYER, MANIFEST, archive_of, rewritten
+from tests.unit.gossip.helpers.wire import CRYPTO, KEYS, MESSAGES, RANDOM
+from tests.unit.raft.helpers.messages import EVERY
 from tests.unit.store import records
 
 #: What is sent within calls: the payloads.

@@ -18,7 +18,7 @@ from swarmd.linux.networking import netlink
 from swarmd.model.networking.dataplane import DataPlane
 from tests.fuzz.damage import damaged, json
 from tests.fuzz.decoder import Decoder
-from tests.unit.health.doctor.test_nftables import ACCEPT, NEW_STATES, PORTS, meta, port, tables
+from tests.unit.health.doctor.helpers.nftables import ACCEPT, NEW_STATES, PORTS, meta, port, tables
 
 _RULESET = tables(
     [{"vmap": NEW_STATES}],

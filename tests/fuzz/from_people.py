@@ -29,7 +29,7 @@ from tests.fuzz.damage import damaged, json, packed, text
 from tests.fuzz.decoder import Decoder
 from tests.fuzz.sample import packed_sample, sample
 from tests.unit.compose.files import FOLDER, read_data
-from tests.unit.compose.test_any_file import FULL
+from tests.unit.compose.helpers.any_file import FULL
 
 #: What a body may be refused with: `api.read.read_json` makes 400 of msgspec's.
 BODY = (msgspec.MsgspecError, UnicodeError, RecursionError, SwarmError)

@@ -17,7 +17,7 @@ from swarmd.net import prometheus
 from tests.fuzz.damage import json
 from tests.fuzz.decoder import Decoder
 from tests.fuzz.sample import sample
-from tests.unit.importing.test_swarm import SWARM
+from tests.unit.importing.helpers.swarm import SWARM
 
 _SIGNED = b'{"success":true,"result":{"certificate":"PEM"},"errors":[]}'
 _REFUSED = b'{"success":false,"result":null,"errors":[{"code":1,"message":"no"}]}'

@@ -5,7 +5,7 @@ import click
 from swarmd.cli.main import root
 from tests.house.tree import ROOT
 from tests.sim.commands.sequences import STEPS, TYPED
-from tests.unit.cli.test_help import list_subcommands, walk
+from tests.unit.cli.helpers.help import list_subcommands, walk
 
 #: By reason.  A group's name stands for all its commands.
 EXEMPT = {

@@ -6,7 +6,7 @@ from graphlib import TopologicalSorter
 
 from swarmd.legacy.changed import ADAPTERS
 from swarmd.legacy.moved import OLD_NAMES
-from tests.house.tree import PRODUCT, ROOT, files, imports, name_of, parsed
+from tests.house.tree import PRODUCT, ROOT, files, imports, name_of, others, parsed
 
 #: Entry points: started by a person, a script or a lazy table of commands.
 ENTRIES = {"swarmd", "swarmd.__main__", "swarmd.sim.__main__"}
@@ -100,3 +100,8 @@ def test_nothing_unfinished_is_left() -> None:
         if mark in file.read_text()
     ]
     assert places == []
+
+
+def test_nothing_is_imported_from_a_test_file() -> None:
+    found = {name for file in others() for name in imports(file) if ".test_" in name}
+    assert found == set(), "move what is shared to the folder's helpers/"

@@ -6,8 +6,8 @@ from random import Random
 
 import pytest
 
-from tests.sim.test_succession import post
-from tests.unit.autoscale.test_scaler import RECORDED
+from tests.sim.helpers.succession import post
+from tests.unit.autoscale.helpers.scaler import RECORDED
 from tests.unit.daemon.swarm import Swarm
 
 QUERY = 'sum(queued{a="1",b="2"}) / 30'

@@ -17,7 +17,7 @@ from swarmd.ports.follower import FollowerResult
 from swarmd.stacks.branches import list_followed
 from swarmd.stacks.content import revisions
 from tests.advice import find_commands, terminal
-from tests.unit.daemon.lifecycle.test_restore import bring_back, empty, taken
+from tests.unit.daemon.lifecycle.helpers.restore import bring_back, empty, taken
 from tests.unit.daemon.swarm import API, Swarm
 
 FOLLOW = "up --git https://git.test/shop.git --follow-branch main --follow-interval 3s"

@@ -25,7 +25,7 @@ from swarmd.sim.fakes.meters import IdleMeters
 from swarmd.sim.workloads.client import API, Client, answer
 from swarmd.sim.world import Machine
 from swarmd.wire.packed import unpack
-from tests.sim.test_succession import post
+from tests.sim.helpers.succession import post
 from tests.unit.api.access.parts import caller
 from tests.unit.daemon.swarm import Swarm
 

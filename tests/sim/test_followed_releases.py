@@ -7,7 +7,7 @@ import pytest
 
 from swarmd.sim.fakes import engine_state
 from tests.advice import find_commands
-from tests.sim.test_following import TAG, site
+from tests.sim.helpers.following import TAG, site
 
 __all__ = ["site"]
 

@@ -21,9 +21,9 @@ from swarmd.sim.fakes.engine import SimEngine
 from swarmd.sim.fakes.meters import IdleMeters
 from swarmd.sim.workloads.client import Client
 from swarmd.wire.packed import pack
-from tests.sim.test_succession import post
+from tests.sim.helpers.succession import post
 from tests.unit.daemon.swarm import Swarm
-from tests.unit.engine.test_archive import CONFIG, LAYER, MANIFEST, OTHER, archive_of, loaded
+from tests.unit.engine.helpers.archive import CONFIG, LAYER, MANIFEST, OTHER, archive_of, loaded
 
 PINNED = f"app@{digest_of(MANIFEST)}"
 

@@ -13,7 +13,7 @@ from swarmd.errors import BadRequestError, PreconditionError
 from swarmd.explain.event_text import event_text
 from swarmd.model.node import Role
 from swarmd.model.task import Task
-from tests.unit.daemon.lifecycle.test_restore import bring_back, empty, taken
+from tests.unit.daemon.lifecycle.helpers.restore import bring_back, empty, taken
 from tests.unit.daemon.swarm import API, Swarm
 
 HOST = "registry.test"

@@ -8,7 +8,7 @@ import pytest
 from swarmd.explain.task import explain_task
 from swarmd.ports import Reading
 from swarmd.sim.fakes.meters import IdleMeters
-from tests.sim.test_succession import post
+from tests.sim.helpers.succession import post
 from tests.unit.daemon.swarm import Swarm
 
 SPEC = {

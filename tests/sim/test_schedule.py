@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from swarmd.model.spec import SECOND
-from tests.sim.test_succession import post
+from tests.sim.helpers.succession import post
 from tests.unit.daemon.swarm import Swarm
 
 SPEC = {

@@ -9,7 +9,7 @@ import pytest
 from swarmd.model.node import Role
 from swarmd.sim.fakes.disk import DiskState
 from swarmd.sim.world import Machine
-from tests.sim.test_way_back import FORCE, REPLICAS, WITHIN_S, create, running
+from tests.sim.helpers.way_back import FORCE, REPLICAS, WITHIN_S, create, running
 from tests.unit.daemon.swarm import Swarm
 
 #: Nodes look for another leader for two minutes before they follow one of an earlier term.

@@ -5,33 +5,18 @@ one swarm, which accepts changes.
 """
 
 import asyncio
-import json
 from random import Random
 
 import pytest
 
-from swarmd.api.message import Request
 from swarmd.model.node import Node, NodeState, Role
 from swarmd.sim.world import Machine
-from tests.unit.daemon.swarm import API, Swarm
+from tests.sim.helpers.succession import post
+from tests.unit.daemon.swarm import Swarm
 
 SETTINGS = {"swarmd.managers": "3", "swarmd.manager-grace": "10s"}
 #: A death is doubted, the grace passes, a certificate is renewed, a log is caught up with.
 WITHIN_S = 120.0
-
-
-async def post(machine: Machine, name: str, body: object, version: int = 0, of: str = "") -> None:
-    request = Request(
-        method="POST",
-        target="/x",
-        params={"id": of},
-        query={"version": str(version)},
-        version=API,
-        headers={"content-type": "application/json"},
-        body=json.dumps(body).encode(),
-    )
-    assert machine.daemon is not None
-    await machine.daemon.nouns.handlers()[name](request)
 
 
 async def prepare(swarm: Swarm) -> None:

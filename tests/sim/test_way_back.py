@@ -5,47 +5,14 @@ in the end there is one swarm: each host takes part in it, and runs what it shou
 """
 
 import asyncio
-import json
 from random import Random
 
-import msgspec
 import pytest
 
-from swarmd.api.message import Request
 from swarmd.errors import BadRequestError, SwarmError
-from swarmd.model.labels import TASK_ID_LABEL
 from swarmd.model.node import NodeState, Role
-from swarmd.sim.world import Machine
-from tests.unit.daemon.scene import INIT
-from tests.unit.daemon.swarm import API, Swarm
-
-FORCE = msgspec.structs.replace(INIT, force_new_cluster=True)
-REPLICAS = 6
-#: Deaths that are doubted, and pauses of everybody who asks again.
-WITHIN_S = 180.0
-
-
-async def create(swarm: Swarm) -> None:
-    body = {
-        "Name": "web",
-        "TaskTemplate": {"ContainerSpec": {"Image": "busybox"}},
-        "Mode": {"Replicated": {"Replicas": REPLICAS}},
-    }
-    request = Request(
-        method="POST",
-        target="/services/create",
-        version=API,
-        headers={"content-type": "application/json"},
-        body=json.dumps(body).encode(),
-    )
-    assert swarm.first.daemon is not None
-    await swarm.first.daemon.nouns.handlers()["service_create"](request)
-
-
-def running(machine: Machine) -> set[str]:
-    """Tasks whose containers run there."""
-    containers = machine.engine.containers.values()
-    return {c.labels[TASK_ID_LABEL] for c in containers if c.status == "running"}
+from tests.sim.helpers.way_back import FORCE, REPLICAS, WITHIN_S, create, running
+from tests.unit.daemon.swarm import Swarm
 
 
 def unwell(swarm: Swarm) -> str:

@@ -9,16 +9,11 @@ from pathlib import Path
 
 import pytest
 
+from tests.real.api.helpers.manager_failover import SWARMD
 from tests.real.sshd import sshd
 from tests.real.swarm import SLEEP, RealSwarm
 
 pytestmark = pytest.mark.real
-
-#: The lab's hosts see this machine's /var/lib, and it may have a daemon.
-SWARMD = (
-    "from swarmd.client import remembered; remembered._OWN_DAEMON = (); "
-    "from swarmd.cli.main import main; main()"
-)
 
 
 def test_commands_go_on_with_another_manager(hosts: RealSwarm, tmp_path: Path) -> None:

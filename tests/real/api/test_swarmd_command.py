@@ -4,49 +4,16 @@ import json
 import re
 import shutil
 import signal
-import subprocess
-import sys
 from pathlib import Path
 
 import pytest
 
 from swarmd.cli.format.tables import parse_time
-from tests.real.swarm import BRIEFLY, COMMAND_S, SLEEP, RealSwarm
-from tests.unit.cli.test_bundle import unpacked
+from tests.real.api.helpers.swarmd_command import EXAMPLES, ran, read, swarmd
+from tests.real.swarm import BRIEFLY, SLEEP, RealSwarm
+from tests.unit.cli.helpers.bundle import unpacked
 
 pytestmark = pytest.mark.real
-
-ROOT = Path(__file__).parents[3]
-EXAMPLES = ROOT / "compose-examples"
-
-
-def ran(
-    swarm: RealSwarm, *argv: str, data: str = "", by: int = 1
-) -> subprocess.CompletedProcess[str]:
-    """How `swarmd …` ended, against a host's daemon."""
-    command = [sys.executable, "-m", "swarmd", "--host", swarm.daemons[by].url, *argv]
-    return subprocess.run(
-        command,
-        cwd=ROOT,
-        input=data,
-        capture_output=True,
-        text=True,
-        timeout=COMMAND_S,
-        check=False,
-    )
-
-
-def swarmd(swarm: RealSwarm, *argv: str, data: str = "") -> str:
-    """What it printed; it succeeded."""
-    done = ran(swarm, *argv, data=data)
-    assert done.returncode == 0, done.stdout + done.stderr
-    return done.stdout
-
-
-def read(swarm: RealSwarm, service: str, path: str) -> str:
-    """A file in the container of a service's one task."""
-    (task,) = swarm.settled(service, 1)
-    return swarm.engine_docker(task.place, "exec", task.container_id, "cat", path).strip()
 
 
 def test_a_service_gets_what_was_made_by_hand_and_other_files_by_an_update(

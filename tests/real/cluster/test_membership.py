@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.real.api.test_swarmd_command import ran
+from tests.real.api.helpers.swarmd_command import ran
 from tests.real.held import held_port
 from tests.real.swarm import SLEEP, DockerError, RealSwarm
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.real.cluster.test_way_back import SECRET, furnish, known
+from tests.real.cluster.helpers.way_back import SECRET, furnish, known
 from tests.real.runbook import ROOT, Runbook, headings
 from tests.real.swarm import SLEEP, RealSwarm
 

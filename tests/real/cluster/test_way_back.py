@@ -5,12 +5,12 @@ from pathlib import Path
 
 import pytest
 
+from tests.real.cluster.helpers.way_back import SECRET, furnish, known
 from tests.real.runbook import Runbook
-from tests.real.swarm import SLEEP, DockerError, RealSwarm
+from tests.real.swarm import DockerError, RealSwarm
 
 pytestmark = pytest.mark.real
 
-SECRET = "correct horse"
 #: Tasks of hosts that are gone run elsewhere; two of three go at once, which is doubted for a while.
 REPLACED_S = 150.0
 
@@ -90,25 +90,6 @@ def test_a_worker_follows_the_survivor_and_its_containers_run_on(
     assert started.items() <= swarm.containers("sleeper", [1, 3]).items()
     with pytest.raises(DockerError, match="This node is not a swarm manager"):
         swarm.docker(3, "swarm", "init", "--force-new-cluster")
-
-
-def furnish(swarm: RealSwarm, folder: Path) -> None:
-    """Something of everything that is to be there afterwards."""
-    file = folder / "hush"
-    file.write_text(SECRET)
-    swarm.docker(1, "secret", "create", "hush", str(file))
-    swarm.docker(1, "network", "create", "-d", "overlay", "back")
-    create = ("service", "create", "--detach", "--name", "sleeper", "--replicas", "6")
-    swarm.docker(1, *create, "--secret", "hush", "--network", "back", *SLEEP)
-
-
-def known(swarm: RealSwarm, by: int) -> list[list[str]]:
-    """Ids and names of what users made, and of the nodes."""
-    kinds = ("service ls", "secret ls", "network ls --filter driver=overlay")
-    return [
-        sorted(swarm.docker(by, *kind.split(), "--format", "{{.ID}} {{.Name}}").splitlines())
-        for kind in kinds
-    ] + [sorted(swarm.docker(by, "node", "ls", "--format", "{{.ID}}").split())]
 
 
 def _role(swarm: RealSwarm, number: int) -> str:

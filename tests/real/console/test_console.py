@@ -13,7 +13,7 @@ from playwright.sync_api import Browser, Page, expect
 from swarmd.model.networking.devices import RESOLVER_PORT
 from tests.browser import SET_HIDDEN, checked_page, confirm, console, follow, press, sees
 from tests.real.swarm import LONGEST_S, SLEEP, RealSwarm
-from tests.unit.console.test_apps import write_template
+from tests.unit.console.helpers.apps import write_template
 
 pytestmark = pytest.mark.real
 

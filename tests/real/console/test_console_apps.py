@@ -5,7 +5,7 @@ from playwright.sync_api import expect
 
 from tests.browser import checked_page, confirm, console, follow, press, sees
 from tests.real.swarm import LONGEST_S
-from tests.unit.console.test_apps import MARKUP, write_template
+from tests.unit.console.helpers.apps import MARKUP, write_template
 
 pytestmark = pytest.mark.real
 

@@ -15,9 +15,9 @@ from swarmd.store.entry import PutMirror, PutNode
 from tests.browser import confirm, follow, press, sees
 from tests.unit.api.backed_up import backed_up, good, operation
 from tests.unit.api.fake_cluster import service, worker
+from tests.unit.console.helpers.timeline import MINUTE, create_web, end_first_slot
 from tests.unit.console.parts import has_problems, release
 from tests.unit.console.simulated import DAY, GIB, Simulated
-from tests.unit.console.test_timeline import MINUTE, create_web, end_first_slot
 
 pytestmark = pytest.mark.real
 

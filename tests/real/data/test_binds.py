@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.real.data.test_from_compose import Operator
-from tests.real.data.test_take_over import operator
+from tests.real.data.helpers.from_compose import Operator
+from tests.real.data.helpers.take_over import operator
 
 __all__ = ["operator"]
 pytestmark = pytest.mark.real

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 import psutil
 import pytest
 
-from tests.real.data.test_shop_data import DUMP, LOAD
+from tests.real.data.helpers.shop_data import DUMP, LOAD
 from tests.real.s3 import s3
 from tests.real.shop import Shop, opened
 from tests.real.shop_failover import await_failover, await_fence, check_ledger, run

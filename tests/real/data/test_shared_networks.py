@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.real.data.test_from_compose import Operator
+from tests.real.data.helpers.from_compose import Operator
 from tests.real.swarm import RealSwarm
 from tools.lab.lab import Lab
 

@@ -13,18 +13,13 @@ from pathlib import Path
 
 import pytest
 
+from tests.real.data.helpers.shop_data import DUMP, LOAD
 from tests.real.s3 import Store, s3
 from tests.real.shop import ROOT, Shop, opened
 from tests.real.swarm import RealSwarm
-from tests.unit.agent.test_folder_store import write
+from tests.unit.agent.helpers.folder_store import write
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(900)]
-
-#: As in docs/reference/backups.md.
-DUMP = "pg_dump -U shop --clean --if-exists shop"
-LOAD = (
-    "sh -c 'until pg_isready -qh 127.0.0.1; do sleep 1; done; psql -U shop -v ON_ERROR_STOP=1 shop'"
-)
 
 
 @pytest.fixture(scope="module")

@@ -4,9 +4,9 @@ import json
 
 import pytest
 
-from tests.real.api.test_swarmd_command import read, swarmd
+from tests.real.api.helpers.swarmd_command import read, swarmd
 from tests.real.registry import PASSWORD, USER, registry
-from tests.real.services.test_follow_image import push
+from tests.real.services.helpers.follow_image import push
 from tests.real.versions import LEVEL_8, SOURCE, unpacked
 
 pytestmark = pytest.mark.real

@@ -14,7 +14,7 @@ import pytest
 
 from swarmd import __version__
 from tests.real.booted import booted
-from tests.real.install.test_package import SLEEP, container, form_swarm, nodes, running
+from tests.real.install.helpers.package import SLEEP, container, form_swarm, nodes, running
 from tests.real.packages import newest
 from tools import components
 from tools.tiers import ROOT

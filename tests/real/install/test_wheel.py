@@ -10,8 +10,8 @@ import pytest
 
 from swarmd import __version__
 from tests.real.booted import Booted
-from tests.real.install.test_hosts import LINKS, Outside, boot_hosts
-from tests.real.install.test_package import install, later, write
+from tests.real.install.helpers.hosts import LINKS, Outside, boot_hosts
+from tests.real.install.helpers.package import install, later, write
 from tests.real.packages import newest
 
 pytestmark = pytest.mark.real

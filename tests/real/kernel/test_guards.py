@@ -9,26 +9,10 @@ from msgspec.structs import replace
 from swarmd.dataplane.overlay import tunnel
 from swarmd.linux.firewall.ruleset import changes
 from tests.planes import HostTables, plane
+from tests.real.kernel.helpers.guards import PRELUDE
 
 pytestmark = pytest.mark.real
 
-#: Lets a script open sockets in further namespaces, which end with it.
-PRELUDE = """
-import ctypes, os, socket, struct, subprocess, sys
-libc, NET = ctypes.CDLL(None), 0x40000000
-os.sched_setaffinity(0, [min(os.sched_getaffinity(0))])  # keeps the packets in order
-host = os.open("/proc/self/ns/net", os.O_RDONLY)
-def run(line):
-    subprocess.run(line, shell=True, check=True)
-def behind(link, lines, *kind):
-    assert libc.unshare(NET) == 0
-    run(f"ip link add eth0 type veth peer name {link} netns {os.getppid()}")
-    run(f"ip link set eth0 up && {lines}")
-    made = socket.socket(*kind)
-    assert libc.setns(host, NET) == 0
-    return made
-subprocess.run(["nft", "-f", "-"], input=sys.argv[1].encode(), check=True)
-"""
 #: A neighbour of the host sends into a flow between two tasks, then answers a task that asked it.
 _INTO_A_FLOW = """
 udp = socket.AF_INET, socket.SOCK_DGRAM

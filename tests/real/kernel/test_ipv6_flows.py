@@ -11,10 +11,10 @@ from swarmd.ingress.udp_flows import leading_rules, move_idle_flows
 from swarmd.ingress.virtual_ips.loop import VipLoop
 from swarmd.linux.firewall.ruleset import Chain, Table, changes, hook
 from tests.beside import beside
-from tests.real.kernel.test_netlink_writes import new_namespace, run
-from tests.real.kernel.test_table_writer import inside  # noqa: F401  a fixture
-from tests.unit.ingress.test_dual_stack import dual_stack
-from tests.unit.ingress.test_rules import CLIENT
+from tests.real.kernel.helpers.netlink_writes import new_namespace, run
+from tests.real.kernel.helpers.table_writer import inside  # noqa: F401  a fixture
+from tests.unit.ingress.helpers.dual_stack import dual_stack
+from tests.unit.ingress.helpers.rules import CLIENT
 
 pytestmark = pytest.mark.real
 

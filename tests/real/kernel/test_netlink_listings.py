@@ -8,7 +8,7 @@ import pytest
 from swarmd.linux.networking import listings
 from swarmd.linux.networking.port_users import port_users
 from swarmd.ports import Entry, Route, RoutingRule, Vxlan
-from tests.real.kernel.test_netlink_writes import new_namespace, run
+from tests.real.kernel.helpers.netlink_writes import new_namespace, run
 
 pytestmark = pytest.mark.real
 

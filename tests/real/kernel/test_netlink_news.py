@@ -7,7 +7,7 @@ from ipaddress import ip_address
 import pytest
 
 from swarmd.linux.networking import netlink
-from tests.real.kernel.test_netlink_writes import new_namespace, run
+from tests.real.kernel.helpers.netlink_writes import new_namespace, run
 
 pytestmark = pytest.mark.real
 

@@ -1,9 +1,7 @@
 """What swarmd writes by netlink leaves the kernel as `nft`, `ip` and `bridge` would."""
 
 import contextlib
-import os
 import re
-import subprocess
 import threading
 
 import pytest
@@ -15,7 +13,7 @@ from swarmd.ingress.routes import moved_work
 from swarmd.ingress.udp_flows import leading_rules, moved_rules
 from swarmd.ingress.virtual_ips.rules import ContainerRules
 from swarmd.linux.firewall.nft_batch import encode_batch
-from swarmd.linux.firewall.nft_sockets import NftSockets, inside
+from swarmd.linux.firewall.nft_sockets import NftSockets
 from swarmd.linux.firewall.nftables import Nftables
 from swarmd.linux.firewall.ruleset import Chain, Counter, Table, changes
 from swarmd.linux.networking.conntrack import forget_closed
@@ -23,7 +21,8 @@ from swarmd.linux.networking.netlink import hairpin_modes
 from swarmd.linux.networking.rtnetlink import parse_lines, send_requests
 from swarmd.model.networking.dataplane import PlanePort, PlaneService, ServiceNetwork
 from tests.planes import STACK, WEB_1, WEB_2, HostTables, backends_at, plane, without_tasks
-from tests.unit.ingress.test_rules import WEB
+from tests.real.kernel.helpers.netlink_writes import new_namespace, run
+from tests.unit.ingress.helpers.rules import WEB
 
 pytestmark = pytest.mark.real
 
@@ -36,23 +35,6 @@ link add name x master b up type vxlan id 1 dstport 4789
 link add name y type vxlan id 2 dstport 4789 local fd00::1
 addr add 10.0.0.1/24 dev b
 """
-
-
-@contextlib.contextmanager
-def new_namespace():
-    argv = ["unshare", "--net", "sh", "-c", "echo; read end"]
-    with subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
-        process.stdout.readline()
-        namespace = os.open(f"/proc/{process.pid}/ns/net", os.O_RDONLY)
-    try:
-        with inside(namespace):
-            yield
-    finally:
-        os.close(namespace)
-
-
-def run(command, text=""):
-    return subprocess.check_output(["sh", "-ec", command], input=text, text=True)
 
 
 def refill(chain, table="ip t"):

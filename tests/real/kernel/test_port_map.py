@@ -7,9 +7,9 @@ from msgspec.structs import replace
 
 from swarmd.ingress.virtual_ips.loop import VipLoop
 from tests.beside import beside
-from tests.real.kernel.test_table_writer import inside  # noqa: F401  a fixture
-from tests.unit.ingress.test_dual_stack import dual_stack
-from tests.unit.ingress.test_rules import CLIENT
+from tests.real.kernel.helpers.table_writer import inside  # noqa: F401  a fixture
+from tests.unit.ingress.helpers.dual_stack import dual_stack
+from tests.unit.ingress.helpers.rules import CLIENT
 
 pytestmark = pytest.mark.real
 

@@ -16,7 +16,7 @@ from swarmd.linux.firewall.table_writer import TableWriter
 from swarmd.linux.networking.kernel import LinuxKernel
 from tests.beside import beside
 from tests.planes import HostTables, plane, with_replicas
-from tests.unit.ingress.test_loops import task
+from tests.unit.ingress.helpers.loops import task
 
 pytestmark = pytest.mark.real
 

@@ -1,8 +1,6 @@
 """Tables change in a real kernel without a moment in which a packet finds a chain or an element missing."""
 
 import json
-import subprocess
-import sys
 
 import msgspec
 import pytest
@@ -12,59 +10,12 @@ from swarmd.ingress.listing import listed_tables
 from swarmd.ingress.udp_flows import leading_rules, listed_backends
 from swarmd.ingress.virtual_ips.rules import ContainerRules
 from swarmd.linux.firewall.ruleset import Chain, Set, Table, hook
-from swarmd.linux.firewall.table_writer import TableWriter
-from swarmd.linux.networking.kernel import LinuxKernel
 from swarmd.model.networking.dataplane import DataPlane
 from tests.planes import NODES, WEB_1, WEB_2, HostTables, plane, without_tasks
-from tests.unit.ingress.test_rules import WEB
+from tests.real.kernel.helpers.table_writer import inside as inside
+from tests.unit.ingress.helpers.rules import WEB
 
 pytestmark = pytest.mark.real
-
-
-class Namespace(LinuxKernel):
-    """An empty network namespace, and the transactions that its kernel accepted."""
-
-    def __init__(self, pid):
-        super().__init__()
-        self.pid, self.transactions = pid, []
-
-    async def nft(self, text, *, pid=0):
-        await super().nft(text, pid=pid)
-        self.transactions.append(text)
-
-    @property
-    def accepted(self):
-        return "".join(self.transactions)
-
-    def writer(self):
-        return TableWriter(self, pid=self.pid)
-
-    async def by_hand(self, *words):
-        return await self.output("nsenter", "-t", str(self.pid), "-n", "nft", *words)
-
-    async def python(self, script):
-        return await self.output("nsenter", "-t", str(self.pid), "-n", sys.executable, "-c", script)
-
-    async def lines(self):
-        return sorted((await self.by_hand("list ruleset")).splitlines())
-
-    async def handles(self):
-        """The kernel gives a table, a chain or a set another number when it is added again."""
-        listed = json.loads(await self.by_hand("-j", "list ruleset"))["nftables"]
-        return {
-            (kind, facts["family"], facts["name"]): facts["handle"]
-            for one in listed
-            for kind, facts in one.items()
-            if kind in ("table", "chain", "set", "map")
-        }
-
-
-@pytest.fixture
-def inside():
-    argv = ["unshare", "--net", "sh", "-c", "echo; read end"]
-    with subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
-        process.stdout.readline()
-        yield Namespace(process.pid)
 
 
 def of_host(wanted):

@@ -14,7 +14,7 @@ from swarmd.ingress.guards import ipv6_guards
 from swarmd.linux.firewall.ruleset import changes
 from swarmd.model.ids import NetworkID
 from tests.planes import HostTables, plane
-from tests.real.kernel.test_guards import PRELUDE
+from tests.real.kernel.helpers.guards import PRELUDE
 
 pytestmark = pytest.mark.real
 

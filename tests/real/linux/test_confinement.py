@@ -16,8 +16,8 @@ from swarmd.errors import ProgramError
 from swarmd.linux import confinement, programs
 from swarmd.ports.volumes import Repository
 from swarmd.volumes.restic import Restic
-from tests.real.linux.test_tar import make_archive, unpack
-from tests.real.linux.test_volume_files import FILES, copy, own_network  # noqa: F401 - a fixture
+from tests.real.linux.helpers.tar import make_archive, unpack
+from tests.real.linux.helpers.volume_files import FILES, copy, own_network  # noqa: F401 - a fixture
 from tests.real.sshd import ROOT
 
 pytestmark = pytest.mark.real

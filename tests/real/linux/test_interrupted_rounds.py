@@ -24,13 +24,12 @@ from swarmd.volumes.local import LocalVolumes
 from swarmd.volumes.mirrors.pool import LocalPool
 from swarmd.volumes.mirrors.retention import Retention
 from swarmd.volumes.mirrors.streams import SnapshotSender, Source, fetch_snapshot
-from tests.real.linux import test_pool
-from tests.real.linux.test_pool import POOL, Host, fill, transfer
-from tests.real.linux.test_volume_files import FILES, End
+from tests.real.linux.helpers.pool import POOL, Host, fill, transfer
+from tests.real.linux.helpers.pool import hosts as hosts
+from tests.real.linux.helpers.volume_files import FILES, End
 
 pytestmark = pytest.mark.real
 
-hosts = test_pool.hosts
 READS = {"_list_entries", "_list_subvolumes", "_list_strays", "_inspect_and_refill", "lexists"}
 MIRROR = Mirror(service="db", slot=1, run="run", source="home", target="other", volumes=("data",))
 #: the steps that the daemon of the running task has left

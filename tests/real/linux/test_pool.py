@@ -8,7 +8,6 @@ import os
 import shutil
 import struct
 import subprocess
-from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
 
@@ -18,78 +17,16 @@ from swarmd.engine.client import DockerEngine
 from swarmd.errors import PoolFullError, PreconditionError, ProgramError
 from swarmd.linux.log_files import HostLogFiles
 from swarmd.linux.storage import pool_setup
-from swarmd.linux.storage.pool import BtrfsPool, follow_link, inspect_pool
+from swarmd.linux.storage.pool import follow_link, inspect_pool
 from swarmd.ports import Volume
 from swarmd.ports.pool import Scrub
 from swarmd.volumes.volume_files import HostVolumeFiles
-from tests.real.linux.test_volume_files import End
-from tests.real.pools import require_btrfs
+from tests.real.linux.helpers.pool import POOL, Host, fill, transfer
+from tests.real.linux.helpers.pool import hosts as hosts
+from tests.real.linux.helpers.volume_files import End
 from tests.unit.engine.fake import FakeEngine, says
 
 pytestmark = pytest.mark.real
-
-POOL = BtrfsPool()
-TREE = "db.1@aaaaaaaa@aaaaaaaa"
-
-
-class Host:
-    """An engine's directory with a pool in a file."""
-
-    def __init__(self, root: Path) -> None:
-        self.root, self.pool = root, root / "volumes-pool"
-        (root / "volumes").mkdir(parents=True)
-        self.tree = self.pool / "live" / TREE
-        self.data = self.tree / "data/_data"
-
-    def locate(self, name: str) -> str:
-        return f"{self.pool}/snapshots/db.1/{name}"
-
-    def list_snapshots(self) -> list[str]:
-        return sorted(path.name for path in (self.pool / "snapshots/db.1").iterdir())
-
-
-@pytest.fixture
-def hosts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[tuple[Host, Host]]:
-    require_btrfs()
-    monkeypatch.setattr(pool_setup, "FSTAB", tmp_path / "fstab")
-    made = Host(tmp_path / "a host"), Host(tmp_path / "b")
-    try:
-        for host in made:
-            pool_setup.create_in_file(host.root, 1 << 30)
-        yield made
-    finally:
-        for host in made:
-            subprocess.run(["umount", "--lazy", host.pool], check=False, capture_output=True)
-            pool_setup.locate_file(host.root).unlink(missing_ok=True)
-
-
-async def transfer(
-    hosts: tuple[Host, Host], name: str, parent: str = "", *, most: int = 1 << 60, reserve: int = 0
-) -> int:
-    """Take a snapshot and copy it.  Returns the bytes that were sent."""
-    (home, other), sender, receiver, sizes = hosts, End(), End(most), [0]
-    sender.other, receiver.other = receiver, sender
-    await POOL.take_snapshot(str(home.tree), home.locate(name))
-
-    async def send() -> None:
-        with contextlib.suppress(ProgramError):  # the receiver may hang up
-            await POOL.send(home.locate(name), parent and home.locate(parent), sender)
-
-    async with asyncio.timeout(120):
-        sending = asyncio.get_running_loop().create_task(send())
-        try:
-            await POOL.receive(
-                other.locate(name), ["data"], receiver, sizes.append, reserve_bytes=reserve
-            )
-        finally:
-            await sending
-    return sizes[-1]
-
-
-async def fill(host: Host) -> None:
-    await POOL.create_tree(str(host.tree))
-    await POOL.add_volume(str(host.data), "id-aaaaaaaa")
-    (host.data / "table").write_bytes(os.urandom(32 << 20))
 
 
 async def test_a_scrub_finds_a_damaged_block_and_the_pool_remembers_it(

@@ -1,11 +1,8 @@
 """Folders and archives go into a volume with real tar, whole or not at all, and nowhere else."""
 
 import gzip
-import io
 import os
-import subprocess
 import tarfile
-from collections.abc import AsyncIterator, Iterable
 from pathlib import Path
 
 import pytest
@@ -13,6 +10,7 @@ import pytest
 from swarmd.deploy.tar_streams import open_source, read_folder
 from swarmd.errors import InvalidArgumentError, ProgramError
 from swarmd.linux.storage import tar
+from tests.real.linux.helpers.tar import make_archive, shell, unpack
 
 pytestmark = pytest.mark.real
 
@@ -22,29 +20,6 @@ echo two >./--delete; echo three >"$(printf 'caf\351')"; echo four >größe; seq
 chown -h 70:3000000 . folder/file symlink; chmod 4750 folder/file; chmod 710 .
 """
 SHOW = r"find . -printf '%p %y %m %U:%G %l %T@\n' -type f -printf '%p %n\n' -exec cksum {} + | sort"
-
-
-def shell(folder: Path, script: str) -> bytes:
-    return subprocess.check_output(["sh", "-ec", script], cwd=folder)
-
-
-async def unpack(volume: Path, chunks: Iterable[bytes]) -> None:
-    async def generate() -> AsyncIterator[bytes]:
-        for chunk in chunks:
-            yield chunk
-
-    shell(volume.parent, f"mkdir {volume.name}")
-    await tar.unpack(str(volume), generate())
-
-
-def make_archive(*members: tuple[str, bytes, str]) -> bytes:
-    data = io.BytesIO()
-    with tarfile.open(fileobj=data, mode="w") as archive:
-        for name, kind, target in members:
-            header = tarfile.TarInfo(name)
-            header.type, header.linkname = kind, target
-            archive.addfile(header)
-    return data.getvalue()
 
 
 async def test_a_folder_and_its_export_keep_owners_modes_links_and_attributes(

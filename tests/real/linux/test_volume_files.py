@@ -2,15 +2,11 @@
 
 import asyncio
 import contextlib
-import ctypes
 import mmap
 import os
-import signal
 import stat
 import subprocess
 import sys
-import time
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -18,52 +14,22 @@ import pytest
 from swarmd.errors import ProgramError
 from swarmd.linux import programs
 from swarmd.linux.peer_socket import run_connected
-from swarmd.ports import Peer
 from swarmd.ports.trees import Entry, EntryKind
 from swarmd.volumes import volume_files
-from swarmd.volumes.volume_files import HostVolumeFiles
+from tests.real.linux.helpers.volume_files import (
+    FILES,
+    End,
+    copy,
+    list_rsyncs,
+    wait_for_no_rsync,
+)
+from tests.real.linux.helpers.volume_files import own_network as own_network
 
 pytestmark = pytest.mark.real
 
-FILES = HostVolumeFiles()
 CHECKOUT = Path(__file__).parents[3]
 NEW_RSYNC = CHECKOUT / ".rsync" / "bin" / "rsync"
 HOST_PATH = os.environ["PATH"]
-CLONE_NEWNET = 0x40000000
-
-
-@pytest.fixture(autouse=True)
-def own_network() -> Iterator[None]:
-    """An empty network namespace: a copy needs not even the loopback, and leaves no rsync behind."""
-    libc = ctypes.CDLL(None)
-    with Path("/proc/thread-self/ns/net").open() as original:
-        assert libc.unshare(CLONE_NEWNET) == 0
-        try:
-            yield
-            for pid in (left := wait_for_no_rsync()):
-                os.kill(pid, signal.SIGKILL)
-            assert not left
-        finally:
-            assert libc.setns(original.fileno(), CLONE_NEWNET) == 0
-
-
-def list_rsyncs() -> dict[int, str]:
-    """The command lines of the rsync processes in the test's network namespace."""
-    network, found = Path("/proc/thread-self/ns/net").readlink(), {}
-    for process in Path("/proc").glob("[0-9]*"):
-        with contextlib.suppress(OSError):
-            is_here = (process / "ns/net").readlink() == network
-            if is_here and "/rsync\0" in (command := (process / "cmdline").read_text()):
-                found[int(process.name)] = command
-    return found
-
-
-def wait_for_no_rsync() -> dict[int, str]:
-    for _ in range(200):
-        if not (found := list_rsyncs()):
-            break
-        time.sleep(0.05)
-    return found
 
 
 @pytest.fixture(params=["host", "new"])
@@ -71,47 +37,6 @@ def rsync(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> No
     if request.param == "new":
         assert NEW_RSYNC.exists(), "there is no new rsync: run `make .rsync/bin/rsync`"
         monkeypatch.setenv("PATH", f"{NEW_RSYNC.parent}:{HOST_PATH}")
-
-
-class End:
-    """One end of a connection, which breaks after it has received so many bytes."""
-
-    peer = Peer()
-
-    def __init__(self, most: int = 1 << 60) -> None:
-        self.frames: asyncio.Queue[bytes | None] = asyncio.Queue()
-        self.other, self.left = self, most
-
-    def send(self, frame: bytes) -> None:
-        self.other.frames.put_nowait(frame)
-
-    async def drain(self) -> None:
-        pass
-
-    async def receive(self) -> bytes:
-        frame = await self.frames.get()
-        if frame is None or self.left < 0:
-            self.close()
-            raise ConnectionError
-        self.left -= len(frame)
-        return frame
-
-    def close(self) -> None:
-        self.frames.put_nowait(None)
-        self.other.frames.put_nowait(None)
-
-
-async def copy(source: Path, target: Path, *, is_live: bool = False, most: int = 1 << 60) -> None:
-    sender, receiver = End(), End(most)
-    sender.other, receiver.other = receiver, sender
-    since = time.time_ns() if is_live else None
-    async with asyncio.timeout(30):
-        await FILES.sync(str(source))
-        sending = asyncio.get_running_loop().create_task(FILES.send(str(source), sender))
-        try:
-            await FILES.receive(str(target), receiver, lambda _: None, live_since=since)
-        finally:
-            await sending
 
 
 @pytest.fixture

@@ -23,7 +23,7 @@ from swarmd.ca.crypto import X509Crypto
 from swarmd.ports.proxy import ProxyTable, Servers, SiteCertificate
 from swarmd.routes.haproxy import config
 from swarmd.routes.haproxy.build import Lua
-from tests.real.linux.test_volume_files import CLONE_NEWNET
+from tests.real.linux.helpers.volume_files import CLONE_NEWNET
 
 ROOT = Path(__file__).parents[3]
 BUILDS = ("installed", "debian-13")

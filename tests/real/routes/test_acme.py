@@ -12,8 +12,8 @@ import pytest
 from cryptography import x509
 
 from tests.real.packages import newest
+from tests.real.routed import OUTSIDE, Client, swarmd
 from tests.real.routes.knot import KEY, credentials, knot
-from tests.real.routes.test_routes import OUTSIDE, Client, swarmd
 from tests.real.swarm import SLEEP, DockerError, RealSwarm
 
 pytestmark = pytest.mark.real

@@ -8,19 +8,14 @@ import pytest
 from swarmd.linux.networking.kernel import LinuxKernel
 from swarmd.ports.proxy import ProxyRoute, ProxyTable, Serving
 from swarmd.routes.haproxy import health, process
-from tests.real.linux.test_volume_files import own_network  # noqa: F401 - a fixture
-from tests.real.routes.test_hung_proxy import TABLE, root  # noqa: F401 - a fixture
+from tests.real.linux.helpers.volume_files import own_network  # noqa: F401 - a fixture
+from tests.real.routes.helpers.draining import proxy as proxy
+from tests.real.routes.helpers.hung_proxy import TABLE, root  # noqa: F401 - a fixture
 
 pytestmark = pytest.mark.real
 
 TASK = "127.0.0.7"
 UPGRADE = "Connection: upgrade\r\nUpgrade: echo\r\n"
-
-
-@pytest.fixture
-def proxy(root):  # noqa: F811
-    with contextlib.closing(process.HAProxy(LinuxKernel(), root)) as proxy:
-        yield proxy
 
 
 async def check(headers="", method="GET"):

@@ -21,6 +21,8 @@ from swarmd.routes.haproxy.build import Lua
 from swarmd.routes.haproxy.process import HAProxy
 from swarmd.routes.haproxy.slots import counts_in
 from tests.real.routes import loopback
+from tests.real.routes.helpers.draining import proxy as proxy
+from tests.real.routes.helpers.hung_proxy import root as root
 from tests.real.routes.loopback import (
     AUTH_PORT,
     BUILDS,
@@ -31,7 +33,6 @@ from tests.real.routes.loopback import (
     curl,
     send_command,
 )
-from tests.real.routes.test_draining import proxy, root  # noqa: F401 - fixtures
 
 pytestmark = pytest.mark.real
 
@@ -234,7 +235,7 @@ def test_a_hung_auth_service_holds_only_so_many_connections(serve, received, mon
         assert (len(received), curl("/").status) == (2, 200)
 
 
-def test_forward_auth_works_under_a_strict_umask_and_after_a_reload(proxy):  # noqa: F811
+def test_forward_auth_works_under_a_strict_umask_and_after_a_reload(proxy):
     async def story():
         for digest in "12":
             await proxy.start(ProxyTable(routes=(GUARDED, SSO)), Serving(digest, (80,)), SERVERS)
@@ -331,7 +332,7 @@ def test_a_request_over_the_rate_is_logged_and_is_no_error(serve):
     assert traffic.total.errors == 0
 
 
-def test_a_rate_outlasts_a_new_process(proxy, monkeypatch):  # noqa: F811
+def test_a_rate_outlasts_a_new_process(proxy, monkeypatch):
     monkeypatch.setattr("swarmd.routes.haproxy.rates._TIMEOUT_S", 60)
     table = ProxyTable(routes=(replace(WEB, rate=RateLimit(3600 * 10**6, 2)),))
 

@@ -13,18 +13,9 @@ from swarmd.ports.traffic import Ending, LoggedRequest, Tally
 from swarmd.routes.haproxy import limits
 from swarmd.routes.haproxy.build import Lua
 from swarmd.routes.haproxy.traffic import TrafficReader
-from tests.real.linux.test_volume_files import own_network  # noqa: F401 - a fixture
-from tests.real.routes.loopback import BUILDS
-from tests.real.routes.test_haproxy import (
-    PORT,
-    ROUTES,
-    URL,
-    VERSIONS,
-    post,
-    requests,
-    run_proxy,
-    send_command,
-)
+from tests.real.linux.helpers.volume_files import own_network  # noqa: F401 - a fixture
+from tests.real.routes.helpers.haproxy import PORT, ROUTES, URL, VERSIONS, post, requests, run_proxy
+from tests.real.routes.loopback import BUILDS, send_command
 
 pytestmark = [pytest.mark.real, pytest.mark.parametrize("build", BUILDS)]
 
@@ -107,7 +98,7 @@ def test_a_request_that_waits_for_a_service_at_zero_counts_once(
     monkeypatch: pytest.MonkeyPatch, build: str
 ):
     route = ProxyRoute(service_id="b", host="a.test", path="/lazy", port=PORT, waits=True)
-    monkeypatch.setattr("tests.real.routes.test_haproxy.ROUTES", (route,))
+    monkeypatch.setattr("tests.real.routes.helpers.haproxy.ROUTES", (route,))
     monkeypatch.setattr("swarmd.routes.haproxy.config.WAKE_S", 4)
     with run_proxy(build=build) as folder:
         meter = Meter(folder)
@@ -191,7 +182,7 @@ def test_an_upload_that_fails_counts_against_the_side_that_stopped(
     monkeypatch.setattr(limits, "MIN_CLIENT_TIMEOUT_S", 3)
     # In HAProxy 2.8, a stalled client has the longest time-out of all routes.
     routes = tuple(replace(route, timeout_s=min(3, route.timeout_s)) for route in ROUTES)
-    monkeypatch.setattr("tests.real.routes.test_haproxy.ROUTES", routes)
+    monkeypatch.setattr("tests.real.routes.helpers.haproxy.ROUTES", routes)
     with run_proxy(lua, build) as folder:
         meter, upload = Meter(folder), ("-HExpect:", "--data-binary", f"@{folder}/upload")
         meter.read()

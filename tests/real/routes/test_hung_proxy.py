@@ -4,7 +4,6 @@ import asyncio
 import contextlib
 import os
 import signal
-import subprocess
 import time
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -13,15 +12,16 @@ import pytest
 
 from swarmd.linux.networking.kernel import LinuxKernel
 from swarmd.model.networking.dataplane import DataPlane, PlaneService, ServiceNetwork
-from swarmd.ports.proxy import ProxyRoute, ProxyTable, Serving
+from swarmd.ports.proxy import Serving
 from swarmd.routes.haproxy import config, process, watchdog
 from swarmd.routes.loop import ProxyLoop
 from swarmd.routes.messages import Published
-from tests.real.linux.test_volume_files import own_network  # noqa: F401 - a fixture
+from tests.real.linux.helpers.volume_files import own_network  # noqa: F401 - a fixture
+from tests.real.routes.helpers.hung_proxy import TABLE
+from tests.real.routes.helpers.hung_proxy import root as root
 
 pytestmark = pytest.mark.real
 
-TABLE = ProxyTable(routes=(ProxyRoute(service_id="a", host="a.test", port=8000),))
 NETWORK = ServiceNetwork(network_id="n", routed_ports=(8000,))
 PLANE = DataPlane(services=(PlaneService(id="a", name="a", networks=(NETWORK,)),))
 
@@ -54,17 +54,6 @@ async def run_loop(root: Path) -> AsyncIterator[process.HAProxy]:
                 await asyncio.sleep(0.1)
             yield proxy
             task.cancel()
-
-
-@pytest.fixture
-def root(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
-    # A unit of systemd would be outside the namespace.
-    monkeypatch.setattr(process, "apart", lambda *_: asyncio.sleep(0, ()))
-    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
-    yield tmp_path / "p"
-    for generation in (1, 2, 3):
-        watchdog.kill_processes(f"{tmp_path}/p/{generation}/{config.CONFIG}")
-    subprocess.run(["umount", "--lazy", tmp_path / "p"], check=True)
 
 
 @pytest.mark.parametrize("stopped", ["worker", "master"])

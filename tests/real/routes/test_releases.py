@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from tests.real.routed import swarmd
-from tests.real.routes.test_route_canaries import URL, started, status, update, versions
+from tests.real.routes.helpers.route_canaries import URL, started, status, update, versions
 from tests.real.swarm import RealSwarm
 
 pytestmark = [pytest.mark.real, pytest.mark.shares_swarm]

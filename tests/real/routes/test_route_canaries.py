@@ -1,18 +1,16 @@
 """A route shares its requests between old tasks and canaries, and the leader judges them by it."""
 
-import json
 from collections import Counter
 from pathlib import Path
-from typing import Any
 
 import pytest
 
-from tests.real.routed import Client, create, swarmd
+from tests.real.routed import swarmd
+from tests.real.routes.helpers.route_canaries import PREVIEW, URL, started, status, update, versions
 from tests.real.swarm import RealSwarm
 
 pytestmark = [pytest.mark.real, pytest.mark.shares_swarm]
 
-URL, PREVIEW = "https://shop.test/", "https://next.test/"
 OPTIONS = (
     "--route=shop.test:8000",
     "--route-cookie=task",
@@ -24,32 +22,6 @@ OPTIONS = (
     "--canary-header=X-Canary",
     "--canary-preview=next.test",
 )
-
-
-def started(swarm: RealSwarm, folder: Path, *options: str) -> Client:
-    create(swarm, "web", "--env=VERSION=1", *options)
-    swarm.settled("web", 1)
-    client = Client(swarm, folder / "ca.pem")
-    client.ca.write_text(swarmd(swarm, "route", "ca"))
-    client.awaits(200, URL)
-    return client
-
-
-def versions(client: Client, count: int, *options: str, node: int = 1) -> Counter[str]:
-    """Of the answers to many requests; fails if one has no task's answer."""
-    body = client.ask(f"{URL}[1-{count}]", *options, node=node)[1]
-    parts = body.split('{"name"')[1:]
-    assert len(parts) == count, body
-    return Counter(json.loads('{"name"' + one.rpartition("}")[0] + "}")["version"] for one in parts)
-
-
-def status(swarm: RealSwarm) -> dict[str, Any]:
-    (service,) = swarm.get(1, "/services")
-    return dict(service.get("UpdateStatus") or {})
-
-
-def update(swarm: RealSwarm, *options: str) -> None:
-    swarmd(swarm, "service", "update", "-d", *options, "web")
 
 
 def lot(number: int) -> tuple[str, str]:

@@ -12,13 +12,13 @@ from pathlib import Path
 import pytest
 
 from tests.real.routed import OUTSIDE, Client, asking, create, idle_connection, shop_site, swarmd
+from tests.real.routes.helpers.routes import SLOW_HASH
 from tests.real.swarm import RealSwarm
 
 pytestmark = pytest.mark.real
 
 #: The password is "open".
 USERS = "ann:$5$salt$MAzCb8agVQohO4.bXCH321t9vubIqkDr7Rk.2wkYqw1\n"
-SLOW_HASH = "$2y$10$abcdefghijklmnopqrstuum4E6BrSumwd/wCAXBzsJ..bueVfWsUu"
 
 
 @pytest.fixture(scope="module")

@@ -7,18 +7,12 @@ import sys
 import pytest
 
 from tests.real.registry import PASSWORD, USER, registry
-from tests.real.stacks.test_bad_up import run
+from tests.real.services.helpers.follow_image import push
+from tests.real.stacks.helpers.bad_up import run
 
 pytestmark = [pytest.mark.real, pytest.mark.shares_swarm]
 
 NAMES = ("good", "bad")
-
-
-def push(swarm, image, command):
-    container = swarm.docker(1, "create", "busybox", *command.split()).strip()
-    swarm.docker(1, "commit", container, image)
-    swarm.docker(1, "rm", container)
-    return swarm.docker(1, "push", image).partition("digest: ")[2].split()[0]
 
 
 def write_project(folder, address, schedule):

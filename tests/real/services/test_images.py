@@ -1,6 +1,5 @@
 """Images whose names stay and whose contents change, on real engines with a real registry."""
 
-import contextlib
 import io
 import json
 import os
@@ -8,7 +7,6 @@ import re
 import subprocess
 import sys
 import tarfile
-from collections.abc import Iterator
 from pathlib import Path
 
 import docker
@@ -16,6 +14,7 @@ import pytest
 
 from swarmd.images.prune import PERIOD_S
 from tests.real.registry import PASSWORD, USER, registry
+from tests.real.services.helpers.images import _containerd_store
 from tests.real.swarm import SLEEP, RealSwarm
 
 pytestmark = pytest.mark.real
@@ -83,24 +82,6 @@ def test_a_rollback_of_a_tag_that_was_built_again_runs_the_former_image(
     assert _versions(swarm, "s_app") == ["VERSION=1"]
     argv = ("service", "ps", "--format", "{{.CurrentState}}", "s_job")
     swarm.eventually("the job ran twice", lambda: swarm.docker(1, *argv).count("Complete") == 2)
-
-
-@contextlib.contextmanager
-def _containerd_store(swarm: RealSwarm, host: str) -> Iterator[None]:
-    settings = swarm.lab.host_folder(host) / "containerd-store.json"
-    settings.write_text('{"features": {"containerd-snapshotter": true}}')
-
-    def restart_engine(*command: str) -> None:
-        swarm.lab.stop_engine(host)
-        swarm.lab.run(host, command)
-        swarm.lab.start_engine(host)
-
-    restart_engine("install", "-D", str(settings), "/etc/docker/daemon.json")
-    try:
-        yield
-    finally:
-        swarm.empty()
-        restart_engine("rm", "/etc/docker/daemon.json")
 
 
 def test_with_the_containerd_image_store_a_rollback_needs_no_registry(

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.real.api.test_swarmd_command import swarmd
+from tests.real.api.helpers.swarmd_command import swarmd
 from tests.real.swarm import BRIEFLY, SLEEP, DockerError, RealSwarm
 from tools.lab.lab import EngineOptions, Lab
 

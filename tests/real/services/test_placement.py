@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.real.services.test_scaling import CREATE, swarmd
+from tests.real.services.helpers.scaling import CREATE, swarmd
 from tests.real.swarm import RealSwarm
 
 pytestmark = [pytest.mark.real, pytest.mark.shares_swarm]

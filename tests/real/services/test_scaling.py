@@ -1,23 +1,11 @@
 """Autoscaling, rebalancing and runs of jobs on three hosts."""
 
-import subprocess
-import sys
-
 import pytest
 
+from tests.real.services.helpers.scaling import CREATE, swarmd
 from tests.real.swarm import WEB, DockerError, RealSwarm
 
 pytestmark = [pytest.mark.real, pytest.mark.shares_swarm]
-
-CREATE = ("service", "create", "-d", "--no-resolve-image", "--stop-grace-period", "0s", "--name")
-
-
-def swarmd(swarm: RealSwarm, *argv: str) -> str:
-    """The output of a command to the second manager."""
-    command = [sys.executable, "-m", "swarmd", "-H", swarm.daemons[2].url, *argv]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=90, check=False)
-    assert done.returncode == 0, done.stderr
-    return done.stdout
 
 
 def target(swarm: RealSwarm, name: str) -> int:

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.real.api.test_swarmd_command import swarmd
+from tests.real.api.helpers.swarmd_command import swarmd
 from tests.real.registry import PASSWORD, USER, registry
 from tests.real.swarm import BRIEFLY, COMMAND_S, SLEEP, DockerError, RealSwarm
 from tools.lab.unix_http import call

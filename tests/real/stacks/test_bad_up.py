@@ -3,12 +3,12 @@
 import os
 import re
 import subprocess
-import sys
 from pathlib import Path
 
 import pytest
 
 from tests.real.registry import PASSWORD, USER, registry
+from tests.real.stacks.helpers.bad_up import run
 from tests.real.swarm import RealSwarm
 
 pytestmark = [pytest.mark.real, pytest.mark.shares_swarm]
@@ -48,21 +48,6 @@ services:
     image: 127.0.0.1:1/base
     build: {dockerfile_inline: "FROM busybox\\nENV A=1"}
 """
-
-
-def run(swarm: RealSwarm, folder: Path, line: str, status: int = 0, **variables: str) -> str:
-    variables |= {
-        "PATH": f"{Path(swarm.docker_command(1)[0]).parent}:{os.environ['PATH']}",
-        "DOCKER_HOST": f"unix://{swarm.lab.socket_path(swarm.host(1))}",
-        "COMPOSE_PROJECT_NAME": "safe",
-    }
-    command = [sys.executable, "-m", "swarmd", "--host", swarm.daemons[1].url, *line.split()]
-    done = subprocess.run(
-        command, cwd=folder, env=os.environ | variables, capture_output=True, text=True, check=False
-    )
-    print(f"$ swarmd {line}\n{done.stdout}{done.stderr}")  # noqa: T201 - for a failure
-    assert done.returncode == status
-    return done.stdout + done.stderr
 
 
 def test_a_site_outlives_bad_deployments_and_a_tag_that_moves(

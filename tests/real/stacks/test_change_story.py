@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.real.api.test_swarmd_command import ran
+from tests.real.api.helpers.swarmd_command import ran
 from tests.real.swarm import SLEEP, RealSwarm
 
 pytestmark = pytest.mark.real

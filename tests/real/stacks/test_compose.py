@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.real.api.test_swarmd_command import ran, swarmd
+from tests.real.api.helpers.swarmd_command import ran, swarmd
 from tests.real.swarm import RealSwarm
 
 pytestmark = pytest.mark.real

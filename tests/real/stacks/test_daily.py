@@ -17,7 +17,7 @@ from pathlib import Path
 import pytest
 
 from swarmd.client.http import Client
-from tests.real.api.test_tokens import People
+from tests.real.api.helpers.tokens import People
 from tests.real.shop_load import outside
 from tests.real.swarm import SLEEP, RealSwarm
 

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.real.swarm import RealSwarm
-from tests.unit.agent.test_folder_store import SQLITE, write
+from tests.unit.agent.helpers.folder_store import SQLITE, write
 
 pytestmark = [pytest.mark.real, pytest.mark.shares_swarm, pytest.mark.timeout(900)]
 

@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.real.api.test_swarmd_command import ran, swarmd
+from tests.real.api.helpers.swarmd_command import ran, swarmd
 from tests.real.swarm import RealSwarm
-from tests.unit.importing.test_files import FOLDER
+from tests.unit.importing.helpers.files import FOLDER
 
 pytestmark = [pytest.mark.real, pytest.mark.shares_swarm(managers=1)]
 

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.real.api.test_swarmd_command import EXAMPLES, ROOT, swarmd
+from tests.real.api.helpers.swarmd_command import EXAMPLES, ROOT, swarmd
 from tests.real.swarm import SLEEP, RealSwarm
 
 pytestmark = [pytest.mark.real, pytest.mark.shares_swarm(managers=1)]

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.real.api.test_swarmd_command import swarmd
+from tests.real.api.helpers.swarmd_command import swarmd
 from tests.real.swarm import RealSwarm
 
 pytestmark = [pytest.mark.real, pytest.mark.shares_swarm]

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.real.api.test_manager_failover import SWARMD
+from tests.real.api.helpers.manager_failover import SWARMD
 from tests.real.shop_load import outside
 from tests.real.swarm import RealSwarm
 

@@ -13,8 +13,8 @@ from pathlib import Path
 import pytest
 
 from swarmd.deploy.ship.push import fetch_layers
-from tests.real.services.test_images import _containerd_store
-from tests.real.stacks.test_up import buildx_config
+from tests.real.services.helpers.images import _containerd_store
+from tests.real.stacks.helpers.up import buildx_config
 from tests.real.swarm import RealSwarm
 from tools.lab.linux import CLONE_NEWNET, setns
 

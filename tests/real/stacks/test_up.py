@@ -7,12 +7,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.real.api.test_swarmd_command import ran, swarmd
+from tests.real.api.helpers.swarmd_command import ran, swarmd
+from tests.real.stacks.helpers.up import buildx_config as buildx_config
 from tests.real.swarm import RealSwarm
 
 pytestmark = [pytest.mark.real, pytest.mark.shares_swarm]
 
-BUILDX = Path(__file__).parents[3] / ".buildx/bin/docker-buildx"
 #: A one-shot setup and a worker on the application's volume, a database with a data directory and a
 #: loopback port, and a built proxy with mounted files.
 COMPOSE = """
@@ -61,17 +61,6 @@ FILES = {
     "www/index.html": "first",
     "www/sub/empty": "",
 }
-
-
-@pytest.fixture
-def buildx_config(tmp_path_factory: pytest.TempPathFactory) -> str:
-    """A DOCKER_CONFIG with the plugin buildx.  The other tests build without it."""
-    if not BUILDX.exists():
-        pytest.fail("no buildx: run `make .buildx/bin/docker-buildx`")
-    plugins = tmp_path_factory.mktemp("docker") / "cli-plugins"
-    plugins.mkdir()
-    (plugins / BUILDX.name).symlink_to(BUILDX)
-    return str(plugins.parent)
 
 
 def test_a_project_runs_unchanged_and_keeps_its_data(

@@ -30,7 +30,7 @@ from tests.sim.project.application import (
 )
 from tests.unit.advice.compose_blog import IMAGE_ID, SOURCES, Blog
 from tests.unit.advice.conftest import Site
-from tests.unit.agent.test_folder_store import write
+from tests.unit.agent.helpers.folder_store import write
 from tests.unit.cli.conftest import Ran
 from tests.unit.daemon.swarm import Swarm
 

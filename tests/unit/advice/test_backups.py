@@ -1,8 +1,6 @@
 """Backups belong to the data: they outlast changes of a project's volumes and names."""
 
 import json
-from pathlib import Path
-from typing import Any
 
 import pytest
 from msgspec.structs import replace
@@ -14,51 +12,13 @@ from swarmd.model.storage.operation import Action
 from swarmd.model.storage.volumes import SHARED_HOME
 from swarmd.model.user import Rights, UserRole
 from swarmd.sim.fakes.engine_state import volume_path
-from swarmd.sim.workloads.client import Client as SimClient
-from swarmd.sim.workloads.data import set_up_backups
-from swarmd.sim.world import Machine
 from swarmd.volumes.orders import _list_former_repositories
 from tests.unit.advice.conftest import ROW, Site
-from tests.unit.advice.test_daily import run
+from tests.unit.advice.helpers.backups import UP, mount, read, rename, write
+from tests.unit.advice.helpers.backups import _deploy as _deploy
+from tests.unit.advice.helpers.daily import run
 
 pytestmark = pytest.mark.slow
-
-UP = "swarmd up -d --pull never --remove-orphans"
-
-
-@pytest.fixture(autouse=True)
-def _deploy(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The service `db` has its row in the volume `data` on h2, and may run on h3 too."""
-    monkeypatch.chdir(site.folder)
-    monkeypatch.setenv("DOCKER_CONFIG", str(site.folder))
-    first, second, third = site.world.machines
-    site.join(second, first, "worker")
-    site.swarm.loop.run_until_complete(set_up_backups(SimClient(site.world), first))
-    write(db=mount("data"))
-    run(site, UP)
-    site.join(third, first, "worker")
-    second.engine.directories[volume_path("blog_data")] += (ROW,)
-
-
-def mount(*volumes: str, **labels: str) -> dict[str, Any]:
-    deploy = {
-        "placement": {"constraints": ["node.role==worker"]},
-        "labels": {f"swarmd.{key.replace('_', '-')}": text for key, text in labels.items()},
-    }
-    return {"volumes": [f"{name}:/{name}" for name in volumes], "deploy": deploy}
-
-
-def write(**services: dict[str, Any]) -> None:
-    project = {
-        "name": "blog",
-        "services": {name: {"image": "busybox", **keys} for name, keys in services.items()},
-        "volumes": {"data": {}, "files": {}},
-    }
-    Path("compose.yaml").write_text(json.dumps(project))
-
-
-def read(host: Machine, volume: str = "blog_data") -> tuple[str, ...]:
-    return host.engine.directories[volume_path(volume)]
 
 
 def test_a_volume_that_was_added_later_is_named_and_never_an_old_copy(site: Site) -> None:
@@ -128,12 +88,6 @@ def test_a_sharer_shows_a_token_no_backups_of_another_stack(site: Site) -> None:
 def list_backups(site: Site, name: str) -> list[str]:
     ran = site.user.ok(site.swarm.first, f"swarmd volume backups {name} --format {{{{.ID}}}}")
     return ran.split()
-
-
-def rename(site: Site, old: str, command: str = UP, **services: dict[str, Any]) -> str:
-    run(site, f"swarmd -p blog stop {old}")
-    write(**services)
-    return run(site, command)
 
 
 @pytest.mark.parametrize("labels", [{}, {"backup_command": "dump", "restore_command": "load"}])

@@ -7,16 +7,15 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from swarmd.client.http import Client
 from swarmd.compose.reading.envfile import format_variables
 from swarmd.console import chores
-from swarmd.console.applications import identify_files
 from swarmd.errors import SwarmError
 from swarmd.sim.workloads.client import Client as SimClient
 from swarmd.sim.workloads.data import set_up_backups
 from swarmd.stacks.content import revisions
 from tests.unit.advice.conftest import Site
-from tests.unit.advice.test_daily import run
+from tests.unit.advice.helpers.chores import connect, do, judge, plan
+from tests.unit.advice.helpers.daily import run
 
 pytestmark = pytest.mark.slow
 
@@ -62,23 +61,6 @@ def _deploy(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.setenv(name, str(text))
     run(site, UP)
     site.user.wait(20)
-
-
-def connect() -> Client:
-    return Client("unix:///simulated")
-
-
-def plan(action: str, **fields: object) -> dict:
-    base = identify_files(chores._fetch_project(connect(), "blog"))
-    return chores.run(connect(), {"stack": "blog", "action": action, "base": base, **fields})
-
-
-def do(site: Site, action: str, **fields: object) -> dict:
-    site.user.turn_to(site.swarm.first)
-    shown = plan(action, **fields)
-    plan(action, **fields, version=shown["version"])
-    site.user.wait(30)
-    return shown
 
 
 def change(old: str, new: str) -> dict:
@@ -176,13 +158,6 @@ def test_stop_start_and_removal_keep_the_data(site: Site) -> None:
     assert "blog_key" in do(site, "remove")["risks"][0]
     assert site.find_hosts() == connect().list("/secrets") == []
     assert {"blog_data", "blog_dir.site"} <= site.swarm.first.engine.volumes.keys()
-
-
-def judge() -> tuple[str, str]:
-    listed = connect().get("/swarmd/operations", {"protection": "1"})["Protections"]
-    return next(
-        (found["Level"], found["Reason"]) for found in listed if found["Service"] == "blog_db"
-    )
 
 
 def test_protection_follows_the_copies_and_not_the_labels(site: Site) -> None:

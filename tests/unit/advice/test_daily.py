@@ -13,7 +13,6 @@ from swarmd.errors import UnavailableError
 from swarmd.model.deployment.rollout import PULL_POLICY
 from swarmd.model.names import short_image
 from swarmd.model.settings import home_label
-from swarmd.model.task import Task
 from swarmd.sim.fakes.engine_state import volume_path
 from swarmd.sim.workloads.client import Client
 from swarmd.sim.workloads.data import set_up_backups
@@ -21,45 +20,15 @@ from swarmd.store.entry import PutTask
 from swarmd.store.losses import find_last_backup
 from tests.advice import find_commands
 from tests.unit.advice.conftest import Site
-from tests.unit.advice.test_projects import UP, write_project
+from tests.unit.advice.helpers.daily import DB, finish, list_running_images, list_tasks, run
+from tests.unit.advice.helpers.daily import _deploy as _deploy
+from tests.unit.advice.helpers.projects import UP, write_project
 from tests.unit.api.access.parts import caller
 
 pytestmark = pytest.mark.slow
 
-DB = {"volumes": ["data:/d"]}
 RUN = "swarmd run -d --pull never --name once db"
 BROKEN = {"image": "broken:1", "restart": "no"}
-
-
-@pytest.fixture(autouse=True)
-def _deploy(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.chdir(site.folder)
-    monkeypatch.setenv("DOCKER_CONFIG", str(site.folder))
-    site.swarm.first.engine.missed_events = 0
-    write_project(db=DB)
-    run(site, UP)
-
-
-def run(site: Site, command: str, code: int = 0) -> str:
-    ran = site.user.run(site.swarm.first, command)
-    assert ran.code == code, ran
-    return ran.out + ran.err
-
-
-def list_tasks(site: Site, name: str) -> list[Task]:
-    view = site.swarm.first.daemon.view()
-    return list(view.tasks_of(view.service_named(f"blog_{name}").id).values())
-
-
-def list_running_images(site: Site, name: str) -> list[str]:
-    view = site.swarm.first.daemon.view()
-    return [view.spec_of(task).image for task in list_tasks(site, name) if task.is_running]
-
-
-def finish(site: Site, name: str, code: int = 0) -> None:
-    (task,) = (task for task in list_tasks(site, name) if task.is_running)
-    site.swarm.first.engine.exited(task.status.container.container_id, code)
-    site.user.wait(10)
 
 
 def test_a_backup_neither_interrupts_nor_repeats_nor_starts_a_command(site: Site) -> None:

@@ -7,9 +7,9 @@ import pytest
 from swarmd.model.node import Availability
 from tests.advice import Terminal
 from tests.unit.advice.conftest import ROW, Site
-from tests.unit.advice.test_backups import UP, _deploy, mount, read, write  # noqa: F401
-from tests.unit.advice.test_daily import run
-from tests.unit.advice.test_old_copies import list_hosts
+from tests.unit.advice.helpers.backups import UP, _deploy, mount, read, write  # noqa: F401
+from tests.unit.advice.helpers.daily import run
+from tests.unit.advice.helpers.old_copies import list_hosts
 
 pytestmark = pytest.mark.slow
 

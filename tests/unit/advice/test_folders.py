@@ -20,8 +20,8 @@ from swarmd.sim.fakes.trees import open_tree
 from swarmd.sim.workloads import client, data
 from swarmd.sim.world import Machine
 from tests.unit.advice.conftest import DATA, ROW, Site
-from tests.unit.advice.test_projects import UP, write_project
-from tests.unit.agent.test_folder_store import write
+from tests.unit.advice.helpers.projects import UP, write_project
+from tests.unit.agent.helpers.folder_store import write
 from tests.unit.api.access.parts import caller
 
 pytestmark = pytest.mark.slow

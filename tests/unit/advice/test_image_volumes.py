@@ -16,7 +16,7 @@ from swarmd.sim.workloads.client import Client as SimClient
 from swarmd.sim.workloads.data import set_up_backups
 from swarmd.sim.world import Machine
 from tests.unit.advice.conftest import Site
-from tests.unit.advice.test_daily import list_tasks, run
+from tests.unit.advice.helpers.daily import list_tasks, run
 
 pytestmark = pytest.mark.slow
 

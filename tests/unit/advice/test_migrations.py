@@ -8,17 +8,17 @@ from swarmd.deploy import _migrations
 from swarmd.model.settings import BACKUP
 from tests.advice import find_commands
 from tests.unit.advice.conftest import Site
-from tests.unit.advice.test_backups import UP
-from tests.unit.advice.test_daily import (
+from tests.unit.advice.helpers.backups import UP
+from tests.unit.advice.helpers.daily import (
     DB,
-    _deploy,  # noqa: F401
     finish,
     list_running_images,
     list_tasks,
     run,
-    write_project,
 )
-from tests.unit.advice.test_sources import UPDATE, edit, read_spec
+from tests.unit.advice.helpers.daily import _deploy as _deploy
+from tests.unit.advice.helpers.projects import write_project
+from tests.unit.advice.helpers.sources import UPDATE, edit, read_spec
 
 pytestmark = pytest.mark.slow
 

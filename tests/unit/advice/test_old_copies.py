@@ -6,34 +6,21 @@ import pytest
 
 from swarmd.deploy.pulls import Puller
 from swarmd.model.storage.volumes import OLD_COPY, REPLICA_SUFFIX, SHARED_HOME
-from swarmd.sim.fakes.engine_state import volume_path
 from tests.advice import find_commands
 from tests.unit.advice.conftest import ROW, Site
-from tests.unit.advice.test_backups import UP, _deploy, mount, read, rename, write  # noqa: F401
-from tests.unit.advice.test_daily import run
+from tests.unit.advice.helpers.backups import UP, _deploy, mount, read, rename, write  # noqa: F401
+from tests.unit.advice.helpers.daily import run
+from tests.unit.advice.helpers.old_copies import (
+    CREATE,
+    NEW_ROW,
+    ROLLBACK,
+    list_hosts,
+    move_and_write,
+)
 
 pytestmark = pytest.mark.slow
 
-NEW_ROW = "a row from after the move"
-ROLLBACK = "swarmd stack rollback --no-resolve-image blog"
 FOLDER = "--mount type=bind,source=/srv/uploads,target=/uploads"
-CREATE = (
-    "swarmd service create -d --no-resolve-image --constraint node.role==worker "
-    "--mount source=blog_data,target=/data"
-)
-
-
-def move_and_write(site: Site, service: str) -> None:
-    run(site, f"swarmd volume move {service} h3")
-    site.world.machines[2].engine.directories[volume_path("blog_data")] += (NEW_ROW,)
-
-
-def list_hosts(site: Site) -> list[str]:
-    """The hosts on which a container runs with the volume."""
-    site.user.wait(15)
-    view = site.swarm.first.daemon.view()
-    tasks = (task for service in view.services() for task in view.tasks_of(service).values())
-    return sorted({view.node(task.node_id).hostname for task in tasks if task.is_running})
 
 
 def return_to_former_name(site: Site, flags: str = FOLDER) -> str:

@@ -1,8 +1,6 @@
 """The ways out that `swarmd up` and `swarmd down` name keep a project's data."""
 
-import json
 import re
-from pathlib import Path
 
 import pytest
 
@@ -12,19 +10,9 @@ from swarmd.sim.workloads.client import Client
 from swarmd.sim.workloads.data import set_up_backups
 from tests.advice import find_commands
 from tests.unit.advice.conftest import DATA, ROW, Site
+from tests.unit.advice.helpers.projects import UP, write_project
 
 pytestmark = pytest.mark.slow
-
-UP = "swarmd up --pull never"
-
-
-def write_project(**services: dict[str, object]) -> None:
-    project = {
-        "name": "blog",
-        "services": {name: {"image": "busybox", **keys} for name, keys in services.items()},
-        "volumes": {name: {"name": name} for name in ("data", "files")},
-    }
-    Path("compose.yaml").write_text(json.dumps(project))
 
 
 def pin(volume: str, host: str, **deploy: object) -> dict[str, object]:

@@ -28,7 +28,7 @@ from swarmd.sim.world import Machine
 from swarmd.volumes import schedule
 from swarmd.wire.packed import pack
 from tests.unit.advice.conftest import Site
-from tests.unit.agent.test_folder_store import SQLITE, write
+from tests.unit.agent.helpers.folder_store import SQLITE, write
 
 pytestmark = pytest.mark.slow
 

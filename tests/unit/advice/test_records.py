@@ -5,10 +5,17 @@ import pytest
 from swarmd.model.names import NAMESPACE_LABEL
 from tests.advice import find_commands
 from tests.unit.advice.conftest import ROW, Site
-from tests.unit.advice.test_backups import UP, _deploy, mount, read, rename, write  # noqa: F401
-from tests.unit.advice.test_daily import run
-from tests.unit.advice.test_old_copies import CREATE, list_hosts, move_and_write
-from tests.unit.advice.test_stamps import PATH, POSTGRES, choose, forget_homes, prune, read_status
+from tests.unit.advice.helpers.backups import UP, _deploy, mount, read, rename, write  # noqa: F401
+from tests.unit.advice.helpers.daily import run
+from tests.unit.advice.helpers.old_copies import CREATE, list_hosts, move_and_write
+from tests.unit.advice.helpers.stamps import (
+    PATH,
+    POSTGRES,
+    choose,
+    forget_homes,
+    prune,
+    read_status,
+)
 from tests.unit.volumes.story import Story
 
 pytestmark = pytest.mark.slow

@@ -1,7 +1,6 @@
 """Whoever deploys a project gets the same specs and warnings, or a refusal before anything changes."""
 
 import asyncio
-import json
 import os
 import re
 import shutil
@@ -21,18 +20,16 @@ from swarmd.deploy.project import Asked
 from swarmd.errors import InvalidArgumentError, PreconditionError, ProgramError, SwarmError
 from swarmd.model.deployment.branch import BranchSpec
 from swarmd.model.settings import BACKUP
-from swarmd.model.spec import ServiceSpec
 from swarmd.ports.follower import FollowerJob, FollowerResult
 from tests.advice import find_commands
 from tests.unit.advice.conftest import ROW, Site
-from tests.unit.advice.test_backups import UP, _deploy, mount, read, write  # noqa: F401
-from tests.unit.advice.test_daily import run
-from tests.unit.advice.test_stamps import read_status
+from tests.unit.advice.helpers.backups import UP, _deploy, mount, read, write  # noqa: F401
+from tests.unit.advice.helpers.daily import run
+from tests.unit.advice.helpers.sources import HOST, UPDATE, URL, edit, read_spec
+from tests.unit.advice.helpers.stamps import read_status
 
 pytestmark = pytest.mark.slow
 
-URL, HOST = "https://git.test/blog", "unix:///simulated"
-UPDATE = "swarmd service update -d --no-resolve-image"
 STACK_DEPLOY = "swarmd stack deploy -d --resolve-image never -c compose.yaml blog"
 ROUTED = {"route": "blog.test:80"}
 
@@ -41,17 +38,6 @@ ROUTED = {"route": "blog.test:80"}
 def _turn_to_the_manager(site: Site, _deploy: None) -> None:  # noqa: F811
     """A client that is no command talks to the host of the last one."""
     run(site, "swarmd node ls")
-
-
-def read_spec(site: Site, name: str = "blog_db") -> ServiceSpec:
-    view = site.swarm.first.daemon.view()
-    return view.spec(view.service_named(name))
-
-
-def edit(change: Callable[[dict], object]) -> None:
-    project = json.loads(Path("compose.yaml").read_text())
-    change(project)
-    Path("compose.yaml").write_text(json.dumps(project))
 
 
 class Branch:

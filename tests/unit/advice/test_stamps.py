@@ -18,31 +18,25 @@ from swarmd.store import store
 from swarmd.store.entry import PutVolume
 from tests.advice import find_commands
 from tests.unit.advice.conftest import ROW, Site
-from tests.unit.advice.test_backups import UP, _deploy, mount, read, rename, write  # noqa: F401
-from tests.unit.advice.test_daily import run
-from tests.unit.advice.test_old_copies import CREATE, NEW_ROW, ROLLBACK, list_hosts, move_and_write
+from tests.unit.advice.helpers.backups import UP, _deploy, mount, read, rename, write  # noqa: F401
+from tests.unit.advice.helpers.daily import run
+from tests.unit.advice.helpers.old_copies import (
+    CREATE,
+    NEW_ROW,
+    ROLLBACK,
+    list_hosts,
+    move_and_write,
+)
+from tests.unit.advice.helpers.stamps import (
+    PATH,
+    POSTGRES,
+    choose,
+    forget_homes,
+    prune,
+    read_status,
+)
 
 pytestmark = pytest.mark.slow
-
-PATH = volume_path("blog_data")
-POSTGRES = {**mount(), "image": "postgres:16", "volumes": ["data:/var/lib/postgresql/data"]}
-
-
-def prune(host: Machine) -> None:
-    """As `docker system prune --volumes` before engine 23, which takes the holders first."""
-    engine = host.engine
-    for container in [c for c in engine.containers.values() if c.status != "running"]:
-        engine.lose(container.id)
-    del engine.volumes["blog_data"], engine.directories[PATH]
-
-
-def read_status(site: Site) -> str:
-    return site.user.run(site.swarm.first, "swarmd status").out
-
-
-def choose(site: Site, status: str) -> None:
-    """Follow the first advice on labels."""
-    run(site, next(command for command in find_commands(status) if "--label" in command))
 
 
 def read_role(host: Machine) -> CopyRole:
@@ -218,14 +212,6 @@ def test_a_name_that_lost_its_home_finds_the_data_that_another_has_restored(site
     assert list_hosts(site) == ["h3"]
     assert ROW in read(site.swarm.third)
     assert not site.swarm.first.daemon.view().losses()
-
-
-def forget_homes(site: Site) -> None:
-    """Only the stamps are left to tell where the data is."""
-    for host in site.world.machines[1:]:
-        site.stop(host)
-        for name in [name for name in host.host.disk.files if "homes" in name]:
-            del host.host.disk.files[name]
 
 
 def test_the_stamps_tell_a_restored_swarm_where_the_data_went(site: Site) -> None:

@@ -17,7 +17,7 @@ from swarmd.wire.backup import State
 from swarmd.wire.packed import unpack
 from tests.advice import find_commands
 from tests.unit.advice.conftest import Site
-from tests.unit.health.doctor.test_findings import node as examined_node
+from tests.unit.health.doctor.helpers.findings import node as examined_node
 
 pytestmark = pytest.mark.slow
 

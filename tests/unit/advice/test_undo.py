@@ -19,8 +19,8 @@ from swarmd.store.saves import find_data
 from swarmd.volumes.lookups import homes_of
 from tests.advice import find_commands, terminal
 from tests.unit.advice.conftest import Site
-from tests.unit.advice.test_projects import UP, write_project
-from tests.unit.advice.test_sources import edit
+from tests.unit.advice.helpers.projects import UP, write_project
+from tests.unit.advice.helpers.sources import edit
 from tests.unit.daemon.swarm import Swarm
 
 pytestmark = pytest.mark.slow

@@ -21,7 +21,7 @@ from swarmd.sim.workloads.payloads import data_of
 from tests.advice import terminal
 from tests.sim.commands import ways
 from tests.unit.advice.conftest import ROW, Site
-from tests.unit.advice.test_daily import run
+from tests.unit.advice.helpers.daily import run
 from tests.unit.daemon.swarm import Swarm
 
 pytestmark = pytest.mark.data

@@ -8,7 +8,6 @@ import os
 import platform
 import shutil
 import tarfile
-from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
@@ -23,21 +22,7 @@ from swarmd.errors import InvalidArgumentError, PreconditionError
 from swarmd.linux.storage.trees import _HostTree, run_with_trees
 from swarmd.model.storage.merge import FolderVersion
 from swarmd.ports.trees import EntryKind
-
-#: None deletes a path, and `->TARGET` is a link.
-Files = Mapping[str, str | None]
-SQLITE = "SQLite format 3\0"
-
-
-def write(top: Path, files: Files) -> None:
-    for name, text in files.items():
-        path = top / name
-        if path.is_dir() and not path.is_symlink():
-            shutil.rmtree(path)
-        path.unlink(missing_ok=True)
-        if text is not None:
-            path.parent.mkdir(parents=True, exist_ok=True)
-            path.symlink_to(text[2:]) if text.startswith("->") else path.write_text(text)
+from tests.unit.agent.helpers.folder_store import SQLITE, Files, write
 
 
 def read(top: Path) -> dict[str, str]:

@@ -1,20 +1,18 @@
 """The worker's core, case by case: cuts after any action, the disk before the deed, what is reported."""
 
-from collections import Counter
-
 import msgspec
 import pytest
 
 from swarmd.agent.actions import Action, Create, Inspect, Pull, Pulled, Remove, Start
-from swarmd.agent.assigned import Taken
 from swarmd.agent.orders import Order
 from swarmd.agent.records import Saved
 from swarmd.agent.worker import Worker
 from swarmd.model.ids import TaskID, Version
 from swarmd.model.service import StoredSpec
 from swarmd.model.spec import SECOND
-from swarmd.model.task import Task, TaskState, TaskStatus
+from swarmd.model.task import TaskState, TaskStatus
 from tests.unit.agent.fake_engine import Machine
+from tests.unit.agent.helpers.worker import settle, worker_with
 from tests.unit.agent.obedient import on
 from tests.unit.agent.scene import (
     IMAGE,
@@ -69,24 +67,6 @@ def test_no_task_starts_twice_after_a_crash_at_any_action(
             break
         steps += 1
     assert steps > 15
-
-
-def worker_with(*tasks: Task, auth: str = "") -> Worker:
-    worker = Worker(RULES, patience=SECOND)
-    worker.engine_found()
-    assert worker.assign(complete(*tasks, auth=auth), T0) is Taken.APPLIED
-    return worker
-
-
-def settle(worker: Worker, machine: Machine) -> Counter[str]:
-    """Carry out everything that follows now; counts the actions."""
-    counts: Counter[str] = Counter()
-    for _ in range(30):
-        worker.saved(worker.snapshot()[0])
-        for order in worker.tick(T0).orders:
-            counts[type(order.action).__name__] += 1
-            worker.finished(order.key, on(machine, order.action), T0)
-    return counts
 
 
 def until(worker: Worker, machine: Machine, kind: type[Action]) -> Action:

@@ -1,33 +1,20 @@
 """What a template becomes, and which ones are refused."""
 
-import json
-
 import pytest
 
-from swarmd.apps.catalogue import Entry
 from swarmd.apps.export import export_for_swarm, export_plain
 from swarmd.apps.install import Choices, new_app
 from swarmd.apps.record import Record
 from swarmd.apps.secrets import mark, to_go_template
 from swarmd.deploy.project import Asked, find
 from swarmd.errors import InvalidArgumentError
+from tests.unit.apps.helpers.convert import USES_VALUE, get_web, make_app
 
 VARIABLE = '[variables]\nvalue = "%s"\n[config.env]\nVALUE = "${value}"\n'
-USES_VALUE = {"environment": {"VALUE": "$VALUE"}}
-
-
-def make_app(toml="", service=USES_VALUE, top=None, domain="a.test", **settings):
-    text = json.dumps({"services": {"web": {"image": "app", **service}}, **(top or {})}, indent=1)
-    entry = Entry(name="wiki", source="/", template_text=toml, compose_text=text)
-    return new_app(entry, "wiki", Choices(domain=domain, settings=settings))
 
 
 def export(app, folder, write=export_for_swarm):
     write(app.project, "wiki", app.passwords, folder)
-
-
-def get_web(app):
-    return app.project.model["services"]["web"]
 
 
 @pytest.mark.parametrize(

@@ -3,7 +3,7 @@
 import pytest
 
 from swarmd.errors import InvalidArgumentError
-from tests.unit.apps.test_convert import get_web, make_app
+from tests.unit.apps.helpers.convert import get_web, make_app
 
 ROUTE = '[[config.domains]]\nserviceName = "web"\nport = 80\n'
 HASH = "$argon2id$v=19$m=65536,t=3,p=4$c2FsdHNhbHQ$aGFzaGhhc2g"

@@ -25,6 +25,7 @@ from swarmd.model.spec import (
 from swarmd.model.usage import Current, Load
 from swarmd.model.validation.validate import check_service, normalised
 from swarmd.store.entry import PutCluster
+from tests.unit.autoscale.helpers.scaler import RECORDED
 from tests.unit.dispatcher.cluster import GIB, Cluster, spec
 
 STEP_S = 5
@@ -206,21 +207,6 @@ def check_stability(loads):
             assert min(counts[step : step + 60 // STEP_S]) == after
     settled = cluster.load(loads[-1], 70)
     assert {cluster.load(loads[-1]) for _ in range(30)} == {settled}
-
-
-#: User CPU time in percent of a core, each second, of a machine that ran builds and tests.
-RECORDED = """
-182 176 167 164 182 147 130 136 137 165 147 151 167 164 172 169 168 171 174 175 165 171 160 170
-156 169 168 169 170 167 177 173 170 158 135 169 186 171 176 174 171 143 153 167 171 174 157 141
-131 153 138 145 143 146 162 162 170 168 164 168 170 167 147 136 156 167 154 127 138 162 151 152
-160 165 151 165 163 163 168 166 155 160 161 159 170 170 181 161 180 155 171 187 195 195 197 182
-192 195 194 157 168 174 188 173 194 161 189 178 185 180 184 191 193 188 177 124 147 158 163 177
-174 172 159 168 159 146 152 143 153 156 156 169 162 163 151 154 165 179 186 166 179 189 181 169
-165 153 146 164 176 179 174 174 174 177 175 180 177 182 195 192 183 158 168 184 189 188 189 185
-183 192 180 178 167 143 136 162 167 169 156 149 152 150 151 138 130 122 138 137 155 127 124 135
-158 149 136 131 136 133 130 136 138 143 139 138 141 140 147 163 144 150 146 148 142 147 136 148
-146 155 153 135 136 146 134 144 140 143 144 126 134 144 162 128 126 130 143 138 142 143 132 116
-"""
 
 
 def test_recorded_load_causes_no_oscillation():

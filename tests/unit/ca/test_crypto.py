@@ -10,28 +10,11 @@ from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from swarmd.ca.crypto import X509Crypto
 from swarmd.errors import InvalidArgumentError, WireError
 from swarmd.net.contexts import client_context, server_context
-from swarmd.ports import CertificateFacts, Credentials
+from swarmd.ports import Credentials
 from tests.fuzz.certificates import with_byte
-
-SECOND = 1_000_000_000
-NOW = 1_764_000_000 * SECOND
-DAY = 86_400 * SECOND
-CRYPTO = X509Crypto()
-ROOT = CRYPTO.new_root("cluster", NOW)
-
-
-def facts(role: str, *, start: int = NOW, end: int = NOW + 90 * DAY) -> CertificateFacts:
-    return CertificateFacts(
-        node_id="node1",
-        organizational_unit=f"swarm-{role}",
-        cluster_id="cluster",
-        serial="",
-        not_before=start,
-        not_after=end,
-    )
+from tests.unit.ca.helpers.crypto import CRYPTO, DAY, NOW, ROOT, SECOND, facts
 
 
 def issued(role: str) -> x509.Certificate:

@@ -6,7 +6,6 @@ import errno
 import json
 import logging
 import os
-import tarfile
 from pathlib import Path
 from typing import Any
 
@@ -27,9 +26,10 @@ from swarmd.model.task import TaskState, TaskStatus
 from swarmd.store.entry import PatchTask, PutNode, PutReceiver
 from tests.unit.api.fake_cluster import Api, FakeCluster, service, worker
 from tests.unit.cli.canned import Answer
-from tests.unit.cli.commands.test_node_logs import entry
+from tests.unit.cli.commands.helpers.node_logs import entry
 from tests.unit.cli.conftest import Cli
-from tests.unit.health.doctor.test_log_files import write
+from tests.unit.cli.helpers.bundle import unpacked
+from tests.unit.health.doctor.helpers.log_files import write
 
 OLD_COPY = {"State": "old copy", "SizeBytes": 7, "OldSince": "2026-01-02T03:04:05Z"}
 MARK = "sesame"
@@ -80,15 +80,6 @@ INFO = {
 }
 QUIET = {"Nodes": ["host1"], "Findings": []}
 LOG = {"Hostname": "host1", "Versions": {}, "Settings": {}, "Entries": [entry(1)]}
-
-
-def unpacked(file: Path) -> dict[str, str]:
-    """The texts in an archive, by their names below its one folder."""
-    with tarfile.open(file) as archive:
-        return {
-            one.name.removeprefix("swarmd-report/"): archive.extractfile(one).read().decode()
-            for one in archive
-        }
 
 
 async def marked_swarm() -> dict[str, Any]:

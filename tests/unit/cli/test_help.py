@@ -9,7 +9,7 @@ from fnmatch import fnmatch
 import click
 import pytest
 
-from swarmd.cli.command import Command, LazyGroup
+from swarmd.cli.command import Command
 from swarmd.cli.flags.settings import setting_labels
 from swarmd.cli.help.examples import EXAMPLES
 from swarmd.cli.help.headings import COMMAND_HEADINGS, OPTION_HEADINGS
@@ -17,6 +17,7 @@ from swarmd.cli.help.page import DURATION_NOTE, group_commands, group_options, l
 from swarmd.cli.main import root
 from swarmd.model.settings import check_settings
 from tests.guide import GUIDE
+from tests.unit.cli.helpers.help import list_subcommands, walk
 
 MAX_ENTRIES_WITHOUT_HEADING = 16
 #: These can lose data or the quorum.
@@ -24,16 +25,6 @@ WITHOUT_EXAMPLE = {
     "down", "restore", "swarm leave", "node drain", "node reboot", "node rm", "volume restore",
     "volume rm",
 }  # fmt: skip
-
-
-def walk(ctx):
-    yield ctx.command_path.partition(" ")[2], ctx
-    for name in list_subcommands(ctx):
-        yield from walk(click.Context(ctx.command.get_command(ctx, name), ctx, name))
-
-
-def list_subcommands(ctx):
-    return ctx.command.summaries() if isinstance(ctx.command, LazyGroup) else {}
 
 
 def list_flags(ctx):

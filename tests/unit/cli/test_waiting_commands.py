@@ -17,7 +17,7 @@ from swarmd.sim.world import Machine
 from tests.advice import terminal
 from tests.unit.advice.compose_blog import Blog
 from tests.unit.advice.conftest import Site
-from tests.unit.advice.test_projects import write_project
+from tests.unit.advice.helpers.projects import write_project
 from tests.unit.cli.conftest import Ran
 from tests.unit.daemon.swarm import Swarm
 

@@ -16,7 +16,7 @@ from swarmd.compose.reading.document import Place, parse
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.settings import SETTINGS
 from tests.unit.compose.files import service
-from tests.unit.compose.test_any_file import FULL
+from tests.unit.compose.helpers.any_file import FULL
 
 ROOT = Path(__file__).parents[3]
 FILES = [

@@ -10,7 +10,7 @@ from swarmd.compose.project.data import groups, tied
 from swarmd.compose.project.image_volumes import add_mounts, plan_names
 from swarmd.model.deployment.project import COMPOSE
 from swarmd.model.storage.volumes import clean_paths
-from tests.unit.compose.test_project_data import planned, swarm
+from tests.unit.compose.helpers.project_data import planned, swarm
 
 DECLARED = {"s_a": ["/srv/data"]}
 START_FIRST = "deploy: {update_config: {order: start-first}}"

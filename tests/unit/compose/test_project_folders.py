@@ -9,7 +9,7 @@ from swarmd.compose import ComposeError
 from swarmd.deploy.planner.data import DataPlan
 from swarmd.deploy.project import Project
 from swarmd.model.storage.folders import HEAD_BYTES, is_database_file
-from tests.unit.compose.test_project_data import container, fill, planned, specs_of, swarm
+from tests.unit.compose.helpers.project_data import container, fill, planned, specs_of, swarm
 
 FILES = {
     **dict.fromkeys(["conf/a", "app.ini", "pw.key", "src/main.js"], b"text"),

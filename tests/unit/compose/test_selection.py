@@ -10,7 +10,7 @@ from swarmd.deploy.project import Project
 from swarmd.errors import InvalidArgumentError, PreconditionError
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.storage.volumes import SHARED_HOME
-from tests.unit.compose.test_project_data import planned, specs_of, swarm
+from tests.unit.compose.helpers.project_data import planned, specs_of, swarm
 
 SERVICES = {
     "web": "depends_on: {app: {}, cache: {required: false}}",

@@ -1,5 +1,4 @@
 import asyncio
-import functools
 import itertools
 from types import SimpleNamespace
 
@@ -8,7 +7,7 @@ import msgspec
 import pytest
 
 from swarmd.api import respond
-from swarmd.console import passwords, server
+from swarmd.console import server
 from swarmd.console.feed import Feed
 from swarmd.console.server import Console
 from swarmd.console.sessions import LINK_S, SESSION_S
@@ -18,20 +17,8 @@ from swarmd.lib.attempts import ATTEMPTS_S, MAX_ATTEMPTS, Attempts
 from swarmd.store.entry import PutCluster
 from swarmd.wire.swarm import Standing
 from tests.unit.api.fake_cluster import service
+from tests.unit.console.helpers.access import PASSWORD, account, logged_in
 from tests.unit.console.parts import Daemon, Page
-
-PASSWORD = "correct horse battery"
-hashed = functools.cache(passwords.hashed)
-
-
-def account(role: str = "read") -> dict[str, str]:
-    return {"Name": "bob", "Role": role, "PasswordHash": hashed(PASSWORD, bytes(16))}
-
-
-async def logged_in(daemon: Daemon, shared: SimpleNamespace, role: str) -> Page:
-    await daemon.api.ask("user_create", body=account(role))
-    await shared.page.log_in(name="bob", password=PASSWORD)
-    return shared.page
 
 
 async def test_no_route_reaches_the_daemon_without_a_session(

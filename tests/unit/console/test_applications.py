@@ -8,8 +8,8 @@ from swarmd.compose.reading.envfile import format_variables, parse_as_compose
 from swarmd.console.applications import _link_repository
 from swarmd.model.names import NAMESPACE_LABEL
 from tests.unit.api.fake_cluster import service
+from tests.unit.console.helpers.access import PASSWORD, account, logged_in
 from tests.unit.console.parts import Daemon
-from tests.unit.console.test_access import PASSWORD, account, logged_in
 
 
 @pytest.mark.slow

@@ -1,35 +1,15 @@
 """Installing an app through the console's server."""
 
-import json
-
 import pytest
 
 from swarmd.defaults import AS_HEADER
 from tests.unit.console.conftest import _console
-from tests.unit.console.test_access import PASSWORD, account
+from tests.unit.console.helpers.access import PASSWORD, account
+from tests.unit.console.helpers.apps import write_template
 
 pytestmark = pytest.mark.slow
 
-MARKUP = "<img src=x>"
-TOML = f"""
-[variables]
-admin = "${{password}}"
-db = "${{password}}"
-title = "{MARKUP}"
-[config]
-env = ["ADMIN=${{admin}}", "DB=${{db}}", "TITLE=${{title}}", "SINCE=${{timestamp}}"]
-mounts = [{{filePath = "a.ini", content = "${{timestamp}}"}}]
-"""
 FORM = {"template": "wiki", "stack": "wiki", "domain": "a.test", "settings": {"admin": "by-bob"}}
-
-
-def write_template(catalogue, domains='{serviceName = "web", port = 80}', **keys):
-    folder = catalogue / "wiki"
-    folder.mkdir(parents=True, exist_ok=True)
-    web = {"image": "app:1", "env_file": ".env", "volumes": ["../files/a.ini:/a.ini:ro"], **keys}
-    (folder / "docker-compose.yml").write_text(json.dumps({"services": {"web": web}}))
-    (folder / "template.toml").write_text(f"{TOML}domains = [{domains}]")
-    (folder / "meta.json").write_text(json.dumps({"description": f"Notes {MARKUP}"}))
 
 
 @pytest.fixture

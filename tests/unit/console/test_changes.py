@@ -1,4 +1,3 @@
-import base64
 import contextlib
 import os
 import sys
@@ -16,15 +15,8 @@ from swarmd.model.task import TaskState, TaskStatus
 from swarmd.model.user import User, UserRole
 from swarmd.store.entry import PatchTask, PutCluster, PutService
 from tests.unit.api.fake_cluster import service
+from tests.unit.console.helpers.changes import WEB, upload
 from tests.unit.console.parts import Daemon, Page
-
-WEB = "services:\n  web:\n    image: busybox\n"
-
-
-def upload(text: str, others: dict[str, str] | None = None) -> dict[str, object]:
-    files = {"app/compose.yml": text, **(others or {})}
-    encoded = {name: base64.b64encode(data.encode()).decode() for name, data in files.items()}
-    return {"stack": "shop", "main": "app/compose.yml", "files": encoded}
 
 
 async def last_principal(page: Page) -> str:

@@ -16,12 +16,8 @@ from swarmd.store.entry import Delete, Kind, PatchTask, PutNode, PutService
 from swarmd.wire.logs import frame
 from swarmd.wire.swarm import Standing
 from tests.unit.api.fake_cluster import service, worker
+from tests.unit.console.helpers.feed import tables
 from tests.unit.console.parts import Daemon, Page
-
-
-async def tables(page: Page) -> dict[str, dict]:
-    async with page.stream("/state") as stream:
-        return (await stream.receive_json())["tables"]
 
 
 async def test_a_page_gets_the_state_and_then_only_changes(daemon: Daemon, page: Page) -> None:

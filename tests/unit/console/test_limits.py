@@ -8,29 +8,11 @@ import pytest
 
 from swarmd.console import details, summary
 from swarmd.defaults import AS_HEADER
-from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.settings import home_label
 from swarmd.model.user import User, UserRole
-from tests.unit.api.fake_cluster import service
+from tests.unit.console.helpers.changes import WEB, upload
+from tests.unit.console.helpers.limits import create, limited
 from tests.unit.console.parts import Daemon, Page
-from tests.unit.console.test_access import PASSWORD, account
-from tests.unit.console.test_changes import WEB, upload
-
-
-async def limited(
-    daemon: Daemon, shared: SimpleNamespace, role: str = "deploy", scope: str = "shop"
-) -> Page:
-    rights = {"Stacks": [scope], "Grants": ["managers"] * (role == "deploy")}
-    await daemon.api.ask("user_create", body=account(role) | rights)
-    await shared.page.log_in(name="bob", password=PASSWORD)
-    return shared.page
-
-
-async def create(daemon: Daemon, stack: str, name: str = "web") -> str:
-    spec = service(Name=f"{stack}_{name}", Labels={NAMESPACE_LABEL: stack})
-    made = await daemon.api.create(spec)
-    await daemon.cluster.settle()
-    return made
 
 
 async def deploy(page: Page, text: str) -> None:

@@ -8,9 +8,9 @@ from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.storage.operation import Action, Phase
 from tests.unit.api.backed_up import backed_up, operation
 from tests.unit.api.fake_cluster import service
+from tests.unit.console.helpers.access import logged_in
+from tests.unit.console.helpers.limits import create, limited
 from tests.unit.console.parts import Daemon, Page, add_token
-from tests.unit.console.test_access import logged_in
-from tests.unit.console.test_limits import create, limited
 
 
 async def test_the_last_deployments_have_one_row_and_one_request_for_each_stack(

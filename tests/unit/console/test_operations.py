@@ -10,9 +10,9 @@ from swarmd.model.storage.operation import Action, Phase
 from swarmd.store.entry import PutNode
 from tests.unit.api.backed_up import backed_up, good, operation
 from tests.unit.api.fake_cluster import worker
+from tests.unit.console.helpers.access import logged_in
+from tests.unit.console.helpers.limits import limited
 from tests.unit.console.parts import Daemon, Page
-from tests.unit.console.test_access import logged_in
-from tests.unit.console.test_limits import limited
 
 BACKUP = {"action": "backup", "slot": "db.1"}
 MOVE = {"action": "move", "slot": "db.1"}

@@ -14,9 +14,9 @@ from swarmd.model.cluster import HOUR
 from swarmd.model.node import NodeState
 from swarmd.store.entry import PutNode
 from tests.unit.api.fake_cluster import service, worker
+from tests.unit.console.helpers.access import PASSWORD, account, logged_in
+from tests.unit.console.helpers.feed import tables
 from tests.unit.console.parts import Daemon, Page, has_problems
-from tests.unit.console.test_access import PASSWORD, account, logged_in
-from tests.unit.console.test_feed import tables
 
 
 async def test_a_problem_keeps_its_objects_id_and_leads_to_its_page(

@@ -8,8 +8,8 @@ import pytest
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.task import TaskState, TaskStatus
 from swarmd.store.entry import PatchTask
+from tests.unit.console.helpers.limits import limited
 from tests.unit.console.parts import Daemon, Page, canary, release
-from tests.unit.console.test_limits import limited
 
 
 async def shown(page: Page, web: str) -> tuple[Any, list[str], bool]:

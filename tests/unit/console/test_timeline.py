@@ -6,37 +6,20 @@ from msgspec.structs import replace
 from swarmd.api.extensions import history
 from swarmd.console.client import Json
 from swarmd.model.node import NodeState
-from swarmd.model.task import VACATED, TaskState, TaskStatus
-from swarmd.store.entry import Delete, Kind, PatchTask, PutNode
+from swarmd.model.task import VACATED
+from swarmd.store.entry import Delete, Kind, PutNode
 from swarmd.wire.times import rfc3339
 from tests.unit.api.backed_up import backed_up
-from tests.unit.api.fake_cluster import service, worker
+from tests.unit.api.fake_cluster import worker
+from tests.unit.console.helpers.timeline import MINUTE, create_web, end_first_slot
 from tests.unit.console.parts import Daemon, Page, release
 
-MINUTE = 60 * 10**9
 TIMELINE = "/api/services/web/timeline"
 
 
 async def act(page: Page, **action: object) -> None:
     plan = await page.ok("/api/actions/plan", {"id": "web", **action})
     await page.ok("/api/actions/apply", {"id": "web", "version": plan["version"], **action})
-
-
-async def create_web(daemon: Daemon) -> None:
-    spec = service()
-    spec["TaskTemplate"] |= {"RestartPolicy": {"Condition": "any", "Delay": 0}}
-    await daemon.api.create(spec)
-    await daemon.cluster.settle()
-
-
-async def end_first_slot(daemon: Daemon, *errors: str) -> None:
-    cluster = daemon.cluster
-    for error in errors:
-        cluster.now += 10 * MINUTE
-        (task,) = (task for task in cluster.view().tasks() if task.slot == 1 and task.is_running)
-        status = TaskStatus(state=TaskState.FAILED, timestamp=cluster.now, err=error)
-        await cluster.commit(PatchTask(id=task.id, status=status))
-        await cluster.settle()
 
 
 async def test_releases_and_rollbacks_are_deployments_but_scaling_is_not(

@@ -20,7 +20,7 @@ from swarmd.wire.times import rfc3339
 from tests.real.record_data import TARGETS
 from tests.real.versions import RECORDED, SAID, STATE, WITH_DATA, unpacked
 from tests.unit.api.fake_cluster import Api, request
-from tests.unit.daemon.test_earlier_state import Reopened, changed, identity_on, replayed
+from tests.unit.daemon.helpers.earlier_state import Reopened, changed, identity_on, replayed
 
 FOLDERS = [folder for folder in RECORDED if (folder / WITH_DATA).exists()]
 #: Their answers also depend on what the nodes report.

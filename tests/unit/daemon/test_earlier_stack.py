@@ -33,7 +33,7 @@ from tests.real.versions import (
     unpacked,
 )
 from tests.unit.api.fake_cluster import Api, request
-from tests.unit.daemon.test_earlier_state import Json, Reopened, changed, identity_on, replayed
+from tests.unit.daemon.helpers.earlier_state import Json, Reopened, changed, identity_on, replayed
 
 
 class Manager(NamedTuple):

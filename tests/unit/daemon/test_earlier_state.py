@@ -4,52 +4,25 @@ import asyncio
 import json
 from collections.abc import Iterator, Mapping
 from pathlib import Path
-from typing import Any, cast
+from typing import cast
 
 import pytest
 
 from swarmd.agent import state as agent_state
-from swarmd.ca.crypto import X509Crypto
-from swarmd.linux.clock import SystemClock, SystemRandom
 from swarmd.linux.disk import FileDisk
-from swarmd.model.ids import ClusterID, NodeID
+from swarmd.model.ids import ClusterID
 from swarmd.model.node import Role
 from swarmd.model.task import TaskState
-from swarmd.peers.identity import Identity, load
-from swarmd.ports import CertificateFacts
-from swarmd.raft.core import Core, CoreHooks
-from swarmd.raft.interface import RaftConfig, RaftID
-from swarmd.raft.seal import KeySealer
-from swarmd.raft.storage import Storage
-from swarmd.store.store import Store
 from swarmd.store.tables import Tables
-from swarmd.wire.node import ManagerStatus
 from tests.real.versions import LATEST, LEVEL_7, LEVEL_8, RECORDED, SAID, STATE, unpacked
-from tests.unit.api.fake_cluster import Api, FakeCluster
-
-Json = Any
-#: Docker names a pool that nobody chose, and says nothing of an endpoint without addresses.
-AS_DOCKER = (".DefaultAddrPool: None is ['10.0.0.0/8']", ".Endpoint.Spec.Mode: 'vip' is None")
-
-
-class Reopened(FakeCluster):
-    """The records of a manager's disk behind today's API."""
-
-    def __init__(self, tables: Tables, said_then: Json) -> None:
-        super().__init__()
-        self.tables = tables
-        self.said = self.said.__class__(state="active", is_manager=True)
-        for node in said_then["nodes"]:
-            if "ManagerStatus" in node:
-                said = node["ManagerStatus"]
-                self.managers[NodeID(node["ID"])] = ManagerStatus(
-                    is_leader=said.get("Leader", False),
-                    is_reachable=said["Reachability"] == "reachable",
-                )
-
-    def root_facts(self) -> CertificateFacts:
-        assert self.tables.cluster is not None
-        return X509Crypto().facts(self.tables.cluster.root_certificate)
+from tests.unit.api.fake_cluster import Api
+from tests.unit.daemon.helpers.earlier_state import (
+    Json,
+    Reopened,
+    changed,
+    identity_on,
+    replayed,
+)
 
 
 @pytest.fixture(scope="module", params=RECORDED, ids=lambda folder: folder.name)
@@ -72,31 +45,6 @@ def disks(
     yield opened
     for disk in opened.values():
         disk.close()
-
-
-def identity_on(disk: FileDisk) -> Identity:
-    identity = load(disk)
-    assert identity is not None
-    return identity
-
-
-async def replayed(disk: FileDisk, identity: Identity, *, voters: int) -> Store:
-    """Snapshot and journal, as a member that starts reads them; all of it was acknowledged."""
-    clock, config = SystemClock(), RaftConfig()
-    storage = Storage(disk, KeySealer(X509Crypto(), identity.raft_key), SystemRandom(), config)
-    log, stored = await storage.open()
-    assert stored is not None
-    assert log.last_index > stored.head.index, "the journal goes on behind the snapshot"
-    store = Store(clock, identity.node_id)
-    me, uniform = RaftID(identity.raft_id), SystemRandom().uniform
-    core = Core(me, log, stored.head, store, config, CoreHooks(uniform, lambda _: 0))
-    core.start(clock.monotonic(), stored.image)
-    for command, index, _ in log.entries:
-        if index > stored.head.index:
-            assert isinstance(core.apply(index, command), bytes)
-    assert len(core.configuration.voters) == voters
-    await storage.close()
-    return store
 
 
 @pytest.fixture(scope="module")
@@ -184,22 +132,3 @@ def test_a_nodes_own_files_are_read(
     assert {(task.service_id, task.spec_version) for task in saved.assignments.tasks} <= {
         (stored.service_id, stored.version) for stored in saved.assignments.specs
     }
-
-
-def changed(then: Json, now: Json) -> list[str]:
-    """The differences between two answers, without the intended ones."""
-    return [one for one in _lost(then, now) if not one.endswith(AS_DOCKER)]
-
-
-def _lost(then: Json, now: Json, where: str = "") -> list[str]:
-    """Where today's answer says something else than the earlier one; it may say more."""
-    if isinstance(then, dict) and isinstance(now, dict):
-        return [
-            one
-            for key, value in then.items()
-            for one in _lost(value, now.get(key), f"{where}.{key}")
-        ]
-    if isinstance(then, list) and isinstance(now, list) and len(then) == len(now):
-        pairs = enumerate(zip(then, now, strict=True))
-        return [one for at, (a, b) in pairs for one in _lost(a, b, f"{where}[{at}]")]
-    return [] if then == now else [f"{where}: {then!r} is {now!r}"]

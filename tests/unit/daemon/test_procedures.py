@@ -10,8 +10,8 @@ from swarmd.model.node import NodeState, Role
 from swarmd.ports import MAIN_TABLE, Link, Route
 from swarmd.sim.world import Machine
 from tests.unit.daemon.asking import ask, key_of, lock
-from tests.unit.daemon.lifecycle.test_recover import FORCE, back_as_worker, force, managers
-from tests.unit.daemon.lifecycle.test_restore import bring_back, empty, taken
+from tests.unit.daemon.lifecycle.helpers.recover import FORCE, back_as_worker, force, managers
+from tests.unit.daemon.lifecycle.helpers.restore import bring_back, empty, taken
 from tests.unit.daemon.swarm import WITHIN_S, Swarm
 
 pytestmark = pytest.mark.slow

@@ -16,7 +16,7 @@ from swarmd.wire.packed import pack
 from swarmd.wire.swarm import JoinRequest
 from tests.unit.daemon.asking import ask, inspected, lock, remove, rotate
 from tests.unit.daemon.swarm import Swarm
-from tests.unit.peers.test_methods import certificate_of, node_of
+from tests.unit.peers.helpers.methods import certificate_of, node_of
 
 SPREAD_S = 5.0
 

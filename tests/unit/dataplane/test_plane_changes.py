@@ -2,7 +2,6 @@
 
 import itertools
 import random
-import re
 from functools import partial
 
 import pytest
@@ -43,7 +42,8 @@ from swarmd.model.networking.dataplane_delta import (
 from swarmd.model.networking.dataplane_diff import differing
 from swarmd.sim.fakes.kernel import applied
 from tests.planes import HostTables, without
-from tests.unit.dataplane.dns.test_zone import answers
+from tests.unit.dataplane.dns.helpers.zone import answers
+from tests.unit.dataplane.helpers.plane_changes import meaning
 
 pytestmark = pytest.mark.parametrize("seed", range(4))
 
@@ -161,21 +161,6 @@ def test_names_are_the_same(seed):
         assert (zone.askers, found) == (anew.askers, answers(anew, names))
         known.update(one.answer.addresses for one, _ in found)
     assert len(known) > 100
-
-
-def meaning(ruleset):
-    """Its lines without what depends on history: which backends have slots, and which comes first."""
-    lines = set()
-    for line in ruleset.splitlines():
-        if slot := re.fullmatch(r"add element (.+) slots_(\w+)_\d+ \d+ : (\S+)", line):
-            lines.add(slot.groups())
-        elif listed := re.fullmatch(r"add rule (\S+ \S+) (\w+) .*numgen .*\{(.+)\}", line):
-            lines.update((*listed.group(1, 2), one) for one in re.findall(r": (10[\d.]+)", line))
-        elif fixed := re.fullmatch(r"add rule (\S+ \S+) (\w+) .*dnat to (10[\d.]+).*", line):
-            lines.update((fixed.groups(), line.replace(fixed[3], "a backend")))
-        elif "slots_" not in line:
-            lines.add(line)
-    return lines
 
 
 def taken(plane):

@@ -12,8 +12,8 @@ from swarmd.model.node import NodeState
 from swarmd.model.settings import STICKY
 from swarmd.model.task import TaskState
 from tests.unit.dispatcher.cluster import Cluster, spec
-from tests.unit.dispatcher.control.test_allocate import attached, with_network
-from tests.unit.dispatcher.control.test_spared import switch_home
+from tests.unit.dispatcher.control.helpers.allocate import attached, with_network
+from tests.unit.dispatcher.control.helpers.spared import switch_home
 from tests.unit.dispatcher.feed.follower import Follower, plane_of
 from tests.virtual import told
 

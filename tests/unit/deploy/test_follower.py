@@ -6,18 +6,9 @@ import pytest
 
 from swarmd.client.http import ApiError, Client
 from swarmd.deploy import follower
-from swarmd.deploy.followed_commit import deploy_commit
 from swarmd.errors import InvalidArgumentError, PreconditionError
 from swarmd.linux import sandbox
-from swarmd.model.deployment.branch import BranchSpec
-from swarmd.ports.follower import FollowerJob
-
-
-def deploy(root: Path, variables: bytes = b"", swarm: str = "prod") -> str:
-    job = FollowerJob(stack="shop", spec=b"", commit="0" * 40, variables=variables)
-    return deploy_commit(
-        f"unix://{root}/unused", root, job, BranchSpec(url="", branch="", swarm=swarm)
-    )
+from tests.unit.deploy.helpers.follower import deploy
 
 
 @pytest.mark.parametrize(

@@ -20,7 +20,7 @@ from swarmd.model.spec import (
 )
 from swarmd.model.task import Task, TaskState
 from tests.unit.dispatcher.cluster import no_delay, spec
-from tests.unit.dispatcher.scheduler.test_relations import Checked
+from tests.unit.dispatcher.scheduler.helpers.relations import Checked
 
 PAUSE, ROLLBACK = FailureAction.PAUSE, FailureAction.ROLLBACK
 STOP_FIRST, START_FIRST = UpdateOrder.STOP_FIRST, UpdateOrder.START_FIRST

@@ -1,7 +1,5 @@
 """Tasks go only to nodes whose swarmd understands all that their spec says."""
 
-from collections.abc import Sequence
-
 import msgspec
 import pytest
 
@@ -24,19 +22,10 @@ from swarmd.model.spec import (
 )
 from swarmd.model.validation.needed_level import feature_level_needed
 from tests.unit.dispatcher.cluster import Cluster, spec
-from tests.unit.dispatcher.scheduler.test_place import reasons
+from tests.unit.dispatcher.helpers.features import run_version
+from tests.unit.dispatcher.scheduler.helpers.place import reasons
 
 NEEDY = ContainerSpec(image="busybox", configs=(ConfigReference(config_id="c", config_name="c"),))
-
-
-def run_version(cluster: Cluster, level: int, names: Sequence[str]) -> None:
-    """A swarmd of that level describes the nodes."""
-    for name in names:
-        node = cluster.tables.node(name)
-        assert node is not None
-        assert node.description is not None
-        said = msgspec.structs.replace(node.description, feature_level=level)
-        cluster.change_node(name, description=said)
 
 
 @pytest.fixture

@@ -11,7 +11,13 @@ from swarmd.model.service import Service, UpdateState
 from swarmd.model.settings import PRE_PULL, PRUNE_IMAGES, SHARE_IMAGE, check_settings
 from swarmd.model.spec import FailureAction
 from tests.unit.dispatcher.cluster import Cluster
-from tests.unit.dispatcher.control.test_update import config, deployed, images, status_of, version
+from tests.unit.dispatcher.control.helpers.update import (
+    config,
+    deployed,
+    images,
+    status_of,
+    version,
+)
 
 
 def updated(cluster: Cluster, image: str = "v2", share: str = "yes", **parts: object) -> Service:

@@ -8,8 +8,8 @@ from swarmd.model.features import SEGMENTS_LEVEL
 from swarmd.model.network import IPAMConfig, Network, NetworkSpec, segmented
 from swarmd.store.entry import PutNetwork
 from tests.unit.dispatcher.cluster import Cluster, spec
-from tests.unit.dispatcher.control.test_allocate import attached
-from tests.unit.dispatcher.test_standalone import N1, N2, NET, attach, places, seen, tell
+from tests.unit.dispatcher.control.helpers.allocate import attached
+from tests.unit.dispatcher.helpers.standalone import N1, N2, NET, attach, places, seen, tell
 
 
 @pytest.fixture

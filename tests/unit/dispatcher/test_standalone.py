@@ -4,12 +4,10 @@ import msgspec
 import pytest
 
 from swarmd.dispatcher.standalone import (
-    attached,
     followed,
     forgotten,
     holder_here,
     misplaced,
-    record_of,
 )
 from swarmd.errors import (
     ConflictError,
@@ -22,7 +20,7 @@ from swarmd.errors import (
 )
 from swarmd.model.cluster import Cluster as ClusterRecord
 from swarmd.model.features import FIRST_LEVEL
-from swarmd.model.ids import NetworkID, NodeID, TaskID
+from swarmd.model.ids import NetworkID, TaskID
 from swarmd.model.network import IPAMConfig, Network, NetworkSpec
 from swarmd.model.networking.standalone import (
     AttachRequest,
@@ -37,11 +35,9 @@ from swarmd.model.task import Attachment
 from swarmd.store.apply import restore, snapshot
 from swarmd.store.entry import FEATURE_LEVEL, Delete, Kind, PutCluster, PutNetwork
 from tests.unit.dispatcher.cluster import Cluster, spec
-from tests.unit.dispatcher.control import test_allocate
+from tests.unit.dispatcher.control.helpers import allocate
 from tests.unit.dispatcher.feed.follower import Follower, plane_of
-
-N1, N2 = NodeID("n1"), NodeID("n2")
-NET, OTHER = NetworkID("net"), NetworkID("other")
+from tests.unit.dispatcher.helpers.standalone import N1, N2, NET, OTHER, attach, places, seen, tell
 
 
 @pytest.fixture
@@ -62,50 +58,6 @@ def add(cluster: Cluster, name: str, subnet: str = "", *, is_open: bool = True) 
     wished = (IPAMConfig(subnet=subnet),) if subnet else ()
     made = NetworkSpec(name=name, labels={}, attachable=is_open, ipam_configs=wished)
     cluster.commit(PutNetwork(record=Network(id=NetworkID(name), spec=made)))
-
-
-def attach(
-    cluster: Cluster, network: str = NET, node_id: NodeID = N1, **wish: str
-) -> StandaloneContainer:
-    """The record, once the node was given addresses."""
-    asked = AttachRequest(**{"id": TaskID("p1"), "network": network, **wish})  # type: ignore[arg-type]  # ids are texts
-    view = cluster.tables.view()
-    cluster.commit(*attached(view, node_id, asked, cluster.now))
-    found = record_of(cluster.tables.view(), node_id, asked)
-    assert found is not None
-    return found
-
-
-def seen(container_id: str, *places: tuple[str, str], **parts: object) -> StandaloneContainer:
-    """A container as its node tells of it."""
-    attachments = tuple(
-        Attachment(network_id=NetworkID(network), addresses=(address,))
-        for network, address in places
-    )
-    made = StandaloneContainer(container_id=container_id, is_running=True, attachments=attachments)
-    return msgspec.structs.replace(made, **parts)
-
-
-def tell(
-    cluster: Cluster,
-    *containers: StandaloneContainer,
-    node_id: NodeID = N1,
-    reserved: tuple[Reserved, ...] = (),
-) -> Misplaced:
-    told = StandaloneContainers(session_id="s", containers=containers, reserved=reserved)
-    cluster.commit(*followed(cluster.tables.view(), node_id, told))
-    assert list(followed(cluster.tables.view(), node_id, told)) == []
-    return misplaced(cluster.tables.view(), node_id, told)
-
-
-def places(cluster: Cluster) -> dict[str, dict[str, str]]:
-    """Container → network → address."""
-    return {
-        container.container_id or container.id: {
-            a.network_id: a.addresses[0] for a in container.attachments
-        }
-        for container in cluster.tables.containers().values()
-    }
 
 
 def test_a_container_gets_an_address_and_so_does_its_node(cluster: Cluster) -> None:
@@ -265,7 +217,7 @@ def test_containers_of_a_removed_node_are_deleted_at_once(cluster: Cluster) -> N
 def test_a_waiting_task_gets_the_address_that_a_container_frees(cluster: Cluster) -> None:
     for number in range(11):
         attach(cluster, id=TaskID(f"p{number}"))
-    cluster.deploy(spec(1, networks=test_allocate.attached(NET)))
+    cluster.deploy(spec(1, networks=allocate.attached(NET)))
     cluster.settle()
     assert cluster.running() == []
     tell(cluster)

@@ -13,7 +13,7 @@ from swarmd.engine.version import ApiVersion, parse_version
 from swarmd.errors import EngineError
 from swarmd.ports import Engine, LogChunk
 from tests.unit.engine.fake import FakeEngine, says
-from tests.unit.engine.test_streams import AT, STAMP, frame
+from tests.unit.engine.helpers.streams import AT, STAMP, frame
 
 
 @pytest.fixture

@@ -10,13 +10,7 @@ from hypothesis import strategies as st
 from swarmd.engine.streams import MAX_FRAME_BYTES, Frames, Lines, LogSplitter
 from swarmd.errors import EngineError
 from swarmd.ports import LogChunk
-
-STAMP = b"2026-11-24T09:22:47.000000001Z "
-AT = 1795512167_000000001
-
-
-def frame(stream: int, payload: bytes) -> bytes:
-    return struct.pack(">BxxxI", stream, len(payload)) + payload
+from tests.unit.engine.helpers.streams import AT, STAMP, frame
 
 
 def cut(data: bytes, places: list[int]) -> list[bytes]:

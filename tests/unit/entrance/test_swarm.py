@@ -13,7 +13,7 @@ from swarmd.ports import Link, Peer
 from swarmd.ports.vrrp import VrrpConfig
 from swarmd.routes.haproxy import health
 from swarmd.sim.fakes.vrrp import SimVrrp
-from tests.unit.routes.test_swarm import create, do, proxies
+from tests.unit.routes.helpers.swarm import create, do, proxies
 from tests.unit.stacks.simulated import simulated
 
 pytestmark = pytest.mark.slow

@@ -34,7 +34,7 @@ from swarmd.model.spec import (
 from swarmd.store.entry import Change, Delete, Kind, PutNode
 from swarmd.store.view import View
 from tests.unit.dispatcher.cluster import GIB, Cluster, constraints, spec
-from tests.unit.dispatcher.scheduler.test_place import reserved
+from tests.unit.dispatcher.scheduler.helpers.place import reserved
 
 START_FIRST = UpdateConfig(parallelism=1, max_failure_ratio=0.0, order=UpdateOrder.START_FIRST)
 

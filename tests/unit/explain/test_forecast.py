@@ -8,7 +8,7 @@ from swarmd.model.node import Availability, NodeState
 from swarmd.model.spec import SECOND
 from swarmd.store.entry import PutNode
 from tests.unit.dispatcher.cluster import GIB, Cluster, spec
-from tests.unit.dispatcher.scheduler.test_place import reserved
+from tests.unit.dispatcher.scheduler.helpers.place import reserved
 
 
 def forecast(cluster: Cluster, name: str, **status: object) -> list[Move]:

@@ -20,7 +20,7 @@ from swarmd.model.storage.volumes import SHARED_HOME
 from swarmd.store.entry import PutOperation
 from tests.unit.api.fake_cluster import Api, FakeCluster
 from tests.unit.dispatcher.cluster import GIB, Cluster, constraints, no_delay, spec
-from tests.unit.dispatcher.scheduler.test_place import reserved
+from tests.unit.dispatcher.scheduler.helpers.place import reserved
 
 HOUR = 3600 * SECOND
 VOLUME = Mount(type="volume", source="data", target="/data")

@@ -20,8 +20,8 @@ from swarmd.model.spec import (
 )
 from swarmd.model.task import ContainerStatus, PortState, Task, TaskState
 from tests.unit.dispatcher.cluster import GIB, Cluster, constraints, no_delay, spec
-from tests.unit.dispatcher.control.test_jobs import finish, job
-from tests.unit.dispatcher.scheduler.test_place import reserved
+from tests.unit.dispatcher.control.helpers.jobs import finish, job
+from tests.unit.dispatcher.scheduler.helpers.place import reserved
 
 
 def explained(cluster: Cluster, name: str = "web") -> Explanation:

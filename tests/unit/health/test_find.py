@@ -6,34 +6,15 @@ import pytest
 from msgspec.structs import replace
 
 from swarmd.api.extensions.metrics import of_problems
-from swarmd.health.find import find
-from swarmd.health.problem import DAY, Facts
+from swarmd.health.problem import DAY
 from swarmd.model.spec import SECOND
 from swarmd.ports import Container, DiskSpace
-from swarmd.sim.fakes.crypto import SimCrypto
 from swarmd.sim.fakes.engine_state import EngineState
-from tests.unit.health.notify.test_loop import add, titles
+from tests.unit.health.helpers.find import CREATE, found, listed, only
+from tests.unit.health.notify.helpers.loop import add, titles
 from tests.unit.stacks.simulated import Shop
 
 pytestmark = pytest.mark.slow
-
-CREATE = "service create -d --no-resolve-image --name"
-
-
-def listed(shop: Shop) -> list[str]:
-    """Effects are indented."""
-    found = json.loads(shop("status --json").out)
-    return [f"{'  ' * bool(one['Follows'])}{one['Severity']}: {one['Title']}" for one in found]
-
-
-def only(shop: Shop) -> dict[str, str]:
-    (problem,) = json.loads(shop("status --json").out)
-    return problem
-
-
-def found(shop: Shop, later: int = 0, **facts):
-    now = shop.swarm.second.daemon.now() + later
-    return find(shop.view, Facts(**facts), SimCrypto(bytes), now)
 
 
 def test_a_swarm_that_starts_updates_and_scales_has_no_problem(shop: Shop) -> None:

@@ -8,8 +8,8 @@ from swarmd.dataplane.withdrawal_delivery import Delivery
 from swarmd.dispatcher.reports import NodeReport
 from swarmd.model.faults import Fault, FaultKind
 from swarmd.model.spec import SECOND
-from tests.unit.health.notify.test_loop import add, change_leader, titles
-from tests.unit.health.test_find import CREATE, found, listed, only
+from tests.unit.health.helpers.find import CREATE, found, listed, only
+from tests.unit.health.notify.helpers.loop import add, change_leader, titles
 from tests.unit.stacks.simulated import Shop
 
 pytestmark = pytest.mark.slow

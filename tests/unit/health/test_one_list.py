@@ -12,7 +12,7 @@ from swarmd.health.doctor.facts import HostFacts
 from swarmd.health.problem import DAY, MINUTE
 from swarmd.model.spec import SECOND
 from swarmd.sim.fakes.crypto import SimCrypto
-from tests.unit.health.test_find import CREATE, found, listed, only
+from tests.unit.health.helpers.find import CREATE, found, listed, only
 from tests.unit.stacks.simulated import Shop
 
 pytestmark = pytest.mark.slow

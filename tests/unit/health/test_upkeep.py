@@ -6,9 +6,10 @@ from swarmd.health.find import find
 from swarmd.health.problem import DAY, Facts
 from swarmd.model.storage.operation import Phase
 from swarmd.sim.fakes.crypto import SimCrypto
-from tests.unit.health.test_find import CREATE, listed
+from tests.unit.health.helpers.find import CREATE, listed
 from tests.unit.stacks.simulated import Shop
-from tests.unit.volumes.test_operations import MINUTELY, Scene
+from tests.unit.volumes.helpers.operations import MINUTELY
+from tests.unit.volumes.scene import Scene
 
 pytestmark = pytest.mark.slow
 

@@ -19,7 +19,7 @@ from swarmd.ports import DiskSpace
 from swarmd.sim.fakes.engine import SimEngine
 from swarmd.sim.fakes.meters import IdleMeters
 from swarmd.sim.workloads.client import Client
-from tests.unit.stacks import test_expiry
+from tests.unit.stacks.helpers.expiry import serve_volumes
 from tests.unit.stacks.simulated import Shop, simulated
 
 OLDEST, OLD, EXPIRED = (built_name("shop", "web", "amd64", digit * 64) for digit in "123")
@@ -249,7 +249,7 @@ def test_a_service_is_not_rolled_back_to_a_lost_build(shop: SmallDisks) -> None:
 
 @pytest.mark.slow
 def test_an_expired_stack_takes_only_its_own_pulled_images(shop: SmallDisks, monkeypatch) -> None:
-    test_expiry.serve_volumes(shop, monkeypatch)
+    serve_volumes(shop, monkeypatch)
     shop.other_bytes, file = LAYER_BYTES, shop.folder / "compose.yaml"
     # The simulated engine would take a tag and its digest for two images.
     own, shared = images = [f"{name}:1@sha256:{name * 64}" for name in "ab"]

@@ -15,8 +15,8 @@ from swarmd.importing.fields import Outcome
 from swarmd.importing.sources import import_files
 from swarmd.importing.stack import Stack
 from swarmd.model.containers.container_options import LIVE, PARSERS, READY
+from tests.unit.importing.helpers.files import FOLDER
 
-FOLDER = Path(__file__).parent
 SHOP, GROUP = ((FOLDER / name).read_text() for name in ("shop.yml", "group.json"))
 
 

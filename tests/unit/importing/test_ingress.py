@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from swarmd.importing.output import stack_file
-from tests.unit.importing.test_charts import imported, manifest
+from tests.unit.importing.helpers.charts import imported, manifest
 
 USER = "ann:$2y$05$" + "a" * 53
 BASIC = {"auth-type": "basic", "auth-secret": "users"}

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from swarmd.importing.output import stack_file
-from tests.unit.importing.test_charts import app, imported, manifest
+from tests.unit.importing.helpers.charts import app, imported, manifest
 
 TEMPLATE = app()["spec"]["template"]
 

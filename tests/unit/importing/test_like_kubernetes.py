@@ -8,7 +8,7 @@ import pytest
 from swarmd.errors import InvalidArgumentError
 from swarmd.importing.sources import import_files
 from swarmd.importing.stack import Stack
-from tests.unit.importing.test_charts import app, imported, manifest
+from tests.unit.importing.helpers.charts import app, imported, manifest
 
 POD = """
 kind: Pod

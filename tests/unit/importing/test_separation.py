@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from tests.unit.importing.test_charts import app, imported, service
+from tests.unit.importing.helpers.charts import app, imported, service
 
 
 def within(space: str, *objects: dict[str, Any]) -> list[dict[str, Any]]:

@@ -8,7 +8,7 @@ import pytest
 from swarmd.errors import InvalidArgumentError
 from swarmd.importing.sources import import_files
 from swarmd.importing.stack import Stack
-from tests.unit.importing.test_charts import app, imported, manifest, service
+from tests.unit.importing.helpers.charts import app, imported, manifest, service
 
 ACCOUNT = manifest("ServiceAccount", "w")
 POD = "kind: Pod\nmetadata:\n  name: a\nspec:\n  containers:\n    - name: a\n      image: busybox\n"

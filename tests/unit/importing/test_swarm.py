@@ -11,27 +11,7 @@ from swarmd.errors import InvalidArgumentError
 from swarmd.importing.output import stack_file
 from swarmd.importing.stack import Stack
 from swarmd.importing.swarm import LISTS, Lists, import_swarm
-
-PORT = {"TargetPort": 80, "Protocol": "tcp", "PublishMode": "ingress"}
-TASK = {
-    "ContainerSpec": {"Image": "a", "Mounts": [{"Type": "volume", "Source": "v", "Target": "/v"}]},
-    "Placement": {"Constraints": ["node.id!=n2"]},
-}
-SWARM: Lists = {
-    **{kind: [] for kind in LISTS},
-    "services": [
-        {
-            "ID": "s",
-            "Spec": {"Name": "db", "TaskTemplate": TASK, "EndpointSpec": {"Ports": [PORT]}},
-            "Endpoint": {"Ports": [{**PORT, "PublishedPort": 30007}]},
-        }
-    ],
-    "nodes": [
-        {"ID": "n1", "Description": {"Hostname": "one"}, "Spec": {"Labels": {"rack": "a b"}}},
-        {"ID": "n2", "Description": {"Hostname": "two"}, "Spec": {}},
-    ],
-    "tasks": [{"ServiceID": "s", "NodeID": "n1", "DesiredState": "running"}],
-}
+from tests.unit.importing.helpers.swarm import SWARM, TASK
 
 
 def test_a_service_keeps_its_host_its_volume_and_its_assigned_port() -> None:

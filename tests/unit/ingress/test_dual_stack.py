@@ -7,24 +7,11 @@ from msgspec.structs import replace
 from swarmd.dataplane.dns.zone import Zones, resolve
 from swarmd.ingress.virtual_ips.rules import ContainerRules
 from swarmd.linux.firewall.nft_batch import encode_batch
-from swarmd.model.network import with_ipv6
 from swarmd.model.networking.dataplane import DataPlane
 from tests.planes import CLIENT_3, INGRESS, WEB_1, WEB_2, plane, without_tasks
-from tests.unit.ingress.test_loops import Recorder, task
-from tests.unit.ingress.virtual_ips.test_loop import Sender, written
-
-
-def dual_stack(*, has_ipv6_vip: bool = True, **settings: object) -> DataPlane:
-    whole = plane(3)
-    ingress, stack = whole.networks
-    stack = replace(stack, subnets=(*stack.subnets, "fd00::/64"))
-    (web,) = whole.services
-    backends = tuple(
-        replace(one, addresses=with_ipv6(one.addresses, stack.subnets, ()))
-        for one in web.networks[1].backends
-    )
-    part = replace(web.networks[1], backends=backends, has_ipv6_vip=has_ipv6_vip, **settings)
-    return replace(whole, networks=(ingress, stack), services=(replace(web, networks=(part,)),))
+from tests.unit.ingress.helpers.dual_stack import dual_stack
+from tests.unit.ingress.helpers.loops import Recorder, task
+from tests.unit.ingress.virtual_ips.helpers.loop import Sender, written
 
 
 def test_a_service_s_name_has_a_virtual_address_of_each_family() -> None:

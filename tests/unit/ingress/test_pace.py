@@ -14,9 +14,9 @@ from swarmd.ports import Kernel
 from swarmd.sim.fakes.kernel import applied
 from tests.beside import beside
 from tests.planes import CLIENT_3, WEB_1, WEB_2, plane, without_tasks
-from tests.unit.dataplane.test_plane_changes import meaning
-from tests.unit.ingress.test_loops import Recorder, task
-from tests.unit.ingress.test_rules import container_rules
+from tests.unit.dataplane.helpers.plane_changes import meaning
+from tests.unit.ingress.helpers.loops import Recorder, task
+from tests.unit.ingress.helpers.rules import container_rules
 from tests.virtual import in_virtual_time
 
 #: Each change comes so long after the one before; a write takes as long.

@@ -6,7 +6,7 @@ from swarmd.ingress.loop import MeshLoop
 from swarmd.ingress.recent_clients import TIME_WAIT_S, RecentClients
 from tests.beside import beside
 from tests.planes import plane, with_replicas
-from tests.unit.ingress.test_loops import Recorder, kernel
+from tests.unit.ingress.helpers.loops import Recorder, kernel
 from tests.virtual import in_virtual_time
 
 

@@ -9,7 +9,7 @@ from swarmd.ingress.loop import PERIOD_S, MeshLoop
 from swarmd.lib.repairs import Repairs
 from tests.beside import beside
 from tests.planes import plane
-from tests.unit.ingress.test_loops import Recorder, kernel
+from tests.unit.ingress.helpers.loops import Recorder, kernel
 from tests.virtual import in_virtual_time
 
 

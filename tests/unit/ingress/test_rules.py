@@ -10,17 +10,13 @@ from swarmd.ingress.published import NO_PORTS, NONE_TAKEN, Taken
 from swarmd.ingress.rules import HostRules
 from swarmd.ingress.virtual_ips.rules import ContainerRules
 from swarmd.linux.firewall.ruleset import changes
-from swarmd.model.ids import NetworkID, ServiceID
+from swarmd.model.ids import NetworkID
 from swarmd.model.networking.dataplane import (
     DataPlane,
-    LocalTask,
     PlanePort,
 )
 from tests.planes import (
-    CLIENT_3,
-    INGRESS,
     NODES,
-    STACK,
     WEB_1,
     WEB_2,
     HostTables,
@@ -28,34 +24,11 @@ from tests.planes import (
     without,
     without_tasks,
 )
-
-WEB = LocalTask(
-    task_id=WEB_1,
-    service_id=ServiceID("webservice"),
-    container_id="c1",
-    pid=7,
-    addresses={INGRESS: ("10.0.0.101",), STACK: ("10.0.1.101",)},
-)
-CLIENT = LocalTask(
-    task_id=CLIENT_3,
-    service_id=ServiceID("client"),
-    container_id="c3",
-    pid=8,
-    addresses={STACK: ("10.0.1.113",)},
-)
-
-
-def container_rules(wanted: DataPlane, task: LocalTask) -> str:
-    return changes(None, ContainerRules(wanted).of(task).rules)
+from tests.unit.ingress.helpers.rules import CLIENT, WEB, container_rules, lines
 
 
 def host_rules(wanted, taken=NONE_TAKEN):
     return "".join(changes(None, table) for table in HostTables().of(wanted, taken))
-
-
-def lines(text: str, *words: str) -> list[str]:
-    """Lines with all these words in them."""
-    return [line for line in text.splitlines() if all(word in line for word in words)]
 
 
 def test_a_backend_that_leaves_changes_the_chain_of_its_port_and_nothing_else() -> None:

@@ -12,7 +12,7 @@ from swarmd.linux.firewall.ruleset import changes
 from swarmd.model.networking.dataplane import DataPlane
 from tests.beside import beside
 from tests.planes import HostTables, backends_at, plane, with_replicas
-from tests.unit.ingress.test_loops import Recorder, kernel, task
+from tests.unit.ingress.helpers.loops import Recorder, kernel, task
 from tests.virtual import in_virtual_time
 
 BASE, PIDS = plane(3), (7, 8, 9)

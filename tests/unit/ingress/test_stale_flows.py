@@ -11,9 +11,9 @@ from swarmd.ingress.virtual_ips.loop import VipLoop
 from swarmd.ports import Link, UdpFlow
 from tests.beside import beside
 from tests.planes import WEB_1, WEB_2, plane, without_tasks
-from tests.unit.ingress.test_loops import Recorder
-from tests.unit.ingress.test_rules import CLIENT
-from tests.unit.ingress.test_udp_flows import UDP, with_udp
+from tests.unit.ingress.helpers.loops import Recorder
+from tests.unit.ingress.helpers.rules import CLIENT
+from tests.unit.ingress.helpers.udp_flows import UDP, with_udp
 from tests.virtual import in_virtual_time
 
 EARLY, LOOPBACK = UdpFlow("192.0.2.1", 8053), UdpFlow("127.0.0.53", 8053)

@@ -2,29 +2,21 @@
 
 from typing import cast
 
-import msgspec
 import pytest
 
 from swarmd.ingress.host import HostMesh
 from swarmd.ingress.published import NO_PORTS
 from swarmd.ingress.udp_flows import has_lost, move_idle_flows, next_zone
-from swarmd.model.networking.dataplane import DataPlane, PlanePort
 from swarmd.ports import Kernel
 from tests.planes import WEB_1, WEB_2, plane, without_tasks
-from tests.unit.ingress.test_loops import Recorder, kernel
+from tests.unit.ingress.helpers.loops import Recorder, kernel
+from tests.unit.ingress.helpers.udp_flows import with_udp
 
-UDP = PlanePort(protocol="udp", published_port=8053, target_port=53)
 ONE = "udp      17 {} src=10.9.0.9 dst=10.9.0.1 sport={} dport=8053 {}src=10.0.0.102 dst=10.9.0.9 sport=53\n"
 
 
 def published_ways(wanted):
     return NO_PORTS.following(wanted).datagrams
-
-
-def with_udp() -> DataPlane:
-    (service,) = plane().services
-    published = msgspec.structs.replace(service, ports=(*service.ports, UDP))
-    return msgspec.structs.replace(plane(), services=(published,))
 
 
 def test_only_ports_that_are_published_by_udp_count() -> None:

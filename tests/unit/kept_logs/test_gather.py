@@ -20,7 +20,7 @@ from swarmd.sim.fakes.disk import SimLogFiles
 from swarmd.sim.workloads.client import answer
 from tests.unit.api.access.parts import caller
 from tests.unit.daemon.swarm import API
-from tests.unit.kept_logs.test_swarm import CRASH, hosts
+from tests.unit.kept_logs.helpers.swarm import CRASH, hosts
 from tests.unit.stacks.simulated import Shop, simulated
 
 T = TypeVar("T")

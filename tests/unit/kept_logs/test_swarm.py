@@ -21,11 +21,10 @@ from swarmd.sim.fakes.engine_state import BROKEN
 from swarmd.sim.workloads.client import answer
 from tests.unit.api.access.parts import caller
 from tests.unit.daemon.swarm import API
+from tests.unit.kept_logs.helpers.swarm import CRASH, hosts
 from tests.unit.stacks.simulated import Shop, simulated
 
 pytestmark = pytest.mark.slow
-
-CRASH = f"service create -d --no-resolve-image --restart-condition none --mode global --name web {BROKEN}"
 
 
 @pytest.fixture
@@ -33,10 +32,6 @@ def shop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Shop]:
     with simulated(1, tmp_path) as made:
         monkeypatch.setattr(parse, "utc_now", lambda: made.swarm.first.host.clock.wall() / 1e9)
         yield made
-
-
-def hosts(printed: str) -> list[str]:
-    return sorted(line.split()[0].partition("@")[2] for line in printed.splitlines())
 
 
 def test_a_crash_is_found_after_twenty_deployments_and_a_power_cut(shop: Shop) -> None:

@@ -9,8 +9,8 @@ from msgspec.structs import asdict
 from swarmd.model.settings import TAINTS
 from swarmd.model.spec import Mount
 from tests.unit.agent.fake_engine import Machine
+from tests.unit.agent.helpers.worker import settle, worker_with
 from tests.unit.agent.scene import IMAGE, RULES, task
-from tests.unit.agent.test_worker import settle, worker_with
 from tests.unit.dispatcher.scene import Scene, release
 from tests.unit.legacy.paths import old
 

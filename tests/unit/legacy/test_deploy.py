@@ -12,7 +12,7 @@ from swarmd.deploy.request import Request
 from swarmd.model.deployment.rollout import PullPolicy
 from tests.house.tree import ROOT
 from tests.unit.advice.conftest import site  # noqa: F401 - a fixture
-from tests.unit.advice.test_sources import HOST
+from tests.unit.advice.helpers.sources import HOST
 
 pytestmark = pytest.mark.slow
 FILE = "services: {web: {image: 'busybox:1', volumes: ['./site:/site:rw']}}"

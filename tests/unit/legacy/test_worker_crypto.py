@@ -15,7 +15,7 @@ from swarmd.legacy.worker_crypto import certificates, cipher, libcrypto
 from swarmd.legacy.worker_crypto.deferred import DeferredCrypto, prepare_manager
 from swarmd.ports import SINCE
 from tests.fuzz.certificates import with_byte
-from tests.unit.ca.test_crypto import CRYPTO, DAY, NOW, ROOT, facts
+from tests.unit.ca.helpers.crypto import CRYPTO, DAY, NOW, ROOT, facts
 
 KEY, NONCE = bytes(range(32)), bytes(range(12))
 NEXT_ROOT = CRYPTO.new_root("cluster", NOW)

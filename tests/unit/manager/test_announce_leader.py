@@ -12,7 +12,7 @@ from swarmd.model.ids import NodeID
 from swarmd.model.node import Availability, Node, NodeSpec, NodeStatus, Role
 from swarmd.store.tables import Tables
 from swarmd.store.view import View
-from tests.unit.peers.test_methods import CLUSTER
+from tests.unit.peers.helpers.methods import CLUSTER
 from tests.virtual import in_virtual_time
 
 WORKER = Node(

@@ -7,26 +7,17 @@ import msgspec
 import pytest
 
 from swarmd.errors import NotPermittedError
-from swarmd.manager.manager import Manager
 from swarmd.manager.raft_join import EnlistCall
 from swarmd.model.ids import RequestID
 from swarmd.model.node import Node
-from swarmd.sim.world import Machine
 from swarmd.store.entry import FEATURE_LEVEL, PutCluster, PutNode
 from swarmd.store.sequencer import Write
 from swarmd.store.tables import Tables
 from tests.unit.daemon.scene import INIT, Scene
 from tests.unit.daemon.swarm import WITHIN_S, Swarm
+from tests.unit.manager.helpers.feature_level import manager_of
 
 NEXT = FEATURE_LEVEL + 1
-
-
-def manager_of(machine: Machine) -> Manager:
-    assert machine.daemon is not None
-    assert machine.daemon.node is not None
-    manager = machine.daemon.node.manager
-    assert manager is not None
-    return manager
 
 
 def understood(node: Node) -> int:

@@ -8,7 +8,7 @@ import pytest
 from swarmd.images.keeping import Keeping
 from swarmd.model.node import Role
 from tests.unit.daemon.swarm import Swarm
-from tests.unit.health.notify.test_loop import CREATE, add, got, titles
+from tests.unit.health.notify.helpers.loop import CREATE, add, got, titles
 from tests.unit.stacks.simulated import Shop, simulated
 
 pytestmark = pytest.mark.slow

@@ -7,7 +7,7 @@ from swarmd.store.entry import PutNetwork
 from swarmd.store.sequencer import Write
 from swarmd.store.tables import Tables
 from tests.unit.daemon.scene import INIT, Scene
-from tests.unit.manager.test_feature_level import manager_of
+from tests.unit.manager.helpers.feature_level import manager_of
 from tests.unit.store.records import network
 
 ENTRIES = 400

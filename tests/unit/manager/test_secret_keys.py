@@ -6,18 +6,13 @@ import pytest
 from swarmd.errors import UnavailableError
 from swarmd.manager.secret_keys import LOOK_AGAIN_S
 from swarmd.model.deployment.stack import SavedPlan
-from swarmd.model.ids import RequestID, SecretID
 from swarmd.model.node import Role
-from swarmd.model.payload import PayloadSpec, Secret
 from swarmd.model.spec import SECOND
 from swarmd.peers.identity import Identity
 from swarmd.sim.world import Machine
-from swarmd.store.entry import Change, Delete, Kind, PutPlan, PutSecret
-from swarmd.store.sequencer import Write
+from swarmd.store.entry import Delete, Kind, PutPlan, PutSecret
 from tests.unit.daemon.swarm import WITHIN_S, Swarm
-
-KEY = b"the key that seals a secret, 32."
-SECRET = Secret(id=SecretID("s"), spec=PayloadSpec(name="pw", labels={}), sealed=b"sealed", key=KEY)
+from tests.unit.manager.helpers.secret_keys import KEY, SECRET, write
 
 
 def holders(swarm: Swarm) -> dict[str, set[str]]:
@@ -32,13 +27,6 @@ def holders(swarm: Swarm) -> dict[str, set[str]]:
 def _files_with_key(machine: Machine) -> set[str]:
     files = machine.host.disk.files.items()
     return {name.split("-")[0] for name, content in files if KEY in content.durable}
-
-
-async def write(swarm: Swarm, *changes: Change) -> None:
-    assert swarm.first.daemon is not None
-    await swarm.first.daemon.write(
-        Write(request_id=RequestID(""), principal="test", decide=lambda _view, _now: changes)
-    )
 
 
 def test_a_secrets_key_is_on_every_managers_disk_until_it_is_removed(swarm: Swarm) -> None:

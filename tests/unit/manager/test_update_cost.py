@@ -19,7 +19,7 @@ from swarmd.raft.storage import Storage
 from swarmd.store.view import View
 from tests.unit.daemon.scene import INIT
 from tests.unit.daemon.swarm import API
-from tests.unit.manager.test_write_cost import create
+from tests.unit.manager.helpers.write_cost import create
 
 SOURCE = Path(swarmd.__file__).parent
 #: Calls of swarmd's own functions.  Before you raise it, skip the new work for specs that do not need it.

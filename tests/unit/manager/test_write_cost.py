@@ -6,19 +6,10 @@ import cProfile
 import pytest
 
 from swarmd.daemon.daemon import Daemon
-from tests.unit.daemon.asking import ask
 from tests.unit.daemon.scene import INIT, Scene
+from tests.unit.manager.helpers.write_cost import create
 
 pytestmark = pytest.mark.slow
-
-
-async def create(daemon: Daemon, name: str) -> None:
-    spec = {
-        "Name": name,
-        "TaskTemplate": {"ContainerSpec": {"Image": "busybox"}},
-        "Mode": {"Replicated": {"Replicas": 0}},
-    }
-    await ask(daemon, "service_create", body=spec)
 
 
 async def calls_of_a_write(daemon: Daemon, prefix: str) -> int:

@@ -10,29 +10,13 @@ from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from swarmd.ca.cfssl import certificate_in, cross_sign_request, sign_request
-from swarmd.ca.crypto import X509Crypto
 from swarmd.errors import InvalidArgumentError, UnavailableError
 from swarmd.linux.clock import SystemClock
 from swarmd.manager.signer import Signer
 from swarmd.model.cluster import CAConfig, Cluster, ClusterSpec, ExternalCA, JoinSecrets
 from swarmd.net.https import HTTPSigners
-from swarmd.ports import CertificateFacts, Credentials
 from tests.cfssl import CA, serving
-from tests.unit.net.pki import credentials
-
-CRYPTO, NOW = X509Crypto(), SystemClock().wall() // 10**9 * 10**9
-HOUR = 3600 * 10**9
-ROOT = CRYPTO.new_root("acme", NOW)
-OWN = credentials("node-1", "manager")
-SHOWN = Credentials(certificate=OWN.certificate, key=OWN.key, trusted=ROOT[0])
-FACTS = CertificateFacts(
-    node_id="node-2",
-    organizational_unit="swarm-manager",
-    cluster_id="cluster",
-    serial="",
-    not_before=NOW - HOUR,
-    not_after=NOW + HOUR,
-)
+from tests.unit.net.helpers.https import CRYPTO, FACTS, HOUR, NOW, OWN, ROOT, SHOWN
 
 
 @pytest.mark.slow

@@ -13,7 +13,7 @@ from swarmd.linux.clock import SystemClock
 from swarmd.manager.signer import Signer
 from swarmd.model.cluster import CAConfig, Cluster, ClusterSpec, ExternalCA, JoinSecrets
 from tests.cfssl import CA
-from tests.unit.net.test_https import CRYPTO, FACTS, NOW, ROOT, SHOWN
+from tests.unit.net.helpers.https import CRYPTO, FACTS, NOW, ROOT, SHOWN
 
 CONFIG = CAConfig(external_cas=(ExternalCA(protocol="cfssl", url="https://ca", ca_cert=""),))
 CLUSTER = Cluster(

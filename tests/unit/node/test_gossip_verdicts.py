@@ -9,7 +9,7 @@ from swarmd.gossip.messages import Status
 from swarmd.model.node import Role
 from swarmd.node.gossip_verdicts import QUIET_S, UNCHECKED, VERIFY_S
 from swarmd.node.manager_addresses import RETRY_S
-from tests.unit.peers.test_methods import node_of
+from tests.unit.peers.helpers.methods import node_of
 
 pytestmark = pytest.mark.slow
 

@@ -9,35 +9,26 @@ from swarmd.ca.issue import BACK_DATE, facts_of_node
 from swarmd.errors import NotManagerError, NotPermittedError
 from swarmd.health.doctor.facts import Examined, HostFacts, Way
 from swarmd.model.assignment import ManagerAddress
-from swarmd.model.cluster import HOUR, Cluster, ClusterSpec, Demoted, JoinSecrets, Removed
-from swarmd.model.ids import ClusterID, NodeID
+from swarmd.model.cluster import HOUR
+from swarmd.model.ids import NodeID
 from swarmd.model.node import Availability, Node, NodeSpec, Role
-from swarmd.node.node import Node as RunningNode
 from swarmd.peers import api_tunnel, methods
 from swarmd.peers.identity import Identity
 from swarmd.peers.trust import Trust
 from swarmd.ports import Connection, Peer
-from swarmd.sim.world import Machine
 from swarmd.store.tables import Tables
 from swarmd.store.view import View
 from tests.unit.daemon.swarm import WITHIN_S, Swarm
+from tests.unit.peers.helpers.methods import (
+    CLUSTER,
+    DAY,
+    DEMOTED,
+    DEMOTED_AT,
+    NOW,
+    certificate_of,
+    node_of,
+)
 
-NOW = 1_764_000_000 * 10**9
-DAY = 24 * HOUR
-#: when "old" and "again" were demoted; "again" was promoted once more since
-DEMOTED_AT = NOW - 10 * DAY
-DEMOTED = tuple(
-    Demoted(node_id=NodeID(name), at=DEMOTED_AT, until=NOW + DAY) for name in ("old", "again")
-)
-CLUSTER = Cluster(
-    id=ClusterID("c"),
-    spec=ClusterSpec(name="default", labels={}),
-    root_certificate="",
-    root_key="",
-    join_secrets=JoinSecrets(worker="", manager=""),
-    removed=(Removed(node_id=NodeID("removed"), until=NOW + DAY),),
-    demoted=DEMOTED,
-)
 RECORDS = {"m": "manager", "again": "manager", "w": "worker", "old": "worker"}
 #: the worker's or the manager's whose port it is
 IDENTITY = Identity(
@@ -215,25 +206,6 @@ def test_a_worker_remembers_which_managers_were_demoted(swarm: Swarm) -> None:
         assert not node_of(second).trust.believes_member(old)
 
     swarm.loop.run_until_complete(story())
-
-
-def node_of(machine: Machine) -> RunningNode:
-    assert machine.daemon is not None
-    assert machine.daemon.node is not None
-    return machine.daemon.node
-
-
-def certificate_of(machine: Machine) -> Peer:
-    """What others see who are shown its present one."""
-    node = node_of(machine)
-    facts = node._ports.crypto.facts(node.identity.certificate)
-    return Peer(
-        node_id=facts.node_id,
-        role=facts.organizational_unit.removeprefix("swarm-"),
-        cluster_id=facts.cluster_id,
-        expires_at=facts.not_after,
-        valid_from=facts.not_before,
-    )
 
 
 def test_a_demoted_manager_loses_its_open_connection_to_a_workers_api(

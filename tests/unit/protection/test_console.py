@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.unit.advice.test_chores import do, judge, plan
+from tests.unit.advice.helpers.chores import do, judge, plan
 from tests.unit.protection.conftest import PROTECT, Blog
 
 pytestmark = pytest.mark.data

@@ -5,7 +5,7 @@ import pytest
 from swarmd.errors import WireError
 from swarmd.raft.keys import NO_KEY, parted, put_back, taken_out, with_keys
 from tests.unit.raft.cluster import Cluster, Node
-from tests.unit.raft.test_members import SMALL
+from tests.unit.raft.helpers.members import SMALL
 from tests.virtual import in_virtual_time, until
 
 KEY = b"a key of thirty-two bytes: pw..."

@@ -28,17 +28,9 @@ from swarmd.raft.interface import (
 )
 from swarmd.raft.journalfile import PREFIX
 from tests.unit.raft.cluster import CONFIG, Cluster, PlainSealer
+from tests.unit.raft.helpers.members import SMALL
 from tests.unit.raft.memory import MemoryDisk, SeededRandom, outcome, pair
 from tests.virtual import in_virtual_time, until
-
-SMALL = RaftConfig(
-    journal_step_bytes=4096,
-    segment_bytes=1 << 16,
-    snapshot_interval=50,
-    keep_entries=10,
-    piece_bytes=500,
-    unsent_bytes=2000,
-)
 
 
 def _now() -> float:

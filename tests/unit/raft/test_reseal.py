@@ -9,7 +9,7 @@ from swarmd.errors import StateError
 from swarmd.raft.keys import with_keys
 from swarmd.raft.seal import KeySealer
 from tests.unit.raft.cluster import Cluster, Node
-from tests.unit.raft.test_members import SMALL
+from tests.unit.raft.helpers.members import SMALL
 from tests.virtual import in_virtual_time, until
 
 CRYPTO = X509Crypto()

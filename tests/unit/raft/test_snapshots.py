@@ -19,8 +19,8 @@ from swarmd.raft.snapshot import FORMAT, Head, encode_head, head_of, join, slice
 from swarmd.raft.snapshotfile import NAME, SnapshotWriter, read_snapshot, write_image
 from swarmd.raft.transfers import Transfers
 from tests.unit.raft.cluster import Cluster, PlainSealer
+from tests.unit.raft.helpers.members import SMALL
 from tests.unit.raft.memory import MemoryDisk, as_disk
-from tests.unit.raft.test_members import SMALL
 from tests.virtual import in_virtual_time, until
 
 SEALERS = (PlainSealer(), KeySealer(X509Crypto(), bytes(range(32))))

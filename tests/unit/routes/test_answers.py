@@ -11,10 +11,10 @@ import pytest
 from swarmd.ports.traffic import Ending, LoggedRequest, Tally, Traffic
 from swarmd.routes.meter import MAX_FAILURES_PER_ROUTE
 from swarmd.routes.windows import MAX_REPORT_BYTES, Summary
-from tests.unit.health.notify.test_loop import add, change_leader, got, titles
-from tests.unit.routes.test_swarm import create, do, proxies
+from tests.unit.health.notify.helpers.loop import add, change_leader, got, titles
+from tests.unit.routes.helpers.swarm import create, do, proxies
+from tests.unit.stacks.helpers.deployments import deploy
 from tests.unit.stacks.simulated import Shop, simulated
-from tests.unit.stacks.test_deployments import deploy
 
 pytestmark = pytest.mark.slow
 

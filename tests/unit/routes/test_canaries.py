@@ -6,9 +6,9 @@ from pathlib import Path
 import pytest
 
 from swarmd.model.service import Awaited, UpdateStatus
-from tests.unit.routes.test_swarm import create, do, proxies, routes
+from tests.unit.routes.helpers.swarm import create, do, proxies, routes
+from tests.unit.stacks.helpers.deployments import deploy, images
 from tests.unit.stacks.simulated import Shop, simulated
-from tests.unit.stacks.test_deployments import deploy, images
 
 pytestmark = pytest.mark.slow
 

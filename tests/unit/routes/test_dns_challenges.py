@@ -10,8 +10,8 @@ from swarmd.ports.dns_zones import NameFacts
 from swarmd.routes import dns_challenges
 from swarmd.routes._dns_hazards import REWRITES_ZONE
 from swarmd.store.apply import restore, snapshot
-from tests.unit.routes.test_ordering import ON, replace_leader, shown
-from tests.unit.routes.test_swarm import create, do, proxies
+from tests.unit.routes.helpers.ordering import ON, replace_leader, shown
+from tests.unit.routes.helpers.swarm import create, do, proxies
 from tests.unit.stacks.simulated import Shop, simulated
 
 pytestmark = pytest.mark.slow

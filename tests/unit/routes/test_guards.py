@@ -15,8 +15,8 @@ from swarmd.model.routing.route_guards import (
 )
 from swarmd.model.routing.routes import ALLOW, AUTH, FORWARD_AUTH, ROUTE
 from swarmd.model.spec import ServiceMode, ServiceSpec, TaskSpec
-from tests.unit.routes.test_swarm import create, do, routes
-from tests.unit.routes.test_traefik import labels as traefik_labels
+from tests.unit.routes.helpers.swarm import create, do, routes
+from tests.unit.routes.helpers.traefik import labels as traefik_labels
 from tests.unit.stacks.simulated import simulated
 
 OPEN = {ROUTE: "a.test:80"}

@@ -18,8 +18,8 @@ from swarmd.routes.table import all_routes
 from swarmd.routes.trust import find_trusted
 from swarmd.stacks.content import forked
 from swarmd.store.entry import PutNode
-from tests.unit.routes.test_swarm import create, do, proxies, routes
-from tests.unit.routes.test_traefik import labels as traefik_labels
+from tests.unit.routes.helpers.swarm import create, do, proxies, routes
+from tests.unit.routes.helpers.traefik import labels as traefik_labels
 from tests.unit.stacks.simulated import Shop, simulated
 
 WEB = ProxyRoute(service_id="s", host="a.test", port=80)

@@ -13,12 +13,12 @@ from swarmd.routes.certificates import records_of
 from swarmd.sim.fakes.crypto import SimCrypto
 from swarmd.sim.fakes.signers import SimAcme
 from swarmd.store.apply import restore, snapshot
-from tests.unit.routes.test_swarm import create, do, proxies
+from tests.unit.routes.helpers.ordering import ON, replace_leader, shown
+from tests.unit.routes.helpers.swarm import create, do, proxies
 from tests.unit.stacks.simulated import Shop, simulated
 
 pytestmark = pytest.mark.slow
 
-ON = "swarm update --acme-directory https://ca.test/ --acme-email ops@example.com"
 WEB = create("web", "--replicas 0 --route a.test:80")
 
 
@@ -31,21 +31,6 @@ def shop(tmp_path: Path) -> Iterator[Shop]:
 @pytest.fixture
 def ca(shop: Shop) -> SimAcme:
     return shop.swarm.world.acme
-
-
-def shown(shop: Shop, host: str = "a.test") -> set[str]:
-    """The orders whose certificates the proxies have; a number stands for the swarm's CA."""
-    tables = [proxy.table for proxy in proxies(shop)]
-    found = {one.pem.split()[3] for t in tables for one in t.certificates if one.host == host}
-    return {one if one.startswith("order") else "swarm CA" for one in found}
-
-
-def replace_leader(shop: Shop) -> None:
-    world = shop.swarm.world
-    (leader,) = (one for one in world.machines if one.manager and one.manager.is_leader())
-    shop.swarm.loop.call_soon(lambda: world.kill(leader, power=True))
-    shop.swarm.loop.call_later(5, world.revive, leader)
-    shop.wait(30)
 
 
 def test_many_hosts_cost_one_order_each_and_few_reloads(shop: Shop, ca: SimAcme):

@@ -9,11 +9,11 @@ import pytest
 from swarmd.dispatcher.control.versions import last_good
 from swarmd.model.deployment.rollout import ANSWER_CHECK
 from swarmd.model.service import CheckState
-from tests.unit.health.notify.test_loop import add, got
-from tests.unit.routes.test_swarm import do, proxies
+from tests.unit.health.notify.helpers.loop import add, got
+from tests.unit.routes.helpers.swarm import do, proxies
+from tests.unit.stacks.helpers.bad_up import list_tags, run
+from tests.unit.stacks.helpers.deployments import deploy
 from tests.unit.stacks.simulated import Shop, simulated
-from tests.unit.stacks.test_bad_up import list_tags, run
-from tests.unit.stacks.test_deployments import deploy
 
 pytestmark = pytest.mark.slow
 

@@ -1,47 +1,16 @@
 """Routes in a simulated swarm, from the command line to each node's proxy."""
 
 import json
-from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
 from swarmd.api.extensions.metrics import of_sample
-from swarmd.ports.proxy import Counts, ProxyRoute
-from swarmd.sim.fakes.proxy import ProxyState
-from tests.unit.stacks.simulated import Shop, simulated
+from swarmd.ports.proxy import Counts
+from tests.unit.routes.helpers.swarm import USER, create, do, proxies, routes, tasks
+from tests.unit.routes.helpers.swarm import shop as shop
+from tests.unit.stacks.simulated import Shop
 
 pytestmark = pytest.mark.slow
-
-USER = "ann:$2y$05$" + "a" * 53
-
-
-@pytest.fixture
-def shop(tmp_path: Path) -> Iterator[Shop]:
-    with simulated(1, tmp_path) as made:
-        yield made
-
-
-def proxies(shop: Shop) -> list[ProxyState]:
-    return [machine.host.proxy for machine in shop.swarm.world.machines]
-
-
-def routes(shop: Shop) -> dict[str, ProxyRoute]:
-    return {route.key[1]: route for route in proxies(shop)[0].table.routes}
-
-
-def do(shop: Shop, *lines: str, wait_s: float = 5) -> None:
-    for line in lines:
-        shop.ok(line)
-    shop.wait(wait_s)
-
-
-def create(name: str, options: str) -> str:
-    return f"service create -d --no-resolve-image --name {name} {options} busybox"
-
-
-def tasks(shop: Shop) -> set[str]:
-    return {task.id for task in shop.view.tasks() if task.is_running and task.is_wanted}
 
 
 def counts_requests(shop: Shop, machine: int, service: str) -> bool:

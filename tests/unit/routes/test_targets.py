@@ -5,7 +5,7 @@ import pytest
 from swarmd.dispatcher.feed.targets import list_routed_ports
 from swarmd.ports.proxy import Target
 from swarmd.sim.fakes.engine_state import BROKEN
-from tests.unit.routes.test_swarm import create, do, proxies, shop  # noqa: F401 - a fixture
+from tests.unit.routes.helpers.swarm import create, do, proxies, shop  # noqa: F401 - a fixture
 from tests.unit.stacks.simulated import Shop
 
 pytestmark = pytest.mark.slow

@@ -13,11 +13,11 @@ from swarmd.model.traefik.routers import traefik_labels
 from swarmd.model.traefik.rules import targets_of
 from swarmd.ports.proxy import ForwardAuth, ProxyRoute, RateLimit
 from swarmd.routes.traefik import translated
-from tests.unit.routes.test_swarm import USER, create, do, proxies, routes, tasks
+from tests.unit.routes.helpers.swarm import USER, create, do, proxies, routes, tasks
+from tests.unit.routes.helpers.traefik import HOST, labels
 from tests.unit.stacks.simulated import Shop, simulated
 
 ON, OFF = "swarm update --traefik-labels", "swarm update --traefik-labels=false"
-HOST = "Host(`a.test`)"
 COMMON = ProxyRoute(service_id="s", host="a.test", port=80, redirects=True)
 
 
@@ -25,22 +25,6 @@ COMMON = ProxyRoute(service_id="s", host="a.test", port=80, redirects=True)
 def shop(tmp_path: Path) -> Iterator[Shop]:
     with simulated(1, tmp_path) as made:
         yield made
-
-
-def labels(*lines: str, rule: str = HOST) -> dict[str, str]:
-    """`r.` stands for the router r, `p.` for the router p, `s.` for its service, `m.` for m."""
-    short = {
-        "r": "http.routers.r",
-        "p": "http.routers.p",
-        "s": "http.services.s.loadBalancer",
-        "m": "http.middlewares.m",
-    }
-    found = {}
-    for line in ("enable=true", f"r.rule={rule}", "r.tls=true", "s.server.port=80", *lines):
-        key, _, value = line.partition("=")
-        first, dot, rest = key.partition(".")
-        found[f"traefik.{short.get(first, first)}{dot}{rest}"] = value
-    return found
 
 
 def route(*lines: str, rule: str = HOST) -> tuple[ProxyRoute, str]:

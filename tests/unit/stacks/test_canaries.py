@@ -5,8 +5,8 @@ from typing import Any
 import pytest
 
 from swarmd.stacks.surplus import list_stopping_services
+from tests.unit.stacks.helpers.deployments import deploy, images
 from tests.unit.stacks.simulated import Shop
-from tests.unit.stacks.test_deployments import deploy, images
 
 pytestmark = pytest.mark.slow
 

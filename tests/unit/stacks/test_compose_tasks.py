@@ -21,7 +21,7 @@ from swarmd.model.storage.volumes import SHARED_HOME
 from swarmd.model.task import ContainerStatus, TaskState
 from swarmd.stacks.progress import Progress, State, judged
 from tests.unit.dispatcher.cluster import GIB, no_delay, spec
-from tests.unit.dispatcher.scheduler.test_relations import Checked
+from tests.unit.dispatcher.scheduler.helpers.relations import Checked
 
 OF_UP = {COMPOSE: "yes", NAMESPACE_LABEL: "shop"}
 PROCESS = ContainerStatus(container_id="c", pid=7)

@@ -12,9 +12,9 @@ from swarmd.stacks.commits import judge_commit
 from swarmd.stacks.progress import Judge, State
 from tests.unit.dispatcher.cluster import no_delay
 from tests.unit.dispatcher.scene import Scene, release
+from tests.unit.stacks.helpers.bad_up import deploy, list_running, run
+from tests.unit.stacks.helpers.progress import progress
 from tests.unit.stacks.simulated import Shop
-from tests.unit.stacks.test_bad_up import deploy, list_running, run
-from tests.unit.stacks.test_progress import progress
 
 WEB = release("v1", 1)
 

@@ -14,6 +14,7 @@ from swarmd.dispatcher.control.logins import login_for
 from swarmd.model.names import registry_of
 from swarmd.model.spec import SECOND
 from tests.unit.cli.conftest import Ran
+from tests.unit.stacks.helpers.deployments import deploy, images
 from tests.unit.stacks.simulated import Shop
 
 pytestmark = pytest.mark.slow
@@ -40,19 +41,9 @@ def stack(web: str = "busybox:1", migrate: str = "script:1", **more: Any) -> dic
     }
 
 
-def deploy(shop: Shop, services: dict[str, Any], flags: str = "", page: str = "one") -> Ran:
-    return shop(f"stack deploy --detach=false {flags} {shop.write(services, page=page)}")
-
-
 def last_lines(ran: Ran) -> dict[str, str]:
     """What each service's line said in the end."""
     return dict(line.split(maxsplit=1) for line in ran.out.splitlines() if line[:5] == "shop_")
-
-
-def images(shop: Shop) -> list[str]:
-    shop.wait(0.01)  # the view is a follower's, which learns of a commit a little later
-    view = shop.view
-    return sorted(view.spec_of(t).image for t in view.tasks() if t.is_wanted and t.is_running)
 
 
 @pytest.fixture

@@ -15,26 +15,14 @@ from swarmd.stacks.content import forked
 from swarmd.store.stored_times import shift_times
 from tests.unit.api.access.parts import caller
 from tests.unit.cli.conftest import Ran
-from tests.unit.daemon.lifecycle.test_restore import bring_back, empty, taken
-from tests.unit.stacks import simulated
+from tests.unit.daemon.lifecycle.helpers.restore import bring_back, empty, taken
+from tests.unit.stacks.helpers.expiry import _list_volumes as _list_volumes
+from tests.unit.stacks.helpers.expiry import list_remains
 from tests.unit.stacks.simulated import Shop
 
 pytestmark = pytest.mark.slow
 
 YEAR = 365 * 86_400 * SECOND
-
-
-@pytest.fixture(autouse=True)
-def _list_volumes(shop: Shop, monkeypatch) -> None:
-    serve_volumes(shop, monkeypatch)
-
-
-def serve_volumes(shop: Shop, monkeypatch) -> None:
-    monkeypatch.setattr(
-        simulated,
-        "_no_volumes",
-        lambda request: shop.swarm.second.daemon.volumes.of_nodes(request),  # noqa: PLW0108 - daemons restart
-    )
 
 
 def try_up(shop: Shop, flags: str = "", image: str = "busybox", **volumes: dict) -> Ran:
@@ -50,11 +38,6 @@ def up(shop: Shop, flags: str = "", **parts) -> str:
     ran = try_up(shop, flags, **parts)
     assert ran.code == 0, ran
     return ran.out
-
-
-def list_remains(shop: Shop) -> set[str]:
-    volumes = {name for host in shop.swarm.world.machines for name in host.engine.volumes}
-    return (volumes | shop.state().keys()) - {"ingress"}
 
 
 def test_a_stack_expires_with_all_that_it_made_and_frees_its_name(shop: Shop) -> None:

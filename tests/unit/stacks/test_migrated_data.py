@@ -4,9 +4,9 @@ from typing import Any
 
 import pytest
 
+from tests.unit.stacks.helpers.bad_up import DATA, list_tags, run
+from tests.unit.stacks.helpers.deployments import deploy
 from tests.unit.stacks.simulated import Shop
-from tests.unit.stacks.test_bad_up import DATA, list_tags, run
-from tests.unit.stacks.test_deployments import deploy
 
 pytestmark = pytest.mark.slow
 

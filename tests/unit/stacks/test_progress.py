@@ -7,16 +7,13 @@ from swarmd.model.names import built_name
 from swarmd.model.settings import PRE_PULL, PROGRESS_DEADLINE, SCHEDULE
 from swarmd.model.spec import GlobalJob, RestartCondition, ServiceMode, ServiceSpec
 from swarmd.model.task import Task, TaskState
-from swarmd.stacks.progress import Progress, State, judged
+from swarmd.stacks.progress import State
 from tests.unit.dispatcher.cluster import constraints, no_delay
 from tests.unit.dispatcher.scene import ROLLBACK, Scene, migration, release
+from tests.unit.stacks.helpers.progress import progress
 
 EVERYWHERE = ServiceMode(global_job=GlobalJob())
 NOWHERE = constraints("node.id==nowhere")
-
-
-def progress(scene: Scene, name: str = "web") -> Progress:
-    return judged(scene.tables, [scene.service(name)], scene.now)[0]
 
 
 def job(image: str, **parts: object) -> ServiceSpec:

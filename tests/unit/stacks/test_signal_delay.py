@@ -10,7 +10,7 @@ from swarmd.dataplane.withdrawals import Withdrawals
 from swarmd.model.settings import AUTOSCALE, MAX, MIN
 from swarmd.sim.fakes.engine import SimEngine
 from swarmd.sim.fakes.task_probes import SimTaskProbes
-from tests.unit.stacks.test_bad_up import deploy
+from tests.unit.stacks.helpers.bad_up import deploy
 
 pytestmark = pytest.mark.slow
 

@@ -5,8 +5,8 @@ import json
 import pytest
 
 from tests.unit.cli.conftest import Ran
+from tests.unit.stacks.helpers.deployments import images
 from tests.unit.stacks.simulated import Shop
-from tests.unit.stacks.test_deployments import images
 
 pytestmark = pytest.mark.slow
 

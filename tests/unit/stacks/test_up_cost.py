@@ -6,8 +6,8 @@ import sys
 import pytest
 
 from swarmd.client.http import Client
+from tests.unit.stacks.helpers.bad_up import PORT, deploy
 from tests.unit.stacks.simulated import Shop
-from tests.unit.stacks.test_bad_up import PORT, deploy
 
 pytestmark = pytest.mark.slow
 

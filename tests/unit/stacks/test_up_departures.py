@@ -2,8 +2,8 @@
 
 import pytest
 
+from tests.unit.stacks.helpers.up_tasks import up
 from tests.unit.stacks.simulated import Shop
-from tests.unit.stacks.test_up_tasks import up
 
 pytestmark = pytest.mark.slow
 

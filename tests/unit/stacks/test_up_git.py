@@ -9,9 +9,9 @@ from swarmd.deploy.pulls import MissingImageError
 from swarmd.stacks.content import revisions
 from tests.advice import terminal
 from tests.repository import commit
-from tests.unit.deploy.test_follower import deploy
+from tests.unit.deploy.helpers.follower import deploy
+from tests.unit.stacks.helpers.bad_up import list_running, set_registry
 from tests.unit.stacks.simulated import Shop
-from tests.unit.stacks.test_bad_up import list_running, set_registry
 
 pytestmark = pytest.mark.slow
 

@@ -1,22 +1,13 @@
 """What `swarmd up` makes of a project's tasks, in a simulated swarm."""
 
-import json
-
 import pytest
 
 from swarmd.model.deployment.project import COMPOSE, START_DEADLINE
 from swarmd.model.task import Task
-from tests.unit.cli.conftest import Ran
+from tests.unit.stacks.helpers.up_tasks import up
 from tests.unit.stacks.simulated import Shop
 
 pytestmark = pytest.mark.slow
-
-
-def up(shop: Shop, flags: str = "", **services: dict[str, object]) -> Ran:
-    file = shop.folder / "compose.yaml"
-    written = {name: {"image": "busybox:1", **service} for name, service in services.items()}
-    file.write_text(json.dumps({"services": written, "volumes": {"files": None, "rows": None}}))
-    return shop(f"up -p shop --pull never -f {file} {flags}")
 
 
 def running(shop: Shop, name: str = "") -> list[Task]:

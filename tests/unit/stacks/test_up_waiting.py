@@ -4,8 +4,8 @@ import pytest
 
 from swarmd.client.http import ApiError, Client
 from swarmd.model.settings import AUTOSCALE, MAX, MIN
+from tests.unit.stacks.helpers.bad_up import PORT, deploy, list_running, run
 from tests.unit.stacks.simulated import Shop
-from tests.unit.stacks.test_bad_up import PORT, deploy, list_running, run
 
 pytestmark = pytest.mark.slow
 

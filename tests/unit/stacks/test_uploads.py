@@ -4,8 +4,8 @@ import shutil
 
 import pytest
 
+from tests.unit.stacks.helpers.bad_up import deploy, run
 from tests.unit.stacks.simulated import Shop
-from tests.unit.stacks.test_bad_up import deploy, run
 
 pytestmark = pytest.mark.slow
 

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from swarmd.store.batching import LONGEST_S, Batching
-from tests.unit.store.test_store import Scene
+from tests.unit.store.helpers.store import Scene
 from tests.virtual import in_virtual_time
 
 

@@ -32,8 +32,8 @@ from swarmd.store.find import (
 )
 from swarmd.store.tables import Tables
 from swarmd.store.view import View
+from tests.unit.store.helpers.payloads import config, secret
 from tests.unit.store.records import entry, network, node, service, stored, task
-from tests.unit.store.test_payloads import config, secret
 
 
 @pytest.fixture

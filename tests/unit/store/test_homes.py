@@ -12,8 +12,8 @@ from swarmd.model.task import TaskState
 from swarmd.store.entry import PutCluster
 from swarmd.store.homes import recorded_changes, relabelled, whereabouts
 from swarmd.wire.packed import pack
-from tests.unit.dispatcher.scheduler.test_stateful import places, started, sticky
-from tests.unit.volumes.test_states import mounting, seen
+from tests.unit.dispatcher.scheduler.helpers.stateful import places, started, sticky
+from tests.unit.volumes.helpers.states import mounting, seen
 
 HOME = home_label("web", 1)
 

@@ -13,7 +13,8 @@ from swarmd.model.storage.volumes import SHARED_HOME, old_copy_label
 from swarmd.store.entry import Delete, Kind, PutCluster, PutOperation
 from swarmd.volumes.requests import queued
 from swarmd.volumes.schedule import due
-from tests.unit.dispatcher.scheduler.test_stateful import Checked, places, sticky
+from tests.unit.dispatcher.scheduler.helpers.relations import Checked
+from tests.unit.dispatcher.scheduler.helpers.stateful import places, sticky
 
 HOME = home_label("web", 1)
 SHARED = {SHARED_HOME: "web"}

@@ -7,8 +7,8 @@ import pytest
 
 from swarmd.ca.crypto import X509Crypto
 from swarmd.errors import WireError
-from swarmd.model.ids import ConfigID, SecretID, Version
-from swarmd.model.payload import Config, PayloadSpec, Secret, seal, unseal
+from swarmd.model.ids import SecretID, Version
+from swarmd.model.payload import seal, unseal
 from swarmd.model.service import StoredSpec
 from swarmd.model.spec import ConfigReference, SecretReference
 from swarmd.raft.keys import parted, put_back
@@ -16,28 +16,8 @@ from swarmd.store.apply import apply, restore, snapshot
 from swarmd.store.entry import Delete, Kind, Put, PutConfig, PutSecret, PutSpec, decode
 from swarmd.store.rows import ROW_OF, ROW_OF_PUT
 from swarmd.store.tables import Tables
+from tests.unit.store.helpers.payloads import KEY, config, secret
 from tests.unit.store.records import command, entry, stored
-
-KEY = b"a secret's own key, of 32 bytes."
-
-
-def secret(identity: str, name: str = "pw", revision: int = 1) -> Secret:
-    return Secret(
-        id=SecretID(identity),
-        spec=PayloadSpec(name=name, labels={}),
-        revision=revision,
-        sealed=b"sealed",
-        key=KEY,
-    )
-
-
-def config(identity: str, name: str = "site", revision: int = 1) -> Config:
-    return Config(
-        id=ConfigID(identity),
-        spec=PayloadSpec(name=name, labels={}),
-        revision=revision,
-        data=b"data",
-    )
 
 
 def naming(version: int, *, secrets: str = "", configs: str = "") -> StoredSpec:

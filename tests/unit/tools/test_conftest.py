@@ -1,13 +1,10 @@
 """What `tests/conftest.py` promises to all tests, tried in a pytest of its own."""
 
-import os
-import subprocess
-import sys
 from pathlib import Path
 
 import pytest
 
-from tests.house.tree import ROOT
+from tests.unit.tools.helpers.conftest import run
 
 pytestmark = pytest.mark.slow
 
@@ -40,19 +37,6 @@ from hypothesis import given, strategies as st
 def test_it(number, text):
     print("drawn", number, ascii(text))
 """
-
-
-def run(folder: Path, source: str, *flags: str) -> "subprocess.CompletedProcess[str]":
-    (folder / "test_it.py").write_text(source)
-    plugins = ("-p", "pytest_timeout", "-p", "_hypothesis_pytestplugin", "-p", "tests.conftest")
-    return subprocess.run(
-        [sys.executable, "-m", "pytest", "-qs", "--assert=plain", *plugins, *flags],
-        cwd=folder,
-        env={**os.environ, "PYTHONPATH": str(ROOT), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"},
-        capture_output=True,
-        text=True,
-        check=False,
-    )
 
 
 def test_waiting_for_a_processor_does_not_use_up_the_time_limit(tmp_path: Path) -> None:

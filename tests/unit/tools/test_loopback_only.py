@@ -13,7 +13,7 @@ import pytest
 import uvloop
 
 from tests.loopback_site import sitecustomize as guard
-from tests.unit.tools.test_conftest import run
+from tests.unit.tools.helpers.conftest import run
 
 FAR = ("192.0.2.1", 9)
 REFUSED = "this test may not"

@@ -5,9 +5,9 @@ from pathlib import Path
 import pytest
 
 from swarmd.sim.workloads.client import answer
-from tests.unit.routes.test_swarm import proxies
+from tests.unit.routes.helpers.swarm import proxies
+from tests.unit.stacks.helpers.deployments import deploy
 from tests.unit.stacks.simulated import simulated
-from tests.unit.stacks.test_deployments import deploy
 
 
 @pytest.mark.slow

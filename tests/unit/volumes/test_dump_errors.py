@@ -11,9 +11,9 @@ from swarmd.model.storage.operation import Phase
 from swarmd.ports.volumes import Command
 from swarmd.sim.fakes.volumes import SimArchive
 from swarmd.volumes.dump_errors import _mask_error
+from tests.unit.volumes.helpers.dumps import run, write
+from tests.unit.volumes.helpers.sharing import SHARING, nodes
 from tests.unit.volumes.scene import DUMPS, Scene
-from tests.unit.volumes.test_dumps import run, write
-from tests.unit.volumes.test_sharing import SHARING, nodes
 
 PASSWORD = "Zx81kQm40TbW"
 EXITED = "sh exited with 1: "

@@ -9,17 +9,17 @@ from swarmd.api.docker._copy_warnings import _list_sharers_gaps
 from swarmd.errors import SwarmError
 from swarmd.model import settings
 from swarmd.model.features import DUMP_FILES_LEVEL
-from swarmd.model.storage.operation import Operation, Phase
+from swarmd.model.storage.operation import Phase
 from swarmd.model.storage.volumes import DUMP_COVERS
 from swarmd.ports.volumes import Snapshot
-from swarmd.sim.fakes.engine_state import volume_path
 from swarmd.sim.fakes.volumes import SimArchive, SimVolumeFiles
 from swarmd.sim.workloads.data import LOCATION
 from swarmd.volumes.repository import backups_among
 from swarmd.volumes.requests import left_behind
 from swarmd.volumes.status import data_lines
+from tests.unit.volumes.helpers.dumps import run, write
+from tests.unit.volumes.helpers.sharing import SHARING, create, nodes
 from tests.unit.volumes.scene import DUMPS, Scene
-from tests.unit.volumes.test_sharing import SHARING, create, nodes
 
 BOUND = {
     "Type": "volume",
@@ -36,20 +36,6 @@ async def deploy(scene: Scene, labels: dict[str, str], *volumes: str) -> None:
     await create(scene, "worker", 1, SHARING, "photos")
     await scene.until(lambda: len(nodes(scene)) == 2)
     write(scene, "photos", "photo")
-
-
-def write(scene: Scene, volume: str, *content: str) -> None:
-    scene.other.engine.directories[volume_path(volume)] = content
-
-
-async def run(scene: Scene, action: str, expected: Phase = Phase.DONE, **more: object) -> Operation:
-    if action == "restore":
-        more |= {"Backup": scene.last("backup", "app").backup.id, "Mode": "dump"}
-    await scene.ask(action, slot="app.1", **more)
-    await scene.until(lambda: scene.last(action, "app").has_ended)
-    operation = scene.last(action, "app")
-    assert operation.phase is expected, operation.problem
-    return operation
 
 
 def list_snapshots(scene: Scene) -> list[Snapshot]:

@@ -12,8 +12,8 @@ from swarmd.ports.volumes import Snapshot
 from swarmd.sim.workloads.client import Client
 from swarmd.sim.workloads.data import set_up_backups
 from tests.unit.stacks.conftest import shop  # noqa: F401
+from tests.unit.stacks.helpers.expiry import _list_volumes  # noqa: F401
 from tests.unit.stacks.simulated import Shop
-from tests.unit.stacks.test_expiry import _list_volumes  # noqa: F401
 
 pytestmark = pytest.mark.slow
 

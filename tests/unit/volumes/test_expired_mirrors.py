@@ -7,8 +7,8 @@ import pytest
 
 from swarmd.volumes.mirrors.retention import Retention
 from tests.unit.stacks.conftest import shop  # noqa: F401
+from tests.unit.stacks.helpers.expiry import _list_volumes, list_remains  # noqa: F401
 from tests.unit.stacks.simulated import Shop
-from tests.unit.stacks.test_expiry import _list_volumes, list_remains  # noqa: F401
 
 pytestmark = pytest.mark.slow
 

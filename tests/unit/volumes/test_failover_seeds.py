@@ -9,8 +9,8 @@ import pytest
 
 from swarmd.sim.fakes.kernel import SimKernel
 from swarmd.sim.workloads.client import UnansweredError, answer
-from tests.unit.volumes.test_lesser_failures import is_served, settle
-from tests.unit.volumes.test_mirrors import MirrorStory, story
+from tests.unit.volumes.helpers.lesser_failures import is_served, settle
+from tests.unit.volumes.helpers.mirrors import MirrorStory, story
 
 __all__ = ["story"]
 

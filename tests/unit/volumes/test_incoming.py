@@ -6,8 +6,8 @@ from swarmd.errors import InvalidArgumentError
 from swarmd.model import settings
 from swarmd.model.storage.operation import Phase
 from swarmd.model.task import Task
+from tests.unit.volumes.helpers.sharing import create
 from tests.unit.volumes.scene import Scene
-from tests.unit.volumes.test_sharing import create
 
 REFUSAL = "belongs to a move or a restore"
 

@@ -8,15 +8,14 @@ from swarmd.errors import ErrorCode, NotPermittedError
 from swarmd.model.node import Role
 from swarmd.volumes.loop import Operations
 from tests.advice import find_commands
-from tests.unit.volumes import test_mirrors
+from tests.unit.volumes.helpers.mirrors import MirrorStory, given
+from tests.unit.volumes.helpers.mirrors import story as story
 from tests.unit.volumes.scene import DUMPS
 from tests.unit.volumes.story import UPDATE
-from tests.unit.volumes.test_mirrors import MirrorStory, given
 
 pytestmark = pytest.mark.slow
 
 LEAVE = "swarmd swarm leave"
-story = test_mirrors.story
 
 
 def check_has_row(story: MirrorStory) -> None:

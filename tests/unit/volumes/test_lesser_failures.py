@@ -18,31 +18,13 @@ from swarmd.sim.fakes.volumes import SimArchive
 from swarmd.sim.workloads.client import answer
 from swarmd.volumes.loop import Operations
 from swarmd.volumes.mirrors.streams import SnapshotSender
+from tests.unit.volumes.helpers.lesser_failures import is_served, list_containers, settle
+from tests.unit.volumes.helpers.mirrors import MirrorStory, given, story
 from tests.unit.volumes.story import UPDATE
-from tests.unit.volumes.test_mirrors import MirrorStory, given, story
 
 __all__ = ["story"]
 
 pytestmark = pytest.mark.slow
-
-
-def settle(story: MirrorStory) -> set[str]:
-    """Wait for a copy and a fence, and return the ids of the running containers."""
-    for machine in story.world.machines:
-        machine.engine.missed_events = 0
-    story.await_copy(story.other)
-    story.user.wait(6)
-    assert story.has_fence(story.home)
-    return list_containers(story)
-
-
-def list_containers(story: MirrorStory) -> set[str]:
-    containers = (c for host in story.world.machines for c in host.engine.containers.values())
-    return {container.id for container in containers if container.status == "running"}
-
-
-def is_served(story: MirrorStory) -> bool:
-    return any(task.is_wanted and task.is_ready for task in story.scene.view.tasks())
 
 
 def find_leader(story: MirrorStory):

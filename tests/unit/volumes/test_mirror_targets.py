@@ -6,12 +6,10 @@ import pytest
 
 from swarmd.errors import PoolFullError, ProgramError
 from swarmd.sim.fakes.pool import SimPool
-from tests.unit.volumes import test_mirrors
-from tests.unit.volumes.test_mirrors import MirrorStory, given
+from tests.unit.volumes.helpers.mirrors import MirrorStory, given
+from tests.unit.volumes.helpers.mirrors import story as story
 
 pytestmark = pytest.mark.slow
-
-story = test_mirrors.story
 
 
 @given(spares=2)

@@ -16,10 +16,9 @@ from swarmd.wire.backup import State
 from swarmd.wire.packed import unpack
 from tests.unit.api.fake_cluster import Api, FakeCluster
 from tests.unit.daemon.asking import ask
-from tests.unit.daemon.lifecycle.test_restore import bring_back, empty, taken
+from tests.unit.daemon.lifecycle.helpers.restore import bring_back, empty, taken
+from tests.unit.volumes.helpers.operations import MINUTELY
 from tests.unit.volumes.scene import DUMPS, Scene
-
-MINUTELY = {settings.BACKUP: "* * * * *"}
 
 
 @pytest.mark.slow

@@ -5,12 +5,10 @@ import pytest
 from swarmd.dispatcher._slow_stops import SlowStops
 from swarmd.sim.fakes.engine import SimEngine
 from swarmd.volumes import departure
-from tests.unit.volumes import test_mirrors
+from tests.unit.volumes.helpers.mirrors import story as story
 from tests.unit.volumes.story import UPDATE
 
 pytestmark = pytest.mark.slow
-
-story = test_mirrors.story
 
 
 @pytest.mark.parametrize("trouble", ["none", "older leader", "cut off"])

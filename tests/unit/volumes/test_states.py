@@ -2,21 +2,9 @@
 
 import pytest
 
-from swarmd.model.spec import ContainerSpec, Mount
-from swarmd.ports import Volume
-from swarmd.volumes.states import node_volumes
 from tests.unit.dispatcher.cluster import spec
-from tests.unit.dispatcher.scheduler.test_stateful import places, started, sticky
-
-
-def mounting(source: str) -> ContainerSpec:
-    return ContainerSpec(image="x", mounts=(Mount(source=source, target="/d"),))
-
-
-def seen(cluster, node_id: str, name: str, **more) -> tuple[str, ...]:
-    volume = Volume(name=name, **{"driver": "local"} | more)
-    (found,) = node_volumes(cluster.tables, {node_id: [volume]})
-    return (found.state.value, *found.used_by)
+from tests.unit.dispatcher.scheduler.helpers.stateful import places, started, sticky
+from tests.unit.volumes.helpers.states import mounting, seen
 
 
 def test_a_volume_is_in_use_by_tasks_and_containers_that_run() -> None:

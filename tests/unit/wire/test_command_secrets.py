@@ -5,7 +5,7 @@ import pytest
 
 from swarmd.model.spec import ContainerSpec, Healthcheck
 from swarmd.wire.container import container_request
-from tests.unit.wire.test_container import ALONE, PLACE, TASK, spec
+from tests.unit.wire.helpers.container import ALONE, PLACE, TASK, spec
 
 
 @pytest.mark.parametrize(("label", "expected"), [("yes", "sesame"), ("", '{{secret "pw"}}')])

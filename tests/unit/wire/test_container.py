@@ -6,7 +6,6 @@ import msgspec
 import pytest
 
 from swarmd.errors import InvalidArgumentError
-from swarmd.model.ids import ClusterID, NetworkID, NodeID, ServiceID, TaskID, Version
 from swarmd.model.networking.devices import mac_of
 from swarmd.model.node import NodeDescription, Resources
 from swarmd.model.spec import (
@@ -17,7 +16,6 @@ from swarmd.model.spec import (
     DiscreteResource,
     DNSConfig,
     Driver,
-    EndpointSpec,
     FileTarget,
     GenericResource,
     Global,
@@ -26,10 +24,8 @@ from swarmd.model.spec import (
     Mount,
     NamedResource,
     NetworkAttachmentConfig,
-    Platform,
     PortConfig,
     Privileges,
-    Replicated,
     ResourceRequirements,
     SecretReference,
     ServiceMode,
@@ -39,27 +35,11 @@ from swarmd.model.spec import (
     Ulimit,
     VolumeOptions,
 )
-from swarmd.model.task import Attachment, Task, task_name
-from swarmd.wire.container import ContainerHost, ContainerRequest, container_request
+from swarmd.model.task import task_name
+from swarmd.wire.container import container_request
 from swarmd.wire.task_networks import TaskEndpoint, TaskNetworks
+from tests.unit.wire.helpers.container import ALONE, PLACE, TASK, body, request, spec
 
-TASK = Task(
-    id=TaskID("t1"),
-    service_id=ServiceID("s1"),
-    spec_version=Version(3),
-    slot=2,
-    node_id=NodeID("n1"),
-    attachments=(Attachment(network_id=NetworkID("net"), addresses=("10.0.1.5",)),),
-)
-PLACE = ContainerHost(
-    cluster_id=ClusterID("c1"),
-    node_id=NodeID("n1"),
-    description=NodeDescription(
-        hostname="alpha", platform=Platform(architecture="x86_64", os="linux")
-    ),
-    api_version=(1, 51),
-)
-ALONE = TaskNetworks()
 BACK = TaskEndpoint(network="swarmd-back", addresses=("10.0.1.5",), mac=mac_of(("10.0.1.5",)))
 FRONT = TaskEndpoint(
     network="swarmd-front",
@@ -67,29 +47,6 @@ FRONT = TaskEndpoint(
     mac=mac_of(("10.0.2.5",)),
     gateway_priority=7,
 )
-
-
-def spec(
-    container: ContainerSpec, *, ports: tuple[PortConfig, ...] = (), **template: object
-) -> ServiceSpec:
-    made = TaskSpec(container_spec=container, force_update=0)
-    return ServiceSpec(
-        name="web",
-        labels={"tier": "front"},
-        task_template=msgspec.structs.replace(made, **template),
-        mode=ServiceMode(replicated=Replicated()),
-        endpoint_spec=EndpointSpec(ports=ports),
-    )
-
-
-def request(
-    container: ContainerSpec, networks: TaskNetworks = ALONE, **parts: Any
-) -> ContainerRequest:
-    return container_request(TASK, spec(container, **parts), PLACE, networks)
-
-
-def body(container: ContainerSpec, networks: TaskNetworks = ALONE, **parts: Any) -> Any:
-    return msgspec.json.decode(request(container, networks, **parts).body)
 
 
 def test_the_cluster_s_log_driver_stands_in_for_the_spec_s() -> None:

@@ -8,7 +8,7 @@ import pytest
 from swarmd.model.spec import ContainerSpec, DNSConfig
 from swarmd.wire.container import container_request
 from swarmd.wire.task_networks import TaskEndpoint, TaskNetworks
-from tests.unit.wire.test_container import PLACE, TASK, spec
+from tests.unit.wire.helpers.container import PLACE, TASK, spec
 
 BACK = TaskEndpoint(network="swarmd-back", addresses=("10.0.1.5",))
 

@@ -9,7 +9,7 @@ from swarmd.errors import InvalidArgumentError
 from swarmd.model.spec import ContainerSpec, Driver, Mount, VolumeOptions
 from swarmd.wire.container import check_templates, template_fields
 from swarmd.wire.templates import Payload, TemplateError, expand_payload, without_values
-from tests.unit.wire.test_container import PLACE, TASK, body, spec
+from tests.unit.wire.helpers.container import PLACE, TASK, body, spec
 
 CONTEXT = template_fields(TASK, spec(ContainerSpec(image="busybox")), PLACE)
 

@@ -1,101 +1,36 @@
 """What the log of events makes of the store's changes."""
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 
 import msgspec
 import pytest
 
-from swarmd.api.docker.events import REMEMBERED, EventLog
-from swarmd.model.ids import NetworkID, NodeID, RequestID, ServiceID, TaskID, Version
+from swarmd.api.docker.events import REMEMBERED
+from swarmd.model.ids import NetworkID, NodeID, TaskID, Version
 from swarmd.model.network import Network, NetworkSpec
 from swarmd.model.node import Availability, NodeState
-from swarmd.model.service import Service, StoredSpec, UpdateState, UpdateStatus
-from swarmd.model.spec import ContainerSpec, Replicated, ServiceMode, ServiceSpec, TaskSpec
+from swarmd.model.service import UpdateState, UpdateStatus
 from swarmd.model.task import Task
-from swarmd.ports import Timestamp
-from swarmd.store.apply import Touched, apply
+from swarmd.store.apply import apply
 from swarmd.store.entry import (
-    FEATURE_LEVEL,
-    Change,
     Delete,
-    Entry,
     Kind,
     PutNetwork,
     PutNode,
     PutSecret,
-    PutService,
-    PutSpec,
     PutTask,
 )
-from swarmd.store.tables import Tables
-from swarmd.store.view import View
 from swarmd.wire.events import Event, encode, matches
+from tests.unit.api.docker.helpers.events import BEGAN, WEB, FakeStore, entry, followed, put_service
 from tests.unit.api.fake_cluster import worker
-from tests.unit.store.test_payloads import secret
+from tests.unit.store.helpers.payloads import secret
 
-BEGAN = 1000
 NET = NetworkID("net")
-WEB = ServiceID("web-id")
-Watcher = Callable[[Sequence[Touched] | None], None]
-
-
-def entry(at: Timestamp, *changes: Change) -> Entry:
-    return Entry(
-        feature_level=FEATURE_LEVEL,
-        proposer="n1",
-        request_id=RequestID(""),
-        time=at,
-        changes=changes,
-    )
-
-
-class FakeStore:
-    """Tables to which entries are applied in batches."""
-
-    def __init__(self) -> None:
-        self.tables = Tables()
-        self.watchers: list[Watcher] = []
-
-    def glance(self) -> View:
-        return self.tables
-
-    def now(self) -> Timestamp:
-        return BEGAN
-
-    def watch(self, watcher: Watcher, /) -> Callable[[], None]:
-        self.watchers.append(watcher)
-        return lambda: self.watchers.remove(watcher)
-
-    def commit(self, *changes: Change, at: Timestamp = BEGAN + 1) -> None:
-        touched = apply(self.tables, Version(self.tables.index + 1), entry(at, *changes))
-        for watcher in self.watchers:
-            watcher(touched)
-
-
-def followed(store: FakeStore) -> tuple[EventLog, list[Event]]:
-    log, heard = EventLog(), list[Event]()
-    log.follow(store)
-    log.listen(heard.append)
-    return log, heard
 
 
 def put_network(vni: int = 0, last: str = "") -> PutNetwork:
     spec = NetworkSpec(name="back", labels={})
     return PutNetwork(record=Network(id=NET, spec=spec, vni=vni, last_address=last))
-
-
-def put_service(
-    version: int, image: str, replicas: int, status: UpdateStatus | None = None
-) -> tuple[Change, ...]:
-    spec = ServiceSpec(
-        name="web",
-        labels={},
-        task_template=TaskSpec(container_spec=ContainerSpec(image=image), force_update=0),
-        mode=ServiceMode(replicated=Replicated(replicas=replicas)),
-    )
-    stored = StoredSpec(service_id=WEB, version=Version(version), spec=spec)
-    service = Service(id=WEB, name="web", spec_version=Version(version), update_status=status)
-    return PutSpec(record=stored), PutService(record=service)
 
 
 def told(events: Sequence[Event]) -> list[tuple[str, str, Mapping[str, str]]]:

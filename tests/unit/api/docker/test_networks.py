@@ -1,52 +1,29 @@
 """The cluster's networks, as the merged paths ask for them."""
 
-from typing import Any
-
 import msgspec
 import pytest
 
 from swarmd.api import respond
 from swarmd.api.docker.network_members import members
-from swarmd.api.message import Response
 from swarmd.dispatcher.feed.build import network_part, service_parts
-from swarmd.engine.version import NEWEST_API, ApiVersion
+from swarmd.engine.version import ApiVersion
 from swarmd.errors import (
     ConflictError,
     InvalidArgumentError,
     NotFoundError,
     PreconditionError,
-    SwarmError,
 )
 from swarmd.model.ids import NetworkID, RequestID, ServiceID, TaskID
 from swarmd.model.networking.standalone import StandaloneContainer
 from swarmd.model.task import Attachment
 from swarmd.store.entry import PutCluster, PutContainer
 from swarmd.store.tables import RESULTS_KEPT
+from tests.unit.api.docker.helpers.networks import create, listed, refusal
 from tests.unit.api.fake_cluster import Api, request, service
 from tests.unit.compose.files import service as service_file
 from tests.unit.compose.files import stack
 
 NET1 = {"Name": "net1", "Driver": "overlay", "Attachable": True, "Labels": {"k": "v"}}
-
-
-async def listed(api: Api, version: ApiVersion = NEWEST_API) -> list[dict[str, Any]]:
-    documents = await api.nouns.networks.list(request(version=version))
-    return [msgspec.json.decode(document) for document in documents]
-
-
-async def create(api: Api, body: object) -> str:
-    answer = await api.nouns.networks.create(request(body=body))
-    assert answer.status == 201
-    assert isinstance(answer.body, bytes)
-    document = msgspec.json.decode(answer.body)
-    assert document["Warning"] == ""
-    return str(document["Id"])
-
-
-async def refusal(api: Api, body: object) -> Response:
-    with pytest.raises(SwarmError) as raised:
-        await api.nouns.networks.create(request(body=body))
-    return respond.refusal(raised.value)
 
 
 async def test_a_network_is_shown_as_docker_shows_it(api: Api) -> None:

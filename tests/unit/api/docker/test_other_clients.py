@@ -8,8 +8,8 @@ import pytest
 from swarmd.engine.version import ApiVersion
 from swarmd.model.cluster import Cluster
 from swarmd.store.entry import PutCluster
-from tests.unit.api.docker.test_networks import create, listed, refusal
-from tests.unit.api.docker.test_swarm import inspected, update
+from tests.unit.api.docker.helpers.networks import create, listed, refusal
+from tests.unit.api.docker.helpers.swarm import inspected, update
 from tests.unit.api.fake_cluster import Api, FakeCluster, service
 
 

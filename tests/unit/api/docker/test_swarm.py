@@ -1,7 +1,5 @@
 """The swarm itself over the API, and what `/info` says of it."""
 
-from typing import Any
-
 import msgspec
 import pytest
 
@@ -16,15 +14,10 @@ from swarmd.store.entry import PutCluster, PutNode
 from swarmd.wire.errors import IS_LOCKED, NOT_IN_SWARM
 from swarmd.wire.node import ManagerStatus
 from swarmd.wire.swarm import InitRequest, JoinRequest, Standing
+from tests.unit.api.docker.helpers.swarm import inspected, update
 from tests.unit.api.fake_cluster import ROOT, Api, FakeCluster, manager
 
 INVALID = "rpc error: code = InvalidArgument desc = "
-
-
-async def inspected(api: Api) -> dict[str, Any]:
-    found = await api.get("swarm_inspect")
-    assert isinstance(found, dict)
-    return found
 
 
 async def test_the_swarm_is_shown_as_docker_shows_it(api: Api) -> None:
@@ -63,12 +56,6 @@ async def test_the_swarm_is_shown_as_docker_shows_it(api: Api) -> None:
         "DefaultAddrPool": ["10.0.0.0/8"],
         "SubnetSize": 24,
     }
-
-
-async def update(api: Api, spec: object, **flags: object) -> None:
-    query = {"version": str(api.cluster.tables.index), **flags}
-    answer = await api.ask("swarm_update", body=spec, query=query)
-    assert answer.status == 200, answer
 
 
 async def test_an_update_changes_what_it_names(api: Api) -> None:

@@ -23,7 +23,7 @@ from swarmd.ports import Connection
 from swarmd.store.tables import Tables
 from tests.unit.api.fake_cluster import request
 from tests.unit.api.parts import Swarm, serving
-from tests.unit.health.doctor.test_log_files import write
+from tests.unit.health.doctor.helpers.log_files import write
 
 
 def manager(state: NodeState = NodeState.READY) -> Swarm:

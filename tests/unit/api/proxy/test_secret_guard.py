@@ -17,7 +17,7 @@ from yarl import URL
 from swarmd.api import audit, respond
 from swarmd.api.message import Request, Response
 from tests.unit.api.parts import FILES, Swarm, serving
-from tests.unit.api.proxy.test_remote_containers import FAR, managing, text
+from tests.unit.api.proxy.helpers.remote_containers import FAR, managing, text
 from tests.unit.engine.fake import FakeEngine, says
 
 __all__ = ["managing"]

@@ -14,8 +14,8 @@ from swarmd.model.user import ROOT
 from swarmd.store.apply import apply
 from swarmd.store.entry import Delete, Kind, PatchTask, PutTask
 from swarmd.wire.events import encode, matches
-from tests.unit.api.docker.test_events import BEGAN, WEB, FakeStore, entry, followed, put_service
-from tests.unit.api.proxy.test_events import Engine
+from tests.unit.api.docker.helpers.events import BEGAN, WEB, FakeStore, entry, followed, put_service
+from tests.unit.api.proxy.helpers.events import Engine
 
 
 def create(task_id):

@@ -22,7 +22,7 @@ from swarmd.client import ssh
 from swarmd.deploy import up
 from swarmd.errors import ProgramError
 from tests.house.tree import ROOT
-from tests.unit.cli.commands.test_hosts import BARE
+from tests.unit.cli.commands.helpers.hosts import BARE
 
 
 @pytest.fixture

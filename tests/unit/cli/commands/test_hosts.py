@@ -22,10 +22,10 @@ from swarmd.client.http import Json
 from swarmd.client.operations import OPERATIONS
 from swarmd.errors import PreconditionError, ProgramError
 from swarmd.model.names import LEFT_MESSAGE
+from tests.unit.cli.commands.helpers.hosts import BARE
 from tests.unit.cli.conftest import Cli
 from tools.lab.shell import sh
 
-BARE = Facts("h", "debian 12", "amd64", has_systemd=True, has_docker=True, engine="inactive")
 DEB = [Package("1", "amd64")]
 
 

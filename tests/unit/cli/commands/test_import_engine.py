@@ -9,7 +9,7 @@ from swarmd.cli.commands import importing
 from swarmd.cli.main import run
 from tests.unit.cli.canned import Answer, serving
 from tests.unit.cli.conftest import Cli
-from tests.unit.importing.test_swarm import SWARM
+from tests.unit.importing.helpers.swarm import SWARM
 
 
 def test_an_engine_that_does_not_answer_is_called_docker(cli: Cli, tmp_path: Path) -> None:

@@ -1,22 +1,17 @@
 """`swarmd node logs` prints a daemon's log as text, follows it, and needs no daemon on its host."""
 
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 from swarmd.cli.commands import node_logs
 from swarmd.config import DaemonConfig
 from tests.unit.cli.canned import Answer
+from tests.unit.cli.commands.helpers.node_logs import entry
 from tests.unit.cli.conftest import Cli
-from tests.unit.health.doctor.test_log_files import write
+from tests.unit.health.doctor.helpers.log_files import write
 
 LOGS = "GET /swarmd/nodes/host2/logs"
-
-
-def entry(number: int, event: str = "", **more: object) -> dict[str, Any]:
-    found = {"Number": number, "TimeNano": 1_500_000_000, "Level": "info", "IsFixed": True}
-    return {**found, "Event": event or f"e{number}", "Fields": {}, "Traceback": "", **more}
 
 
 def page(*numbers: int) -> Answer:

@@ -13,7 +13,7 @@ from swarmd.wire.packed import pack
 from tests.unit.cli.canned import Answer
 from tests.unit.cli.conftest import Cli
 from tests.unit.dispatcher.cluster import GIB, Cluster, spec
-from tests.unit.dispatcher.scheduler.test_place import reserved
+from tests.unit.dispatcher.scheduler.helpers.place import reserved
 
 OFFLINE = ("whatif", "--backup", "swarm.bak", "--passphrase-file", "passphrase")
 SHOP = """

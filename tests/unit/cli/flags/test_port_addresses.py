@@ -6,7 +6,7 @@ from swarmd.cli.commands.service.create import update as update_command
 from swarmd.cli.commands.service.manage import published_ports
 from swarmd.cli.commands.service.update import list_port_warnings
 from swarmd.errors import InvalidArgumentError
-from tests.unit.cli.commands.service.test_spec import created, flags, updated
+from tests.unit.cli.commands.service.helpers.spec import created, flags, updated
 
 LABEL = "swarmd.publish-on"
 BOTH = "-p 127.0.0.1:53:5353 -p [::1]:53:5353"

@@ -14,7 +14,7 @@ from swarmd.model.storage.per_slot import PER, expand_per_slot
 from swarmd.sim.workloads.client import Client, at
 from swarmd.sim.world import Machine
 from tests.unit.daemon.asking import ask
-from tests.unit.daemon.lifecycle.test_restore import bring_back, empty, taken
+from tests.unit.daemon.lifecycle.helpers.restore import bring_back, empty, taken
 from tests.unit.daemon.swarm import Swarm
 
 HOME = home_label("db", 1)

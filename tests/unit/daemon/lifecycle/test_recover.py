@@ -3,7 +3,6 @@
 import asyncio
 import json
 
-import msgspec
 import pytest
 
 from swarmd.api.extensions.doctor import Doctor
@@ -15,26 +14,14 @@ from swarmd.errors import BadRequestError, NotManagerError, UnavailableError
 from swarmd.health.doctor import swarm_findings
 from swarmd.manager.recovery import SETTLED
 from swarmd.model.assignment import SessionMessage
-from swarmd.model.node import NodeState, Role
+from swarmd.model.node import Role
 from swarmd.model.spec import SECOND
 from swarmd.sim.world import Machine
 from swarmd.wire.errors import HAS_EXPIRED, IN_SWARM, IS_REMOVED, NO_LEADER_WARNING
-from swarmd.wire.swarm import InitRequest
 from tests.unit.daemon.asking import ask, remove
+from tests.unit.daemon.lifecycle.helpers.recover import FORCE, back_as_worker, force, managers
 from tests.unit.daemon.scene import INIT
 from tests.unit.daemon.swarm import API, WITHIN_S, Swarm
-
-FORCE: InitRequest = msgspec.structs.replace(INIT, force_new_cluster=True)
-
-
-async def force(swarm: Swarm) -> None:
-    """On the first host."""
-    assert swarm.first.daemon is not None
-    await swarm.first.daemon.init(FORCE)
-
-
-def managers(swarm: Swarm) -> list[str]:
-    return [node.status.addr for node in swarm.nodes() if node.member is not None]
 
 
 def last_session(machine: Machine) -> SessionMessage:
@@ -43,19 +30,6 @@ def last_session(machine: Machine) -> SessionMessage:
     assert machine.daemon.node is not None
     assert machine.daemon.node.session is not None
     return machine.daemon.node.session
-
-
-async def back_as_worker(swarm: Swarm, machine: Machine, within_s: float = WITHIN_S) -> None:
-    """It has heard of everything, and takes part."""
-
-    def is_back() -> bool:
-        daemon = machine.daemon
-        if daemon is None or daemon.node is None:
-            return False
-        is_worker = daemon.node.identity.role is Role.WORKER and not daemon.node.identity.raft_id
-        return is_worker and swarm.node(machine).status.state is NodeState.READY
-
-    assert await swarm.world.until(is_back, within_s), (machine.name, swarm.node(machine))
 
 
 def test_the_survivor_goes_on_and_the_others_come_back_as_workers(swarm: Swarm) -> None:

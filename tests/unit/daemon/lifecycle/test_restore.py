@@ -12,36 +12,11 @@ from swarmd.model.node import NodeState, Role
 from swarmd.sim.world import Machine
 from swarmd.store.apply import restore
 from swarmd.store.entry import PutSecret
-from swarmd.wire.backup import State
 from tests.unit.daemon.asking import inspected, key_of, lock, remove, rotate
-from tests.unit.daemon.lifecycle.test_recover import back_as_worker, managers
-from tests.unit.daemon.scene import INIT
+from tests.unit.daemon.lifecycle.helpers.recover import back_as_worker, managers
+from tests.unit.daemon.lifecycle.helpers.restore import bring_back, empty, lose_disk, taken
 from tests.unit.daemon.swarm import WITHIN_S, Swarm
-from tests.unit.manager.test_secret_keys import KEY, SECRET, write
-
-
-async def taken(machine: Machine) -> State:
-    assert machine.daemon is not None
-    return await machine.daemon.backup()
-
-
-def lose_disk(swarm: Swarm, machine: Machine) -> None:
-    """The host is a new one, as far as swarmd can tell."""
-    swarm.world.kill(machine)
-    machine.host.disk.files.clear()
-
-
-async def empty(swarm: Swarm, machine: Machine) -> None:
-    """Its daemon runs, and is in no swarm."""
-    lose_disk(swarm, machine)
-    await asyncio.sleep(1)
-    swarm.world.revive(machine)
-    assert await swarm.world.until(lambda: machine.is_up, WITHIN_S)
-
-
-async def bring_back(machine: Machine, state: State) -> None:
-    assert machine.daemon is not None
-    await machine.daemon.restore(state, INIT)
+from tests.unit.manager.helpers.secret_keys import KEY, SECRET, write
 
 
 def leads(machine: Machine) -> bool:

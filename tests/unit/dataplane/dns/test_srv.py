@@ -11,7 +11,7 @@ from swarmd.errors import InvalidArgumentError
 from swarmd.model.networking.dataplane import Backend, PlaneService, ServiceNetwork
 from swarmd.model.settings import EARLY_NAMES, NAMED_PORTS, check_settings
 from swarmd.model.spec import EndpointSpec, PortConfig
-from tests.unit.dataplane.dns.test_server import (
+from tests.unit.dataplane.dns.helpers.server import (
     ASKER,
     NETWORK,
     NODE,
@@ -23,10 +23,10 @@ from tests.unit.dataplane.dns.test_server import (
     running,
 )
 from tests.unit.dispatcher.cluster import spec
-from tests.unit.dispatcher.control.test_allocate import attached
-from tests.unit.dispatcher.control.test_readiness import report
+from tests.unit.dispatcher.control.helpers.allocate import attached
+from tests.unit.dispatcher.control.helpers.readiness import report
 from tests.unit.dispatcher.feed.follower import N1, Follower
-from tests.unit.dispatcher.feed.test_planes import with_web
+from tests.unit.dispatcher.feed.helpers.planes import with_web
 
 TASKS = (("web.1.net", 80), ("web.2.net", 80))
 

@@ -8,7 +8,8 @@ from swarmd.dataplane.dns.zone import Found, Zone, Zones, resolve, reverse, turn
 from swarmd.model.ids import NetworkID, ServiceID, TaskID
 from swarmd.model.networking.dataplane import Backend, DataPlane, PlaneService, ServiceNetwork
 from tests.planes import NODES, STACK, plane, without, without_tasks
-from tests.unit.ingress.test_dual_stack import dual_stack
+from tests.unit.dataplane.dns.helpers.zone import answers
+from tests.unit.ingress.helpers.dual_stack import dual_stack
 
 CLIENT = "10.0.1.113"
 WEB_1 = "10.0.1.101"
@@ -178,17 +179,6 @@ def with_service(
 
 
 NAMES = ("web", "tasks.web", "shop_web", "shop_other", "web.2.web2", *VIP, *TASKS)
-
-
-def answers(zone, names):
-    """What one client of each stack is told about these names, and about these addresses."""
-    sources = {(asker.stack, asker.networks): source for source, asker in zone.askers.items()}
-    reversed_ = (".".join(reversed(name.split("."))) + ".in-addr.arpa" for name in names)
-    return [
-        (resolve(zone, source, name), reverse(zone, source, question))
-        for name, question in zip(names, reversed_, strict=True)
-        for source in sources.values()
-    ]
 
 
 def test_zones_that_follow_one_another_are_as_if_each_were_made_anew() -> None:

@@ -4,7 +4,7 @@ import msgspec
 import pytest
 
 from tests.planes import plane
-from tests.unit.dataplane.overlay.test_plan import is_idle, reconcile, settled
+from tests.unit.dataplane.overlay.helpers.plan import is_idle, reconcile, settled
 
 
 @pytest.mark.parametrize(

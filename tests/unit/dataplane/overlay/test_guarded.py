@@ -15,7 +15,7 @@ from swarmd.wire.bridge import GATEWAY_MODE, OPEN
 from tests.beside import beside
 from tests.planes import STACK, WEB_1, plane
 from tests.unit.dataplane.overlay.node import Node, ports
-from tests.unit.ingress.test_loops import Recorder, kernel
+from tests.unit.ingress.helpers.loops import Recorder, kernel
 from tests.virtual import in_virtual_time
 
 

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from swarmd.dataplane.overlay.apply import carry_out, leave, observe
 from swarmd.dataplane.overlay.observed import Observed
-from swarmd.dataplane.overlay.plan import Work, mended, plan
+from swarmd.dataplane.overlay.plan import mended, plan
 from swarmd.errors import EngineError
 from swarmd.model.ids import NetworkID, NodeID, ServiceID, TaskID
 from swarmd.model.networking.dataplane import (
@@ -21,34 +21,12 @@ from swarmd.model.networking.dataplane import (
 )
 from swarmd.ports import Link, Vxlan
 from tests.planes import INGRESS, NODES, STACK, plane
+from tests.unit.dataplane.overlay.helpers.plan import is_idle, reconcile, settled
 from tests.unit.dataplane.overlay.node import Node, PowerFailureError, ports, snapshot
-
-
-async def reconcile(node: Node, wanted: DataPlane, *tasks: LocalTask) -> Work:
-    """One round; what it had to do."""
-    engine, kernel = ports(node)
-    work = plan(wanted, await observe(engine, kernel), tasks)
-    await carry_out(engine, kernel, work)
-    return work
-
-
-async def settled(wanted: DataPlane) -> Node:
-    node = Node()
-    await reconcile(node, wanted)
-    return node
 
 
 def observe_links(links: list[Link]) -> Observed:
     return Observed(links={link.name: link for link in links})
-
-
-def is_idle(work: Work) -> bool:
-    """Nothing but settings, which are written each time."""
-    return not (work.removals or work.orphans) and all(
-        msgspec.structs.replace(network, sysctls=())
-        == type(network)(id=network.id, bridge=network.bridge)
-        for network in work.networks
-    )
 
 
 async def test_a_network_is_an_engine_bridge_with_one_port_and_an_entry_for_everybody_elsewhere() -> (

@@ -5,7 +5,7 @@ import pytest
 from swarmd.deploy.ship.docker import Docker
 from swarmd.errors import PreconditionError
 from tests.unit.cli.canned import Answer, serving
-from tests.unit.deploy.ship.test_ship import recipe
+from tests.unit.deploy.ship.helpers.ship import recipe
 
 PROGRAM = """#!/bin/sh
 echo $1 >> "$0.log"

@@ -7,7 +7,7 @@ import pytest
 
 from swarmd.client.progress import report_progress
 from swarmd.deploy.ship.docker import Docker
-from tests.unit.deploy.ship.test_ship import recipe
+from tests.unit.deploy.ship.helpers.ship import recipe
 
 BUILD_LOG = """Step 1/4 : RUN apt-get update
  ---> Using cache

@@ -13,28 +13,17 @@ from swarmd.client.digests import tagged
 from swarmd.deploy.ship.archives import config_of, write_archive, zstd
 from swarmd.deploy.ship.docker import Docker
 from swarmd.deploy.ship.platforms import node_platforms
-from swarmd.deploy.ship.recipes import Recipe, recipes
+from swarmd.deploy.ship.recipes import recipes
 from swarmd.deploy.ship.steps import with_images
 from swarmd.engine.archive import digest_of
 from swarmd.engine.built import BuiltVerifier, chains, without_known
 from swarmd.errors import PreconditionError, WireError
 from swarmd.model.names import built_name, built_parts, built_prefix, is_mutable
 from swarmd.sim.fakes.engine_state import archive_of
+from tests.unit.deploy.ship.helpers.ship import ALIKE, contents, inspected, load, recipe
 
-ALIKE = {"linux/amd64": ["a", "b"]}
 MIXED = {**ALIKE, "linux/arm64": ["pi"]}
 NAME = built_name("shop", "web", "arm64", digest_of(b""))
-
-
-def load(*texts: str, beside: str = "") -> compose.Loaded:
-    files = [(f"{number}.yml", text) for number, text in enumerate(texts)]
-    variables = {"TOKEN": "hidden", "HOME": "/home/me"}
-    return compose.load(files, variables, folder="/shop", read_file=lambda _name: beside)
-
-
-def recipe(service: str, nodes: dict[str, list[str]] = ALIKE) -> Recipe:
-    secrets = "secrets: {file: {file: './a,b'}, token: {environment: TOKEN}}"
-    return recipes(load(f"services:\n  web: {{{service}}}\n{secrets}"), "/shop", nodes)[0]
 
 
 @pytest.mark.parametrize(
@@ -160,11 +149,6 @@ def test_no_two_stacks_share_the_names_of_images() -> None:
     assert not is_mutable(names[0])
 
 
-def inspected(*layers: bytes, **config: object) -> dict:
-    listed = {"Layers": list(map(digest_of, layers))}
-    return {"Architecture": "amd64", "Os": "linux", "RootFS": listed, "Config": config}
-
-
 def test_only_the_content_of_an_image_decides_its_name() -> None:
     classic = {**inspected(b"a", Cmd=["sh"], Image="sha256:1", User="", Labels=None), "Id": "1"}
     other = {**inspected(b"a", Cmd=["sh"]), "Id": "2", "Created": "2026-01-01", "Variant": ""}
@@ -182,11 +166,6 @@ def saved(folder: Path, config: bytes, *layers: bytes) -> Path:
             member.size = len(data)
             archive.addfile(member, io.BytesIO(data))
     return folder / "saved"
-
-
-def contents(data: bytes) -> dict[str, bytes]:
-    with tarfile.open(fileobj=io.BytesIO(data)) as archive:
-        return {one.name: archive.extractfile(one).read() for one in archive}
 
 
 @pytest.mark.parametrize("compress", [gzip.compress, zstd.compress], ids=["gzip", "zstd"])

@@ -18,7 +18,7 @@ from swarmd.engine.archive import digest_of
 from swarmd.engine.built import chains
 from swarmd.errors import PreconditionError, UnavailableError
 from tests.unit.cli.canned import Answer, serving
-from tests.unit.deploy.ship.test_ship import contents, inspected
+from tests.unit.deploy.ship.helpers.ship import contents, inspected
 
 LAYERS = (b"base" * 200_000, b"new" * 300_000)
 IMAGE = {**inspected(*LAYERS), "Id": "1", "Size": 900, "GraphDriver": {"Data": {"UpperDir": "/"}}}

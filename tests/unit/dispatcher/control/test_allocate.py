@@ -16,25 +16,15 @@ from swarmd.model.spec import EndpointSpec, NetworkAttachmentConfig, PortConfig
 from swarmd.model.task import TaskState
 from swarmd.store.entry import FEATURE_LEVEL, Delete, Kind, PutNetwork, PutNode
 from tests.unit.dispatcher.cluster import Cluster, spec
+from tests.unit.dispatcher.control.helpers.allocate import attached, with_network
 
 NETWORK = Network(id=NetworkID("n"), spec=NetworkSpec(name="n", labels={}))
-
-
-def with_network(cluster: Cluster, name: str, subnet: str = "") -> None:
-    configs = (IPAMConfig(subnet=subnet),) if subnet else ()
-    made = NetworkSpec(name=name, labels={}, ipam_configs=configs)
-    cluster.commit(PutNetwork(record=Network(id=NetworkID(name), spec=made)))
-    cluster.think()
 
 
 def subnet_of(cluster: Cluster, name: str) -> str:
     network = cluster.tables.network(name)
     assert network is not None
     return network.subnets[0].subnet
-
-
-def attached(*networks: str) -> tuple[NetworkAttachmentConfig, ...]:
-    return tuple(NetworkAttachmentConfig(target=name) for name in networks)
 
 
 def ports(*published: int) -> EndpointSpec:

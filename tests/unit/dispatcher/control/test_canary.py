@@ -22,9 +22,9 @@ from swarmd.model.task import Task
 from swarmd.model.validation.validate import check_canary
 from swarmd.stacks.progress import State, judged
 from tests.unit.dispatcher.feed.follower import N1, Follower, plane_of
+from tests.unit.dispatcher.helpers.features import run_version
 from tests.unit.dispatcher.scene import ROLLBACK, Scene, migration, release
-from tests.unit.dispatcher.scheduler.test_quota import Limited, sized
-from tests.unit.dispatcher.test_features import run_version
+from tests.unit.dispatcher.scheduler.helpers.quota import Limited, sized
 
 PORT = EndpointSpec(ports=(PortConfig(target_port=80, published_port=8080),))
 

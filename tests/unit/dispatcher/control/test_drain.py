@@ -8,27 +8,14 @@ from swarmd.model.settings import MIN_RUNNING, check_settings, min_running
 from swarmd.model.spec import (
     RestartCondition,
     RestartPolicy,
-    ServiceSpec,
     UpdateConfig,
     UpdateOrder,
 )
 from swarmd.model.task import TaskState
 from tests.unit.dispatcher.cluster import Cluster, constraints, spec
+from tests.unit.dispatcher.control.helpers.drain import crowded
 
 FIRST = UpdateConfig(parallelism=1, max_failure_ratio=0.0, order=UpdateOrder.START_FIRST)
-
-
-def crowded(wanted: ServiceSpec) -> Cluster:
-    """All tasks run on n1, and the other nodes are open again."""
-    cluster = Cluster()
-    for name in ("n2", "n3"):
-        cluster.change_node(name, availability=Availability.PAUSE)
-    cluster.deploy(wanted)
-    cluster.settle()
-    assert set(cluster.nodes_of()) == {"n1"}
-    for name in ("n2", "n3"):
-        cluster.change_node(name, availability=Availability.ACTIVE)
-    return cluster
 
 
 def least_while_drained(cluster: Cluster) -> int:

@@ -10,7 +10,7 @@ from swarmd.model.spec import RestartPolicy
 from swarmd.model.task import Task, TaskState
 from swarmd.store.entry import Delete, Kind
 from tests.unit.dispatcher.cluster import GIB, Cluster, constraints, no_delay, spec
-from tests.unit.dispatcher.scheduler.test_place import reserved
+from tests.unit.dispatcher.scheduler.helpers.place import reserved
 
 DAY_S = 24 * 3600
 

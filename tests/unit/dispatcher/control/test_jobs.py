@@ -10,33 +10,17 @@ from swarmd.api.writes import service as decide_service
 from swarmd.errors import PreconditionError
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Availability, NodeState
-from swarmd.model.service import Service
 from swarmd.model.spec import (
-    ConfigReference,
-    ContainerSpec,
     GlobalJob,
-    ReplicatedJob,
     RestartCondition,
     ServiceMode,
     ServiceSpec,
 )
-from swarmd.model.task import Task, TaskState
+from swarmd.model.task import TaskState
 from swarmd.store.entry import Delete, Kind, PutCluster
 from swarmd.wire.service import ServiceCounts
-from tests.unit.dispatcher.cluster import Cluster, constraints, no_delay, spec
-
-
-def job(total: int = 5, at_once: int = 2, **parts: object) -> ServiceSpec:
-    """The spec of a replicated job whose failed tasks are followed at once."""
-    asked = ReplicatedJob(max_concurrent=at_once, total_completions=total)
-    return spec(
-        **{"mode": ServiceMode(replicated_job=asked), "restart_policy": no_delay(), **parts}
-    )
-
-
-def files(*configs: str) -> ContainerSpec:
-    references = tuple(ConfigReference(config_id=i, config_name="site") for i in configs)
-    return ContainerSpec(image="busybox", configs=references)
+from tests.unit.dispatcher.cluster import Cluster, constraints, no_delay
+from tests.unit.dispatcher.control.helpers.jobs import files, finish, job, service
 
 
 def everywhere(**parts: object) -> ServiceSpec:
@@ -44,23 +28,10 @@ def everywhere(**parts: object) -> ServiceSpec:
     return job(**{"mode": ServiceMode(global_job=GlobalJob()), **parts})
 
 
-def service(cluster: Cluster) -> Service:
-    found = cluster.tables.service(cluster.tables.id_by_name("service", "web") or "")
-    assert found is not None
-    return found
-
-
 def counts(cluster: Cluster) -> tuple[int, int, int]:
     """Running, desired, completed: what `service ls` shows."""
     found: ServiceCounts = counted(cluster.tables, service(cluster))
     return found.running_tasks, found.desired_tasks, found.completed_tasks
-
-
-def finish(cluster: Cluster, *tasks: Task, state: TaskState = TaskState.COMPLETE) -> None:
-    """These tasks end, or all that run."""
-    for task in tasks or cluster.running():
-        cluster.set_status(task, state)
-    cluster.settle()
 
 
 def finish_all(cluster: Cluster) -> list[int]:

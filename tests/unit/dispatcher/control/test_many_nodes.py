@@ -13,7 +13,7 @@ from swarmd.model.settings import STICKY
 from swarmd.model.task import TaskState
 from swarmd.store.entry import Delete, Kind
 from tests.unit.dispatcher.cluster import Cluster, spec
-from tests.unit.dispatcher.control.test_rounds import Counting
+from tests.unit.dispatcher.control.helpers.rounds import Counting
 
 
 class Unchecked(Cluster):

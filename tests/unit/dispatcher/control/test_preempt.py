@@ -25,7 +25,7 @@ from swarmd.model.spec import (
 from swarmd.model.task import ContainerStatus, TaskState
 from swarmd.store.entry import PutCluster
 from tests.unit.dispatcher.cluster import GIB, constraints, no_delay, spec
-from tests.unit.dispatcher.scheduler.test_relations import Checked
+from tests.unit.dispatcher.scheduler.helpers.relations import Checked
 
 
 def sized(

@@ -16,8 +16,8 @@ from swarmd.model.spec import (
     UpdateConfig,
 )
 from tests.unit.dispatcher.cluster import Cluster
-from tests.unit.dispatcher.control.test_rollback import status
-from tests.unit.dispatcher.control.test_update import config, deployed, images, version
+from tests.unit.dispatcher.control.helpers.rollback import status
+from tests.unit.dispatcher.control.helpers.update import config, deployed, images, version
 
 
 def nowhere(deadline: str, update_config: UpdateConfig | None = None) -> ServiceSpec:

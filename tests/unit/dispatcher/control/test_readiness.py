@@ -12,24 +12,17 @@ from swarmd.model.node import Availability
 from swarmd.model.service import UpdateState
 from swarmd.model.settings import EARLY_NAMES, MIN_RUNNING, PROGRESS_DEADLINE
 from swarmd.model.spec import ContainerSpec, EndpointSpec, FailureAction
-from swarmd.model.task import Task, TaskState
+from swarmd.model.task import Task
 from swarmd.model.validation.needed_level import feature_level_needed
-from tests.unit.dispatcher.cluster import Cluster, spec
-from tests.unit.dispatcher.control.test_allocate import attached
-from tests.unit.dispatcher.control.test_drain import crowded
+from tests.unit.dispatcher.cluster import spec
+from tests.unit.dispatcher.control.helpers.allocate import attached
+from tests.unit.dispatcher.control.helpers.drain import crowded
+from tests.unit.dispatcher.control.helpers.readiness import WHY, report
 from tests.unit.dispatcher.feed.follower import N1, Follower, plane_of, tell_digests
-from tests.unit.dispatcher.feed.test_planes import part_of, with_web
+from tests.unit.dispatcher.feed.helpers.planes import part_of, with_web
 from tests.unit.dispatcher.scene import Scene, migration, release
 
-WHY = "not ready: status 503 (http://:80/up)"
 PROBED = ContainerSpec(image="busybox", labels={READY: "http://:80/up"})
-
-
-def report(cluster: Cluster, *tasks: Task, is_ready: bool = False) -> None:
-    for task in tasks:
-        err = "" if is_ready else WHY
-        cluster.set_status(task, TaskState.RUNNING, is_unready=not is_ready, err=err)
-    cluster.think()
 
 
 def begun(scene: Scene, **parts: object) -> Task:

@@ -1,21 +1,14 @@
 """Services follow their configs and secrets."""
 
-from collections.abc import Mapping
-
 import pytest
 
 from swarmd.api.writes import service as decide_service
 from swarmd.errors import SequenceError
 from swarmd.model.ids import RequestID
 from swarmd.model.service import Service
-from swarmd.model.spec import SECOND, ConfigReference, ContainerSpec, ServiceSpec
-from tests.unit.dispatcher.cluster import Cluster, no_delay, spec
-
-
-def web(*configs: str, **parts: object) -> ServiceSpec:
-    references = tuple(ConfigReference(config_id=i, config_name="site") for i in configs)
-    container = ContainerSpec(image="busybox", configs=references)
-    return spec(2, container_spec=container, restart_policy=no_delay(), **parts)
+from swarmd.model.spec import SECOND, ServiceSpec
+from tests.unit.dispatcher.cluster import Cluster, spec
+from tests.unit.dispatcher.control.helpers.revisions import revisions, web
 
 
 def service(cluster: Cluster) -> Service:
@@ -26,15 +19,6 @@ def update(cluster: Cluster, changed: ServiceSpec, version: int) -> None:
     """As a client asks for it."""
     decide = decide_service.update("svc-web", version, changed, "", auth_from="spec")
     cluster.commit(*decide(cluster.tables.view(), cluster.now))
-
-
-def revisions(cluster: Cluster) -> Mapping[str, int]:
-    """Revision → tasks that run with it."""
-    found: dict[str, int] = {}
-    for task in cluster.running("web"):
-        (config,) = cluster.tables.spec_of(task).task_template.container_spec.configs
-        found[config.config_id] = found.get(config.config_id, 0) + 1
-    return found
 
 
 def running(config: str = "c1") -> Cluster:

@@ -6,7 +6,7 @@ import pytest
 from swarmd.api.writes import service as decide_service
 from swarmd.dispatcher.control.logins import registry_for
 from swarmd.errors import PreconditionError, SequenceError
-from swarmd.model.service import Service, UpdateState, UpdateStatus
+from swarmd.model.service import UpdateState
 from swarmd.model.spec import (
     SECOND,
     ContainerSpec,
@@ -18,18 +18,11 @@ from swarmd.model.spec import (
 from swarmd.model.task import Task, TaskState
 from swarmd.store.entry import Delete, Kind
 from tests.unit.dispatcher.cluster import Cluster, no_delay, spec
-from tests.unit.dispatcher.control.test_revisions import revisions, web
-from tests.unit.dispatcher.control.test_update import config, deployed, image_of, images, version
+from tests.unit.dispatcher.control.helpers.revisions import revisions, web
+from tests.unit.dispatcher.control.helpers.rollback import service, status
+from tests.unit.dispatcher.control.helpers.update import config, deployed, image_of, images, version
 
 BACK = config(failure_action=FailureAction.ROLLBACK)
-
-
-def service(cluster: Cluster) -> Service:
-    return cluster.tables.service("svc-web")
-
-
-def status(cluster: Cluster) -> UpdateStatus:
-    return service(cluster).update_status
 
 
 def fail(cluster: Cluster, image: str) -> Task:

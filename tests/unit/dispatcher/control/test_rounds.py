@@ -5,36 +5,20 @@ from hypothesis import given, settings
 
 from swarmd.dispatcher.control import passes as control_module
 from swarmd.dispatcher.control import step
-from swarmd.dispatcher.control.passes import Plan, control
+from swarmd.dispatcher.control.passes import control
 from swarmd.dispatcher.control.step import CHANGE_TASKS
 from swarmd.dispatcher.control.work_queue import WorkQueue
 from swarmd.model.node import Availability, NodeState
 from swarmd.model.spec import ServiceSpec, UpdateConfig, UpdateOrder
 from swarmd.model.task import Task, TaskState
 from tests.unit.dispatcher.cluster import GIB, Cluster, constraints, no_delay, spec
-from tests.unit.dispatcher.control.test_properties import EVENTS, check_job, happen
-from tests.unit.dispatcher.scheduler.test_place import reserved
+from tests.unit.dispatcher.control.helpers.properties import EVENTS, check_job, happen
+from tests.unit.dispatcher.control.helpers.rounds import Counting
+from tests.unit.dispatcher.scheduler.helpers.place import reserved
 
 MANY = 3 * CHANGE_TASKS
 #: A pass touches slots: an old and a new task each, with what is placed and allocated for them.
 MOST_TOUCHED = 4 * CHANGE_TASKS
-
-
-class Counting(Cluster):
-    """A cluster whose rounds are looked at one by one."""
-
-    def __init__(self, nodes: int = 3) -> None:
-        self.sizes: list[int] = []
-        super().__init__(nodes)
-
-    def planned(self, plan: Plan) -> None:
-        self.sizes.append(len(plan.changes))
-        super().planned(plan)
-
-    def new_sizes(self) -> list[int]:
-        """Of the rounds since it was asked last."""
-        sizes, self.sizes = self.sizes, []
-        return sizes
 
 
 def large(nodes: int = 3, update_config: UpdateConfig | None = None) -> Counting:

@@ -14,7 +14,7 @@ from swarmd.model.task import TaskState
 from swarmd.model.validation.validate import check_service, normalised
 from swarmd.store.entry import PutCluster
 from tests.unit.dispatcher.cluster import Cluster, no_delay
-from tests.unit.dispatcher.control.test_jobs import files, finish, job, service
+from tests.unit.dispatcher.control.helpers.jobs import files, finish, job, service
 
 HOUR, DAY = 3600, 86400
 

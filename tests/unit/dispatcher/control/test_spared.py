@@ -5,7 +5,6 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from swarmd.api.writes import node as decide_node
 from swarmd.dispatcher.control.homes import placed_again
 from swarmd.dispatcher.control.passes import control
 from swarmd.dispatcher.control.work_queue import WorkQueue
@@ -14,14 +13,15 @@ from swarmd.dispatcher.scheduler.stateful import held_back
 from swarmd.model.features import SPARED_LEVEL
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Availability, NodeState
-from swarmd.model.settings import STICKY, home_label
+from swarmd.model.settings import STICKY
 from swarmd.model.spec import Placement, RestartCondition, RestartPolicy, ServiceSpec
 from swarmd.model.storage.volumes import SHARED_HOME
 from swarmd.model.task import EXITED, UNREACHABLE, Task, TaskState
 from swarmd.store.entry import Delete, Kind, PutCluster
 from tests.unit.dispatcher.cluster import Cluster, constraints, spec
-from tests.unit.dispatcher.control.test_allocate import attached, with_network
-from tests.unit.dispatcher.control.test_properties import happen
+from tests.unit.dispatcher.control.helpers.allocate import attached, with_network
+from tests.unit.dispatcher.control.helpers.properties import happen
+from tests.unit.dispatcher.control.helpers.spared import switch_home
 from tests.unit.dispatcher.feed.follower import Follower, plane_of
 
 PINNED = constraints("node.id==n1")
@@ -121,14 +121,6 @@ def test_the_commit_that_places_the_successor_stops_the_task() -> None:
     cluster.settle()
     assert set(placed) == {1}
     assert (reread(cluster, task).is_wanted, cluster.nodes_of()) == (False, ["n4"])
-
-
-def switch_home(cluster: Cluster, task: Task) -> None:
-    label, other = home_label("web", 1), "n2" if task.node_id != "n2" else "n3"
-    cluster.change_node(other, labels={label: "yes"})
-    node = cluster.tables.nodes()[task.node_id]
-    decide = decide_node.update(node.id, node.meta.version, replace(node.spec, labels={}), {})
-    cluster.commit(*decide(cluster.tables.view(), cluster.now))
 
 
 ENDS = {

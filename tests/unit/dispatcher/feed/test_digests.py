@@ -9,9 +9,9 @@ from swarmd.model.networking.dataplane_delta import PlaneChange, PlaneMirror, fo
 from swarmd.model.node import NodeDescription
 from swarmd.model.spec import ContainerSpec
 from tests.unit.dispatcher.cluster import Cluster, spec
-from tests.unit.dispatcher.control.test_allocate import attached, with_network
+from tests.unit.dispatcher.control.helpers.allocate import attached, with_network
 from tests.unit.dispatcher.feed.follower import Follower, tell_digests
-from tests.unit.dispatcher.feed.test_planes import network_of, part_of, with_web
+from tests.unit.dispatcher.feed.helpers.planes import network_of, part_of, with_web
 
 N1 = NodeID("n1")
 

@@ -11,11 +11,8 @@ from swarmd.model.networking.dataplane import (
     NO_TASK,
     DataPlane,
     Endpoint,
-    PlaneNetwork,
     PlaneNode,
     PlanePort,
-    PlaneService,
-    ServiceNetwork,
 )
 from swarmd.model.networking.dataplane_delta import PlaneChange
 from swarmd.model.node import NodeDescription
@@ -24,48 +21,31 @@ from swarmd.model.spec import (
     EndpointSpec,
     NetworkAttachmentConfig,
     PortConfig,
-    ServiceSpec,
 )
 from swarmd.model.task import ContainerStatus, TaskState
 from swarmd.store.entry import PutCluster, PutNetwork
 from swarmd.wire.packed import unpack
 from tests.unit.dispatcher.cluster import Cluster, constraints, spec
-from tests.unit.dispatcher.control.test_allocate import attached, with_network
-from tests.unit.dispatcher.control.test_properties import EVENTS, happen
+from tests.unit.dispatcher.control.helpers.allocate import attached, with_network
+from tests.unit.dispatcher.control.helpers.properties import EVENTS, happen
 from tests.unit.dispatcher.feed.follower import Follower, plane_of, tell_digests
+from tests.unit.dispatcher.feed.helpers.planes import (
+    INGRESS,
+    N1,
+    N2,
+    A,
+    network_of,
+    networked,
+    part_of,
+    service_of,
+    with_web,
+)
 
-N1, N2 = NodeID("n1"), NodeID("n2")
-INGRESS, A = NetworkID("ingress"), NetworkID("a")
 MTU = "com.docker.network.driver.mtu"
-
-
-def network_of(plane: DataPlane, network_id: NetworkID = A) -> PlaneNetwork:
-    [found] = [network for network in plane.networks if network.id == network_id]
-    return found
-
-
-def service_of(plane: DataPlane, name: str = "web") -> PlaneService:
-    [found] = [service for service in plane.services if service.name == name]
-    return found
-
-
-def part_of(plane: DataPlane, network_id: NetworkID = A, name: str = "web") -> ServiceNetwork:
-    part = service_of(plane, name).in_network(network_id)
-    assert part is not None
-    return part
 
 
 def backend_nodes(plane: DataPlane) -> list[NodeID]:
     return sorted(backend.node_id for backend in part_of(plane).backends)
-
-
-def with_web(nodes: int = 3, replicas: int = 3) -> Cluster:
-    """A service that runs in network `a`, one task on each node."""
-    cluster = Cluster(nodes)
-    with_network(cluster, "a", "10.9.0.0/24")
-    cluster.deploy(spec(replicas, networks=attached("a")))
-    cluster.settle()
-    return cluster
 
 
 # ---- networks and endpoints
@@ -488,11 +468,3 @@ def test_incremental_changes_equal_a_full_rebuild(events: list[tuple[str, int, i
         followers[0].next()
         assert (tell_digests(cluster, followers)[0], followers[0].is_wrong) == (1, False)
         assert not followers[1].is_wrong
-
-
-def networked(number: int, variant: int) -> ServiceSpec:
-    """A service in one network, in two, published, or in none."""
-    networks = [attached("a"), attached("a", "b"), (), attached("b")][variant]
-    ports = EndpointSpec(ports=(PortConfig(target_port=80),)) if number % 2 else None
-    name = f"s{number % 3}"
-    return spec(number, name=name, networks=networks, endpoint_spec=ports)

@@ -19,10 +19,10 @@ from swarmd.wire.packed import unpack
 from swarmd.wire.plane_shards import PlaneRequest
 from tests.beside import beside
 from tests.unit.dispatcher.cluster import Cluster, spec
-from tests.unit.dispatcher.control.test_allocate import attached, with_network
-from tests.unit.dispatcher.control.test_properties import EVENTS, happen
+from tests.unit.dispatcher.control.helpers.allocate import attached, with_network
+from tests.unit.dispatcher.control.helpers.properties import EVENTS, happen
 from tests.unit.dispatcher.feed.follower import Follower, plane_of, tell_digests
-from tests.unit.dispatcher.feed.test_planes import N1, N2, networked, with_web
+from tests.unit.dispatcher.feed.helpers.planes import N1, N2, networked, with_web
 
 
 def new_leader(cluster):

@@ -9,7 +9,7 @@ from swarmd.model.settings import DEPENDS_ON
 from swarmd.model.spec import FailureAction, UpdateOrder
 from swarmd.model.task import TaskState
 from tests.unit.dispatcher.cluster import constraints
-from tests.unit.dispatcher.control.test_jobs import files
+from tests.unit.dispatcher.control.helpers.jobs import files
 from tests.unit.dispatcher.scene import (
     PAUSE,
     ROLLBACK,

@@ -12,21 +12,11 @@ from swarmd.model.spec import (
     PlacementPreference,
     Platform,
     PortConfig,
-    Reservations,
-    ResourceRequirements,
     Spread,
 )
 from swarmd.model.task import TaskState
 from tests.unit.dispatcher.cluster import GIB, Cluster, constraints, no_delay, spec
-
-
-def reserved(*, cpus: float = 0, memory: int = 0) -> ResourceRequirements:
-    nano = int(cpus * 10**9)
-    return ResourceRequirements(reservations=Reservations(nano_cpus=nano, memory_bytes=memory))
-
-
-def reasons(cluster: Cluster, name: str = "web") -> set[str]:
-    return {task.status.err for task in cluster.tasks(name) if task.state is TaskState.PENDING}
+from tests.unit.dispatcher.scheduler.helpers.place import reasons, reserved
 
 
 def test_tasks_spread_over_services_first_and_totals_second() -> None:

@@ -23,7 +23,7 @@ from swarmd.model.spec import (
 from swarmd.model.validation.validate import check_service, normalised
 from swarmd.store.entry import PutCluster
 from tests.unit.dispatcher.cluster import GIB, constraints, spec
-from tests.unit.dispatcher.scheduler.test_relations import Checked
+from tests.unit.dispatcher.scheduler.helpers.relations import Checked
 
 RACKS = {"n1": "a", "n2": "a", "n3": "a", "n4": "b", "n5": "c"}
 BIG = ResourceRequirements(reservations=Reservations(memory_bytes=3 * GIB))

@@ -4,53 +4,27 @@ import msgspec
 import pytest
 
 from swarmd.api.writes import service as decide_service
-from swarmd.api.writes.quota import changed, check_quotas
+from swarmd.api.writes.quota import changed
 from swarmd.errors import ConflictError, PreconditionError
 from swarmd.model import settings
 from swarmd.model.ids import RequestID
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.service import UpdateState
 from swarmd.model.spec import (
-    Limits,
     ReplicatedJob,
     Reservations,
     ResourceRequirements,
     RestartCondition,
     ServiceMode,
-    ServiceSpec,
     UpdateOrder,
 )
 from swarmd.model.task import TaskState
 from swarmd.store.entry import PutCluster
 from tests.unit.dispatcher.cluster import GIB, no_delay, spec
-from tests.unit.dispatcher.scene import ROLLBACK, START_FIRST, Scene, release
+from tests.unit.dispatcher.scene import ROLLBACK, START_FIRST, Scene
+from tests.unit.dispatcher.scheduler.helpers.quota import Limited, sized
 
 WAITS = "waiting for room: the quota of stack shop is 3GiB of memory"
-
-
-def sized(image: str, replicas: int | None, gib: float = 1, **parts: object) -> ServiceSpec:
-    limits = ResourceRequirements(limits=Limits(memory_bytes=int(gib * GIB)))
-    made = release(image, replicas, **{"resources": limits, **parts})
-    return msgspec.structs.replace(made, labels={**made.labels, NAMESPACE_LABEL: "shop"})
-
-
-class Limited(Scene):
-    """A scene whose stack has a quota of 3 GiB."""
-
-    def __init__(self, *specs: ServiceSpec) -> None:
-        super().__init__(*specs)
-        self.limit(3)
-
-    def limit(self, gib: int) -> None:
-        self.write(lambda view, _now: changed(view, "shop", {"memory_bytes": gib * GIB}))
-
-    def errors(self, name: str = "web") -> list[str]:
-        return [task.status.err for task in self.tasks(name) if task.state is TaskState.PENDING]
-
-    def check_new(self, wanted: ServiceSpec) -> None:
-        view = self.tables.view()
-        changes = decide_service.create(RequestID("new"), wanted, "")(view, self.now)
-        check_quotas(view, changes, self.now)
 
 
 @pytest.mark.parametrize("quota", [3, 1])

@@ -28,7 +28,7 @@ from swarmd.model.spec import (
 from swarmd.model.task import TaskState
 from swarmd.store.entry import PutCluster
 from tests.unit.dispatcher.cluster import Cluster, no_delay, spec
-from tests.unit.dispatcher.scheduler.test_place import reasons, reserved
+from tests.unit.dispatcher.scheduler.helpers.place import reasons, reserved
 
 
 def count(kind: str, value: int) -> GenericResource:

@@ -7,7 +7,7 @@ import pytest
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.features import STATEFUL_LEVEL
 from swarmd.model.node import Availability, NodeState
-from swarmd.model.settings import MIN_RUNNING, MOVE_AFTER, ORDERED, STICKY, home_label
+from swarmd.model.settings import MIN_RUNNING, MOVE_AFTER, ORDERED, home_label
 from swarmd.model.spec import (
     ContainerSpec,
     FailureAction,
@@ -21,7 +21,8 @@ from swarmd.model.validation.needed_level import feature_level_needed
 from swarmd.model.validation.validate import check_service, normalised
 from swarmd.store.entry import Delete, Kind
 from tests.unit.dispatcher.cluster import constraints, spec
-from tests.unit.dispatcher.scheduler.test_relations import Checked
+from tests.unit.dispatcher.scheduler.helpers.relations import Checked
+from tests.unit.dispatcher.scheduler.helpers.stateful import places, started, sticky
 
 START_FIRST = UpdateConfig(
     parallelism=1,
@@ -29,23 +30,6 @@ START_FIRST = UpdateConfig(
     failure_action=FailureAction.PAUSE,
     order=UpdateOrder.START_FIRST,
 )
-
-
-def sticky(
-    count: int | None = 3, more: dict[str, str] | None = None, **parts: object
-) -> ServiceSpec:
-    return spec(count, name="web", labels={STICKY: "yes", **(more or {})}, **parts)
-
-
-def places(cluster: Checked) -> dict[int, str]:
-    cluster.settle()
-    return {task.slot: task.node_id for task in cluster.running()}
-
-
-def started(wanted: ServiceSpec) -> tuple[Checked, dict[int, str]]:
-    cluster = Checked()
-    cluster.deploy(wanted)
-    return cluster, places(cluster)
 
 
 def test_a_slot_waits_for_its_node_and_then_for_its_old_task() -> None:

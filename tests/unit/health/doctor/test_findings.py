@@ -21,21 +21,8 @@ from swarmd.health.doctor.facts import (
     Taken,
 )
 from swarmd.lib.repairs import Kept, Repair
-from swarmd.ports import EngineInfo
 from swarmd.wire.packed import pack, unpack
-
-ENGINE = EngineInfo(
-    id="e",
-    hostname="h",
-    os="linux",
-    architecture="amd64",
-    nano_cpus=1,
-    memory_bytes=1,
-    engine_version="28.5.2+dfsg4",
-    api_version="1.51",
-    min_api_version="1.24",
-)
-WELL = HostFacts(engine=ENGINE)
+from tests.unit.health.doctor.helpers.findings import ENGINE, WELL, node
 
 
 def of_engine(**changes: object) -> dict[str, object]:
@@ -124,11 +111,6 @@ def test_firewalld_may_let_the_swarm_in_by_its_name_or_all_that_the_nodes_send(
 ) -> None:
     rules = f"public (active)\n  services: {services}"
     assert host_findings.findings(msgspec.structs.replace(WELL, firewalld=rules)) == []
-
-
-def node(name: str, *reaches: Reach, ahead_s: float = 0.0, **facts: object) -> Answered:
-    examined = Examined(host=msgspec.structs.replace(WELL, **facts), reaches=reaches)
-    return Answered(node_id=name, hostname=name, examined=examined, ahead_s=ahead_s)
 
 
 @pytest.mark.parametrize(

@@ -11,16 +11,9 @@ from swarmd.daemon.logs import keeping
 from swarmd.errors import StateError
 from swarmd.health.doctor import log_files
 from swarmd.health.doctor.log_files import Entry, LogWriter, read
+from tests.unit.health.doctor.helpers.log_files import write
 
 log = logging.getLogger("swarmd.test")
-
-
-def write(folder: Path, *events: str, at: int = 1) -> None:
-    """One run of a daemon."""
-    writer = LogWriter(str(folder))
-    for event in events:
-        writer.add(Entry(time_nano=at, level="info", event=event))
-    writer.close()
 
 
 def events(folder: Path, **selection: int) -> list[str]:

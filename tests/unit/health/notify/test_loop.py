@@ -6,39 +6,13 @@ import pytest
 
 from swarmd.explain.event_text import event_text
 from swarmd.ports import DiskSpace
-from tests.unit.daemon.lifecycle.test_restore import bring_back, empty, taken
+from tests.unit.daemon.lifecycle.helpers.restore import bring_back, empty, taken
+from tests.unit.health.notify.helpers.loop import CREATE, add, address, change_leader, got, titles
 from tests.unit.stacks.simulated import Shop
 
 pytestmark = pytest.mark.slow
 
-CREATE = "service create -d --no-resolve-image --name"
 LOOP = "--restart-delay 1s broken"
-
-
-def address(name: str) -> str:
-    return f"json://user:hunter2@hooks.test/{name}"
-
-
-def add(shop: Shop, name: str = "ops", flags: str = "") -> None:
-    shop.ok(f"notify add {flags} {name} {address(name)}")
-
-
-def got(shop: Shop, name: str = "ops"):
-    return [one for _, one in shop.swarm.world.notifier.received.get(address(name), ())]
-
-
-def titles(shop: Shop, name: str = "ops") -> list[str]:
-    return [one.title.removeprefix("swarmd: ") for one in got(shop, name)]
-
-
-def change_leader(shop: Shop) -> None:
-    """The leader's swarmd is killed, and started again."""
-    world = shop.swarm.world
-    leader = next(one for one in world.machines if one.manager and one.manager.is_leader())
-    world.kill(leader)
-    shop.wait(3)
-    shop.revive(leader)
-    shop.wait(5)
 
 
 def test_a_crash_loop_gives_one_message_and_one_all_clear_across_leaders(shop: Shop) -> None:

@@ -13,8 +13,8 @@ from swarmd.model.networking.dataplane import DataPlane, PlanePort
 from swarmd.ports import PortUser
 from tests.beside import beside
 from tests.planes import WEB_1, WEB_2, HostTables, plane, without_tasks
-from tests.unit.ingress.test_loops import Recorder, kernel
-from tests.unit.ingress.test_rules import lines
+from tests.unit.ingress.helpers.loops import Recorder, kernel
+from tests.unit.ingress.helpers.rules import lines
 
 NONE = Taken()
 WEB = frozenset({("tcp", 8080)})

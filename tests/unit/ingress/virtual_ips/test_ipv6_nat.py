@@ -8,8 +8,8 @@ from swarmd.ingress.virtual_ips.loop import AGAIN_S, PERIOD_S, VipLoop
 from swarmd.lib.repairs import Repairs
 from tests.beside import beside
 from tests.planes import CLIENT_3
-from tests.unit.ingress.test_dual_stack import dual_stack
-from tests.unit.ingress.test_loops import Recorder, kernel, task
+from tests.unit.ingress.helpers.dual_stack import dual_stack
+from tests.unit.ingress.helpers.loops import Recorder, kernel, task
 from tests.virtual import in_virtual_time
 
 

@@ -6,11 +6,11 @@ import msgspec
 import pytest
 
 from swarmd.ingress.virtual_ips.loop import AGAIN_S, PERIOD_S, VipLoop
-from swarmd.model.networking.dataplane import DataPlane
 from swarmd.sim.fakes.kernel import applied
 from tests.beside import beside
 from tests.planes import CLIENT_3, STACK, WEB_2, plane, without_tasks
-from tests.unit.ingress.test_loops import Recorder, kernel, task
+from tests.unit.ingress.helpers.loops import Recorder, kernel, task
+from tests.unit.ingress.virtual_ips.helpers.loop import Sender, written
 from tests.virtual import in_virtual_time
 
 BOTH, ONE = plane(3), without_tasks(plane(3), {WEB_2})
@@ -25,13 +25,6 @@ class Picky(Recorder):
         if self.is_picky and "delete table" not in text:
             raise OSError("nft: No such file or directory")
         await super().nft(text, pid=pid)
-
-
-class Sender(Recorder):
-    """Its containers have sent UDP to a virtual address."""
-
-    async def container_counters(self, _table, pids):
-        return {pid: {"udp_flows": 1} for pid in pids}
 
 
 class Inherited(Recorder):
@@ -49,17 +42,6 @@ class Inherited(Recorder):
     async def output(self, *argv: str) -> str:
         is_there = "served" in argv and "served" in self.tables[8]
         return "table ip swarmd_flows {\n\tset served {\n\t}\n}\n" if is_there else ""
-
-
-async def written(recorder: Recorder, *planes: DataPlane) -> list[str]:
-    """The transactions in a container while the planes follow one another."""
-    vips = VipLoop(kernel(recorder))
-    async with asyncio.timeout(5), beside(vips.run()):
-        vips.follow_tasks([task(CLIENT_3, 8)])
-        for wanted in planes:
-            vips.follow(wanted)
-            await vips.settled()
-    return [text for _, text in recorder.written]
 
 
 async def test_a_backend_that_leaves_is_taken_out_of_one_chain() -> None:

@@ -5,7 +5,7 @@ import pytest
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.setting_types import Setting
 from swarmd.model.settings import SETTINGS, check_settings, turned_on, value
-from tests.unit.cli.commands.service.test_spec import container, created, updated
+from tests.unit.cli.commands.service.helpers.spec import container, created, updated
 
 VALUES = {
     "schedule": "@daily",

@@ -6,10 +6,10 @@ from pathlib import Path
 import pytest
 
 from tests.unit.cli.canned import Answer
+from tests.unit.cli.commands.stack.helpers.deploy import INFO
 from tests.unit.cli.conftest import Cli
 from tests.unit.cli.objects import node, service, task
 
-INFO = {"Swarm": {"NodeID": node()["ID"], "ControlAvailable": True}}
 FILE = """\
 version: "3.9"
 services:

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from tests.unit.cli.canned import Answer
-from tests.unit.cli.commands.stack.test_deploy import INFO
+from tests.unit.cli.commands.stack.helpers.deploy import INFO
 from tests.unit.cli.conftest import Cli
 from tests.unit.cli.objects import payload, service
 

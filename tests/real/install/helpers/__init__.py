@@ -1,0 +1,1 @@
+"""What the test files of this folder share, by subject."""
