@@ -20,14 +20,13 @@ from swarmd.deploy.down import external_objects
 from swarmd.deploy.messages import SILENT
 from swarmd.deploy.protect import apply_protection, end_protection, plan_protection
 from swarmd.deploy.remove import name_of, remove_all
-from swarmd.deploy.request import Request
+from swarmd.deploy.request import PULL_IF_ALLOWED, Request
 from swarmd.deploy.revision import DeploymentClient, terms_of
 from swarmd.deploy.sources import DeployedProject
 from swarmd.deploy.stored import Edit, load_stored, plan_stored
 from swarmd.deploy.wording import FileNames, word_differences, word_plan
 from swarmd.errors import PreconditionError
 from swarmd.model.deployment.project import Source
-from swarmd.model.deployment.rollout import PullPolicy
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.settings import BACKUP, BACKUP_COMMAND, BACKUP_TO, DEPENDS_ON, is_one_off
 from swarmd.model.spec import SECOND
@@ -81,7 +80,7 @@ def _plan_deployment(client: Client, chore: Chore) -> _Plan:
             "Other files were deployed since you began. Copy your changes, and press Discard to see them."
         )
     edit = Edit(texts=chore.texts, variables=chore.variables) if is_edit else Edit()
-    pull, warnings = "" if is_edit else PullPolicy.ALWAYS, list[str]()
+    pull, warnings = "" if is_edit else PULL_IF_ALLOWED, list[str]()
     request = Request(deployed=deployed, pull=pull, remove_orphans=is_edit)
     plan = plan_stored(client, chore.stack, edit, request, warnings.append)
     outcome = plan.preview(warnings.append).outcome(needs_of=chore.stack)

@@ -20,6 +20,8 @@ from swarmd.model.deployment.stack import MountedFile, ProjectInputs, StackFile
 
 _VARIABLE = re.compile(r"\$\$|\$\{?([A-Za-z_]\w*)")
 _COMMENT = re.compile(r"^[ \t]*#.*\n?", re.MULTILINE)
+_ASSIGNMENT = re.compile(r"^[^=\n]+=", re.MULTILINE)
+_RAW_FORMAT = re.compile(r"format\W+raw")
 _SURROGATE = re.compile("[\ud800-\udfff]")
 
 
@@ -42,13 +44,22 @@ def _list_mentioned(value: Json) -> Iterator[str]:
             yield from _list_mentioned(item)
 
 
+def _list_extended(loaded: compose.Loaded) -> Iterator[Json]:
+    for document in loaded.documents:
+        if isinstance(services := document.values.get("services"), dict):
+            bases = (keys.get("extends") for keys in services.values() if isinstance(keys, dict))
+            yield from (base.get("service") if isinstance(base, dict) else base for base in bases)
+
+
 def _list_deployed_parts(loaded: compose.Loaded) -> Iterator[Json]:
-    """The files as written, without builds.  An anchor counts where it is used."""
+    """The files as written, without builds and other profiles.  An anchor counts where it is used."""
+    unused = set(loaded.left_out) - set(_list_extended(loaded))
     for document in loaded.documents:
         for key, section in document.values.items():
             if key == "services" and isinstance(section, dict):
-                for service in section.values():
-                    yield {**service, "build": None} if isinstance(service, dict) else None
+                for name, service in section.items():
+                    if isinstance(service, dict) and name not in unused:
+                        yield {**service, "build": None}
             elif key.startswith("x-swarmd") or not key.startswith("x-"):
                 yield section
 
@@ -62,10 +73,12 @@ def find_used_variables(loaded: compose.Loaded, env_files: Iterable[str] = ()) -
     return names | {config.get("environment", "") for config in loaded.written["configs"].values()}
 
 
-def _trim(text: str, wanted: Collection[str], variables: Mapping[str, str]) -> str:
+def _trim(text: str, wanted: Collection[str], variables: Mapping[str, str], *, is_raw: bool) -> str:
     """A file of variables without unused ones and comments, where old passwords tend to stay."""
     values, bare = _parse(text, variables), _COMMENT.sub("", text)
     used = {name: value for name, value in values.items() if name in wanted}
+    if not is_raw and (" #" in bare or len(_ASSIGNMENT.findall(bare)) > len(used)):
+        return format_variables(used)
     return bare if _parse(bare, variables) == used else format_variables(used)
 
 
@@ -79,8 +92,11 @@ def _collect_inputs(plan: Plan, loaded: compose.Loaded) -> ProjectInputs:
         )
     )
     read = {os.path.relpath(path, project.folder): text for path, text in project.read.items()}
+    has_raw = any(map(_RAW_FORMAT.search, parsed))
     env_files = {
-        name: _trim(text, wanted, variables) for name, text in read.items() if text not in parsed
+        name: _trim(text, wanted, variables, is_raw=has_raw and name != ".env")
+        for name, text in read.items()
+        if text not in parsed
     }
     used = find_used_variables(loaded, env_files.values())
     mentioned = {*_list_mentioned([dict(document.values) for document in loaded.documents])}

@@ -8,6 +8,8 @@ from swarmd.model.deployment.project import Source
 
 #: image → the headers with the login for its registry
 Logins = Callable[[str], dict[str, str]]
+#: Always, but for the services whose file says never, as `swarmd pull` does.
+PULL_IF_ALLOWED = "if-allowed"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -21,7 +23,7 @@ class Request:
     ignored_nodes: Sequence[str] = ()
     node: str | None = None
     scales: Sequence[str] = ()
-    #: a `PullPolicy`, or empty for that of the files
+    #: a `PullPolicy`, `PULL_IF_ALLOWED`, or empty for that of the files
     pull: str = ""
     build: bool = False
     no_build: bool = False

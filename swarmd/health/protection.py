@@ -7,20 +7,21 @@ from enum import StrEnum
 import msgspec
 
 from swarmd.errors import PreconditionError
+from swarmd.model.cluster import to_logical_time
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.node import Node
 from swarmd.model.service import Service
 from swarmd.model.settings import BACKUP, failover_max_loss, home_label, is_one_off
 from swarmd.model.spec import Mount
 from swarmd.model.storage.coverage import list_data_mounts, list_dumped_mounts, list_uncopied_mounts
-from swarmd.model.storage.operation import Action, operation_id
+from swarmd.model.storage.operation import Action, Backup, Phase, operation_id
 from swarmd.model.storage.volumes import home_slot
 from swarmd.model.storage.writers import is_system_path
 from swarmd.ports import Timestamp
 from swarmd.store.view import View
 from swarmd.volumes.failover import find_fence, forecast
 from swarmd.volumes.repository import last_good
-from swarmd.volumes.slots import bound_slots, slot_volumes
+from swarmd.volumes.slots import bound_slots, list_read_only_volumes, slot_volumes
 from swarmd.volumes.status import overdue
 
 
@@ -82,6 +83,8 @@ def _judge(
         volumes = slot_volumes(view, service, slot, home, writable_only=True, skip_binds=True)
         if missing := {volume.name for volume in volumes} - {*backup.filled, *backup.empty}:
             return Level.UNSAVED, f"its last backup lacks volume {min(missing)}"
+    if doubt := _find_doubt(view, service, slot, backup):
+        return Level.UNSAVED, doubt
     if operation.failure or overdue(operation, now):
         return (
             Level.AGEING,
@@ -91,6 +94,25 @@ def _judge(
         return Level.AGEING, "no further backup is scheduled"
     obstacle = _explain_exposure(view, service, slot, home, now)
     return Level.SAVED if obstacle else Level.PROTECTED, obstacle
+
+
+def _find_doubt(view: View, service: Service, slot: int, backup: Backup) -> str:
+    """Why the last backup may not bring the data back."""
+    trial, prune = (
+        view.operations().get(operation_id(service.name, slot, action))
+        for action in (Action.TRIAL, Action.PRUNE)
+    )
+    if prune and prune.has_found_damage and prune.phase is not Phase.DONE:
+        return "its repository is damaged"
+    if trial and trial.failure:
+        return "the last trial of its copies has failed"
+    for name in list_read_only_volumes(view, service):
+        return f"backups leave out volume {name}, which is only mounted read-only"
+    records = view.volumes_of_home(home_label(service.name, slot))
+    saved_at = to_logical_time(view.cluster, backup.at)
+    if backup.at < service.meta.created_at and any(r.generation > saved_at for r in records):
+        return "its last backup may be of earlier volumes"
+    return ""
 
 
 def _explain_exposure(view: View, service: Service, slot: int, home: Node, now: Timestamp) -> str:

@@ -14,6 +14,7 @@ expired                     what an expired stack takes along
 steering                    pauses, resumes, promotes and aborts an update
 following                   refuses to follow an image that cannot change; warns of one that was taken back
 route_options               refuses options of routes that lack another, or that a node is too old for
+_stored_files               whose files the console may deploy again
 _protection                 begins, changes or ends a project's protection
 _deployments                what differs when an update comes from a stack's files
 route_guards                refuses what would leave a route open by mistake

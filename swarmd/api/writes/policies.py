@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 
 from swarmd.api.writes._data_guards import check_data_guards
+from swarmd.api.writes._stored_files import strip_untrusted_inputs
 from swarmd.api.writes.backups import add_inherited_backups
 from swarmd.api.writes.handover_guards import guard_handovers
 from swarmd.api.writes.quota import check_quotas
@@ -37,4 +38,6 @@ def apply_policies(
     changes = add_suspensions(view, changes, author, caller, remarks.source)
     changes = track_expiries(view, changes, author)
     changes = recorded(view, add_inherited_backups(view, changes, now), now, author)
+    if caller and not caller.rights.is_root:
+        changes = list(strip_untrusted_inputs(view, changes, caller))
     return add_remarks(view, changes, remarks) if any(remarks) else changes

@@ -37,9 +37,9 @@ function Data({ swarm, may, stack, source, protections: { data, error } }) {
       Status: (row) => html`<p class="sentence">${row.Reason || "it has a backup, and goes on elsewhere if its host dies"}.</p>`,
     }} />
     ${result?.lines.length > 0 && html`<section class="card" role="status"><${Lines} lines=${result.lines} /></section>`}
-    ${may("administer") && rows.length > 0 && html`<div class="row">
+    ${may("administer") && source?.isCompose && rows.length > 0 && html`<div class="row">
       <${Chore} stack=${stack} action="protect" verb="Protect" kind="primary" isHidden=${findWorst(rows) === "protected"} onApplied=${setResult}
-        effect="The first copies take some minutes, and go on if you close this." />
+        effect="The first copies take some minutes, and go on if you close this. If they need over half an hour, press Protect again." />
       <${Chore} stack=${stack} action="unprotect" verb="End protection" title="End the protection of ${stack}" isDangerous
         isHidden=${!source?.hasProtection} onApplied=${setResult} />
     </div>`}

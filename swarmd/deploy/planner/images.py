@@ -13,6 +13,7 @@ from swarmd.compose.dialects.relations import name_in
 from swarmd.deploy.answers import NodeImage
 from swarmd.deploy.planner.data import DataPlan
 from swarmd.deploy.planner.facts import Facts
+from swarmd.deploy.request import PULL_IF_ALLOWED
 from swarmd.errors import PreconditionError
 from swarmd.legacy.hook import keep_old_names
 from swarmd.lib.printable import one_line
@@ -24,6 +25,12 @@ from swarmd.model.settings import prune_threshold, shares_image, updates_image
 
 def read_policies(loaded: compose.Loaded, stack: str, flag: str) -> dict[str, PullPolicy]:
     """The policy of each service, by its full name.  The flag overrides the files."""
+    if flag == PULL_IF_ALLOWED:
+        own = read_policies(loaded, stack, "")
+        return {
+            name: policy if policy is PullPolicy.NEVER else PullPolicy.ALWAYS
+            for name, policy in own.items()
+        }
     known = {policy.value: policy for policy in PullPolicy}
     services = loaded.written["services"]
     return {

@@ -7,12 +7,16 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from swarmd.api.writes.policies import apply_policies
 from swarmd.compose.reading.envfile import format_variables
 from swarmd.console import chores
 from swarmd.errors import SwarmError
+from swarmd.model.user import Caller, Rights, UserRole
 from swarmd.sim.workloads.client import Client as SimClient
 from swarmd.sim.workloads.data import set_up_backups
 from swarmd.stacks.content import revisions
+from swarmd.stacks.files import find_files, refresh_files
+from swarmd.stacks.recording import Author
 from tests.unit.advice.conftest import Site
 from tests.unit.advice.helpers.chores import connect, do, judge, plan
 from tests.unit.advice.helpers.daily import run
@@ -172,3 +176,33 @@ def test_protection_follows_the_copies_and_not_the_labels(site: Site) -> None:
     assert judge()[0] == "saved"
     run(site, f"{update} --mount-add src=more,dst=/more")
     assert judge() == ("unsaved", "its last backup lacks volume more")
+
+
+def test_a_pull_spares_an_image_that_is_never_pulled(site: Site) -> None:
+    do(site, "edit", **change("env_file: web.env", "env_file: web.env\n    pull_policy: never"))
+    site.swarm.first.engine.registry.tags["busybox:1"] = "sha256:" + "7" * 64
+    assert plan("pull")["differences"] == []
+
+
+def test_former_values_and_those_of_other_profiles_are_not_kept(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    tool = {"image": "busybox", "profiles": ["tools"], "environment": {"KEY": "${PROD_KEY}"}}
+    Path("compose.override.yaml").write_text(json.dumps({"services": {"tool": tool}}))
+    Path("web.env").write_text("A=hidden\nA=new # was hidden\n")
+    monkeypatch.setenv("PROD_KEY", "hidden")
+    site.user.ok(site.swarm.first, "swarmd up -d")
+    assert b"hidden" not in msgspec.json.encode(revisions(site.swarm.first.daemon.view(), "blog"))
+    assert plan("pull")["version"]
+
+
+@pytest.mark.parametrize("grants", [(), ("managers",)])
+def test_only_a_caller_with_the_stacks_grants_leaves_files_to_deploy(site: Site, grants) -> None:
+    view = site.swarm.first.daemon.view()
+    first, *others = find_files(view, "blog")
+    files = [msgspec.structs.replace(first, text=f"{first.text}# planted"), *others]
+    caller = Caller(name="ci", rights=Rights(role=UserRole.DEPLOY, stacks=("blog",), grants=grants))
+    (change,) = apply_policies(
+        view, refresh_files(view, "blog", files), view.time, Author("ci"), caller
+    )
+    assert bool(change.record.files[0].inputs) == bool(grants)

@@ -12,6 +12,7 @@ from swarmd.model.storage.volumes import FAILOVER_MAX_LOSS, MIRROR, PROTECTED, S
 from swarmd.ports.meters import DiskSpace
 from swarmd.sim.fakes.meters import IdleMeters
 from swarmd.sim.fakes.volumes import SimArchive
+from tests.unit.advice.helpers.chores import judge
 from tests.unit.protection.conftest import DB, PROTECT, UP, WEB, Blog
 
 pytestmark = [pytest.mark.slow, pytest.mark.data]
@@ -213,4 +214,5 @@ def test_an_earlier_backup_does_not_pass_for_the_first(one_host: Blog) -> None:
     assert "a later row" in str(blog.world.storage.contents)
     blog.run("swarmd down --volumes")
     blog.run(UP)
+    assert judge()[0] == "unsaved"
     assert "--allow-empty" in blog.run("swarmd protect -y", 1)

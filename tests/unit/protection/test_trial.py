@@ -4,6 +4,7 @@ import pytest
 
 from swarmd.client.http import Client
 from swarmd.model.storage.operation import Phase
+from tests.unit.advice.helpers.chores import judge
 from tests.unit.protection.conftest import DB, PROTECT, WEB, Blog
 
 pytestmark = [pytest.mark.slow, pytest.mark.data]
@@ -66,9 +67,11 @@ def test_a_database_that_exits_on_its_copy_fails_the_trial(blog: Blog) -> None:
         if what == "start" and "blog_db-trial" in container.name:
             blog.swarm.loop.call_later(3, machine.engine.exited, container.id, 1)
 
-    blog.run("swarmd protect -y")
+    blog.run(PROTECT)
+    assert judge()[0] == "protected"
     blog.world.on_act = crash
     assert "mirror of db and web failed: db " in blog.run("swarmd protect --trial", 1)
+    assert judge() == ("unsaved", "the last trial of its copies has failed")
     check_nothing_is_left(blog)
 
 

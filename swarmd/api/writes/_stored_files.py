@@ -1,0 +1,43 @@
+"""Keeps a caller from leaving files that somebody with more rights would deploy.  Pure.
+
+The console deploys a revision's files again, if they have inputs.  A deployment that changes nothing
+needs no grant, yet it stores files.
+"""
+
+from collections.abc import Iterator, Sequence
+
+from msgspec.structs import replace
+
+from swarmd.api.access.writes import check_changes
+from swarmd.errors import NotPermittedError
+from swarmd.model.deployment.stack import StackRevision
+from swarmd.model.user import Caller
+from swarmd.stacks.content import revisions
+from swarmd.store.entry import Change, Delete, Kind, PutStackRevision
+from swarmd.store.view import View
+
+
+def strip_untrusted_inputs(
+    view: View, changes: Sequence[Change], caller: Caller
+) -> Iterator[Change]:
+    """Yield the changes, without the inputs of new files for a stack that needs other grants."""
+    for change in changes:
+        if isinstance(change, PutStackRevision) and _is_untrusted(view, change.record, caller):
+            files = tuple(replace(file, inputs=None) for file in change.record.files)
+            yield replace(change, record=replace(change.record, files=files))
+        else:
+            yield change
+
+
+def _is_untrusted(view: View, revision: StackRevision, caller: Caller) -> bool:
+    if not any(file.inputs for file in revision.files):
+        return False
+    if any(kept.files == revision.files for kept in revisions(view, revision.stack)):
+        return False
+    # Whoever may remove the services has all the grants that they need.
+    removal = [Delete(kind=Kind.SERVICE, id=item.id) for item in view.services_in(revision.stack)]
+    try:
+        check_changes(view, removal, view.time, caller)
+    except NotPermittedError:
+        return True
+    return False
