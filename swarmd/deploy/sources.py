@@ -29,6 +29,7 @@ class DeployedProject(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"
     premises: Mapping[str, str] | None = None
     handover: Report | None = None
     protection: Protection = {}
+    undone_images: frozenset[str] = frozenset()
     #: only on request, or if they were edited in the console
     files: tuple[StackFile, ...] = ()
 

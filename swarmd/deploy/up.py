@@ -22,7 +22,7 @@ from swarmd.legacy.hook import keep_old_names
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.networking.port_addresses import bracketed, from_label, key_of
 from swarmd.model.routing.routes import ROUTE, option
-from swarmd.model.settings import home_label, is_autoscaled
+from swarmd.model.settings import FLOATING_ADDRESS, home_label, is_autoscaled
 from swarmd.model.storage.volumes import old_copy_label
 
 
@@ -142,8 +142,10 @@ def _list_serving(client: Client, stack: str) -> Iterator[api.Service]:
 
 
 def _find_node_addresses(client: Client) -> list[str]:
-    """Return the node's address, and the one that ssh uses: on a cloud the first is private."""
-    advertised = client.get("/info", {"only": "swarm"})["Swarm"].get("NodeAddr") or "NODE"
+    """Return the floating or the node's address, and the one that ssh uses: on a cloud the first is private."""
+    swarm = client.get("/info", {"only": "swarm"})["Swarm"]
+    labels = (swarm.get("Cluster") or {}).get("Spec", {}).get("Labels") or {}
+    advertised = labels.get(FLOATING_ADDRESS) or swarm.get("NodeAddr") or "NODE"
     host = resolve_host(client.host)
     by_ssh = ssh.find_address(host) if host.startswith("ssh://") else ""
     return [advertised, by_ssh] if by_ssh else [advertised]

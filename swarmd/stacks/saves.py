@@ -44,6 +44,20 @@ def list_versions(view: View, stack: str, revision: int) -> dict[str, StoredSpec
     return {member.name: member.service for member in content if member.service}
 
 
+def list_undone_images(view: View, stack: str) -> list[str]:
+    """The digests and ids of the images that the last undo has taken back, and that do not run again."""
+    undo = find_data(view, stack).undo
+    if undo is None or undo.state is not UndoState.DONE:
+        return []
+    undone, others = set[str](), set[str]()
+    for member in view.stack_objects(stack).values():
+        if stored := member.service:
+            is_undone = undo.revision < member.number <= undo.former
+            names = (stored.spec.image, stored.image_digest, *stored.local_images.values())
+            (undone if is_undone else others).update(filter(None, names))
+    return sorted(undone - others)
+
+
 def has_other_image(new: StoredSpec, old: StoredSpec | None) -> bool:
     """Whether `new` may run another image.  A forced update takes a node's rebuilt one."""
     if old is None or (old.service_id, old.version) == (new.service_id, new.version):

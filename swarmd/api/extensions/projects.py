@@ -10,6 +10,7 @@ from swarmd.stacks.files import find_files
 from swarmd.stacks.manual_settings import list_manual_settings
 from swarmd.stacks.premises import list_premises
 from swarmd.stacks.protection import find_protection
+from swarmd.stacks.saves import list_undone_images
 from swarmd.stacks.sources import find_branch, find_source, is_project
 
 
@@ -31,6 +32,7 @@ async def inspect_project(call: Call) -> Response:
             "Branch": branch.spec if branch else None,
             "ManualSettings": {name: labels for name, labels in manual.items() if labels},
             "Protection": find_protection(view, stack),
+            "UndoneImages": list_undone_images(view, stack),
             "Handover": handover,
             "Premises": list_premises(view, stack),
             **({"Files": files} if is_edited or call.request.flag("files") else {}),

@@ -65,6 +65,8 @@ class Swarm:
     former: Mapping[str, api.ServiceSpec] = field(default_factory=dict)
     #: `GET /swarmd/versions`; empty if the manager is too old for that
     versions: Callable[[], api.Versions] = api.Versions
+    #: digests and ids that a tag does not lead to again, unless the user asks for a pull
+    undone_images: frozenset[str] = frozenset()
     protection: Protection = field(default_factory=dict)
 
     def has_safeguards(self) -> bool:

@@ -83,9 +83,32 @@ class ImagePlanner:
                     else self._choose_pulled_image
                 )
                 answers = self.inspect(name, image) if is_mutable(image) else []
-                if line := choose(name, image, [node for node in answers if "ImageID" in node]):
+                holders = [node for node in answers if "ImageID" in node]
+                line = choose(name, image, holders)
+                if line := self._avoid_undone_image(name, image, holders) or line:
                     lines.append(f"{self.short_name(name)} {line}")
         return lines
+
+    def _avoid_undone_image(self, name: str, image: str, holders: Sequence[NodeImage]) -> str:
+        """After an undo, the nodes' tag still leads to the bad release; return the plan's line."""
+        swarm, chosen = self._plan.swarm, self.lookups.get(name, "").rpartition("@")[2]
+        if not chosen and holders and name not in swarm.services:
+            chosen = holders[0]["ImageID"]
+        if chosen not in swarm.undone_images:
+            return ""
+        last = swarm.services.get(name) or self.facts.find_last_specs(self.stack, {name}).get(name)
+        if (
+            last is None
+            or last["Labels"].get(IMAGE_LABEL) != self.specs[name]["Labels"][IMAGE_LABEL]
+        ):
+            return ""  # the files ask for it
+        if name in swarm.services:
+            del self.lookups[name]
+        elif "sha256:" in _get_image(last):
+            self.lookups[name] = _get_image(last)
+        else:
+            return f"runs the {image} that was undone, because its former one has no digest"
+        return f"keeps its image, because the newer {image} was undone: see --pull always"
 
     def _find_followed_image(self, name: str) -> str:
         """The last image of a removed service that follows its tag.  The nodes' tag may be older."""

@@ -200,7 +200,9 @@ def plan_project(
     wanted = chosen(read, request.names, with_dependencies=request.with_dependencies)
     deployed = request.deployed or facts.fetch_project(project.name)  # before all other facts
     swarm = replace(
-        facts.look_at(project.name, request.ignored_nodes), protection=deployed.protection
+        facts.look_at(project.name, request.ignored_nodes),
+        protection=deployed.protection,
+        undone_images=deployed.undone_images,
     )
     if request.is_one_off:
         _drop_waits(read, wanted)

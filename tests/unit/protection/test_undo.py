@@ -52,3 +52,26 @@ def test_each_way_of_a_release_saves_the_data(one_host: Blog, way: str) -> None:
     blog.write("db", "data", "damage")
     blog.run("swarmd stack rollback --with-data --yes blog")
     assert {"a row", "damage"} & set(blog.read("db", "data")) == {"a row"}
+
+
+def test_a_plain_up_does_not_deploy_the_undone_image_again(one_host: Blog) -> None:
+    blog, registry = one_host, one_host.world.registry
+
+    def find_digest() -> str:
+        return blog.view.current(blog.view.service_named("blog_db")).image_digest
+
+    registry.push("mariadb:1")
+    blog.write_file(db=DB | {"image": "mariadb:1"})
+    blog.run("swarmd up")
+    blog.run(PROTECT)
+    good = find_digest()
+    registry.push("mariadb:1")
+    blog.run("swarmd pull")
+    assert "gets the newer" in blog.run("swarmd up")
+    blog.run("swarmd stack rollback --with-data --yes blog")
+    for command in ("swarmd ps", "swarmd down"):
+        blog.run(command)
+        assert "was undone" in blog.run("swarmd up")
+        assert find_digest() == good
+    blog.run("swarmd up --pull always")
+    assert find_digest() != good
