@@ -12,7 +12,7 @@ import msgspec
 from msgspec.structs import replace
 
 from swarmd.api.access.gate import Records
-from swarmd.api.access.images import usable_login
+from swarmd.api.access.images import find_project_auth, usable_login
 from swarmd.api.access.ownership import sees_task
 from swarmd.api.access.roles import shown
 from swarmd.api.audit import Trace
@@ -165,22 +165,25 @@ class CallerContainers:
         return await shown(route, request, answer)
 
     async def look_up(self, request: Request) -> Response | None:
-        """Answer `/distribution` with the swarm's login, also for root.  None: go on without it."""
+        """Answer `/distribution` with the swarm's or a project's login.  None: go on without it."""
         image = request.params["id"]
         try:
-            login = usable_login(self._records.view(), request.rights, image)
+            view = self._records.view()
         except SwarmError:  # a worker, or a manager without its records
             return None
-        if login is None or not is_image(image):
+        if not is_image(image):
+            return None
+        login, own = usable_login(view, request.rights, image), request.header("x-registry-auth")
+        stored = "" if login or own else find_project_auth(view, request.rights, image)
+        if not (login or stored):
             return None
         upstream = await self._elsewhere.api_of(None)
         path = (
             f"/v{upstream.facts.nearest(request.version)}/distribution/{quote(image, '/:@')}/json"
         )
-        shown_login = [("x-registry-auth", header(self._crypto, login))]
+        shown_login = [("x-registry-auth", header(self._crypto, login, stored))]
         answer = await upstream.ask("GET", path, headers=shown_login)
-        has_own = answer.status != HTTPStatus.OK and request.header("x-registry-auth")
-        return None if has_own else answer
+        return None if answer.status != HTTPStatus.OK and (own or stored) else answer
 
     def _is_standalone(self, request: Request) -> bool:
         """A caller that sees all stacks may inspect what `docker ps` lists on this node."""

@@ -11,8 +11,9 @@ from swarmd.api.access.grants import covers
 from swarmd.api.access.ownership import stack_of
 from swarmd.dispatcher.swarm_logins import PUBLIC, is_in_scope, login_of, repository_of
 from swarmd.errors import ConflictError
+from swarmd.model.deployment.project import is_compose
 from swarmd.model.login import Login
-from swarmd.model.names import familiar_image, registry_of
+from swarmd.model.names import STACK_IMAGE_LABEL, familiar_image, registry_of
 from swarmd.model.user import Rights, UserRole
 from swarmd.store.view import View
 
@@ -44,6 +45,26 @@ def usable_login(view: View, rights: Rights, image: str) -> Login | None:
     grant = image_grant(view, image)
     is_allowed = rights.is_root or not grant or covers(rights.grants, grant)
     return login_of(view, image) if is_allowed else None
+
+
+def find_project_auth(view: View, rights: Rights, image: str) -> str:
+    """The login that `swarmd up` has stored for this repository, in a project that the caller deploys."""
+    from swarmd.dispatcher.control.logins import login_for  # noqa: PLC0415 - manager code
+
+    for service in view.services().values():
+        spec = view.spec(service)
+        if (
+            is_compose(spec)
+            and rights.may_deploy
+            and (rights.is_root or rights.owns(stack_of(spec)))
+        ):
+            written = spec.labels.get(STACK_IMAGE_LABEL, "") if rights.is_root else ""
+            is_same = repository_of(image) in map(
+                repository_of, filter(None, (spec.image, written))
+            )
+            if is_same and (auth := login_for(view, service, registry_of(image))):
+                return auth
+    return ""
 
 
 def check_deployers(view: View, scope: str) -> None:

@@ -6,6 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from swarmd.agent.actions import Pull
+from swarmd.api.access.images import find_project_auth
 from swarmd.api.extensions.images import ImageHandlers
 from swarmd.errors import NotPermittedError
 from swarmd.model.node import Node
@@ -36,6 +37,18 @@ async def test_a_stored_login_pulls_no_other_repository(root: Client) -> None:
     ):
         asked = await pull(root, who, Image=f"r.test/{name}:2", Service="shop_web")
         assert set(asked.values()) == {auth}
+
+
+async def test_a_projects_login_looks_up_only_its_repository_for_its_deployers(
+    root: Client,
+) -> None:
+    body = spec(container={"Image": "r.test/shop:1"})
+    body["Labels"] |= {"swarmd.compose": "yes"}
+    await root.api.create(body, {"x-registry-auth": "e30="})
+    view, own = root.api.cluster.view(), caller().rights
+    assert find_project_auth(view, own, "r.test/shop:2") == "e30="
+    assert not find_project_auth(view, own, "r.test/bank:2")
+    assert not find_project_auth(view, replace(own, stacks=("bank",)), "r.test/shop:2")
 
 
 async def test_managers_pull_only_with_their_grant(root: Client) -> None:
