@@ -12,7 +12,7 @@ from enum import StrEnum
 from pathlib import Path
 
 ROOT = Path(__file__).parents[1]
-SHARDS = range(1, 8)
+SHARDS = range(1, 13)
 #: The mark of a long list of independent cases, such as seeds.  The shards take them in turn.
 STRIPED = "striped"
 _DURATIONS = ROOT / "tests" / "durations.json"

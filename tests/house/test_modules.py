@@ -103,5 +103,7 @@ def test_nothing_unfinished_is_left() -> None:
 
 
 def test_nothing_is_imported_from_a_test_file() -> None:
-    found = {name for file in others() for name in imports(file) if ".test_" in name}
+    found = {
+        name for file in others() for name in imports(file) if re.match(r"tests\..*\.test_", name)
+    }
     assert found == set(), "move what is shared to the folder's helpers/"

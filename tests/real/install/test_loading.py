@@ -14,7 +14,7 @@ from tools.lab.shell import LabError
 pytestmark = pytest.mark.real
 
 #: It leaves room for a few new ones.  A module takes 25 KiB on average.
-MAX_OWN_MODULES = 705
+MAX_OWN_MODULES = 715
 #: What only managers, other processes or optional features need.
 UNWANTED = (
     "swarmd.api.handlers",

@@ -191,7 +191,7 @@ def test_former_values_and_those_of_other_profiles_are_not_kept(
     Path("compose.override.yaml").write_text(json.dumps({"services": {"tool": tool}}))
     Path("web.env").write_text("A=hidden\nA=new # was hidden\n")
     monkeypatch.setenv("PROD_KEY", "hidden")
-    site.user.ok(site.swarm.first, "swarmd up -d")
+    run(site, UP)
     assert b"hidden" not in msgspec.json.encode(revisions(site.swarm.first.daemon.view(), "blog"))
     assert plan("pull")["version"]
 
