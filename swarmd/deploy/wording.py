@@ -83,6 +83,11 @@ class FileNames:
             text.replace(REPLICA_SUFFIX, ""),
         )
 
+    def reword_risk(self, text: str) -> str:
+        """A warning that a service has run on a volume, with the short names of both."""
+        volume = rf"(?<= on ){re.escape(self.stack)}_[\w.-]+(?=,)"
+        return self.reword(re.sub(volume, lambda found: self.name_volume(found[0]), text))
+
     def reword_step(self, text: str) -> str:
         """A line of progress.  Empty for that of an uploaded file, unless the file has changed."""
         step = re.fullmatch(r"(\w+) (service|network|secret|config) (\S+)", text)

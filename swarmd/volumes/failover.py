@@ -417,8 +417,8 @@ def _check_other_nodes(view: View, service: Service, slot: int, home: Node) -> I
     ]
     if 2 * len(survivors) <= len(voters):
         yield (
-            f"the managers would have no quorum without {name_of(home)}: run three managers, or "
-            "move the data to a worker"
+            f"the managers would have no quorum without {name_of(home)}: keep three managers up, "
+            "or move the data to a worker"
         )
     if best_node(view, service, slot, home) is None:
         yield "no other node can run it: add one, or check its constraints"

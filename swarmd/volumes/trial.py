@@ -218,9 +218,9 @@ def _describe_gaps(view: View, members: set[str], copies: Mapping[str, Service])
     """Say what the trial has not shown of the services with data."""
     for spec in map(view.spec, filter(None, map(view.service_named, sorted(members)))):
         if spec.name not in copies:
-            yield f"{short_name(spec)} was not started: it is a one-shot, or uses another's network."
+            yield f"{short_name(spec)} was not started: it is a one-shot, or uses another's network"
         elif not _has_check(spec):
-            yield f"A healthcheck of {short_name(spec)} would show more than a start."
+            yield f"a healthcheck of {short_name(spec)} would show more than a start"
 
 
 def _describe_withheld(view: View, name: str, copies: Mapping[str, Service]) -> str:

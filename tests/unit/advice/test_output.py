@@ -140,9 +140,12 @@ def test_a_release_and_its_rollback_are_told_in_the_words_of_the_file(screen: Sc
     assert "  ~ file a.css: " in plan
     second, back = screen.run("up"), screen.run("stack rollback --dry-run shop", 2)
     assert "~ service web\n  ~ image: shop:2 → shop:1\n" in back
+    assert "web has started the new image shop:2 on ./media, and" in back
     assert "Updating file a.css\n" in second
     listed = screen.run("stack rollback --dry-run --json shop", 2)
-    assert "shop_web" in [found["Name"] for found in json.loads(listed)]
+    warning, _, document = listed.partition("\n")
+    assert "may have migrated that data" in warning
+    assert "shop_web" in [found["Name"] for found in json.loads(document)]
     assert "deploy.labels.swarmd.port-wait" in listed
     for text in (first, second, screen.run("stack rollback shop")):
         check_progress(text)

@@ -12,6 +12,7 @@ import msgspec
 from swarmd.api import routes
 from swarmd.api.cluster import SelectTasks
 from swarmd.api.dispatch import RequestRouter
+from swarmd.api.extensions._protection import ProtectionHandlers
 from swarmd.api.extensions.backup import Backups
 from swarmd.api.extensions.http_routes import RouteHandlers
 from swarmd.api.extensions.images import ImageHandlers
@@ -389,6 +390,7 @@ class Api:
             send=lambda *_: asyncio.sleep(0, take_over.Status(phase=take_over.Phase.NONE)),
         )
         handlers |= TakeOverHandlers(cluster.view, lambda: nodes).handlers()
+        handlers |= ProtectionHandlers(None, cluster.view, None).handlers()  # they can only refuse
 
         async def merged(request: Request) -> Response:
             raise AssertionError(request)
@@ -402,7 +404,6 @@ class Api:
             "stack_image",
             "stack_image_nodes",
             "node_logs",
-            *("protection_plan", "protection_repository", "pool_create"),
         )
         others = {*routes.names(routes.Kind.MERGED), *local}
         backups = Backups(cluster).handlers()

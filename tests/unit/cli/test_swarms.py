@@ -217,8 +217,7 @@ def deployed(monkeypatch):
     """The swarms that `up` began to deploy to.  It fails on the one that its message names."""
     swarms = []
 
-    def deploy(*arguments):
-        *_, flags, session = arguments
+    def deploy(_project, _request, flags, session, _printer):
         swarms.append(session.swarm)
         if session.swarm == flags["message"]:
             raise PreconditionError("see `swarmd logs`")

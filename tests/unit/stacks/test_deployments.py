@@ -121,7 +121,7 @@ def test_an_interrupted_command_does_not_report_success(running: Shop) -> None:
     running.meanwhile = lambda: signal.raise_signal(signal.SIGINT)
     ran = deploy(running, stack("busybox:2"), "--atomic")
     assert ran.code == 130
-    assert "The deployment goes on, and the leader takes it back if it fails." in ran.err
+    assert "The deployment goes on, and the leader takes it back if it fails before" in ran.err
 
 
 def test_a_power_cut_does_not_use_up_the_timeout_of_an_atomic_deployment(running: Shop) -> None:

@@ -23,7 +23,7 @@ def test_up_says_why_its_failure_action_stays_and_which_label_rolls_back(shop: S
     ran = run(shop, db=db("app:1", "rollback", **DATA), web={"image": "broken:1", "restart": "no"})
     assert "add the label swarmd.auto-rollback=no" in ran.err
     ran = run(shop, db=db("broken:2", "rollback", **DATA), web={})
-    assert (ran.code, "not rolled back, because shop_db has started" in ran.err) == (1, True), ran
+    assert (ran.code, "not rolled back, because db has started" in ran.err) == (1, True), ran
     assert "service rollback" not in shop.ok("service explain shop_db")
 
 

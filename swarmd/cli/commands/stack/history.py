@@ -139,9 +139,11 @@ def rollback(session: Session, args: list[str], /, **flags: Any) -> int:
     if not flags["no_resolve_image"]:
         _check_images(client, stack, planned["Images"])
     is_brief = not (flags["verbose"] or flags["json"]) and fetch_project(client, stack).is_compose
-    printer = ProjectPrinter(FileNames(stack), is_verbose=not is_brief)
+    changed = [found["Name"] for found in planned["Differences"] if found["Kind"] == "service"]
+    names = FileNames(stack, changed)
+    printer = ProjectPrinter(names, is_verbose=not is_brief)
     for warning in planned["Warnings"]:
-        click.echo(one_line(warning), err=True)
+        click.echo(one_line(names.reword_risk(warning) if is_brief else warning), err=True)
     if flags["with_data"]:
         loss = one_line(describe_loss(planned))
         if flags["yes"] or flags["dry_run"]:

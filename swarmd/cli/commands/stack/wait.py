@@ -75,7 +75,8 @@ def wait_for(  # noqa: PLR0913 - options, by keyword
 
 
 def _describe_rest(stack: str, *, is_watched: bool = False) -> str:
-    watch = ", and the leader takes it back if it fails" if is_watched else ""
+    undo = ", and the leader takes it back if it fails before it may have migrated data"
+    watch = undo if is_watched else ""
     return f"The deployment goes on{watch}. To see how far it is: swarmd stack ps {stack}"
 
 

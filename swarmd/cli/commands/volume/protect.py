@@ -109,6 +109,8 @@ def _turn_on(client: Client, stack: str, flags: Mapping[str, Any]) -> None:
     finally:
         if plan.creates_repository:
             _say(keep)
+    if file.exists() and not plan.creates_repository:
+        _say(f"The password that an earlier run generated is in {file}.")
 
 
 def _parse_device(text: str) -> tuple[str, str]:
@@ -178,6 +180,6 @@ def _try_copies(client: Client, stack: str) -> None:
         else:
             problems.append(one_line(f"the trial of the {title} {trial['Text']}"))
         for warning in trial.get("Warnings", ()):
-            click.echo(f"  {one_line(warning)}")
+            click.echo(f"  Warning: {one_line(warning)}")
     if problems:
         raise SeveralError(problems)
