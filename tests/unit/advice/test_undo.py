@@ -6,15 +6,18 @@ from pathlib import Path
 
 import pytest
 
+from swarmd.api.writes.saves import advance_saves
 from swarmd.model.deployment.rollout import SAVE_BEFORE_RELEASE
 from swarmd.model.names import APP_RECORD_LABEL, NAMESPACE_LABEL
 from swarmd.model.storage.saves import KEPT_SAVES, StackData, UndoState
 from swarmd.model.storage.volumes import PROTECTED
+from swarmd.model.user import Caller, Rights, UserRole
 from swarmd.ports import Container
 from swarmd.sim.fakes.engine_state import POOL_PATH
 from swarmd.sim.workloads.client import Client
 from swarmd.sim.workloads.data import set_up_backups
 from swarmd.sim.world import Machine
+from swarmd.stacks.content import forked
 from swarmd.store.saves import find_data
 from swarmd.volumes.lookups import homes_of
 from tests.advice import find_commands, terminal
@@ -370,3 +373,26 @@ def test_a_volume_that_the_save_lacks_keeps_its_files(blog: Blog) -> None:
         del engine.directories[path]
     assert "blog_new was not saved, and stays" in blog.run(f"{UNDO} -y blog")
     assert blog.read(volume="blog_new") == ["a file"]
+
+
+def test_only_a_token_that_deploys_the_stack_undoes_its_release(blog: Blog) -> None:
+    blog.release(2)
+
+    def undo_as(role: UserRole, stack: str, code: int) -> str:
+        rights = Rights(role=role, stacks=(stack,), grants=("managers",))
+        blog.user.caller = Caller(name="ci", rights=rights)
+        return blog.run(f"{UNDO} --yes blog", code)
+
+    assert "you are limited to shop" in undo_as(UserRole.DEPLOY, "shop", 1)
+    assert "needs the role deploy" in undo_as(UserRole.OPERATE, "blog", 1)
+    blog.expect(2, "app:2")
+    undo_as(UserRole.DEPLOY, "blog", 0)
+    blog.expect(1)
+
+
+def test_a_save_is_given_up_after_a_week(blog: Blog) -> None:
+    blog.release(2)
+    view, (save,) = blog.swarm.first.daemon.view(), blog.data.saves
+    end = save.since + 7 * 24 * 3600 * 10**9
+    assert advance_saves(view, end - 1) == []
+    assert find_data(forked(view, advance_saves(view, end), end), "blog").saves == ()

@@ -146,6 +146,8 @@ def test_each_refusal_comes_before_any_change(blog: Blog, monkeypatch: pytest.Mo
         assert "cannot be reached" in blog.run(PROTECT, 1)
         patch.delenv("AWS_ACCESS_KEY_ID")
         assert "export AWS_ACCESS_KEY_ID" in blog.run(PROTECT, 1)
+        patch.setattr("swarmd.client.http.Client.is_limited", lambda _: True)
+        assert "ask an administrator" in blog.run(PROTECT, 1)
     assert list_specs(blog) == specs
     assert not any(machine.engine.has_pool for machine in blog.world.machines)
     assert not blog.view.secrets()
