@@ -273,7 +273,7 @@ def container(data: bytes) -> Container:
 def _end(container_id: str, end: _Endpoint) -> ContainerEnd:
     chosen = end.ipam_config.ipv4_address if end.ipam_config else ""
     # Up to API 1.44 the short id is among them.
-    aliases = (alias for alias in end.aliases or () if not container_id.startswith(alias))
+    aliases = (alias for alias in end.aliases or () if alias != container_id[:12])
     return ContainerEnd(
         address=chosen or end.ip_address, mac=end.mac_address, aliases=tuple(aliases)
     )

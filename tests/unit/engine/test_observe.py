@@ -164,8 +164,8 @@ def test_an_answer_that_is_not_the_engines_is_an_engine_error() -> None:
 
 
 def test_a_stopped_container_keeps_the_address_that_it_was_given() -> None:
-    end = {"IPAddress": "", "IPAMConfig": {"IPv4Address": "10.0.1.9"}, "Aliases": ["c1", "db"]}
-    document = {"Id": "c1abc", "NetworkSettings": {"Networks": {"back": end}}}
+    end = {"IPAddress": "", "IPAMConfig": {"IPv4Address": "10.0.1.9"}, "Aliases": ["c1" * 6, "db"]}
+    document = {"Id": "c1" * 32, "NetworkSettings": {"Networks": {"back": end}}}
     found = observe.container(msgspec.json.encode(document))
     assert found.ends == {"back": ContainerEnd(address="10.0.1.9", aliases=("db",))}
 
@@ -188,3 +188,9 @@ def test_a_listed_container_is_marked_by_what_may_change() -> None:
 def test_a_digest_among_the_tags_of_the_containerd_store_is_no_tag() -> None:
     inspected = {"Id": "i", "RepoTags": ["app:1", f"app@sha256:{'a' * 64}"]}
     assert observe.image(msgspec.json.encode(inspected)).tags == ("app:1",)
+
+
+def test_an_alias_stays_although_the_id_begins_with_it() -> None:
+    settings = {"Networks": {"net1": {"Aliases": ["db0000000000", "db"]}}}
+    document = {**INSPECTED, "Id": "db".ljust(64, "0"), "NetworkSettings": settings}
+    assert observe.container(msgspec.json.encode(document)).ends["net1"].aliases == ("db",)
