@@ -288,10 +288,13 @@ class User:
         return home if which == "home" else next(host for host in workers if host is not home)
 
     def _join(self, host: Machine) -> None:
+        """A pending Ctrl-C is meant for the step's own command."""
+        calls_left, self._terminal.calls_left = self._terminal.calls_left, None
         (command,) = find_commands(
             self._terminal.ok(self._manager, "swarmd swarm join-token worker")
         )
         self._terminal.run(host, command)
+        self._terminal.calls_left = calls_left
 
     def do_move(self, service: str) -> None:
         self.type(f"volume move blog_{self._find_name() if service == 'db' else service}")
