@@ -221,7 +221,7 @@ def test_the_safeguards_replace_no_task_of_an_earlier_deployment(shop: Shop) -> 
         assert "too old" in deploy(shop, db=DATA, web={"ports": ["8080:8000"]}).err
     before = list_running(shop)
     shop.swarm.first.engine.registry.pushes += 1
-    plan = deploy(shop).out
+    plan = deploy(shop, "up --verbose").out
     assert all(
         text in plan
         for text in ("30m for the image", "1m for its port", "is taken back", '"missing"')
