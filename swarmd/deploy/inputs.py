@@ -15,8 +15,8 @@ from swarmd.compose.reading.envfile import format_variables, parse_as_compose
 from swarmd.deploy.planner.plan import Plan
 from swarmd.deploy.project import NAME_VARIABLE
 from swarmd.errors import InvalidArgumentError
+from swarmd.model.deployment.files import MountedFile, ProjectInputs, StackFile
 from swarmd.model.deployment.project import Source
-from swarmd.model.deployment.stack import MountedFile, ProjectInputs, StackFile
 
 _VARIABLE = re.compile(r"\$\$|\$\{?([A-Za-z_]\w*)")
 _COMMENT = re.compile(r"^[ \t]*#.*\n?", re.MULTILINE)

@@ -7,8 +7,8 @@ from collections.abc import Mapping, Sequence
 import msgspec
 
 from swarmd.model.deployment.branch import BranchSpec
+from swarmd.model.deployment.files import ProjectInputs, StackFile
 from swarmd.model.deployment.project import Source
-from swarmd.model.deployment.stack import ProjectInputs, StackFile
 from swarmd.model.storage.handover import Report
 from swarmd.model.storage.protection import Protection
 

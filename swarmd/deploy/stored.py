@@ -29,8 +29,8 @@ from swarmd.deploy.project import NAME_VARIABLE, Project
 from swarmd.deploy.request import Request
 from swarmd.deploy.sources import DeployedProject
 from swarmd.errors import InvalidArgumentError, PreconditionError
+from swarmd.model.deployment.files import ProjectInputs, StackFile
 from swarmd.model.deployment.project import Source
-from swarmd.model.deployment.stack import ProjectInputs, StackFile
 
 _PLACEHOLDER = "swarmd-keeps-the-deployed-value"
 _LINE = re.compile(r":\d+:")

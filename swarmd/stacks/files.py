@@ -5,7 +5,7 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
-from swarmd.model.deployment.stack import StackFile
+from swarmd.model.deployment.files import StackFile
 from swarmd.stacks.content import ROLLBACK, revisions
 from swarmd.stacks.recording import catch_up, limit_files
 from swarmd.store.entry import Change, PutStackRevision

@@ -15,7 +15,8 @@ from msgspec.structs import replace
 
 from swarmd.errors import ConflictError
 from swarmd.lib.printable import one_line
-from swarmd.model.deployment.stack import Atomic, AtomicState, StackFile, StackObject, StackRevision
+from swarmd.model.deployment.files import StackFile
+from swarmd.model.deployment.stack import Atomic, AtomicState, StackObject, StackRevision
 from swarmd.model.features import PROJECTS_LEVEL, STACKS_LEVEL
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.payload import payload_ids, with_ids

@@ -11,7 +11,8 @@ from swarmd.api.extensions.stacks import check_files, list_upload_removals, writ
 from swarmd.api.message import Request, Response
 from swarmd.api.read import read_json
 from swarmd.errors import BadRequestError, ConflictError, ErrorCode
-from swarmd.model.deployment.stack import AtomicState, StackFile
+from swarmd.model.deployment.files import StackFile
+from swarmd.model.deployment.stack import AtomicState
 from swarmd.ports import Timestamp
 from swarmd.stacks.files import refresh_files
 from swarmd.stacks.premises import describe_changes, list_premises

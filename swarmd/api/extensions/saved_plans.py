@@ -20,7 +20,8 @@ from swarmd.api.read import read_json
 from swarmd.api.writes.levels import check_level
 from swarmd.engine.version import ApiVersion
 from swarmd.errors import BadRequestError, ConflictError, NotFoundError
-from swarmd.model.deployment.stack import AtomicState, SavedPlan, StackFile
+from swarmd.model.deployment.files import StackFile
+from swarmd.model.deployment.stack import AtomicState, SavedPlan
 from swarmd.model.features import STACKS_LEVEL
 from swarmd.model.ids import id_from
 from swarmd.model.payload import KEY_BYTES, NONCE, seal

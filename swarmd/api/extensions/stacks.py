@@ -19,7 +19,8 @@ from swarmd.api.writes.payload import remove as remove_payload
 from swarmd.api.writes.rollback import RollbackDecision
 from swarmd.api.writes.undo import UndoDecision, find_save, show_undo
 from swarmd.errors import BadRequestError, ConflictError, InvalidArgumentError, NotFoundError
-from swarmd.model.deployment.stack import AtomicState, StackFile, StackRevision
+from swarmd.model.deployment.files import StackFile
+from swarmd.model.deployment.stack import AtomicState, StackRevision
 from swarmd.model.features import DEPLOYMENTS_LEVEL, STACKS_LEVEL
 from swarmd.model.ids import Version
 from swarmd.model.user import Rights

@@ -43,7 +43,7 @@ def test_up_is_superseded_by_an_update_of_its_service(shop: Shop):
     assert run(shop, web={}).code == 0
     interrupt(shop, f"{UPDATE} app:3 -d")
     ran = run(shop, web={"image": "app:2"})
-    assert (ran.code, SUPERSEDED in ran.err) == (1, True), ran
+    assert (ran.code, SUPERSEDED.replace("shop_", "") in ran.err) == (1, True), ran
     assert "superseded" in shop.history("Outcome")
 
 

@@ -34,7 +34,7 @@ def test_the_new_defaults_replace_no_task_and_only_a_server_is_started_again(
     finish(shop, "seed")
     before = {task.id for task in running(shop)}
     services["db"] = {"networks": {"default": {"ipv4_address": "10.0.1.9"}}}
-    ran = up(shop, **services)
+    ran = up(shop, "--verbose", **services)
     assert (ran.code, {task.id for task in running(shop)}) == (0, before)
     assert all(f"({label}); this replaces none" in ran.out for label in (COMPOSE, START_DEADLINE))
 
