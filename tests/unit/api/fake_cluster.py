@@ -396,16 +396,9 @@ class Api:
             raise AssertionError(request)
 
         # These need a whole daemon.
-        local = (
-            "doctor",
-            "usage",
-            "service_usage",
-            "stack_layers",
-            "stack_image",
-            "stack_image_nodes",
-            "node_logs",
-        )
-        others = {*routes.names(routes.Kind.MERGED), *local}
+        local = ("doctor", "usage", "service_usage", "node_logs")
+        images = ("stack_layers", "stack_image", "stack_image_nodes")
+        others = {*routes.names(routes.Kind.MERGED), *local, *images}
         backups = Backups(cluster).handlers()
         without_tasks = vacating(lambda _: asyncio.sleep(0, (0, 0)))
         volumes = VolumeHandlers(
