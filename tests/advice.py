@@ -27,7 +27,6 @@ from swarmd.api.proxy.info import SwarmInfo
 from swarmd.cli.main import run
 from swarmd.client import http
 from swarmd.errors import SwarmError, UnavailableError
-from swarmd.model.user import Caller
 from swarmd.sim.workloads.client import answer
 from swarmd.sim.world import Machine
 from tests.unit.cli.conftest import Ran
@@ -68,8 +67,6 @@ class Terminal:
         self.swarm = swarm
         self._machine, self._deadline = swarm.first, 0.0
         self._loads_images = False
-        #: whose token the commands use; None for root.  Only the handlers check it, not the door.
-        self.caller: Caller | None = None
 
     def run(self, machine: Machine, command: str, typed: str = "") -> Ran:
         """Run one command on a host; `typed` is its standard input."""
@@ -144,7 +141,6 @@ class Terminal:
             headers={"content-type": "application/json", **given},
             body=b"" if isinstance(body, Iterator) else http._encoded(body),
             origin="unix",
-            caller=self.caller,
         )
         if isinstance(body, Iterator):
             request = Upload(**msgspec.structs.asdict(request), chunks=_stream(list(body)))

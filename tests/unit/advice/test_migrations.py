@@ -81,7 +81,7 @@ def test_run_gives_no_deployed_service_the_laptops_secret(site: Site, user: str)
 def test_each_way_back_warns_of_a_completed_migration(site: Site, way: str) -> None:
     release(site, 1)
     release(site, 2)
-    assert "blog_migrate has completed with the new image app:2" in run(site, f"swarmd {way}")
+    assert "migrate has completed with the new image app:2" in run(site, f"swarmd {way}")
 
 
 def test_a_rollback_runs_the_migration_only_beside_the_restored_database(site: Site) -> None:

@@ -2,10 +2,12 @@
 
 import re
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 
 import pytest
 
+from swarmd.api.message import Request
 from swarmd.api.writes.saves import advance_saves
 from swarmd.model.deployment.rollout import SAVE_BEFORE_RELEASE
 from swarmd.model.names import APP_RECORD_LABEL, NAMESPACE_LABEL
@@ -375,12 +377,13 @@ def test_a_volume_that_the_save_lacks_keeps_its_files(blog: Blog) -> None:
     assert blog.read(volume="blog_new") == ["a file"]
 
 
-def test_only_a_token_that_deploys_the_stack_undoes_its_release(blog: Blog) -> None:
+def test_only_a_token_that_deploys_the_stack_undoes_its_release(blog: Blog, monkeypatch) -> None:
     blog.release(2)
 
     def undo_as(role: UserRole, stack: str, code: int) -> str:
         rights = Rights(role=role, stacks=(stack,), grants=("managers",))
-        blog.user.caller = Caller(name="ci", rights=rights)
+        caller = Caller(name="ci", rights=rights)
+        monkeypatch.setattr("tests.advice.Request", partial(Request, caller=caller))
         return blog.run(f"{UNDO} --yes blog", code)
 
     assert "you are limited to shop" in undo_as(UserRole.DEPLOY, "shop", 1)
