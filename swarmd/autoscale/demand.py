@@ -42,7 +42,9 @@ def queried(result: float) -> Demand:
 
 def measured(view: View, service: Service, policy: Policy, usage: Usage) -> Iterator[Demand]:
     """The demands that follow from the usage figures of the nodes."""
-    loads = {node_id: one.services.get(service.id, _NO_LOAD) for node_id, one in usage.items()}
+    loads = {
+        node_id: current.services.get(service.id, _NO_LOAD) for node_id, current in usage.items()
+    }
     if policy.counts_connections:
         yield _connections(view, policy, loads)
     if "requests" in policy.targets:

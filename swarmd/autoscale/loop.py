@@ -67,7 +67,7 @@ class Autoscaler:
         if touched is None:
             changed = [*self._scalers, *view.services()]
         else:
-            changed = [one.service_id for one in touched if one.kind is Kind.SERVICE]
+            changed = [change.service_id for change in touched if change.kind is Kind.SERVICE]
         for service_id in changed:
             service = view.service(service_id)
             if service is None or service.is_stopped or policy_of(view.spec(service)) is None:

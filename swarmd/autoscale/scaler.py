@@ -81,7 +81,7 @@ class Scaler:
         return min(max(have, grown), highest)
 
     def _problem(self, recorded: str, demands: Sequence[Demand], now: Timestamp) -> str:
-        problem = "; ".join(dict.fromkeys(one.problem for one in demands if one.problem))
+        problem = "; ".join(dict.fromkeys(demand.problem for demand in demands if demand.problem))
         if problem in ("", recorded):
             self._problem_since = None
             return problem

@@ -76,7 +76,7 @@ def own_certificate(data: bytes, what: str) -> tuple[str, str]:
             f"{what} must hold the server's certificate, then its chain and its unencrypted key, "
             "as PEM: cat fullchain.pem privkey.pem"
         )
-    return "".join(one.public_bytes(_PEM).decode() for one in chain), _key_text(key)
+    return "".join(certificate.public_bytes(_PEM).decode() for certificate in chain), _key_text(key)
 
 
 def _builder(

@@ -162,12 +162,12 @@ class X509Crypto:
 
     def can_sign_as(self, certificate: str, root: str) -> bool:
         """As `Crypto.can_sign_as`."""
-        one, other = (x509.load_pem_x509_certificate(pem.encode()) for pem in (certificate, root))
+        own, other = (x509.load_pem_x509_certificate(pem.encode()) for pem in (certificate, root))
         # OpenSSL finds an issuer by its key identifier, if it has one.
-        identifier = own_root.extension(one, x509.SubjectKeyIdentifier)
+        identifier = own_root.extension(own, x509.SubjectKeyIdentifier)
         return (
-            _is_ca(one)
-            and (one.subject, _public_der(one)) == (other.subject, _public_der(other))
+            _is_ca(own)
+            and (own.subject, _public_der(own)) == (other.subject, _public_der(other))
             and identifier in (None, _identifier(other))
         )
 

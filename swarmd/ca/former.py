@@ -57,4 +57,4 @@ def issued_at(peer: Peer) -> Timestamp:
 
 def is_former_manager(node_id: NodeID | str, issued: Timestamp, demoted: Iterable[Demoted]) -> bool:
     """Whether the node was demoted since its certificate was issued at `issued`."""
-    return any(one.node_id == node_id and issued <= one.at for one in demoted)
+    return any(demotion.node_id == node_id and issued <= demotion.at for demotion in demoted)

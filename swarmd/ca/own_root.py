@@ -75,8 +75,8 @@ def checked(certificate: str, key: str, now: datetime) -> tuple[str, str]:
 def _root(text: str) -> x509.Certificate:
     try:
         found = x509.load_pem_x509_certificates(text.encode())
-        for one in found:
-            _ = one.public_key(), one.subject, one.extensions
+        for certificate in found:
+            _ = certificate.public_key(), certificate.subject, certificate.extensions
     except MALFORMED as error:
         raise InvalidArgumentError(_NO_CERTIFICATE) from error
     if len(found) != 1:
@@ -138,10 +138,10 @@ def _check_limits(root: x509.Certificate) -> None:
             "the CA certificate's name constraints forbid the names of nodes, which are ids "
             "without a domain: make one without nameConstraints"
         )
-    for one in root.extensions:
-        oid = one.oid.dotted_string
-        is_known = isinstance(one.value, _MAY_BE_CRITICAL) or oid in _MAY_BE_CRITICAL_OIDS
-        if one.critical and not is_known:
+    for item in root.extensions:
+        oid = item.oid.dotted_string
+        is_known = isinstance(item.value, _MAY_BE_CRITICAL) or oid in _MAY_BE_CRITICAL_OIDS
+        if item.critical and not is_known:
             raise InvalidArgumentError(
                 f"the CA certificate has the critical extension {oid}, which nodes do not "
                 "support: make one in which it is not critical"

@@ -103,9 +103,9 @@ def _is_issued_by(node: Node, issuer: TLSInfo) -> bool:
 def external_urls(cluster: Cluster, root: str) -> list[str]:
     """The URLs of the external CAs for `root`.  A CA that names no root has the current one."""
     return [
-        one.url
-        for one in cluster.spec.ca_config.external_cas
-        if is_same(one.ca_cert or cluster.root_certificate, root)
+        external.url
+        for external in cluster.spec.ca_config.external_cas
+        if is_same(external.ca_cert or cluster.root_certificate, root)
     ]
 
 

@@ -139,4 +139,6 @@ def _bundle(
     chain: list[x509.Certificate], key: ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey
 ) -> str:
     private = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
-    return b"".join([*(one.public_bytes(Encoding.PEM) for one in chain), private]).decode()
+    return b"".join(
+        [*(certificate.public_bytes(Encoding.PEM) for certificate in chain), private]
+    ).decode()

@@ -76,7 +76,7 @@ def flags_meant(typed: str, known: Collection[str]) -> list[str]:
 
 def question(meant: Sequence[str]) -> str:
     """The "Did you mean" paragraph that follows Docker's error; empty without suggestions."""
-    quoted = " or ".join(f"'{one}'" for one in meant)
+    quoted = " or ".join(f"'{word}'" for word in meant)
     return f"\n\nDid you mean {quoted}?" if meant else ""
 
 

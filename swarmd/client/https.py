@@ -94,7 +94,7 @@ def server_at(host: str) -> Server:
 def _verify(host: str, address: tuple[str, int], pin: str) -> Server:
     try:
         roots = _roots(address)
-        own = [one for one in roots if fingerprint(one) == pin]
+        own = [root for root in roots if fingerprint(root) == pin]
         for root in (*own[:1], ""):
             context = ssl.create_default_context(cadata=root or None)
             # A root that an operator has made may say less than strict verification asks for.

@@ -37,14 +37,16 @@ def chosen_backup(backups: Sequence[Json], at: str, what: str) -> Json:
     if not at:
         return backups[-1]
     if re.fullmatch(_BACKUP_ID, at):
-        if named := [one for one in backups if one["ID"].startswith(at)]:
+        if named := [backup for backup in backups if backup["ID"].startswith(at)]:
             return named[-1]
         if not re.fullmatch("[0-9]{10}", at):  # a Unix time
             raise NotFoundError("backup", at, hint=f"{what} has none with that id")
     limit = _moment(at.strip().lower())
     # Times are shown, and typed, in whole seconds.
     earlier = [
-        one for one in backups if int(datetime.fromisoformat(one["Time"]).timestamp()) <= limit
+        backup
+        for backup in backups
+        if int(datetime.fromisoformat(backup["Time"]).timestamp()) <= limit
     ]
     if not earlier:
         oldest = local_time(backups[0]["Time"])
@@ -86,10 +88,10 @@ def followed(
     client: Client, begun: Sequence[Json], show: Callable[[Sequence[Json]], None]
 ) -> Iterator[Json]:
     """Yield each of these operations when it has ended.  `show` gets the open ones at each look."""
-    waiting = {one["ID"]: one for one in begun}
+    waiting = {operation["ID"]: operation for operation in begun}
     answers = poll(lambda: client.get(OPERATIONS), interval_s=_POLL_S, advice=_GOES_ON)
     while waiting:
-        listed = {one["ID"]: one for one in next(answers)["Operations"]}
+        listed = {operation["ID"]: operation for operation in next(answers)["Operations"]}
         for run, last in list(waiting.items()):
             lost = {
                 **last,

@@ -105,15 +105,15 @@ class Authenticator:
         return token
 
     async def _stored(self, name: str) -> User | None:
-        for one in await self._client.get("/swarmd/users"):
-            if one["Name"] == name:
+        for user in await self._client.get("/swarmd/users"):
+            if user["Name"] == name:
                 return User(
                     name=name,
-                    role=UserRole(one["Role"]),
-                    password_hash=one["PasswordHash"],
-                    version=one.get("Version", 0),
-                    stacks=tuple(one.get("Stacks") or ()),
-                    grants=tuple(one.get("Grants") or ()),
+                    role=UserRole(user["Role"]),
+                    password_hash=user["PasswordHash"],
+                    version=user.get("Version", 0),
+                    stacks=tuple(user.get("Stacks") or ()),
+                    grants=tuple(user.get("Grants") or ()),
                 )
         return None
 

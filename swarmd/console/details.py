@@ -124,7 +124,7 @@ async def all_routes(client: Client, service_name: str = "") -> Json:
 async def backups(client: Client) -> list[Json]:
     """The latest backup of each slot that the client may see, and that of the swarm's state."""
     found = await client.get("/swarmd/operations")
-    return [one for one in found["Operations"] if one["Action"] == "backup"]
+    return [operation for operation in found["Operations"] if operation["Action"] == "backup"]
 
 
 async def specs(client: Client, service: str) -> Json:
@@ -157,19 +157,22 @@ async def revisions(client: Client, user: User, stack: str) -> list[Json]:
     if user.role.includes(UserRole.OPERATE):
         return found
     return [
-        {**one, "Outcome": "failed"} if one["Outcome"].startswith("failed") else one
-        for one in found
+        {**revision, "Outcome": "failed"} if revision["Outcome"].startswith("failed") else revision
+        for revision in found
     ]
 
 
 async def deployments(client: Client, user: User) -> list[Json]:
     """The newest revision of each of the stacks that were deployed last, newest first."""
-    revised = [one for one in await client.get("/swarmd/stacks") if one.get("RevisedAt")]
-    revised.sort(key=lambda one: parse_rfc3339(one["RevisedAt"]))
+    revised = [stack for stack in await client.get("/swarmd/stacks") if stack.get("RevisedAt")]
+    revised.sort(key=lambda stack: parse_rfc3339(stack["RevisedAt"]))
     found = [
         {**revision, "Stack": stack["Name"]}
         for stack in revised[-_DEPLOYMENTS:]
         for revision in (await revisions(client, user, quote(stack["Name"], safe="")))[-1:]
     ]
-    found.sort(key=lambda one: (parse_rfc3339(one["CreatedAt"]), one["Number"]), reverse=True)
+    found.sort(
+        key=lambda revision: (parse_rfc3339(revision["CreatedAt"]), revision["Number"]),
+        reverse=True,
+    )
     return found

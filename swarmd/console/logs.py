@@ -36,7 +36,7 @@ class Decoder:
         if self._has_frames is None and data:
             self._has_frames = data[0] <= _LAST_STREAM
         parts = self._frames() if self._has_frames else self._lines()
-        return [_line(one) for one in parts]
+        return [_line(part) for part in parts]
 
     def _frames(self) -> Iterator[bytearray]:
         buffer = self._buffer

@@ -40,11 +40,13 @@ class Listener(socket.socket):
     def accept(self) -> tuple[socket.socket, Any]:
         """Called by the event loop, which owns and closes the connection."""
         connection, address = super().accept()
-        self._open = {one: host for one, host in self._open.items() if one.fileno() >= 0}
+        self._open = {
+            connection: host for connection, host in self._open.items() if connection.fileno() >= 0
+        }
         self._open[connection] = network_of(address[0])
         if len(self._open) > MAX_CONNECTIONS:
             ((busiest, _),) = Counter(self._open.values()).most_common(1)
-            oldest = next(one for one, host in self._open.items() if host == busiest)
+            oldest = next(connection for connection, host in self._open.items() if host == busiest)
             del self._open[oldest]
             with contextlib.suppress(OSError):  # the client has just gone
                 oldest.shutdown(socket.SHUT_RDWR)

@@ -35,25 +35,27 @@ async def load(client: Client) -> list[Json]:
 def table(listed: Sequence[Json], rights: Rights) -> dict[str, Json]:
     """The rows that a user sees.  The first problem of a node or service has that object's id."""
     seen = {
-        one["Key"]: one
-        for one in listed
-        if one["Kind"] == _UNKNOWN or rights.sees_problem(one["Kind"], one["Stack"])
+        problem["Key"]: problem
+        for problem in listed
+        if problem["Kind"] == _UNKNOWN or rights.sees_problem(problem["Kind"], problem["Stack"])
     }
     rows: dict[str, Json] = {}
-    for key, one in seen.items():
-        page, target = _target(one)
+    for key, problem in seen.items():
+        page, target = _target(problem)
         has_id = page in ("nodes", "services") and target and target not in rows
         rows[target if has_id else key] = {
             "key": key,
             "rank": len(rows),
-            "kind": one["Kind"],
-            "severity": one["Severity"],
-            "text": one["Title"],
-            "cause": one["Cause"] if rights.sees_cause(one["Kind"], one["ServiceID"]) else "",
-            "command": one["Command"],
-            "since": one["Since"],
-            "follows": one["Follows"] if one["Follows"] in seen else "",
-            "stack": one["Stack"],
+            "kind": problem["Kind"],
+            "severity": problem["Severity"],
+            "text": problem["Title"],
+            "cause": problem["Cause"]
+            if rights.sees_cause(problem["Kind"], problem["ServiceID"])
+            else "",
+            "command": problem["Command"],
+            "since": problem["Since"],
+            "follows": problem["Follows"] if problem["Follows"] in seen else "",
+            "stack": problem["Stack"],
             "page": page,
             "target": target,
         }

@@ -106,7 +106,7 @@ async def plan(client: Client, user: User, upload: Upload) -> Json:
     differences, saved = planned["Differences"], planned.get("ID", "")
     if folder.encode() in msgspec.json.encode(differences):
         raise HttpError(400, "An uploaded file cannot mount a relative path. Use an absolute path.")
-    if not saved and any(one["Action"] for one in differences):
+    if not saved and any(difference["Action"] for difference in differences):
         raise HttpError(409, f"{notes}\nDeploy this file with swarmd stack deploy.")
     # Services with the same image repeat its warning.
     paragraphs = dict.fromkeys(notes.split("\n\n"))
@@ -136,11 +136,17 @@ async def plan_rollback(client: Client, user: User, asked: StackRollback) -> Jso
     if asked.with_data and not data:
         raise HttpError(409, "The leader cannot roll back data. Upgrade swarmd on all managers.")
     images = [
-        note for one in found["Images"] if (note := await _check_image(client, user, asked, one))
+        note
+        for image in found["Images"]
+        if (note := await _check_image(client, user, asked, image))
     ]
     # Tasks move all the time; the user agrees to the changes of objects.
     keys = ("Kind", "Name", "Action", "Fields")
-    changes = [[one[key] for key in keys] for one in found["Differences"] if one["Action"]]
+    changes = [
+        [difference[key] for key in keys]
+        for difference in found["Differences"]
+        if difference["Action"]
+    ]
     return {
         "differences": found["Differences"],
         "notes": "\n".join([*found["Warnings"], *images]),
@@ -225,7 +231,7 @@ def _absolute(host: str) -> str:
 
 def _environment() -> dict[str, str]:
     """With absolute paths: Python must not import an uploaded file."""
-    return {"PYTHONPATH": os.pathsep.join(str(Path(one).absolute()) for one in sys.path)}
+    return {"PYTHONPATH": os.pathsep.join(str(Path(folder).absolute()) for folder in sys.path)}
 
 
 async def run_planner(client: Client, job: Json, folder: str, timeout_s: int) -> Json:

@@ -92,8 +92,10 @@ def summarize(lists: Mapping[str, Sequence[Json]], tasks: Sequence[ListedTask]) 
         # A node that is down never reports that its tasks have ended.
         if not task.status.state.is_terminal and task.node_id not in down:
             by_node[task.node_id].append(task)
-    nodes = {one["ID"]: _node(one, by_node[one["ID"]]) for one in lists["nodes"]}
-    services = {one["ID"]: _service(one, by_service[one["ID"]]) for one in lists["services"]}
+    nodes = {node["ID"]: _node(node, by_node[node["ID"]]) for node in lists["nodes"]}
+    services = {
+        service["ID"]: _service(service, by_service[service["ID"]]) for service in lists["services"]
+    }
     return {
         "nodes": nodes,
         "services": services,
@@ -104,8 +106,8 @@ def summarize(lists: Mapping[str, Sequence[Json]], tasks: Sequence[ListedTask]) 
             if task.service_id in services
         },
         "networks": {n["Id"]: _network(n) for n in lists["networks"] if n["Scope"] == "swarm"},
-        "secrets": {one["ID"]: _payload(one) for one in lists["secrets"]},
-        "configs": {one["ID"]: _payload(one) for one in lists["configs"]},
+        "secrets": {secret["ID"]: _payload(secret) for secret in lists["secrets"]},
+        "configs": {config["ID"]: _payload(config) for config in lists["configs"]},
     }
 
 
@@ -173,8 +175,8 @@ def _node(node: Json, tasks: Sequence[ListedTask]) -> Json:
         "labels": node["Spec"].get("Labels") or {},
         "cpus": resources.get("NanoCPUs", 0) / 1e9,
         "memory": resources.get("MemoryBytes", 0),
-        "reservedCpus": sum(one.nano_cpus for one in reserved) / 1e9,
-        "reservedMemory": sum(one.memory_bytes for one in reserved),
+        "reservedCpus": sum(resources.nano_cpus for resources in reserved) / 1e9,
+        "reservedMemory": sum(resources.memory_bytes for resources in reserved),
     }
 
 
@@ -184,8 +186,8 @@ def _service(service: Json, tasks: Sequence[ListedTask]) -> Json:
     container, endpoint = template["ContainerSpec"], service.get("Endpoint", {})
     reserved = template.get("Resources", {}).get("Reservations", {})
     limits = template.get("Resources", {}).get("Limits", {})
-    networks = {one["Target"] for one in template.get("Networks", ())}
-    networks.update(one["NetworkID"] for one in endpoint.get("VirtualIPs", ()))
+    networks = {network["Target"] for network in template.get("Networks", ())}
+    networks.update(address["NetworkID"] for address in endpoint.get("VirtualIPs", ()))
     return {
         **_named(spec),
         "created": service["CreatedAt"],
@@ -216,8 +218,8 @@ def _service(service: Json, tasks: Sequence[ListedTask]) -> Json:
         "limitCpus": limits.get("NanoCPUs", 0) / 1e9,
         "limitMemory": limits.get("MemoryBytes", 0),
         "networks": sorted(networks),
-        "secrets": [one["SecretName"] for one in container.get("Secrets", ())],
-        "configs": [one["ConfigName"] for one in container.get("Configs", ())],
+        "secrets": [secret["SecretName"] for secret in container.get("Secrets", ())],
+        "configs": [config["ConfigName"] for config in container.get("Configs", ())],
         # Tells the service's page when to reload its details.
         "stamp": [service["Version"]["Index"], sum(task.version.index for task in tasks)],
     }
@@ -303,7 +305,7 @@ def _network(network: Json) -> Json:
     return {
         **_named(network),
         "driver": network["Driver"],
-        "subnets": [one.get("Subnet", "") for one in network["IPAM"].get("Config") or ()],
+        "subnets": [config.get("Subnet", "") for config in network["IPAM"].get("Config") or ()],
         "flags": flags + (["encrypted"] if "encrypted" in (network.get("Options") or {}) else []),
     }
 

@@ -27,9 +27,9 @@ async def listed(client: Client) -> list[Json]:
 
 async def plan(client: Client, _user: User, asked: Revocation) -> Json:
     """Raises HttpError if there is no such token."""
-    for one in await listed(client):
-        if one["Name"] == asked.name:
-            return {"differences": [], "notes": "", "version": one["CreatedAt"]}
+    for token in await listed(client):
+        if token["Name"] == asked.name:
+            return {"differences": [], "notes": "", "version": token["CreatedAt"]}
     raise HttpError(404, "This token does not exist, or was revoked.")
 
 

@@ -147,7 +147,7 @@ def main(config: DaemonConfig, guard: ImportGuard | None = None) -> int:
             where = {"state_dir": config.state_dir, "engine": config.engine}
             log.error(str(leaf), extra=where)  # noqa: TRY400  a sentence for the operator, no trace
             # In front of the engine, somebody else takes them there.
-            waiting = [one for one in held if one.name != FRONT]
+            waiting = [listener for listener in held if listener.name != FRONT]
             turn_away(waiting, f"swarmd does not run: {leaf}")
         return 1
     return 0
@@ -156,7 +156,7 @@ def main(config: DaemonConfig, guard: ImportGuard | None = None) -> int:
 def _behind_front(engine: str, held: Sequence[Inherited]) -> str:
     """The engine's socket by a name that stays its own, when swarmd is to answer by the other one."""
     lasting = os.environ.get("SWARMD_ENGINE", "")
-    if lasting and any(one.name == FRONT for one in held):
+    if lasting and any(listener.name == FRONT for listener in held):
         given, own = (Path(host.removeprefix("unix://")) for host in (engine, lasting))
         # Docker's path is missing for the moment in which it becomes another name.
         if own.exists() and not (given.exists() and not given.samefile(own)):
@@ -213,7 +213,7 @@ async def _run(
             grants=config.grants,
         ),
         state_dir=config.state_dir,
-        api_socket=_own_socket([*config.hosts, *(one.host for one in held)]),
+        api_socket=_own_socket([*config.hosts, *(listener.host for listener in held)]),
         upstreams=nameservers(),
         agent=AgentConfig(api_folder=str(api_folder(config.state_dir))),
         kept_logs=config.kept_logs,

@@ -42,8 +42,8 @@ class DeadPeers:
         self.plane = plane
         for network in plane.networks:
             gone, come = differing(before.get(network.id, ()), network.endpoints)
-            ended = (one for one in gone if one.task_id)
-            for endpoint in (*ended, *(one for one in come if one.is_abandoned)):
+            ended = (endpoint for endpoint in gone if endpoint.task_id)
+            for endpoint in (*ended, *(endpoint for endpoint in come if endpoint.is_abandoned)):
                 self.due.update(dict.fromkeys(endpoint.addresses, network.id))
             if self.due:
                 for endpoint in come:
@@ -110,12 +110,14 @@ class ResetLoop:
     ) -> Iterator[Callable[[], Awaitable[None]]]:
         """Yield the calls for published ports, for the host, which has the proxy, and for containers."""
         plane, network_ids = self._peers.plane, set(due.values())
-        networks = {one.id: one for one in plane.networks if one.id in network_ids}
+        networks = {network.id: network for network in plane.networks if network.id in network_ids}
         ingress_id = plane.ingress.id if plane.ingress else None
         if backends := ipv4(address for address in due if due[address] == ingress_id):
             yield partial(self._kernel.reset_clients, backends)
         reset = self._kernel.reset_connections
-        if own := [a for one in networks.values() for a in one.node_addresses(plane.node_id)]:
+        if own := [
+            a for network in networks.values() for a in network.node_addresses(plane.node_id)
+        ]:
             yield partial(reset, own, due)
         vips = [
             vip
@@ -127,8 +129,10 @@ class ResetLoop:
         for task in tasks:
             own = [
                 address
-                for one in networks.values()
-                for address in with_ipv6(task.addresses.get(one.id, ()), one.subnets, one.segments)
+                for network in networks.values()
+                for address in with_ipv6(
+                    task.addresses.get(network.id, ()), network.subnets, network.segments
+                )
             ]
             if own:
                 yield partial(reset, own, due, vips, pid=task.pid)

@@ -50,7 +50,7 @@ class BackendFilter:
         """Store the newest data plane from the leader."""
         before, self.told = self.told or DataPlane(), plane
         self._encrypted = {network.id for network in plane.networks if network.is_encrypted}
-        old, new = ({n.id: n.endpoints for n in one.networks} for one in (before, plane))
+        old, new = ({n.id: n.endpoints for n in version.networks} for version in (before, plane))
         for network_id in old | new:
             gone, come = differing(old.get(network_id, ()), new.get(network_id, ()))
             self._index(network_id, gone, come)
@@ -120,13 +120,15 @@ class BackendFilter:
         self, network_id: NetworkID, gone: Iterable[Endpoint], come: Iterable[Endpoint]
     ) -> None:
         """Update the tasks' endpoints in one network; the nodes' own are left out."""
-        for key in ((one.node_id, one.task_id) for one in gone if one.task_id):
+        for key in ((endpoint.node_id, endpoint.task_id) for endpoint in gone if endpoint.task_id):
             del self._endpoints[key][network_id]
             if not self._endpoints[key]:
                 del self._endpoints[key]
-        for one in come:
-            if one.task_id:
-                self._endpoints.setdefault((one.node_id, one.task_id), {})[network_id] = one
+        for endpoint in come:
+            if endpoint.task_id:
+                self._endpoints.setdefault((endpoint.node_id, endpoint.task_id), {})[network_id] = (
+                    endpoint
+                )
 
     def _fault_of(self, network_id: NetworkID, backend: Backend) -> Fault | None:
         if self._is_gone(backend):

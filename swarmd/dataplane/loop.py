@@ -334,7 +334,9 @@ class DataPlanes:
     @property
     def service_names(self) -> dict[ServiceID, str]:
         """The names of the services in this node's networks."""
-        return {one.id: one.name for one in (self._backends.told or DataPlane()).services}
+        return {
+            service.id: service.name for service in (self._backends.told or DataPlane()).services
+        }
 
     @property
     def name_servers(self) -> tuple[str, ...]:

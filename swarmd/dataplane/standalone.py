@@ -267,7 +267,7 @@ class StandaloneLoop:
         """To another address: its own was given to somebody while this node was away."""
         container = next((c for c in self._found if c.id == container_id), None)
         first, joined = engine_name(network_id), container.ends if container else ()
-        name = next((one for one in joined if without_segment(one) == first), "")
+        name = next((name for name in joined if without_segment(name) == first), "")
         if container is None or not name:
             return
         extra = {"container": container.name, "network": network_id}
@@ -356,7 +356,9 @@ class StandaloneLoop:
         """Wait for the container's networks here and return its endpoints.  Raises SwarmError."""
         local = self._joining.get(identity, [])
         shared = self._sharing.get(identity, {})
-        overlays = [i for i in network_ids if i not in {*shared, *(one.id for one in local)}]
+        overlays = [
+            i for i in network_ids if i not in {*shared, *(container.id for container in local)}
+        ]
         try:
             async with asyncio.timeout(ATTACH_S):
                 await self._ports.local.make(local)
@@ -377,7 +379,7 @@ class StandaloneLoop:
     async def _endpoint_of(self, holder: TaskID, network_id: NetworkID) -> TaskNetworks:
         """The settings of a container that is only in this network, with the holder's address."""
         found = await self._ports.attach(holder, [network_id])
-        networks = tuple(one for one in self._plane.networks if one.id == network_id)
+        networks = tuple(network for network in self._plane.networks if network.id == network_id)
         alone = task_networks(
             split(msgspec.structs.replace(self._plane, networks=networks)), holder
         )
@@ -385,7 +387,7 @@ class StandaloneLoop:
 
     def release(self, identity: TaskID) -> None:
         """End the reservation from `attach`.  From now on the engine's endpoints count."""
-        for reserved in [one for one in self._reserved if one.id == identity]:
+        for reserved in [container for container in self._reserved if container.id == identity]:
             del self._reserved[reserved]
         self._sharing.pop(identity, None)
         self._ports.local.release(self._joining.pop(identity, []))

@@ -104,7 +104,7 @@ def manifests_under(digest: str, read: Callable[[str], bytes | None]) -> list[by
     """The document with this digest and, of an index, the manifests that `read` finds."""
     if (top := read(digest)) is None:
         return []
-    return [top, *filter(None, (read(one.digest) for one in _parsed(top).manifests))]
+    return [top, *filter(None, (read(manifest.digest) for manifest in _parsed(top).manifests))]
 
 
 def _parsed(data: bytes) -> _Document:
@@ -272,7 +272,7 @@ class ArchiveVerifier(Rewriter):
     def _images(self) -> Iterator[tuple[int, list[str | None]]]:
         """For each image that runs here: its rank, and the files of its config and layers."""
         index = _parsed(self._documents.get(self._digest, b""))
-        listed = {one.digest: one.platform for one in index.manifests}
+        listed = {manifest.digest: manifest.platform for manifest in index.manifests}
         for data in self.manifests():
             manifest, own = _parsed(data), digest_of(data)
             # In the classic image store, an image id is the digest of the config itself.

@@ -58,7 +58,7 @@ def _check_unique(pairs: Sequence[tuple[str, object]]) -> None:
 def chains(layers: Sequence[str]) -> list[str]:
     """For each layer, the digest of it and all below it.  An engine reuses a layer only by that."""
     return list(
-        itertools.accumulate(layers, lambda below, one: digest_of(f"{below} {one}".encode()))
+        itertools.accumulate(layers, lambda below, layer: digest_of(f"{below} {layer}".encode()))
     )
 
 
@@ -73,7 +73,7 @@ def without_known(layers: Sequence[str], known: Container[str]) -> Rewriter:
     Before Engine 25 the files are not named by their digests, so all of them stay.
     """
     count = count_known(layers, known)
-    skipped = {one.partition(":")[2] for one in layers[:count] if one not in layers[count:]}
+    skipped = {layer.partition(":")[2] for layer in layers[:count] if layer not in layers[count:]}
     return Rewriter(sys.maxsize, skipped)
 
 
@@ -96,13 +96,13 @@ class BuiltVerifier(Rewriter):
             raise WireError("the archive does not match the image's name")
         layers = _layers_for_engine(self._documents[self._digest])
         self.known_count = count = count_known(layers, self._known)
-        if missing := [one for one in layers[count:] if one not in self._names]:
+        if missing := [layer for layer in layers[count:] if layer not in self._names]:
             raise WireError(f"the archive lacks the layer {missing[0]:.19}")
         # The classic store opens only the files of layers that it lacks.
-        files = [self._names.get(one, "absent") for one in layers]
+        files = [self._names.get(layer, "absent") for layer in layers]
         listed = {"Config": self._names[self._digest], "RepoTags": [self._name], "Layers": files}
-        sizes = [self._known[one] for one in chains(layers[:count])]
-        sizes += [self._sizes[one] for one in layers[count:]]
+        sizes = [self._known[layer] for layer in chains(layers[:count])]
+        sizes += [self._sizes[layer] for layer in layers[count:]]
         layout = self._layout(layers, sizes) if all(sizes) else {}
         return layout | {"manifest.json": msgspec.json.encode([listed])}
 
@@ -114,7 +114,7 @@ class BuiltVerifier(Rewriter):
                 "mediaType": f"{_OCI}.manifest.v1+json",
                 "config": _described("config.v1+json", self._digest, self._sizes[self._digest]),
                 "layers": [
-                    _described("layer.v1.tar", *one) for one in zip(layers, sizes, strict=True)
+                    _described("layer.v1.tar", *pair) for pair in zip(layers, sizes, strict=True)
                 ],
             }
         )

@@ -311,16 +311,20 @@ def execution(data: bytes) -> Exec:
 def members(data: bytes, label: str) -> dict[str, str]:
     """Map id to change marker for the listed containers that lack `label`."""
     listed = decoded(data, list[_Listed])
-    return {one.id: one.mark for one in listed if label not in (one.labels or {})}
+    return {
+        container.id: container.mark
+        for container in listed
+        if label not in (container.labels or {})
+    }
 
 
 def ids_by_name(data: bytes, label: str) -> dict[str, str]:
     """Map name to id for the listed containers that lack `label`."""
     return {
-        name.removeprefix("/"): one.id
-        for one in decoded(data, list[_Listed])
-        if label not in (one.labels or {})
-        for name in one.names or ()
+        name.removeprefix("/"): container.id
+        for container in decoded(data, list[_Listed])
+        if label not in (container.labels or {})
+        for name in container.names or ()
     }
 
 
@@ -356,8 +360,8 @@ def info(data: bytes, version: bytes, api_version: str) -> EngineInfo:
         has_nftables=seen.firewall_backend.driver.startswith("nftables"),
         generic_resources=tuple(
             (spec.kind, spec.value)
-            for one in seen.generic_resources or ()
-            if (spec := one.discrete_resource_spec or one.named_resource_spec) is not None
+            for resource in seen.generic_resources or ()
+            if (spec := resource.discrete_resource_spec or resource.named_resource_spec) is not None
         ),
     )
 
@@ -434,7 +438,7 @@ class _Image(msgspec.Struct, frozen=True, rename="pascal"):
 
 def image_names(data: bytes) -> list[str]:
     """The tags in the answer to `GET /images/json`."""
-    return [name for one in decoded(data, list[_Image]) for name in one.repo_tags or ()]
+    return [name for image in decoded(data, list[_Image]) for name in image.repo_tags or ()]
 
 
 def image(data: bytes) -> EngineImage:

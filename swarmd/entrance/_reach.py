@@ -30,7 +30,7 @@ def list_needs(told: DataPlane, usable: DataPlane) -> Iterator[Need]:
 
     A service of which the leader names no task is missing on every node, and is left out.
     """
-    exposed = {one.id for one in told.services if one.ports or one.routed_ports}
+    exposed = {service.id for service in told.services if service.ports or service.routed_ports}
     entered = {
         part.network_id
         for service in usable.services
@@ -53,12 +53,16 @@ def _find_need(plane: DataPlane, network: PlaneNetwork, part: ServiceNetwork) ->
     node_ids = dict.fromkeys(backend.node_id for backend in part.backends or part.avoided)
     if plane.node_id in node_ids:
         return None
-    return [one.addresses[0] for one in network.node_endpoints(islice(node_ids, _MAX_NODES))]
+    return [
+        endpoint.addresses[0] for endpoint in network.node_endpoints(islice(node_ids, _MAX_NODES))
+    ]
 
 
 def count_shortfall(needs: Sequence[Need], answered: Collection[str]) -> int:
     """By how many steps the node's fitness falls: one if it misses a service, two if it misses most."""
-    missed = sum(need is not None and not any(one in answered for one in need) for need in needs)
+    missed = sum(
+        need is not None and not any(address in answered for address in need) for need in needs
+    )
     return bool(missed) + (2 * missed > len(needs))
 
 

@@ -87,14 +87,16 @@ class Difference(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
 
 def beyond(found: Sequence[Difference], usual: Sequence[Difference]) -> list[Difference]:
     """`found` without the task moves in `usual`, which would happen anyway, as in an update."""
-    known = {one.name: one.tasks for one in usual}
+    known = {difference.name: difference.tasks for difference in usual}
     left = []
-    for one in found:
-        tasks = tuple(task for task in one.tasks if task not in known.get(one.name, ()))
-        if one.action or tasks == one.tasks:
-            left.append(one)
+    for difference in found:
+        tasks = tuple(
+            task for task in difference.tasks if task not in known.get(difference.name, ())
+        )
+        if difference.action or tasks == difference.tasks:
+            left.append(difference)
         elif tasks:
-            left.append(msgspec.structs.replace(one, tasks=tasks))
+            left.append(msgspec.structs.replace(difference, tasks=tasks))
     return left
 
 
@@ -109,7 +111,7 @@ class _Kind(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def _by_name(payloads: Mapping[Any, Payload], view: View) -> Mapping[str, Payload]:
-    return {one.spec.name: view.newest(one) for one in payloads.values()}
+    return {payload.spec.name: view.newest(payload) for payload in payloads.values()}
 
 
 def _node_fields(node: Node) -> Fields:
@@ -155,9 +157,9 @@ def differences(
     lowest number of running tasks of each affected service.
     """
     for kind in _KINDS:
-        one, other = kind.records(before), kind.records(asked)
-        for key in {**one, **other}:
-            old, new = one.get(key), other.get(key)
+        former, other = kind.records(before), kind.records(asked)
+        for key in {**former, **other}:
+            old, new = former.get(key), other.get(key)
             if old is not new:
                 yield _of_object(kind, old, new)
     names = {found.name: found.id for view in (before, asked) for found in view.services().values()}
@@ -246,7 +248,7 @@ class _Service:
             remedy=explain(self._after, found).remedy if waiting and found and is_changed else "",
             outdated=self._outdated(found) if found and changes else 0,
             has_gap=has_run and runs and not least,
-            has_data=spec is not None and any(one.keeps_data for one in volumes_of(spec)),
+            has_data=spec is not None and any(volume.keeps_data for volume in volumes_of(spec)),
             is_sticky=spec is not None and is_sticky(spec.labels),
             left_volumes=self._left_volumes(tasks),
             capacity=self._capacity(found, tasks) if found else (),

@@ -183,7 +183,7 @@ def fields_of(view: View, summary: Summary) -> fields.Fields:
         case ServiceSummary(spec=spec):
             # The view may no longer have these revisions, but their ids still tell them apart.
             payloads = payload_references(spec.task_template.container_spec)
-            ids = {(f"{one.kind}s.{one.name}.id", ""): one.id for one in payloads}
+            ids = {(f"{payload.kind}s.{payload.name}.id", ""): payload.id for payload in payloads}
             return {**fields.of_spec(view, spec), **ids}
         case NodeSummary():
             return fields.of_node(summary)
@@ -239,11 +239,13 @@ def event_text(event: Event) -> str:
     return ", ".join(parts) or "updated"
 
 
-def _operation(one: OperationSummary, node: str) -> str:
-    if one.phase is Phase.FAILED:
-        return f"{one.title} failed: {one.problem}"
-    outcome = f"done on {node}" if one.phase is Phase.DONE else "requested"
-    return f"{one.title} {outcome}" + (f" (backup {one.backup[:8]})" if one.backup else "")
+def _operation(operation: OperationSummary, node: str) -> str:
+    if operation.phase is Phase.FAILED:
+        return f"{operation.title} failed: {operation.problem}"
+    outcome = f"done on {node}" if operation.phase is Phase.DONE else "requested"
+    return f"{operation.title} {outcome}" + (
+        f" (backup {operation.backup[:8]})" if operation.backup else ""
+    )
 
 
 def _task(before: TaskSummary | None, after: TaskSummary, node: str) -> Iterator[str]:

@@ -298,7 +298,9 @@ def _preferences(key: str, value: list[dict[str, Any]]) -> _Found:
     yield (
         (key, ""),
         ", ".join(
-            f"spread: {one['Spread']['SpreadDescriptor']}" for one in value if "Spread" in one
+            f"spread: {preference['Spread']['SpreadDescriptor']}"
+            for preference in value
+            if "Spread" in preference
         ),
     )
 

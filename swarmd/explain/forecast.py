@@ -91,10 +91,10 @@ class Forecast:
         )
         touched = apply(self._tables, Version(self._tables.index + 1), entry)
         self._work_queue.touched(self._tables, touched)
-        if any(one.kind is Kind.SPEC for one in touched):
+        if any(change.kind is Kind.SPEC for change in touched):
             self._finite = None
-        self._touched.update(dict.fromkeys(TaskID(one.id) for one in touched))
-        self._uncounted.update(one.service_id for one in touched if one.kind is Kind.TASK)
+        self._touched.update(dict.fromkeys(TaskID(change.id) for change in touched))
+        self._uncounted.update(change.service_id for change in touched if change.kind is Kind.TASK)
 
     def _count(self) -> None:
         """All that happens at one moment has happened."""

@@ -60,7 +60,7 @@ class NodeSays(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     @property
     def cost(self) -> float:
         """How much has to change before the node takes the task."""
-        return sum(sum(gap.cost for gap in one.gaps) or 1 for one in self.refusals)
+        return sum(sum(gap.cost for gap in refusal.gaps) or 1 for refusal in self.refusals)
 
 
 class Failure(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
@@ -228,7 +228,7 @@ def _cause(view: View, service: Service, now: Timestamp) -> str:
     good = {key_of(t) for t in tasks if t.is_wanted and t.is_running} | _done(view, service)
     latest = {
         key_of(task): task
-        for task in sorted(tasks, key=lambda one: one.created_at)
+        for task in sorted(tasks, key=lambda task: task.created_at)
         if key_of(task) not in good
         and task.status.err
         and (task.is_wanted or task.state in FAILED_STATES)
@@ -268,7 +268,7 @@ def _is_slow(task: Task, before: Task | None, now: Timestamp) -> bool:
 
 def _slow_start(view: View, tasks: Sequence[Task], now: Timestamp) -> str:
     """How long tasks have been starting, and what the health check of the oldest one says."""
-    task = min(tasks, key=lambda one: (not one.has_process, one.observed_at, one.id))
+    task = min(tasks, key=lambda task: (not task.has_process, task.observed_at, task.id))
     node, container = view.node(task.node_id), task.status.container
     where = f"on {node.hostname if node else task.node_id}"
     spent = duration_text((now - task.observed_at) // SECOND * SECOND)
@@ -303,7 +303,7 @@ def _unready(view: View, wanted: Sequence[Task]) -> str:
     tasks = [task for task in wanted if task.status.is_unready]
     if not tasks:
         return ""
-    task = min(tasks, key=lambda one: (one.slot, one.id))
+    task = min(tasks, key=lambda task: (task.slot, task.id))
     node = view.node(task.node_id)
     who = "1 task runs but gets" if len(tasks) == 1 else f"{len(tasks)} tasks run but get"
     where = node.hostname if node else task.node_id
@@ -312,7 +312,7 @@ def _unready(view: View, wanted: Sequence[Task]) -> str:
 
 def _restarts_after_success(tasks: Sequence[Task]) -> bool:
     """Whether a task is about to replace one that exited with status 0."""
-    ended = {key_of(t): t for t in sorted(tasks, key=lambda one: one.created_at) if t.is_terminal}
+    ended = {key_of(t): t for t in sorted(tasks, key=lambda task: task.created_at) if t.is_terminal}
     starting = {key_of(t) for t in tasks if t.is_wanted and not (t.is_running or t.is_terminal)}
     return any(t.state is TaskState.COMPLETE for key, t in ended.items() if key in starting)
 
@@ -364,7 +364,7 @@ def refusing_nodes(view: View, service: Service, waiting: Sequence[Task]) -> tup
     if not waiting or _blocked(view, service, waiting):
         return ()
     beyond = waiting_for_room(view, service, waiting)
-    task = min(waiting, key=lambda one: (one.id in beyond, one.slot, one.id))
+    task = min(waiting, key=lambda task: (task.id in beyond, task.slot, task.id))
     if task.id in beyond:
         return ()  # its error names the quota
     if doubt(view, service, task.slot) or (homes(view, task) and is_restorable(view, task)):
@@ -378,8 +378,8 @@ def refusing_nodes(view: View, service: Service, waiting: Sequence[Task]) -> tup
         if task.node_id in ("", node.id):
             mine = task if task.node_id else None
             count = own.get(node.id, 0) - (mine is not None)
-            one = candidate(view, node, needs, own=count, excluding=mine)
-            refusals = tuple(each.tell(one) for each in filters if not each.passes(one))
+            place = candidate(view, node, needs, own=count, excluding=mine)
+            refusals = tuple(each.tell(place) for each in filters if not each.passes(place))
             found.append(NodeSays(hostname=node.hostname or node.id, refusals=refusals))
     return tuple(sorted(found, key=lambda says: (says.cost, says.hostname)))
 
@@ -387,7 +387,7 @@ def refusing_nodes(view: View, service: Service, waiting: Sequence[Task]) -> tup
 def _failures(view: View, service: Service, tasks: Sequence[Task]) -> tuple[Failure, ...]:
     clean = Cleanliness(view, service)
     found: dict[tuple[str, bool], Failure] = {}
-    for task in sorted(tasks, key=lambda one: one.observed_at):
+    for task in sorted(tasks, key=lambda task: task.observed_at):
         is_stuck = task.is_wanted and task.node_id and task.state is not TaskState.PENDING
         text = task.status.err
         if text and (task.status.state in FAILED_STATES or is_stuck):
@@ -401,7 +401,11 @@ def _failures(view: View, service: Service, tasks: Sequence[Task]) -> tuple[Fail
                 is_replaced=is_replaced,
                 task=task.id if task.state is TaskState.FAILED and task.status.container else "",
             )
-    return tuple(sorted(found.values(), key=lambda one: (one.is_replaced, -one.count))[:_FAILURES])
+    return tuple(
+        sorted(found.values(), key=lambda failure: (failure.is_replaced, -failure.count))[
+            :_FAILURES
+        ]
+    )
 
 
 def cheapest_changes(nodes: Sequence[NodeSays]) -> tuple[str, ...]:
@@ -412,7 +416,9 @@ def cheapest_changes(nodes: Sequence[NodeSays]) -> tuple[str, ...]:
             return ()
         gaps = [gap for refusal in says.refusals for gap in refusal.gaps]
         filters = frozenset(gap.filter for gap in gaps)
-        if all(one.gaps for one in says.refusals) and not any(seen <= filters for seen in found):
+        if all(refusal.gaps for refusal in says.refusals) and not any(
+            seen <= filters for seen in found
+        ):
             found[filters] = f"{says.hostname}: {' and '.join(gap.change for gap in gaps)}"
     return tuple(found.values())[:_CHANGES]
 

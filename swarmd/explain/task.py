@@ -66,13 +66,13 @@ def explain_task(view: View, task: Task, history: Sequence[Event] = ()) -> TaskE
     is_waiting = task.is_wanted and task.state is TaskState.PENDING
     nodes = refusing_nodes(view, service, [task]) if service and is_waiting else ()
     slot = [t for t in view.tasks_of(task.service_id).values() if t.slot_key == task.slot_key]
-    slot.sort(key=lambda one: one.created_at)
+    slot.sort(key=lambda member: member.created_at)
     recorded = {event.subject.id for event in history}
     events = [
-        (at, SlotEvent(time=rfc3339(at), task=one.id, text=text))
-        for before, one in zip([None, *slot], slot, strict=False)
-        for at, text in _events(view, one, before)
-        if one.id not in recorded or at < history[0].time
+        (at, SlotEvent(time=rfc3339(at), task=member.id, text=text))
+        for before, member in zip([None, *slot], slot, strict=False)
+        for at, text in _events(view, member, before)
+        if member.id not in recorded or at < history[0].time
     ]
     events += [(event.time, _recorded(event)) for event in history]
     return TaskExplanation(
@@ -124,7 +124,11 @@ def _ranking(view: View, task: Task, placement: Placement) -> Iterator[str]:
     if task.choice.setting == REBALANCE:
         yield "Rebalancing moved it here, because this node had less than its share."
         return
-    labels = [one.spread.spread_descriptor for one in placement.preferences if one.spread]
+    labels = [
+        preference.spread.spread_descriptor
+        for preference in placement.preferences
+        if preference.spread
+    ]
     if labels:
         yield f"Tasks are spread over {', '.join(labels)}, and this node's group needed one more."
     among = " of that group" if labels else ""

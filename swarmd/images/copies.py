@@ -91,7 +91,7 @@ class Copies:
             return False
         self._expire()
         self._offers.append(_Unused(offer, held, self._ports.clock.monotonic() + OFFER_S))
-        same = [one for one in self._offers if one.offer == offer]
+        same = [entry for entry in self._offers if entry.offer == offer]
         if len(same) > _MOST_UNUSED:
             self._offers.remove(same[0])
         return True
@@ -109,12 +109,12 @@ class Copies:
 
     def _expire(self) -> None:
         now = self._ports.clock.monotonic()
-        self._offers = [one for one in self._offers if one.expires_at > now]
+        self._offers = [entry for entry in self._offers if entry.expires_at > now]
 
     def _use(self, offer: Offer) -> _Held:
         self._expire()
-        for index, one in enumerate(self._offers):
-            if one.offer == offer:
+        for index, entry in enumerate(self._offers):
+            if entry.offer == offer:
                 return self._offers.pop(index).held
         raise NotPermittedError("no manager has allowed this copy")
 
@@ -191,7 +191,9 @@ class Copies:
         async with self._writing:
             present = await self._engine.list_images()
             kept = {
-                key: one for key, one in (await self._read()).items() if one.image_id in present
+                key: record
+                for key, record in (await self._read()).items()
+                if record.image_id in present
             }
             kept[pinned_digest(image)] = _Held(image_id=image_id, manifests=tuple(manifests))
             try:

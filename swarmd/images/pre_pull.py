@@ -73,7 +73,9 @@ class PrePulls:
 
     def _reconcile(self, group: asyncio.TaskGroup) -> None:
         view = self._store.view()
-        current = {(one.id, one.spec_version): one for one in view.services().values()}
+        current = {
+            (service.id, service.spec_version): service for service in view.services().values()
+        }
         # A pull outlives the update's timeout, because the new tasks still need its layers.
         for key, task in list(self._running.items()):
             if task.done() or key not in current:

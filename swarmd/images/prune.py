@@ -308,5 +308,5 @@ def _get_repository(reference: str) -> str:
     return folder + slash + name.partition(":")[0]
 
 
-def _is_same(one: str, other: str) -> bool:
-    return (pinned_digest(one) or one) == (pinned_digest(other) or other)
+def _is_same(first: str, other: str) -> bool:
+    return (pinned_digest(first) or first) == (pinned_digest(other) or other)

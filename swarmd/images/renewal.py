@@ -41,7 +41,7 @@ class Renewal:
     @property
     def is_needed(self) -> bool:
         """Whether a login has a program."""
-        return any(one.program for one in self._store.glance().logins().values())
+        return any(login.program for login in self._store.glance().logins().values())
 
     async def run(self) -> None:
         """Run until cancelled.  Raises SwarmError if a result cannot be written."""

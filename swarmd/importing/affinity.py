@@ -43,7 +43,7 @@ def translate_placement(pod: Pod, pods: Pods) -> None:
     for kind, operator in (("podAffinity", "CLUSTER"), ("podAntiAffinity", "UNIQUE")):
         pod.spec[f"affinity.{kind}.{_PREFERRED}"].left_out("tasks spread over nodes by default")
         for term in pod.spec[f"affinity.{kind}.{_REQUIRED}"].each():
-            if [one.main for one in selected(term["labelSelector"], pods)] == [pod.main]:
+            if [other.main for other in selected(term["labelSelector"], pods)] == [pod.main]:
                 pod.main.constrain(term, f"{_key(pod, term['topologyKey'].required())} {operator}")
             else:
                 term.left_out("it selects other pods: add NEAR or APART with their full names")
@@ -71,11 +71,11 @@ def _comparison(pod: Pod, label: str, form: str, values: list[str]) -> str:
 
 def _expressions(pod: Pod, term: Field) -> list[str]:
     found = []
-    for one in (*term["matchExpressions"].each(), *term["matchFields"].each()):
-        if (form := _OPERATORS.get(one["operator"].text())) is None:
-            raise one["operator"].error(f"must be one of {', '.join(_OPERATORS)}")
-        label = one["key"].required().replace("metadata.name", "kubernetes.io/hostname")
-        found.append(_comparison(pod, label, form, one["values"].texts()))
+    for expression in (*term["matchExpressions"].each(), *term["matchFields"].each()):
+        if (form := _OPERATORS.get(expression["operator"].text())) is None:
+            raise expression["operator"].error(f"must be one of {', '.join(_OPERATORS)}")
+        label = expression["key"].required().replace("metadata.name", "kubernetes.io/hostname")
+        found.append(_comparison(pod, label, form, expression["values"].texts()))
     return found
 
 
@@ -89,24 +89,26 @@ def _node_affinity(pod: Pod, affinity: Field) -> None:
     else:
         source.left_out("each alternative of a constraint can have only one condition")
     preferences = []
-    for one in affinity[_PREFERRED].each():
-        if len(found := _expressions(pod, one["preference"])) == 1:
-            preferences.append(f"{one['weight'].count(1)}: {found[0]}")
-            pod.main.setting(one, settings.PREFER, "; ".join(preferences))
+    for preference in affinity[_PREFERRED].each():
+        if len(found := _expressions(pod, preference["preference"])) == 1:
+            preferences.append(f"{preference['weight'].count(1)}: {found[0]}")
+            pod.main.setting(preference, settings.PREFER, "; ".join(preferences))
         else:
-            one.left_out("a preference can have only one condition")
+            preference.left_out("a preference can have only one condition")
 
 
 def _tolerations(pod: Pod) -> None:
     taints = []
-    for one in pod.spec["tolerations"].each():
-        if "kubernetes.io/" in (key := one["key"].text() or "*"):
-            one.left_out("a swarm has no built-in taints")
+    for toleration in pod.spec["tolerations"].each():
+        if "kubernetes.io/" in (key := toleration["key"].text() or "*"):
+            toleration.left_out("a swarm has no built-in taints")
         else:
             for part in ("operator", "effect"):
-                one[part].to("a toleration")
+                toleration[part].to("a toleration")
             taints.append(key.replace("/", "."))
-            pod.main.setting(one, settings.TOLERATE, "*" if "*" in taints else ",".join(taints))
+            pod.main.setting(
+                toleration, settings.TOLERATE, "*" if "*" in taints else ",".join(taints)
+            )
 
 
 def selected(selector: Field, pods: Pods) -> list[Pod]:
@@ -117,9 +119,11 @@ def selected(selector: Field, pods: Pods) -> list[Pod]:
 def _selects(selector: Field, pod: Pod) -> bool:
     """Whether a label selector matches the pod."""
     labels = pod.template["metadata.labels"].pairs()
-    for one in selector["matchExpressions"].each():
-        value, operator = labels.get(one["key"].text()), one["operator"].text()
-        has = value in one["values"].texts() if operator.endswith("In") else value is not None
+    for expression in selector["matchExpressions"].each():
+        value, operator = labels.get(expression["key"].text()), expression["operator"].text()
+        has = (
+            value in expression["values"].texts() if operator.endswith("In") else value is not None
+        )
         if has == ("Not" in operator):
             return False
     return bool(selector) and selector["matchLabels"].pairs().items() <= labels.items()

@@ -36,17 +36,17 @@ def _bound(pod: Pod, name: str) -> Field | None:
     """The volume that the claim names, that names the claim, or that alone fits it."""
     claim, volumes = pod.find("PersistentVolumeClaim", name), pod.neighbours.volumes
     if claim and (wanted := claim["spec.volumeName"].text()):
-        return next((one for one in volumes if identity(one)[1] == wanted), None)
-    for one in volumes:
-        space = one["spec.claimRef.namespace"].text(pod.namespace)
-        if (space, one["spec.claimRef.name"].text()) == (pod.namespace, name):
-            return one
-    fitting = [one for one in volumes if claim and _fits(claim, one)]
+        return next((volume for volume in volumes if identity(volume)[1] == wanted), None)
+    for volume in volumes:
+        space = volume["spec.claimRef.namespace"].text(pod.namespace)
+        if (space, volume["spec.claimRef.name"].text()) == (pod.namespace, name):
+            return volume
+    fitting = [volume for volume in volumes if claim and _fits(claim, volume)]
     if len(fitting) != 1:
         return None
     # A volume serves one claim, and the input does not say which of several got it.
     claims = (c for (kind, _), c in pod.neighbours.named.items() if kind == "PersistentVolumeClaim")
-    is_sure = sum(_fits(one, fitting[0]) for one in claims) == 1
+    is_sure = sum(_fits(other, fitting[0]) for other in claims) == 1
     is_taken = pod.stack.claimed.setdefault(identity(fitting[0])[1], pod.namespace) != pod.namespace
     return fitting[0] if is_sure and not is_taken else None
 
@@ -72,9 +72,10 @@ def _keep_on_host(pod: Pod, volume: Field) -> None:
     hosts = [
         host
         for term in terms
-        for one in term["matchExpressions"].each()
-        if (one["key"].text(), one["operator"].text()) == ("kubernetes.io/hostname", "In")
-        for host in one["values"].texts()
+        for expression in term["matchExpressions"].each()
+        if (expression["key"].text(), expression["operator"].text())
+        == ("kubernetes.io/hostname", "In")
+        for host in expression["values"].texts()
     ]
     if len(hosts) == len(terms) == 1:
         pod.main.constrain(terms[0], f"node.hostname == {hosts[0]}")

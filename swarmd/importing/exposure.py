@@ -25,7 +25,7 @@ def expose(stack: Stack, service: Field, pods: Pods) -> None:
             _leave_out(stack, service, is_on_host=bool(selected))
         return
     for pod in reachable:
-        for full in (f"{name}.{namespace(one)}" for one in (service, pod.owner)):
+        for full in (f"{name}.{namespace(manifest)}" for manifest in (service, pod.owner)):
             pod.main.alias([name, full, f"{full}.svc", f"{full}.svc.cluster.local"])
     if name in pods.names and all(pod.main.name != name for pod in reachable):
         _ask_rename(stack, name, reachable[0])
@@ -78,8 +78,8 @@ def _is_guarded(service: Field, port: Field, pod: Pod, target: int) -> bool:
     )
     if not is_internal and (not ranges or "0.0.0.0/0" in ranges):
         return False
-    for one in (source, service["spec.type"]):
-        one.left_out("a published port admits all clients, so none is published")
+    for part in (source, service["spec.type"]):
+        part.left_out("a published port admits all clients, so none is published")
     clients = inert(", ".join(ranges)) or "the internal network"
     pod.stack.steps.append(
         f"Port {port['port'].count()} of {pod.main.name} is not published, because it was only for "
@@ -205,8 +205,13 @@ def _map(pod: Pod, service: Field, port: Field, target: int) -> None:
 def _publish(pod: Pod, target: int, port: Field, kind: str) -> None:
     source = port["port" if kind == "LoadBalancer" else "nodePort"].to("a published port")
     published, protocol = source.count(), port["protocol"].text("tcp").lower()
-    others = (one for entry in pod.stack.services.values() for one in entry.body.get("ports", ()))
-    if any((one.get("published"), one["protocol"]) == (published, protocol) for one in others):
+    others = (
+        mapping for entry in pod.stack.services.values() for mapping in entry.body.get("ports", ())
+    )
+    if any(
+        (mapping.get("published"), mapping["protocol"]) == (published, protocol)
+        for mapping in others
+    ):
         source.left_out(f"port {published} is already published: the swarm chooses another")
         pod.stack.steps.append(
             f"Choose a published port for {pod.main.name}: {published} is taken."

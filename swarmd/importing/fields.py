@@ -143,7 +143,7 @@ class Field:
     def is_marked(self) -> bool:
         """Whether an outcome is recorded for this field or for one in it."""
         children = self._children.values()
-        return bool(self) and (self._line is not None or any(one.is_marked for one in children))
+        return bool(self) and (self._line is not None or any(child.is_marked for child in children))
 
     def lines(self, reasons: Mapping[str, str]) -> Iterator[ReportLine]:
         """Lines that cover all fields.  `reasons` says by key why an unmarked one is left out."""

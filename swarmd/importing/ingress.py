@@ -64,11 +64,11 @@ class Ingresses:
                 if options.is_guarded:
                     self._unsafe[host.text().lower()] = f"a guarded path of {name} is left out"
                 continue
-            tls = [one for one in spec["tls"].each() if _is_for(one, host.text())]
+            tls = [entry for entry in spec["tls"].each() if _is_for(entry, host.text())]
             redirects = bool(tls) if options.redirects is None else options.redirects
             self._share(served, routes.HTTP, "" if redirects else "serve")
-            for one in tls:
-                self._secure(served, one, neighbours)
+            for item in tls:
+                self._secure(served, item, neighbours)
 
     def _route(
         self, host: Field, entry: Field, options: Options, target: tuple[Pod, int]
@@ -80,7 +80,7 @@ class Ingresses:
             raise _LostError("a route needs a domain name as its host")
         path, strips = _path(entry, options)
         address = host.text().lower() + path
-        if any(address in one.ports for one in self._served.values()):
+        if any(address in other.ports for other in self._served.values()):
             raise _LostError("an earlier rule has the same host and path")
         served = self._served.setdefault(pod.main.name, _Served(pod))
         served.ports[address] = port

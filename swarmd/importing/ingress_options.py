@@ -102,7 +102,7 @@ def options_of(stack: Stack, ingress: Field, neighbours: Neighbours) -> Options:
 def _others(options: Options, ingress: Field) -> None:
     """Close the routes for each unread field that may guard them."""
     notes = ingress["metadata.annotations"].entries()
-    chosen = (one for key, one in notes.items() if re.search("(class|scheme|entrypoints)$", key))
+    chosen = (note for key, note in notes.items() if re.search("(class|scheme|entrypoints)$", key))
     for source in (ingress["spec.ingressClassName"], *chosen):
         if _PRIVATE.search(source.text()):
             options.close(source, "that controller may be private, and routes are public")
@@ -123,9 +123,9 @@ def _passwords(
     if secret is None or space not in ("", neighbours.namespace or "default"):
         options.close(source, "its Secret is not in the input, in the same namespace")
         return
-    entries = {key: one for key, one in data_of(secret).items() if is_map or key == "auth"}
+    entries = {key: entry for key, entry in data_of(secret).items() if is_map or key == "auth"}
     data = b"\n".join(
-        (f"{key}:".encode() if is_map else b"") + one[1] for key, one in entries.items()
+        (f"{key}:".encode() if is_map else b"") + entry[1] for key, entry in entries.items()
     )
     try:
         users_in(data.decode(errors="replace"), "its Secret")

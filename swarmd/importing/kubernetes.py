@@ -57,12 +57,15 @@ _UNUSED = {
 
 def translate(stack: Stack, manifests: Sequence[Field]) -> None:
     """Add the objects to the stack.  Raises InvalidArgumentError."""
-    objects = [Field(one.value, f"{one.origin}: {' '.join(identity(one))}") for one in manifests]
-    stack.objects += [(one, _REASONS) for one in objects]
-    classes = [one for one in objects if one["kind"].text() == "PriorityClass"]
+    objects = [
+        Field(manifest.value, f"{manifest.origin}: {' '.join(identity(manifest))}")
+        for manifest in manifests
+    ]
+    stack.objects += [(manifest, _REASONS) for manifest in objects]
+    classes = [manifest for manifest in objects if manifest["kind"].text() == "PriorityClass"]
     pods: list[Pod] = []
     ingresses, accounts = Ingresses(stack), Accounts(objects)
-    volumes = [one for one in objects if one["kind"].text() == "PersistentVolume"]
+    volumes = [manifest for manifest in objects if manifest["kind"].text() == "PersistentVolume"]
     for members in _by_namespace(objects):
         neighbours = Neighbours(members, volumes)
         pods += _translate_namespace(stack, members, neighbours, classes, ingresses)
@@ -70,23 +73,25 @@ def translate(stack: Stack, manifests: Sequence[Field]) -> None:
         add_steps(pod, accounts)
     ingresses.finish()
     separate_namespaces(stack, pods)
-    for one in objects:
-        if not one.is_marked:
-            one.left_out(_UNUSED.get(one["kind"].text(), "a stack has no object of this kind"))
-            add_step(stack, one)
+    for manifest in objects:
+        if not manifest.is_marked:
+            manifest.left_out(
+                _UNUSED.get(manifest["kind"].text(), "a stack has no object of this kind")
+            )
+            add_step(stack, manifest)
         for key in ("apiVersion", "kind", "metadata.name", "metadata.namespace"):
-            if not one[key].is_marked:
-                one[key].to("a part of the stack")
+            if not manifest[key].is_marked:
+                manifest[key].to("a part of the stack")
 
 
 def _by_namespace(objects: Sequence[Field]) -> list[Sequence[Field]]:
     """Charts often name their namespace on only some objects, and the others belong to it too."""
-    named = {one["metadata.namespace"].text() for one in objects} - {""}
+    named = {manifest["metadata.namespace"].text() for manifest in objects} - {""}
     if len(named) == 1 and len(set(map(identity, objects))) == len(objects):
         return [objects]
     spaces: dict[str, list[Field]] = {}
-    for one in objects:
-        spaces.setdefault(namespace(one), []).append(one)
+    for manifest in objects:
+        spaces.setdefault(namespace(manifest), []).append(manifest)
     return list(spaces.values())
 
 
@@ -97,50 +102,56 @@ def _translate_namespace(
     classes: Sequence[Field],
     ingresses: Ingresses,
 ) -> list[Pod]:
-    pods = Pods([pod for one in objects if (pod := _workload(stack, neighbours, one))])
+    pods = Pods([pod for manifest in objects if (pod := _workload(stack, neighbours, manifest))])
     for pod in pods:
         translate_placement(pod, pods)
         translate_priority(pod, classes)
         translate_pod(pod)
-    for one in sorted((one for one in objects if one["kind"].text() == "Service"), key=is_headless):
-        expose(stack, one, pods)
-    for one in objects:
-        if one["kind"].text() == "PodDisruptionBudget":
-            translate_budget(one, pods)
-        elif one["kind"].text() == "Ingress":
-            ingresses.add(one, neighbours, pods)
-        elif one["kind"].text() == "HorizontalPodAutoscaler" and not _autoscaler(one, pods):
-            add_step(stack, one)
+    for manifest in sorted(
+        (manifest for manifest in objects if manifest["kind"].text() == "Service"), key=is_headless
+    ):
+        expose(stack, manifest, pods)
+    for manifest in objects:
+        if manifest["kind"].text() == "PodDisruptionBudget":
+            translate_budget(manifest, pods)
+        elif manifest["kind"].text() == "Ingress":
+            ingresses.add(manifest, neighbours, pods)
+        elif manifest["kind"].text() == "HorizontalPodAutoscaler" and not _autoscaler(
+            manifest, pods
+        ):
+            add_step(stack, manifest)
     return list(pods)
 
 
-def _reason_to_skip(one: Field, neighbours: Neighbours) -> str:
+def _reason_to_skip(manifest: Field, neighbours: Neighbours) -> str:
     """Why deploying must not run this workload; empty if it must."""
-    owners = {(o["kind"].text(), o["name"].text()) for o in one["metadata.ownerReferences"].each()}
+    owners = {
+        (o["kind"].text(), o["name"].text()) for o in manifest["metadata.ownerReferences"].each()
+    }
     # `kubectl get deployments,pods` lacks the ReplicaSets between the two.
     owners |= {("Deployment", n.rpartition("-")[0]) for kind, n in owners if kind == "ReplicaSet"}
     if any(owner in neighbours.named for owner in owners):
         return "its owner is imported"
-    hook = one["metadata.annotations"].entries().get("helm.sh/hook")
+    hook = manifest["metadata.annotations"].entries().get("helm.sh/hook")
     if hook and not re.search("install|upgrade", hook.text()):
         return "Helm runs this hook only for a test, a rollback or a removal"
-    if one["status.completionTime"] or one["status.phase"].text() == "Succeeded":
+    if manifest["status.completionTime"] or manifest["status.phase"].text() == "Succeeded":
         return "it has completed: remove its status to run it again"
     return ""
 
 
-def _workload(stack: Stack, neighbours: Neighbours, one: Field) -> Pod | None:
-    kind, name = identity(one)
+def _workload(stack: Stack, neighbours: Neighbours, manifest: Field) -> Pod | None:
+    kind, name = identity(manifest)
     if kind not in _WORKLOADS:
         return None
-    if why := _reason_to_skip(one, neighbours):
-        one.left_out(why)
+    if why := _reason_to_skip(manifest, neighbours):
+        manifest.left_out(why)
         return None
     path, translate_kind = _WORKLOADS[kind]
-    main = stack.service(one["metadata.name"], name or one["metadata.name"].required())
-    main.copy(one, {"metadata.labels": ("deploy.labels", Field.pairs)})
-    pod = Pod(stack, neighbours, one, one[path] if path else one, main)
-    translate_kind(pod, one["spec"])
+    main = stack.service(manifest["metadata.name"], name or manifest["metadata.name"].required())
+    main.copy(manifest, {"metadata.labels": ("deploy.labels", Field.pairs)})
+    pod = Pod(stack, neighbours, manifest, manifest[path] if path else manifest, main)
+    translate_kind(pod, manifest["spec"])
     return pod
 
 
@@ -273,24 +284,28 @@ _WORKLOADS = {
 }
 
 
-def _autoscaler(one: Field, pods: Pods) -> bool:
+def _autoscaler(manifest: Field, pods: Pods) -> bool:
     """Translate an autoscaler; false if it is left out."""
-    spec = one["spec"]
+    spec = manifest["spec"]
     target = spec["scaleTargetRef.kind"].text(), spec["scaleTargetRef.name"].text()
     pod = pods.owned.get(target)
     if pod is None or pod.sidecars:
-        one.left_out("sidecars would not scale along" if pod else "its target is not in the input")
+        manifest.left_out(
+            "sidecars would not scale along" if pod else "its target is not in the input"
+        )
         return False
     spec["scaleTargetRef.apiVersion"].to("the target")
     least, most = spec["minReplicas"], spec["maxReplicas"]
     if most.count() < least.count(1):
         raise most.error("is less than minReplicas: raise it, or swap the two")
     if least.count(1) and not pod.owner["spec.replicas"].count(1):
-        one.left_out("Kubernetes does not autoscale a workload that is set to 0 replicas")
+        manifest.left_out("Kubernetes does not autoscale a workload that is set to 0 replicas")
         return False
     targets = _targets(pod, spec)
     if not targets:
-        one.left_out("it needs a CPU or memory target, and resources.requests for a percentage")
+        manifest.left_out(
+            "it needs a CPU or memory target, and resources.requests for a percentage"
+        )
         return False
     pod.main.setting(spec["scaleTargetRef"], settings.AUTOSCALE, ",".join(targets))
     pod.main.setting(least, settings.MIN, least.count(1))

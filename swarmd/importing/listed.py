@@ -19,11 +19,11 @@ _OPTIONAL = ("NodeID", "Description.Hostname")
 def check_lists(lists: Mapping[str, object]) -> None:
     """Raise InvalidArgumentError if such a field is missing or has the wrong type."""
     for kind, required in _REQUIRED.items():
-        for one in Field(lists[kind], "the engine's response", kind).each():
-            for path in (*required, *filter(one.__getitem__, _OPTIONAL)):
-                if not isinstance(one[path].value, str):
-                    raise one[path].error("must be a string")
-            for mapping in (one["Labels"], one["Spec.Labels"], *one["Endpoint.Ports"].each()):
+        for item in Field(lists[kind], "the engine's response", kind).each():
+            for path in (*required, *filter(item.__getitem__, _OPTIONAL)):
+                if not isinstance(item[path].value, str):
+                    raise item[path].error("must be a string")
+            for mapping in (item["Labels"], item["Spec.Labels"], *item["Endpoint.Ports"].each()):
                 mapping.entries()
 
 
@@ -31,6 +31,7 @@ def used_networks(services: object) -> set[str]:
     """The ids or names of the services' networks.  Raises InvalidArgumentError."""
     return {
         attachment["Target"].required()
-        for one in Field(services, "the engine's response", "services").each()
-        for attachment in one["Spec.TaskTemplate.Networks"].each() or one["Spec.Networks"].each()
+        for service in Field(services, "the engine's response", "services").each()
+        for attachment in service["Spec.TaskTemplate.Networks"].each()
+        or service["Spec.Networks"].each()
     }

@@ -22,24 +22,26 @@ class Accounts:
 
     def __init__(self, objects: Sequence[Field]) -> None:
         self._bound: set[tuple[str, str]] = set()
-        for one in objects:
-            is_binding = one["kind"].text() in ("RoleBinding", "ClusterRoleBinding")
+        for manifest in objects:
+            is_binding = manifest["kind"].text() in ("RoleBinding", "ClusterRoleBinding")
             if not is_binding:
                 continue
-            for subject in one["subjects"].each():
+            for subject in manifest["subjects"].each():
                 if subject["kind"].text() == "ServiceAccount":
-                    space = subject["namespace"].text() or one["metadata.namespace"].text()
+                    space = subject["namespace"].text() or manifest["metadata.namespace"].text()
                     self._bound.add((space, subject["name"].text()))
 
     def uses_api(self, pod: Pod) -> bool:
         """Whether the pod has a token that may be good for something."""
         spec = pod.spec
-        sources = (s for one in spec["volumes"].each() for s in one["projected.sources"].each())
+        sources = (
+            s for volume in spec["volumes"].each() for s in volume["projected.sources"].each()
+        )
         # Kubernetes itself adds a token at its usual path to each running pod.
         is_added = any(
             mount["mountPath"].text().endswith(TOKEN_PATH)
-            for one in spec["containers"].each()
-            for mount in one["volumeMounts"].each()
+            for container in spec["containers"].each()
+            for mount in container["volumeMounts"].each()
         )
         if not is_added and any(source["serviceAccountToken"] for source in sources):
             return True

@@ -23,8 +23,10 @@ class Neighbours:
         #: the PersistentVolumes, which belong to no namespace
         self.volumes = volumes
         #: by kind and name; the first of several
-        self.named = {identity(one): one for one in reversed(objects)}
-        self.stateful_sets = [one for one in objects if one["kind"].text() == "StatefulSet"]
+        self.named = {identity(manifest): manifest for manifest in reversed(objects)}
+        self.stateful_sets = [
+            manifest for manifest in objects if manifest["kind"].text() == "StatefulSet"
+        ]
         #: empty if none of them names it
         self.namespace = next(filter(None, (o["metadata.namespace"].text() for o in objects)), "")
 

@@ -67,8 +67,8 @@ class _Imported(NamedTuple):
 def translate(stack: Stack, definitions: Sequence[Field]) -> None:
     """Add the definitions to the stack.  Raises InvalidArgumentError."""
     imported: list[_Imported] = []
-    for one in definitions:
-        titled = Field(one.value, f"{one.origin}: {one['id'].text('/')}")
+    for definition in definitions:
+        titled = Field(definition.value, f"{definition.origin}: {definition['id'].text('/')}")
         stack.objects.append((titled, _REASONS))
         imported += _walk(stack, titled, "/", [])
     for _, service, dependencies in imported:
@@ -84,29 +84,37 @@ def _absolute(base: str, path: str) -> str:
     return posixpath.normpath(posixpath.join(base, path))
 
 
-def _walk(stack: Stack, one: Field, base: str, above: list[tuple[Field, str]]) -> list[_Imported]:
-    path = _absolute(base, one["id"].text())
-    is_group = any(one[key] for key in ("apps", "pods", "groups"))
+def _walk(
+    stack: Stack, definition: Field, base: str, above: list[tuple[Field, str]]
+) -> list[_Imported]:
+    path = _absolute(base, definition["id"].text())
+    is_group = any(definition[key] for key in ("apps", "pods", "groups"))
     start = path if is_group else posixpath.dirname(path)
-    needs = [*above, *((d, _absolute(start, d.text())) for d in one["dependencies"].each())]
+    needs = [*above, *((d, _absolute(start, d.text())) for d in definition["dependencies"].each())]
     if is_group:
-        one["id"].to("a prefix of service names")
-        members = (member for key in ("apps", "pods", "groups") for member in one[key].each())
+        definition["id"].to("a prefix of service names")
+        members = (
+            member for key in ("apps", "pods", "groups") for member in definition[key].each()
+        )
         return [found for member in members for found in _walk(stack, member, path, needs)]
-    containers = one["containers"].each()
-    if not all([c["image.id"] for c in containers] or [one["container.docker.image"]]):
-        one.left_out(_NO_IMAGE)
+    containers = definition["containers"].each()
+    if not all([c["image.id"] for c in containers] or [definition["container.docker.image"]]):
+        definition.left_out(_NO_IMAGE)
         stack.steps.append(f"Add a service for {inert(path)}, which has no Docker image.")
         return []
-    one["id"].required()
-    service = stack.service(one["id"], path)
+    definition["id"].required()
+    service = stack.service(definition["id"], path)
     # The name that Mesos-DNS gives it.
     service.alias(["-".join(reversed(path.strip("/").split("/"))) + ".marathon.mesos"])
     service.at("environment").update(MARATHON_APP_ID=literal(path), **_TASK_VARIABLES)
-    downloads = (one["fetch"], one["uris"], *(container["artifacts"] for container in containers))
+    downloads = (
+        definition["fetch"],
+        definition["uris"],
+        *(container["artifacts"] for container in containers),
+    )
     if any(source.each() for source in downloads):
         stack.steps.append(f"Put the files that {inert(path)} downloads into its image.")
-    (_pod if containers else _app)(stack, one, service)
+    (_pod if containers else _app)(stack, definition, service)
     return [_Imported(path, service, needs)]
 
 
@@ -133,9 +141,9 @@ def _pod(stack: Stack, pod: Field, main: Section) -> None:
     main.copy(pod, _POD)
     pod["scaling.kind"].to("deploy.replicas")
     _upgrade(pod["scheduling.upgrade"], main)
-    for one in pod["scheduling.placement.constraints"].each():
-        words = [one[key].text() for key in ("fieldName", "operator", "value")]
-        _constrain(stack, main, one, words)
+    for constraint in pod["scheduling.placement.constraints"].each():
+        words = [constraint[key].text() for key in ("fieldName", "operator", "value")]
+        _constrain(stack, main, constraint, words)
     tasks.networks(pod)
     for index, container in enumerate(pod["containers"].each()):
         name, service = container["name"].to(f"the service {main.name}"), main

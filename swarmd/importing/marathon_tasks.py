@@ -33,7 +33,7 @@ _PAIRS = {"label": "labels", "env": "environment", "log-opt": "logging.options"}
 
 def networks(definition: Field) -> None:
     """Report the network modes: all become the stack's network."""
-    modes = (one["mode"] for one in definition["networks"].each())
+    modes = (network["mode"] for network in definition["networks"].each())
     for mode in (definition["container.docker.network"], *modes):
         mode.to("the stack's overlay network; only published ports are open on the nodes")
 
@@ -50,25 +50,26 @@ def app_ports(stack: Stack, app: Field, service: Section) -> list[int]:
             f"the service {service.name}, with the one port that Marathon gives by default"
         )
     found: list[int] = []
-    for index, one in enumerate(declared.each()):
-        is_number = not isinstance(one.value, dict)
+    for index, entry in enumerate(declared.each()):
+        is_number = not isinstance(entry.value, dict)
         if mappings:
             inner, host, outer = (
-                one[key].to("ports").count() for key in ("containerPort", "hostPort", "servicePort")
+                entry[key].to("ports").count()
+                for key in ("containerPort", "hostPort", "servicePort")
             )
         else:
-            inner = outer = (one if is_number else one["port"]).to("ports").count()
+            inner = outer = (entry if is_number else entry["port"]).to("ports").count()
             host = inner if app["requirePorts"].to("ports").flag() else 0
         found.append(inner or host or _FIRST_PORT + index)
         names = [f"PORT{index}", *(["PORT"] if index == 0 else [])]
         names += [f"PORT_{inner}"] if inner else []
-        if not is_number and (name := one["name"].to("a PORT_ variable").text()):
+        if not is_number and (name := entry["name"].to("a PORT_ variable").text()):
             names.append(f"PORT_{name.upper()}")
         service.at("environment").update(dict.fromkeys(names, str(found[-1])))
-        protocols = "tcp" if is_number else one["protocol"].to("ports").text("tcp")
+        protocols = "tcp" if is_number else entry["protocol"].to("ports").text("tcp")
         if not is_number:
-            _virtual_ips(stack, service, one, found[-1], protocols.split(","))
-        is_private = mappings and not (outer or one["hostPort"])
+            _virtual_ips(stack, service, entry, found[-1], protocols.split(","))
+        is_private = mappings and not (outer or entry["hostPort"])
         if not is_private:
             _publish(service, found[-1], host, outer, protocols)
     if found:
@@ -78,7 +79,7 @@ def app_ports(stack: Stack, app: Field, service: Section) -> list[int]:
 
 def _has_own_address(app: Field) -> bool:
     """Whether the app is in a container network, where its default port is not open on the host."""
-    modes = {one["mode"].text("container") for one in app["networks"].each()}
+    modes = {network["mode"].text("container") for network in app["networks"].each()}
     is_user = app["container.docker.network"].text() == "USER"
     return "container" in modes or is_user or bool(app["ipAddress"])
 
@@ -91,7 +92,9 @@ def _virtual_ips(
         if not key.upper().startswith("VIP"):
             continue
         match = re.fullmatch(r"(?![0-9.]+:)([\w./-]+):([0-9]{1,5})", label.text())
-        if match and all(service.map_port(int(match[2]), target, one) for one in protocols):
+        if match and all(
+            service.map_port(int(match[2]), target, protocol) for protocol in protocols
+        ):
             name = f"{match[1].replace('/', '')}.marathon.l4lb.thisdcos.directory"
             service.alias([name])
             label.to(f"the address {name}:{match[2]}")
@@ -118,14 +121,17 @@ def _host_port(service: Section, target: int, published: int, protocol: str) -> 
 def endpoints(stack: Stack, container: Field, service: Section, main: Section) -> dict[str, int]:
     """Publish the endpoints of a pod's container; returns its ports by name."""
     found = {}
-    for one in container["endpoints"].each():
-        name, host = one["name"].to("an ENDPOINT_ variable").required(), one["hostPort"].to("ports")
+    for endpoint in container["endpoints"].each():
+        name, host = (
+            endpoint["name"].to("an ENDPOINT_ variable").required(),
+            endpoint["hostPort"].to("ports"),
+        )
         free = _FIRST_PORT + len(main.body.get("ports", ()))
-        found[name] = one["containerPort"].to("ports").count() or host.count() or free
+        found[name] = endpoint["containerPort"].to("ports").count() or host.count() or free
         service.at("environment")[f"ENDPOINT_{name.upper()}"] = str(found[name])
-        listed = one["protocol"].to("ports").texts() or ["tcp"]
+        listed = endpoint["protocol"].to("ports").texts() or ["tcp"]
         protocols = ["udp" if protocol == "udp" else "tcp" for protocol in listed]
-        _virtual_ips(stack, main, one, found[name], protocols)
+        _virtual_ips(stack, main, endpoint, found[name], protocols)
         if host:
             for protocol in protocols:
                 _host_port(main, found[name], host.count(), protocol)
@@ -146,8 +152,8 @@ def environment(stack: Stack, variables: Field, service: Section, secrets: Field
 
 def parameters(flags: Field, service: Section) -> None:
     """Translate flags of `docker run`."""
-    for one in flags.each():
-        key, value = one["key"].text(), one["value"].text()
+    for flag in flags.each():
+        key, value = flag["key"].text(), flag["value"].text()
         if path := _SCALARS.get(key):
             service.put(path, value)
         elif path := _LISTS.get(key):
@@ -156,25 +162,28 @@ def parameters(flags: Field, service: Section) -> None:
             name, _, value = value.partition("=")
             service.at(path)[name] = literal(value) if key == "env" else value
         else:
-            one.left_out(f"--{key} is not translated: add its Compose key, if there is one")
+            flag.left_out(f"--{key} is not translated: add its Compose key, if there is one")
             continue
-        one.to(path)
+        flag.to(path)
 
 
 def app_volumes(stack: Stack, app: Field, service: Section) -> None:
     """Mount an app's volumes.  A relative `hostPath` refers to a persistent volume."""
     volumes = app["container.volumes"].each()
-    persistent = {one["containerPath"].text() for one in volumes if one["persistent"]}
-    for one in volumes:
-        path, host = one["containerPath"].to("volumes").required(), one["hostPath"].to("volumes")
+    persistent = {volume["containerPath"].text() for volume in volumes if volume["persistent"]}
+    for volume in volumes:
+        path, host = (
+            volume["containerPath"].to("volumes").required(),
+            volume["hostPath"].to("volumes"),
+        )
         target = posixpath.join(_SANDBOX, path)
-        is_read_only = one["mode"].to("volumes").text() == "RO"
-        if one["persistent"] or host.text() in persistent:
-            one["persistent"].to("an empty volume for each slot, without a size limit")
+        is_read_only = volume["mode"].to("volumes").text() == "RO"
+        if volume["persistent"] or host.text() in persistent:
+            volume["persistent"].to("an empty volume for each slot, without a size limit")
             name = stack.volume(service.name, host.text(path))
             service.mount("volume", name, target, read_only=is_read_only, per="slot")
             service.put("deploy.update_config.order", "stop-first")
-        elif external := one["external"]:
+        elif external := volume["external"]:
             name = external["name"].to("volumes").required()
             key = stack.volume(name)
             entry = stack.top.at("volumes")[key]
@@ -182,19 +191,19 @@ def app_volumes(stack: Stack, app: Field, service: Section) -> None:
             if driver := external["options"].entries().get("dvdi/driver"):
                 entry["driver"] = driver.kept("the volume's driver").text()
             service.mount("volume", key, target, read_only=is_read_only)
-        elif one["secret"]:
-            _secret(stack, service, one["secret"], target)
+        elif volume["secret"]:
+            _secret(stack, service, volume["secret"], target)
         elif host.text().startswith("/"):
             _bind(service, host.text(), target, is_read_only=is_read_only)
         else:
-            one.left_out("it refers to the Mesos sandbox: put the files into the image")
+            volume.left_out("it refers to the Mesos sandbox: put the files into the image")
 
 
 def pod_volumes(
     stack: Stack, pod: Field, container: Field, service: Section, main: Section
 ) -> None:
     """Mount the volumes of a pod's container."""
-    volumes = {one["name"].text(): one for one in pod["volumes"].each()}
+    volumes = {volume["name"].text(): volume for volume in pod["volumes"].each()}
     for mount in container["volumeMounts"].each():
         name, path = (mount[key].to("volumes").required() for key in ("name", "mountPath"))
         if name not in volumes:
@@ -211,8 +220,8 @@ def pod_volumes(
         elif volume["persistent"].to("an empty volume for each slot, without a size limit"):
             source = stack.volume(main.name, name)
             service.mount("volume", source, target, read_only=is_read_only, per="slot")
-            for one in (main, service):
-                one.put("deploy.update_config.order", "stop-first")
+            for member in (main, service):
+                member.put("deploy.update_config.order", "stop-first")
             main.at("deploy.labels")[STICKY] = "yes"
         else:
             volume["name"].to("a volume for each slot; it outlives the tasks")

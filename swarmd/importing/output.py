@@ -43,14 +43,16 @@ def stack_file(stack: Stack) -> str:
 
 def summary(stack: Stack) -> str:
     """How many fields were kept, translated and left out."""
-    counts = Counter(line.outcome for one, reasons in stack.objects for line in one.lines(reasons))
+    counts = Counter(
+        line.outcome for source, reasons in stack.objects for line in source.lines(reasons)
+    )
     return ", ".join(f"{counts[outcome]} {outcome}" for outcome in Outcome)
 
 
 def _report(stack: Stack) -> Iterator[str]:
-    for one, reasons in stack.objects:
-        yield from ("", one.origin)
-        for outcome, path, text in one.lines(reasons):
+    for source, reasons in stack.objects:
+        yield from ("", source.origin)
+        for outcome, path, text in source.lines(reasons):
             yield f"  {outcome:10}  {path or 'all fields'}  {_LINKS[outcome]} {text}"
 
 
@@ -67,7 +69,7 @@ def _never_empty(variables: Any) -> object:
     """A mapping or list of variables, with a template for each empty value."""
     if isinstance(variables, dict):
         return {name: value or EMPTY for name, value in variables.items()}
-    return [one if one.partition("=")[2] else one + EMPTY for one in variables]
+    return [variable if variable.partition("=")[2] else variable + EMPTY for variable in variables]
 
 
 def _escaped(value: object) -> object:

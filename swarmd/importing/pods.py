@@ -29,10 +29,10 @@ def _memory_request(source: Field) -> str:
 
 def _dns_options(source: Field) -> list[str]:
     options = []
-    for one in source.each():
-        name, value = one["name"].required(), one["value"].text()
+    for variable in source.each():
+        name, value = variable["name"].required(), variable["value"].text()
         if name == "ndots":
-            one.left_out("the names of services resolve without search domains")
+            variable.left_out("the names of services resolve without search domains")
         else:
             options.append(f"{name}:{value}" if value else name)
     return options
@@ -74,24 +74,24 @@ def translate_pod(pod: Pod) -> None:
     first["name"].to(f"the service {main.name}")
     _container(pod, first, main)
     previous: dict[str, object] = {}
-    for one in spec["initContainers"].each():
-        if one["restartPolicy"].to("a sidecar, which starts after the first container"):
-            others.append(one)
-        elif job := _init_job(pod, one):
+    for container in spec["initContainers"].each():
+        if container["restartPolicy"].to("a sidecar, which starts after the first container"):
+            others.append(container)
+        elif job := _init_job(pod, container):
             job.body.update(previous)
             previous = {"depends_on": {job.name: {"condition": "service_completed_successfully"}}}
     main.body.update(previous)
-    for one in others:
+    for container in others:
         if pod.mode == "replicated-job":
-            one.left_out("a job has only one container")
+            container.left_out("a job has only one container")
             pod.stack.steps.append(
-                f"Move the container {inert(one['name'].text())} into the image of {main.name}."
+                f"Move the container {inert(container['name'].text())} into the image of {main.name}."
             )
         else:
-            pod.sidecars.append(_extra_service(pod, one))
+            pod.sidecars.append(_extra_service(pod, container))
             pod.sidecars[-1].follow(main)
             policy = main.at("deploy").get("restart_policy")
-            if policy and not one["restartPolicy"]:  # that of a native sidecar is `Always`
+            if policy and not container["restartPolicy"]:  # that of a native sidecar is `Always`
                 pod.sidecars[-1].put("deploy.restart_policy", dict(policy))
 
 
@@ -105,8 +105,8 @@ def _network(pod: Pod) -> None:
     for alias in spec["hostAliases"].to("extra_hosts").each():
         for name in alias["hostnames"].texts():
             main.add("extra_hosts", f"{name}:{alias['ip'].required()}")
-    for one in spec["securityContext.sysctls"].to("sysctls").each():
-        main.at("sysctls")[one["name"].required()] = one["value"].text()
+    for sysctl in spec["securityContext.sysctls"].to("sysctls").each():
+        main.at("sysctls")[sysctl["name"].required()] = sysctl["value"].text()
 
 
 def _extra_service(pod: Pod, container: Field) -> Section:
@@ -159,7 +159,9 @@ def _container(pod: Pod, container: Field, service: Section) -> None:
         shared.to("group_add, and the group of secrets and configs; volumes keep their owner")
         service.add("group_add", shared.text())
     if user:
-        service.put("user", ":".join(str(one.to("user").count()) for one in (user, group) if one))
+        service.put(
+            "user", ":".join(str(part.to("user").count()) for part in (user, group) if part)
+        )
     for port in container["ports"].each():
         if port["hostPort"].count() and not pod.main.is_on_host_network:
             target_port, published = (port[k].to("ports") for k in ("containerPort", "hostPort"))
@@ -245,8 +247,8 @@ def _target(pod: Pod, probe: Field, where: str) -> Target | None:
         return None
     scheme = action["scheme"].to(where).text("http").lower() if probe["httpGet"] else "tcp"
     headers = tuple(
-        f"{one['name'].required()}: {one['value'].text()}"
-        for one in action["httpHeaders"].to(where).each()
+        f"{header['name'].required()}: {header['value'].text()}"
+        for header in action["httpHeaders"].to(where).each()
     )
     port, path = pod.port(action["port"].to(where)), action["path"].to(where).text()
     return Target(scheme, port, path, headers)

@@ -23,13 +23,13 @@ _STEPS = {
 def translate_priority(pod: Pod, objects: Sequence[Field]) -> None:
     """Set the pod's priority.  `objects` are those of all namespaces, as a class has none."""
     name, source = pod.spec["priorityClassName"], pod.spec["priority"]
-    for one in objects:
-        kind, title = identity(one)
+    for manifest in objects:
+        kind, title = identity(manifest)
         if kind == "PriorityClass" and (
-            title == name.text() if name.text() else one["globalDefault"].flag()
+            title == name.text() if name.text() else manifest["globalDefault"].flag()
         ):
-            one["globalDefault"].to("the priority of pods without a class")
-            source = one["value"]
+            manifest["globalDefault"].to("the priority of pods without a class")
+            source = manifest["value"]
     if name.text() in _BUILT_IN:
         value = _BUILT_IN[name.text()]
     elif isinstance(source.value, int) and source.value < 0:

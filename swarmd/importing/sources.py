@@ -86,17 +86,17 @@ def import_files(stack: Stack, files: Sequence[tuple[str, str]]) -> None:
             found = list(_objects(_parse(name, pasted, budget), name))
         except RecursionError:
             raise InvalidArgumentError(f"{name} is nested too deeply: {_SUPPORTED}") from None
-        for one in found:
-            if one["kind"].value == "Kustomization":
+        for manifest in found:
+            if manifest["kind"].value == "Kustomization":
                 raise InvalidArgumentError(
                     f"{name} is a kustomization: run `kubectl kustomize DIR | swarmd import -`"
                 )
-            if one["kind"]:
-                manifests.append(one)
-            elif one["id"] or one["apps"] or one["groups"]:
-                definitions.append(one)
+            if manifest["kind"]:
+                manifests.append(manifest)
+            elif manifest["id"] or manifest["apps"] or manifest["groups"]:
+                definitions.append(manifest)
             else:
-                known = (what for key, what in _OTHERS.items() if one[key])
+                known = (what for key, what in _OTHERS.items() if manifest[key])
                 what = next(known, f"of an unknown format: {_SUPPORTED}")
                 raise InvalidArgumentError(f"{name} is {what}")
     kubernetes.translate(stack, manifests)

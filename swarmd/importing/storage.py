@@ -43,8 +43,8 @@ def translate_mounts(pod: Pod, container: Field, service: Section) -> None:
         volume = _volume(pod, mount)
         target = posixpath.join("/", mount["mountPath"].required())
         if target.endswith(TOKEN_PATH):
-            for one in (mount, volume):
-                one.left_out("there is no Kubernetes API")
+            for part in (mount, volume):
+                part.left_out("there is no Kubernetes API")
             continue
         _report_mount(pod, service, mount, target)
         (volume["name"] or volume["metadata.name"]).to("mounts")
@@ -100,8 +100,8 @@ def _directory(pod: Pod, service: Section, mount: Field, volume: Field, target: 
         _ask_slot_volume(pod, claim.text(), source)
         ask_data(pod, claim.text(), source)
     elif volume.entries().keys() - {"name", "emptyDir"}:
-        for one in (mount, volume):
-            one.left_out("this type of volume needs Kubernetes")
+        for item in (mount, volume):
+            item.left_out("this type of volume needs Kubernetes")
         stack.steps.append(f"Give {service.name} a volume at {inert(target)}.")
         return
     elif _is_shared(pod, mount):
@@ -188,9 +188,11 @@ def _ask_owner(pod: Pod, service: Section, volume: str) -> None:
 
 
 def _is_shared(pod: Pod, mount: Field) -> bool:
-    sidecars = [one for one in pod.spec["initContainers"].each() if one["restartPolicy"]]
+    sidecars = [
+        container for container in pod.spec["initContainers"].each() if container["restartPolicy"]
+    ]
     containers = (*pod.spec["containers"].each(), *sidecars)
-    names = [one["name"].text() for each in containers for one in each["volumeMounts"].each()]
+    names = [mount["name"].text() for each in containers for mount in each["volumeMounts"].each()]
     return names.count(mount["name"].text()) > 1
 
 
@@ -212,9 +214,9 @@ def _keep_with_claim(pod: Pod, claim: Field) -> None:
 
 def _ask_slot_volume(pod: Pod, claim: str, source: str) -> None:
     """Add a step if the claim is one that a StatefulSet makes for a pod, such as `data-db-0`."""
-    for one in pod.neighbours.stateful_sets:
-        owner = identity(one)[1]
-        for template in one["spec.volumeClaimTemplates"].each():
+    for stateful_set in pod.neighbours.stateful_sets:
+        owner = identity(stateful_set)[1]
+        for template in stateful_set["spec.volumeClaimTemplates"].each():
             name = template["metadata.name"].text()
             if match := re.fullmatch(re.escape(f"{name}-{owner}-") + "([0-9]{1,9})", claim):
                 slot = int(match[1]) + 1
@@ -234,11 +236,11 @@ def _files(
     owner = (source["secretName"] or source["name"]).to(section).required()
     found, is_optional = pod.find(kind, owner), source["optional"].to(section).flag()
     if found is None:
-        for one in (mount, source):
+        for part in (mount, source):
             if is_optional:
-                one.left_out(f"the optional {kind} {owner} is not in the input")
+                part.left_out(f"the optional {kind} {owner} is not in the input")
             else:
-                pod.ask_for(kind, owner, one)
+                pod.ask_for(kind, owner, part)
         return
     data = data_of(found)
     default = (source["defaultMode"] or _volume(pod, mount)["projected.defaultMode"]).to(section)

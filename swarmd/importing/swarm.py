@@ -49,9 +49,9 @@ def _network_options(source: Field) -> dict[str, str]:
 
 
 def _environment(source: Field) -> list[str]:
-    for one in source.each():
-        if "=" not in one.text():
-            one.left_out("it has no value, and would take one from the shell that deploys")
+    for entry in source.each():
+        if "=" not in entry.text():
+            entry.left_out("it has no value, and would take one from the shell that deploys")
     return [text for text in source.texts() if "=" in text]
 
 
@@ -61,8 +61,8 @@ def _hosts(source: Field) -> list[str]:
 
 def _ulimits(source: Field) -> dict[str, object]:
     return {
-        one["Name"].required(): {"soft": one["Soft"].value, "hard": one["Hard"].value}
-        for one in source.each()
+        limit["Name"].required(): {"soft": limit["Soft"].value, "hard": limit["Hard"].value}
+        for limit in source.each()
     }
 
 
@@ -164,7 +164,9 @@ Lists = Mapping[str, Sequence[dict[str, Any]]]
 def import_swarm(stack: Stack, lists: Lists, only: str) -> None:
     """Translate the stack named `only`, or all services.  Raises InvalidArgumentError."""
     check_lists(lists)
-    services = [one for one in lists["services"] if only in ("", _stack_of(one["Spec"]))]
+    services = [
+        service for service in lists["services"] if only in ("", _stack_of(service["Spec"]))
+    ]
     if not services:
         raise InvalidArgumentError(
             f"the swarm has no stack {only}: `docker stack ls` lists its stacks"
@@ -172,8 +174,8 @@ def import_swarm(stack: Stack, lists: Lists, only: str) -> None:
             else "the swarm has no services, so there is nothing to import"
         )
     swarm = _Swarm(stack, lists, only)
-    for one in sorted(services, key=lambda one: one["Spec"]["Name"]):
-        swarm.add_service(one)
+    for service in sorted(services, key=lambda service: service["Spec"]["Name"]):
+        swarm.add_service(service)
     swarm.add_rest()
 
 
@@ -255,32 +257,36 @@ class _Swarm:
                     "ports", body | ({"host_ip": bound[HOST_IP]} if HOST_IP in bound else {})
                 )
         labels.pop(PUBLISH_ON, None)
-        for one in (task["Networks"] or spec["Networks"]).each():
-            self._attach(service, one)
+        for attachment in (task["Networks"] or spec["Networks"]).each():
+            self._attach(service, attachment)
         self._placement(service, task)
         self._files(service, container)
         for mount in container["Mounts"].each():
             self._mount(service, mount, record["ID"])
 
     def _placement(self, service: Section, task: Field) -> None:
-        for one in task["Placement.Constraints"].each():
-            match = re.fullmatch(r"\s*node\.id\s*([=!]=)\s*(\w+)\s*", one.text())
+        for entry in task["Placement.Constraints"].each():
+            match = re.fullmatch(r"\s*node\.id\s*([=!]=)\s*(\w+)\s*", entry.text())
             if match and match[2] in self._hostnames:  # nodes get new ids
-                service.constrain(one, f"node.hostname {match[1]} {self._hostnames[match[2]]}")
+                service.constrain(entry, f"node.hostname {match[1]} {self._hostnames[match[2]]}")
             else:
-                service.add("deploy.placement.constraints", one.kept("a constraint").text())
-        for one in task["Placement.Preferences"].each():
-            spread = one["Spread.SpreadDescriptor"].kept("a preference").text()
+                service.add("deploy.placement.constraints", entry.kept("a constraint").text())
+        for entry in task["Placement.Preferences"].each():
+            spread = entry["Spread.SpreadDescriptor"].kept("a preference").text()
             service.add("deploy.placement.preferences", {"spread": spread})
-        for one in task["Resources.Reservations.GenericResources"].each():
-            if unit := one["DiscreteResourceSpec"]:
+        for entry in task["Resources.Reservations.GenericResources"].each():
+            if unit := entry["DiscreteResourceSpec"]:
                 body = Section().copy(unit, _unchanged(Kind="kind", Value="value")).body
                 path = "deploy.resources.reservations.generic_resources"
                 service.add(path, {"discrete_resource_spec": body})
 
     def _attach(self, service: Section, attachment: Field) -> None:
         target = attachment["Target"].to("networks").text()
-        known = (one for one in self._lists["networks"] if target in (one["Id"], one["Name"]))
+        known = (
+            network
+            for network in self._lists["networks"]
+            if target in (network["Id"], network["Name"])
+        )
         network = next(known, None)
         if network is None:
             raise attachment["Target"].error("names a network that the swarm does not have")
@@ -305,7 +311,7 @@ class _Swarm:
     def _is_deployed_elsewhere(self, spec: Field) -> bool:
         """Whether another stack creates the object.  If so, a step puts that stack first."""
         owner = _stack_of(spec.value)
-        stacks = {_stack_of(one["Spec"]) for one in self._lists["services"]} - {""}
+        stacks = {_stack_of(service["Spec"]) for service in self._lists["services"]} - {""}
         if self._is_own(spec.value) or owner not in stacks:
             return False
         spec.left_out(f"it belongs to the stack {owner}")
@@ -314,12 +320,12 @@ class _Swarm:
 
     def _files(self, service: Section, container: Field) -> None:
         for noun, section in (("Secret", "secrets"), ("Config", "configs")):
-            for one in container[f"{noun}s"].each():
-                if one["File"]:
-                    one[f"{noun}ID"].to("a reference by name")
-                    name = one[f"{noun}Name"].kept(section).text()
+            for reference in container[f"{noun}s"].each():
+                if reference["File"]:
+                    reference[f"{noun}ID"].to("a reference by name")
+                    name = reference[f"{noun}Name"].kept(section).text()
                     service.add(
-                        section, {"source": name, **Section().copy(one["File"], _FILE).body}
+                        section, {"source": name, **Section().copy(reference["File"], _FILE).body}
                     )
                     self._stack.top.at(section)[name] = {"external": True}
 
@@ -357,7 +363,7 @@ class _Swarm:
         """Declare configs and secrets, and report unused networks and the labels of nodes."""
         stack = self._stack
         for section in ("configs", "secrets"):
-            for spec in (one["Spec"] for one in self._lists[section]):
+            for spec in (payload["Spec"] for payload in self._lists[section]):
                 if self._is_own(spec) or spec["Name"] in stack.top.body.get(section, ()):
                     self._payload(section, self._report(section[:-1], spec))
         for network in self._lists["networks"]:
@@ -372,10 +378,10 @@ class _Swarm:
 
     def _nodes(self) -> None:
         """Write the commands that give the hosts their labels in the new swarm."""
-        nodes = [Field(one, "the engine's response", "nodes") for one in self._lists["nodes"]]
+        nodes = [Field(node, "the engine's response", "nodes") for node in self._lists["nodes"]]
         # A host that joined twice has left a record that is down.
-        nodes.sort(key=lambda one: one["Status.State"].text() != "down")
-        labels = {self._hostnames[one["ID"].text()]: one["Spec.Labels"].pairs() for one in nodes}
+        nodes.sort(key=lambda node: node["Status.State"].text() != "down")
+        labels = {self._hostnames[node["ID"].text()]: node["Spec.Labels"].pairs() for node in nodes}
         commands = [
             shlex.join(
                 ["swarmd", "node", "update", *(f"--label-add={k}={v}" for k, v in pairs.items())]
@@ -389,7 +395,11 @@ class _Swarm:
         if not (commands and stack.has_folder):
             stack.steps += commands
             return
-        lines = [_SCRIPT_HEAD, *(f"{one} || status=1" for one in commands), 'exit "$status"\n']
+        lines = [
+            _SCRIPT_HEAD,
+            *(f"{command} || status=1" for command in commands),
+            'exit "$status"\n',
+        ]
         file = stack.file("node-labels.sh", "\n".join(lines).encode(errors="replace"))
         path = posixpath.normpath(posixpath.join(stack.directory, file))
         stack.steps.append(f"sh {shlex.quote(path)}  # again whenever a host has joined")

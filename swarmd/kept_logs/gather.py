@@ -155,7 +155,7 @@ class Gathering:
             merged = rounds(sources, _stamp)
             stack.push_async_callback(merged.aclose)
             async for taken in merged:
-                yield sorted((one for _, own in taken for one in own), key=_stamp)
+                yield sorted((line for _, own in taken for line in own), key=_stamp)
 
     async def _open(
         self, node: Node, stream: AsyncGenerator[Batch, None], lane: asyncio.Semaphore
@@ -202,15 +202,15 @@ class Gathering:
         except SwarmError as error:
             problems.append(str(error))
         name = node.hostname or node.id
-        self.problems += (f"node {name}: {one[:_PROBLEM_CHARS]}" for one in problems)
-        self.unreadable.update(one[:_PROBLEM_CHARS] for one in unreadable)
+        self.problems += (f"node {name}: {problem[:_PROBLEM_CHARS]}" for problem in problems)
+        self.unreadable.update(problem[:_PROBLEM_CHARS] for problem in unreadable)
 
     def _checked(self, view: View, node: Node, batch: Batch) -> list[Found]:
         """Raises WireError if the node sends what was not asked for."""
         origins = {
-            index: one
-            for index, one in enumerate(batch.origins)
-            if self._query.selects(one) and _may_be_of(view, node, one)
+            index: origin
+            for index, origin in enumerate(batch.origins)
+            if self._query.selects(origin) and _may_be_of(view, node, origin)
         }
         if not all(index in origins and lines.is_line(line) for index, line in batch.lines):
             raise WireError("it sent lines that are damaged, or were not asked for")

@@ -92,7 +92,11 @@ class Keeper:
 
     async def before_removal(self, container_id: str) -> None:
         """Kill the container, as its removal would, and keep its log.  Failures are only logged."""
-        found = (one for one in self.tasks() if one.container and one.container.id == container_id)
+        found = (
+            local
+            for local in self.tasks()
+            if local.container and local.container.id == container_id
+        )
         local = next(found, None)
         if not (self._config.size_bytes and local and local.container):
             return

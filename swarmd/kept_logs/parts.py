@@ -147,5 +147,5 @@ def _largest_first(parts: Sequence[Part], group_of: Callable[[Origin], Hashable]
         group = group_of(part.origin)
         left[group] = share = left.get(group, 0) + part.cost_bytes
         ranked.append((share, part))
-    ranked.sort(key=lambda one: (-one[0], one[1].last))
+    ranked.sort(key=lambda pair: (-pair[0], pair[1].last))
     return [part for _, part in ranked]

@@ -81,7 +81,7 @@ class Query(Record, frozen=True, kw_only=True):
         limit = self.limit
         if limit and not (origin.stack in limit.stacks and origin.service_id in limit.service_ids):
             return False
-        return any(one.selects(origin) for one in self.any_of)
+        return any(selector.selects(origin) for selector in self.any_of)
 
     def overlaps(self, first: Timestamp, last: Timestamp) -> bool:
         """Whether a line from that time may be wanted."""

@@ -230,7 +230,7 @@ class _Search:
                 matching = (own[number - start] for number in numbers[at:stop])
                 found += ((index, line) for line in matching if self._is_wanted(line))
                 start, at = start + len(own), stop
-            found.sort(key=lambda one: one[1][STAMP])
+            found.sort(key=lambda pair: pair[1][STAMP])
             origins = tuple(self._origins[source] for source, _ in taken)
             size = first = 0
             for count, (_, line) in enumerate(found, 1):

@@ -31,7 +31,7 @@ class Shortages:
         """The phrases known so far, by service id.  A new stamp discards the service's phrase."""
         known = self._known = {k: v for k, v in self._known.items() if stamps.get(k) == v.stamp}
         due = [key for key in stamps if key not in known]
-        due += [key for key, one in known.items() if now - one.at > _FRESH_S]
+        due += [key for key, entry in known.items() if now - entry.at > _FRESH_S]
         for key in due[:_PER_UPDATE]:
             try:
                 found = await self._client.get(f"/swarmd/services/{key}/explain")
@@ -40,12 +40,12 @@ class Shortages:
                     raise
             else:
                 known[key] = _Known(stamps[key], now, phrase(found["Nodes"]))
-        return {key: one.text for key, one in known.items()}
+        return {key: entry.text for key, entry in known.items()}
 
 
 def phrase(nodes: Sequence[Json]) -> str:
     """The resources or the constraint that an explanation's nodes lack; empty for other causes."""
-    gaps = [[gap for one in node["Refusals"] for gap in one["Gaps"]] for node in nodes]
+    gaps = [[gap for refusal in node["Refusals"] for gap in refusal["Gaps"]] for node in nodes]
     if not gaps or not all(gaps):
         return ""
     # An older leader gives neither Resource nor Constraint.

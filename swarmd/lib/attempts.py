@@ -14,7 +14,7 @@ class Attempts:
 
     def admit(self, address: str, now: float) -> bool:
         """Count an attempt before it is checked.  False if the address has had too many."""
-        self._recent = [one for one in self._recent if one[1] > now - ATTEMPTS_S]
+        self._recent = [attempt for attempt in self._recent if attempt[1] > now - ATTEMPTS_S]
         client = network_of(address)
         if sum(other == client for other, _ in self._recent) >= MAX_ATTEMPTS:
             return False

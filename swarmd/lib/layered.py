@@ -67,8 +67,8 @@ def changed_keys(before: Mapping[K, V], after: Mapping[K, V]) -> list[K]:
     return [key for key in suspects if _differs(before.get(key, _ABSENT), after.get(key, _ABSENT))]
 
 
-def _differs(one: object, other: object) -> bool:
-    return one is not other and one != other
+def _differs(first: object, other: object) -> bool:
+    return first is not other and first != other
 
 
 def _not_identical(old: Mapping[K, object], new: Mapping[K, object]) -> Iterator[K]:

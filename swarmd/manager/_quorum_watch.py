@@ -72,7 +72,9 @@ class QuorumWatch:
             raise NoLeaderError
         view = self._view or await read_latest(self._store, self._raft, self._ports.clock)
         self._view = view
-        own = next((one.node_id for one in managers_of(view) if one.raft_id == status.id), "")
+        own = next(
+            (manager.node_id for manager in managers_of(view) if manager.raft_id == status.id), ""
+        )
         reached = {member.id for member in status.members if member.is_connected}
         return find_lost_quorum(view, own, reached, self._since, self._store.now())
 
@@ -100,7 +102,9 @@ class QuorumWatch:
     async def _send_alarms(self) -> bool:
         """Returns False if a message has failed."""
         status = self._raft.status()
-        others = [one.id for one in status.members if one.is_connected and one.id != status.id]
+        others = [
+            member.id for member in status.members if member.is_connected and member.id != status.id
+        ]
         turn = 1 + sum(other < status.id for other in others)
         if self._store.now() - self._since < turn * BRIEF:
             return True
@@ -110,7 +114,9 @@ class QuorumWatch:
             return True
         view = self._view or self._store.view()
         alarms = [
-            one for one in list_alarms(view, found, self._store.now()) if one.id not in self._told
+            alarm
+            for alarm in list_alarms(view, found, self._store.now())
+            if alarm.id not in self._told
         ]
         standings = await self._ask_managers(view, others) if alarms else []
         if any(standing.hears_leader for standing in standings):
@@ -141,7 +147,7 @@ class QuorumWatch:
     async def _ask_managers(self, view: View, raft_ids: Sequence[str]) -> list[_Standing]:
         """One that is older than 0.5 does not answer, and tells nobody."""
         standings = []
-        for place in (one for one in managers_of(view) if one.raft_id in raft_ids):
+        for place in (manager for manager in managers_of(view) if manager.raft_id in raft_ids):
             with contextlib.suppress(SwarmError, TimeoutError):
                 async with asyncio.timeout(_CALL_TIMEOUT_S):
                     call = self._links.call(place.address, methods.QUORUM, b"", timeout_s=None)
@@ -166,7 +172,7 @@ class QuorumWatch:
 
     async def _note(self, receiver_id: str, incidents: Mapping[str, Incident]) -> None:
         self._told = {
-            key: one for key, one in {**self._told, receiver_id: incidents}.items() if one
+            key: told for key, told in {**self._told, receiver_id: incidents}.items() if told
         }
         disk, data = self._ports.disk, pack(self._told) if self._told else b""
         try:

@@ -35,7 +35,7 @@ async def read_latest(store: Store, raft: RaftDriver, clock: Clock) -> View:
 async def encode_slices(view: View) -> tuple[bytes, ...]:
     """Encode the view, yielding to the event loop after each slice."""
     slices = []
-    for one in snapshot(view):
-        slices.append(one)
+    for part in snapshot(view):
+        slices.append(part)
         await asyncio.sleep(0)
     return tuple(slices)

@@ -49,7 +49,7 @@ class AtomicDeployments:
 
     def _on_change(self, touched: Sequence[Touched] | None) -> None:
         view = self._store.glance()
-        changed = (stack_in(one.id) for one in touched or () if one.kind is Kind.STACK)
+        changed = (stack_in(change.id) for change in touched or () if change.kind is Kind.STACK)
         stacks = view.stacks() if touched is None else changed
         for stack in stacks:
             if open_deployment(view, stack):

@@ -53,7 +53,7 @@ class CanaryVerdicts:
 
     def _on_change(self, touched: Sequence[Touched] | None) -> None:
         view = self._store.glance()
-        changed = (ServiceID(one.id) for one in touched or () if one.kind is Kind.SERVICE)
+        changed = (ServiceID(change.id) for change in touched or () if change.kind is Kind.SERVICE)
         service_ids = view.services() if touched is None else changed
         for service_id in service_ids:
             if (service := view.service(service_id)) and is_on_trial(view, service):

@@ -134,7 +134,9 @@ class Network(Record, frozen=True, kw_only=True):
         if not self.supernet:
             return configs[:1]
         whole = ipaddress.IPv4Network(self.supernet)
-        return tuple(one for one in configs if ipaddress.IPv4Network(one.subnet).subnet_of(whole))
+        return tuple(
+            config for config in configs if ipaddress.IPv4Network(config.subnet).subnet_of(whole)
+        )
 
     @property
     def is_ingress(self) -> bool:
@@ -170,8 +172,8 @@ def _segments(
         return segments
     parts = map(str, ipaddress.IPv6Network(ipv6).subnets((len(vnis) - 1).bit_length()))
     return tuple(
-        replace(one, subnets=(subnet, part), gateways=(gateway, _beside(gateway, subnet, part)))
-        for one, (subnet, gateway), part in zip(segments, ipv4, parts, strict=False)
+        replace(segment, subnets=(subnet, part), gateways=(gateway, _beside(gateway, subnet, part)))
+        for segment, (subnet, gateway), part in zip(segments, ipv4, parts, strict=False)
     )
 
 

@@ -101,7 +101,9 @@ def payload_ids(spec: ServiceSpec) -> tuple[str, ...]:
     container = spec.task_template.container_spec
     if container is None or not (container.secrets or container.configs):
         return ()
-    return tuple(dict.fromkeys(one.id for one in payload_references(container) if one.id))
+    return tuple(
+        dict.fromkeys(reference.id for reference in payload_references(container) if reference.id)
+    )
 
 
 def with_ids(spec: ServiceSpec, ids: Mapping[str, str]) -> ServiceSpec:
@@ -111,10 +113,12 @@ def with_ids(spec: ServiceSpec, ids: Mapping[str, str]) -> ServiceSpec:
         return spec
     replace = msgspec.structs.replace
     secrets = tuple(
-        replace(one, secret_id=ids.get(one.secret_id, one.secret_id)) for one in container.secrets
+        replace(secret, secret_id=ids.get(secret.secret_id, secret.secret_id))
+        for secret in container.secrets
     )
     configs = tuple(
-        replace(one, config_id=ids.get(one.config_id, one.config_id)) for one in container.configs
+        replace(config, config_id=ids.get(config.config_id, config.config_id))
+        for config in container.configs
     )
     container = replace(container, secrets=secrets, configs=configs)
     return replace(spec, task_template=replace(spec.task_template, container_spec=container))

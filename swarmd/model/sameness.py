@@ -83,10 +83,12 @@ def _container(container: ContainerSpec) -> ContainerSpec:
         groups=tuple(sorted(container.groups)),
         # One of them may appear as several files.
         secrets=_sorted(
-            container.secrets, lambda one: f"{one.secret_name} {one.secret_id} {_path(one.file)}"
+            container.secrets,
+            lambda secret: f"{secret.secret_name} {secret.secret_id} {_path(secret.file)}",
         ),
         configs=_sorted(
-            container.configs, lambda one: f"{one.config_name} {one.config_id} {_path(one.file)}"
+            container.configs,
+            lambda config: f"{config.config_name} {config.config_id} {_path(config.file)}",
         ),
         capability_add=tuple(sorted(container.capability_add)),
         capability_drop=tuple(sorted(container.capability_drop)),

@@ -80,10 +80,10 @@ class Series(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
         )
 
 
-def _added(one: Sequence[float], other: Sequence[float]) -> Sequence[float]:
+def _added(first: Sequence[float], other: Sequence[float]) -> Sequence[float]:
     if not other:
-        return one
-    return [a + b for a, b in zip_longest(reversed(one), reversed(other), fillvalue=0.0)][::-1]
+        return first
+    return [a + b for a, b in zip_longest(reversed(first), reversed(other), fillvalue=0.0)][::-1]
 
 
 #: The latest sample of each node.

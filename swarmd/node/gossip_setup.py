@@ -41,7 +41,7 @@ def new_gossip(
 
 def seeds(identity: Identity) -> list[Address]:
     """Where the other managers gossip."""
-    hosts = [split_address(Address(one.address))[0] for one in identity.managers]
+    hosts = [split_address(Address(manager.address))[0] for manager in identity.managers]
     return [join_address(host, GOSSIP_PORT) for host in hosts if host != identity.host]
 
 

@@ -221,10 +221,10 @@ def _only_address(system: Interfaces) -> str:
     if not found:
         return ""
     if len(found) > 1:
-        (first, one), (second, other) = found[:2]
-        where = f"on interface {one} ({first} and {second})"
-        if one != other:
-            where = f"on different interfaces ({first} on {one} and {second} on {other})"
+        (first, interface), (second, other) = found[:2]
+        where = f"on interface {interface} ({first} and {second})"
+        if interface != other:
+            where = f"on different interfaces ({first} on {interface} and {second} on {other})"
         raise BadRequestError(
             "could not choose an IP address to advertise since this system has multiple addresses "
             + where

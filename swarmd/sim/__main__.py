@@ -68,10 +68,10 @@ def main(seed: int, seeds: int | None, jobs: int, story: str | None, **mix: Any)
     for fault in chosen.faults:
         if fault in Outages.KINDS and not chosen.ledger:
             raise click.UsageError(f"--fault {fault} needs --ledger")
-    one = partial(_run, chosen, story)
+    run_seed = partial(_run, chosen, story)
     if seeds:
-        sys.exit(not run_each(one, range(seed, seed + seeds), jobs, chosen))
-    outcome = one(seed)
+        sys.exit(not run_each(run_seed, range(seed, seed + seeds), jobs, chosen))
+    outcome = run_seed(seed)
     click.echo(f"{outcome.report}\ndigest: {outcome.digest}")
     sys.exit(bool(outcome.violation))
 

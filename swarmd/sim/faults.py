@@ -180,9 +180,9 @@ class Faults:
         """A timer removes what does not run, again and again."""
         for _ in range(20):
             containers = tuple(machine.engine.containers.values())
-            for one in containers:
-                if one.status != "running":
-                    machine.engine.lose(one.id)
+            for container in containers:
+                if container.status != "running":
+                    machine.engine.lose(container.id)
             await asyncio.sleep(0.1)
 
     async def _container_lost(self, machine: Machine) -> None:

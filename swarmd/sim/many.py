@@ -55,21 +55,21 @@ def summary(done: int, failed: Sequence[Outcome]) -> str:
     return "\n".join([f"{done} seeds, {len(failed)} with a violation", *lines])
 
 
-def _outcomes(one: Run, seeds: Sequence[int], jobs: int) -> Iterator[Outcome]:
+def _outcomes(run_seed: Run, seeds: Sequence[int], jobs: int) -> Iterator[Outcome]:
     if jobs == 1:
-        yield from map(one, seeds)
+        yield from map(run_seed, seeds)
         return
     pool = ProcessPoolExecutor(jobs)
     try:
-        yield from pool.map(one, seeds)
+        yield from pool.map(run_seed, seeds)
     finally:
         pool.shutdown(cancel_futures=True)
 
 
-def _survive(one: Run, mix: Mix, seed: int) -> Outcome:
+def _survive(run_seed: Run, mix: Mix, seed: int) -> Outcome:
     """A run that ends with an exception has found something, too; alone, its seed shows where."""
     try:
-        return one(seed)
+        return run_seed(seed)
     except Exception as error:
         causes = "; ".join(repr(leaf) for leaf in leaves(error))
         return Outcome(

@@ -55,22 +55,22 @@ def run(
     loop = SimLoop(seed)
     gc.disable()  # a collection at another moment must not be another run
     try:
-        one: Sitting | _Run
+        simulation: Sitting | _Run
         if mix.only_managers:
             world: World = (council := Council(loop, seed, mix.managers))
             prepare(world)
-            one = Sitting(council, mix)
+            simulation = Sitting(council, mix)
         else:
             world = World(loop, seed, mix.managers + mix.workers)
             prepare(world)
-            one = _Run(world, mix)
-        loop.run_until_complete(one.all())
+            simulation = _Run(world, mix)
+        loop.run_until_complete(simulation.all())
         for error in loop.unhandled:
             world.violate(f"unhandled exception: {error!r}")
         return Outcome(
             digest=world.trace.digest,
             violation=world.violations[0] if world.violations else "",
-            answered=one.answered,
+            answered=simulation.answered,
             steps=loop.steps,
             command=mix.command(seed),
         )

@@ -64,23 +64,23 @@ def _change(what: str, old: _State, new: _State) -> str:
 
 
 def _used(view: View, stack: str) -> Iterator[Key]:
-    for key, one in members(view, stack).items():
+    for key, member in members(view, stack).items():
         yield key
-        if isinstance(one.spec, ServiceSpec):
-            template = one.spec.task_template
+        if isinstance(member.spec, ServiceSpec):
+            template = member.spec.task_template
             yield from ((ref.kind, ref.name) for ref in payload_references(template.container_spec))
             networks = (view.network(config.target) for config in template.networks)
             yield from (("network", network.spec.name) for network in networks if network)
 
 
 def _object(view: View, key: Key) -> _State:
-    one = live(view, key)
-    if one is None:
+    member = live(view, key)
+    if member is None:
         return {}
-    state = {"id": one.id, "stack": one.stack}
-    if isinstance(one.spec, ServiceSpec):
-        return state | _flat(fields.of_spec(view, one.spec))
-    return state | {f"labels.{name}": value for name, value in one.spec.labels.items()}
+    state = {"id": member.id, "stack": member.stack}
+    if isinstance(member.spec, ServiceSpec):
+        return state | _flat(fields.of_spec(view, member.spec))
+    return state | {f"labels.{name}": value for name, value in member.spec.labels.items()}
 
 
 def _node(view: View, identity: str, keys: Collection[Key]) -> _State:

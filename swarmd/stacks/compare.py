@@ -41,28 +41,28 @@ def _with_former_objects(view: View, stack: str) -> View:
     """A fork in which the ids in the stack's former specs can be looked up."""
     fork = Tables.of(view)
     # Oldest last: data that a rollback restored is shown with its first revision number.
-    for one in reversed(list(view.stack_objects(stack).values())):
-        if one.secret:
-            fork.put_secret(one.secret)
-        if one.config:
-            fork.put_config(one.config)
-        configs = one.service.spec.task_template.networks if one.service else ()
-        for config, name in zip(configs, one.network_names, strict=True):
+    for version in reversed(list(view.stack_objects(stack).values())):
+        if version.secret:
+            fork.put_secret(version.secret)
+        if version.config:
+            fork.put_config(version.config)
+        configs = version.service.spec.task_template.networks if version.service else ()
+        for config, name in zip(configs, version.network_names, strict=True):
             if fork.network(config.target) is None:
                 spec = NetworkSpec(name=name, labels={})
                 fork.put_network(Network(id=NetworkID(config.target), spec=spec))
     return fork
 
 
-def _fields(names: View, one: StackObject | None) -> fields.Fields | None:
-    if one is None:
+def _fields(names: View, version: StackObject | None) -> fields.Fields | None:
+    if version is None:
         return None
-    if one.service:
-        return fields.of_spec(names, one.service.spec)
-    if one.network:
-        return fields.of_network(Network(id=NetworkID(one.object_id), spec=one.network))
-    payload = one.secret or one.config
-    first = names.secret(one.object_id) or names.config(one.object_id)
+    if version.service:
+        return fields.of_spec(names, version.service.spec)
+    if version.network:
+        return fields.of_network(Network(id=NetworkID(version.object_id), spec=version.network))
+    payload = version.secret or version.config
+    first = names.secret(version.object_id) or names.config(version.object_id)
     assert payload is not None
     assert first is not None
     return fields.of_payload(replace(payload, revision=first.revision))

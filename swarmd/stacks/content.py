@@ -90,11 +90,19 @@ def revisions(view: View, stack: str) -> list[StackRevision]:
 
 def open_deployment(view: View, stack: str) -> StackRevision | None:
     """The atomic deployment that the leader watches: the last one, unless a service was removed since."""
-    last = next((one for one in reversed(revisions(view, stack)) if one.deployment), None)
+    last = next(
+        (revision for revision in reversed(revisions(view, stack)) if revision.deployment), None
+    )
     if last is None or not (last.atomic and last.atomic.state.is_open):
         return None
-    later = (one for one in view.stack_objects(stack).values() if one.number > last.number)
-    return None if any(one.kind == Kind.SERVICE and not one.object_id for one in later) else last
+    later = (
+        version for version in view.stack_objects(stack).values() if version.number > last.number
+    )
+    return (
+        None
+        if any(version.kind == Kind.SERVICE and not version.object_id for version in later)
+        else last
+    )
 
 
 def find_revision(view: View, stack: str, number: int) -> StackRevision:
@@ -110,7 +118,9 @@ def find_revision(view: View, stack: str, number: int) -> StackRevision:
 def content_at(view: View, stack: str, number: int) -> Content:
     """The objects of a stack at a revision."""
     versions = sorted(view.stack_objects(stack).values(), key=attrgetter("number"))
-    newest = {(one.kind, one.name): one for one in versions if one.number <= number}
+    newest = {
+        (version.kind, version.name): version for version in versions if version.number <= number
+    }
     return {key: newest[key] for key in sorted(newest) if newest[key].object_id}
 
 
@@ -127,12 +137,16 @@ def is_empty_at(view: View, stack: str, number: int) -> bool:
 def changed_in(view: View, revision: StackRevision) -> list[StackObject]:
     """The objects that a revision created, changed or removed."""
     versions = view.stack_objects(revision.stack).values()
-    return [one for one in versions if one.number == revision.number]
+    return [version for version in versions if version.number == revision.number]
 
 
 def written_since(view: View, stack: str, number: int) -> set[str]:
     """The ids of the objects that later revisions created or changed."""
-    return {one.object_id for one in view.stack_objects(stack).values() if one.number > number}
+    return {
+        version.object_id
+        for version in view.stack_objects(stack).values()
+        if version.number > number
+    }
 
 
 def forked(view: View, changes: Iterable[Change], now: Timestamp) -> Tables:

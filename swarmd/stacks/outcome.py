@@ -23,14 +23,14 @@ def outcome(view: View, revision: StackRevision) -> str:
     if revision.outcome:
         return revision.outcome
     changed = changed_in(view, revision)
-    is_removal = not any(one.object_id for one in changed)
+    is_removal = not any(member.object_id for member in changed)
     if is_removal and is_empty_at(view, revision.stack, revision.number):
         return "removed"
     problems = []
-    for one in changed:
-        service = view.service(one.object_id)
-        if service is not None and one.service is not None:
-            is_undone = service.spec_version < one.service.version
+    for member in changed:
+        service = view.service(member.object_id)
+        if service is not None and member.service is not None:
+            is_undone = service.spec_version < member.service.version
             if problem := "rolled back" if is_undone else _problem(view, service):
                 problems.append(f"{service.name}: {problem}")
     if len(problems) > _NAMED:

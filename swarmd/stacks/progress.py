@@ -332,7 +332,7 @@ class _Release:
 
     def _last_end(self, task: Task) -> Task | None:
         ended = (t for t in self._tasks if key_of(t) == key_of(task) and has_ended_by_itself(t))
-        return max(ended, key=lambda one: one.created_at, default=None)
+        return max(ended, key=lambda task: task.created_at, default=None)
 
     def _blocked(self) -> Failure | None:
         """A dependency has failed, or nothing has moved for a long time."""
@@ -340,9 +340,9 @@ class _Release:
         if not obstacle or is_saving(view, self._spec):
             return None
         others = list(filter(None, map(view.service_named, awaited_names(self._spec))))
-        for one in waits(view, view.current(self._service), self._judge.now):
-            if one.failure or (one.service and self._judge.of(one.service).has_failed):
-                return Failure(cause=f"{one.name} {one.failure or 'failed'}")
+        for wait in waits(view, view.current(self._service), self._judge.now):
+            if wait.failure or (wait.service and self._judge.of(wait.service).has_failed):
+                return Failure(cause=f"{wait.name} {wait.failure or 'failed'}")
         is_moving = any(_is_in_transit(view, task) for task in self._all)
         if is_moving or any(
             self._judge.of(other).state in (State.WORKING, State.WAITING)
@@ -350,7 +350,7 @@ class _Release:
             if not other.is_stopped
         ):
             return None
-        tasks = [*self._all, *(t for one in others for t in view.tasks_of(one.id).values())]
+        tasks = [*self._all, *(t for other in others for t in view.tasks_of(other.id).values())]
         times = (
             view.contact.since,
             self._service.meta.updated_at,

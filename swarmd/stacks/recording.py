@@ -121,9 +121,9 @@ def recorded(
 def _goes_on(view: View, stack: str, author: Author) -> bool:
     """Whether an atomic deployment has the newest revision.  Raises ConflictError if it has failed."""
     kept = revisions(view, stack)
-    for one in kept:
-        if one.deployment == author.deployment and one.atomic and one.atomic.failed_at:
-            raise ConflictError(f"this deployment has {one.outcome}. Deploy the stack again")
+    for earlier in kept:
+        if earlier.deployment == author.deployment and earlier.atomic and earlier.atomic.failed_at:
+            raise ConflictError(f"this deployment has {earlier.outcome}. Deploy the stack again")
     return bool(kept) and kept[-1].deployment == author.deployment
 
 
@@ -256,16 +256,18 @@ def catch_up(view: View, stack: str) -> list[Change]:
     last, changed_at = kept[-1], kept[-1].changed_at
     changes: list[Change] = []
     undone: dict[Key, str] = {}
-    for key, one in content_at(view, stack, last.number).items():
-        service = view.service(one.object_id)
-        if service is None or one.service is None:
+    for key, member in content_at(view, stack, last.number).items():
+        service = view.service(member.object_id)
+        if service is None or member.service is None:
             continue
-        if view.stored_spec(service.id, service.spec_version) == one.service:
+        if view.stored_spec(service.id, service.spec_version) == member.service:
             continue
         spec = view.spec(service)
-        if spec == one.service.spec:  # a node has reported the image's digest, for example
-            changes.append(_version(stack, one.number, key, service.id))
-        elif service.spec_version > one.service.version and _bare(spec) == _bare(one.service.spec):
+        if spec == member.service.spec:  # a node has reported the image's digest, for example
+            changes.append(_version(stack, member.number, key, service.id))
+        elif service.spec_version > member.service.version and _bare(spec) == _bare(
+            member.service.spec
+        ):
             changes.append(_version(stack, last.number, key, service.id))
         else:
             undone[key] = service.id
@@ -288,7 +290,7 @@ def _bare(spec: ServiceSpec) -> ServiceSpec:
 
 def _adopted(view: View, stack: str) -> list[Change]:
     """The first revision of a stack that was deployed before the cluster kept revisions."""
-    ids = {key: one.id for key, one in members(view, stack).items()}
+    ids = {key: member.id for key, member in members(view, stack).items()}
     if not ids:
         return []
     times = [found.meta.updated_at for i in ids.values() if (found := view.service(i))]
@@ -310,15 +312,19 @@ def _pruned(view: View, kept: Sequence[StackRevision]) -> list[Change]:
     old = [
         v for v in versions if v.number < oldest.number and inherited.get((v.kind, v.name)) is not v
     ]
-    superseded = [one for one in old if one.config and (one.kind, one.name) in inherited]
+    superseded = [
+        version for version in old if version.config and (version.kind, version.name) in inherited
+    ]
     if superseded:
         # After `service rollback`, a service uses an older config than its stack has.
-        used = {i for one in versions if one.service for i in payload_ids(one.service.spec)}
-        spared = {one.object_id: one for one in superseded if one.object_id in used}
-        old = [one for one in old if spared.get(one.object_id) is not one]
+        used = {
+            i for version in versions if version.service for i in payload_ids(version.service.spec)
+        }
+        spared = {version.object_id: version for version in superseded if version.object_id in used}
+        old = [version for version in old if spared.get(version.object_id) is not version]
     return [
-        *(Delete(kind=Kind.STACK, id=one.id) for one in kept[: 1 - KEPT]),
-        *(Delete(kind=Kind.STACK_OBJECT, id=one.id) for one in old),
+        *(Delete(kind=Kind.STACK, id=revision.id) for revision in kept[: 1 - KEPT]),
+        *(Delete(kind=Kind.STACK_OBJECT, id=version.id) for version in old),
     ]
 
 
@@ -326,5 +332,5 @@ def purged(view: View, stack: str) -> list[Change]:
     """The deletion of all revisions of a stack."""
     return [
         *(Delete(kind=Kind.STACK_OBJECT, id=identity) for identity in view.stack_objects(stack)),
-        *(Delete(kind=Kind.STACK, id=one.id) for one in revisions(view, stack)),
+        *(Delete(kind=Kind.STACK, id=revision.id) for revision in revisions(view, stack)),
     ]

@@ -83,16 +83,18 @@ class Sampler:
             if requests and self._read_answers:
                 answers = await self._read_answers()
         meters = self._ports.meters
-        readings = meters.containers({one.container_id: one.pid for one in self._running})
+        readings = meters.containers(
+            {container.container_id: container.pid for container in self._running}
+        )
         tasks = {
-            one.task.id: TaskReading(
-                service_id=one.task.service_id,
-                service_name=one.spec.name,
-                name=one.task.short_name(one.spec.name),
-                reading=readings[one.container_id],
+            container.task.id: TaskReading(
+                service_id=container.task.service_id,
+                service_name=container.spec.name,
+                name=container.task.short_name(container.spec.name),
+                reading=readings[container.container_id],
             )
-            for one in self._running
-            if one.container_id in readings
+            for container in self._running
+            if container.container_id in readings
         }
         at, host = self._ports.clock.monotonic(), meters.host()
         self.recorder.record(

@@ -143,7 +143,7 @@ class Restic:
             listed = msgspec.json.decode(b"".join(lines), type=list[_Listed])
         except msgspec.DecodeError as error:
             raise ProgramError(f"restic's list of snapshots cannot be read: {error}") from error
-        return sorted(map(_snapshot, listed), key=lambda one: one.at)
+        return sorted(map(_snapshot, listed), key=lambda snapshot: snapshot.at)
 
     async def save(
         self,
@@ -445,7 +445,7 @@ def _check(repository: Repository, ended: programs.Ended) -> None:
         raise ProgramError(_ADVICE[ended.status].format(repository.location))
     if ended.status:
         said = (_message(line.encode()) for line in ended.errors)
-        lines = [(one.error or one).message for one in said]
+        lines = [(line.error or line).message for line in said]
         # What `swarmd pipe` says has the cause.
         own = [line.partition(": ")[2] for line in lines if line.startswith("subprocess ")]
         text = " ".join(own or lines[-3:]) or f"restic {ended.how}"
@@ -475,12 +475,17 @@ def _message(line: bytes) -> _Message:
         return _Message(message=line.decode(errors="replace"))
 
 
-def _snapshot(one: _Listed) -> Snapshot:
-    size = one.summary.total_bytes_processed if one.summary else 0
-    at = _nanoseconds(one.time)
-    volumes = tuple(path.parent.name for path in map(Path, one.paths) if path.name == "_data")
+def _snapshot(listed: _Listed) -> Snapshot:
+    size = listed.summary.total_bytes_processed if listed.summary else 0
+    at = _nanoseconds(listed.time)
+    volumes = tuple(path.parent.name for path in map(Path, listed.paths) if path.name == "_data")
     return Snapshot(
-        id=one.id, at=at, host=one.hostname, tags=one.tags, size_bytes=size, volumes=volumes
+        id=listed.id,
+        at=at,
+        host=listed.hostname,
+        tags=listed.tags,
+        size_bytes=size,
+        volumes=volumes,
     )
 
 

@@ -239,11 +239,11 @@ def _shape(kind: type[msgspec.Struct]) -> _Shape:
         if field.name in _OURS.get(kind, ()):
             continue
         inner = _bare(field.type)
-        one = _Field(
+        item = _Field(
             field.encode_name, _shape_of(inner), field.required, isinstance(inner, inspect.EnumType)
         )
-        fields[field.encode_name] = one
-        fields.setdefault(field.encode_name.lower(), one)
+        fields[field.encode_name] = item
+        fields.setdefault(field.encode_name.lower(), item)
     required = tuple({f.name: f for f in fields.values() if f.is_required}.values())
 
     def read(value: Any) -> Any:

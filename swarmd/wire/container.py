@@ -220,7 +220,7 @@ def check_templates(spec: ServiceSpec) -> None:
     )
     fields = Expander(template_fields(task, spec, place))
     _expanded("hostname failed", container.hostname, Expander(fields.fields, OF_HOSTNAME))
-    targets = (one.file.name for one in container.secrets if one.file)
+    targets = (secret.file.name for secret in container.secrets if secret.file)
     secrets = dict.fromkeys(targets, b"0" * 256)
     _env(task, container, fields, secrets)
     if has_command_secrets:

@@ -69,7 +69,7 @@ def with_task_api(body: CreateBody, folder: str) -> CreateBody:
     """The request with the socket in `folder`, and with a variable that names it if it has none."""
     mount = {"Type": "bind", "Source": folder, "Target": task_api.FOLDER, "ReadOnly": True}
     config = msgspec.structs.replace(body.host_config, mounts=(*body.host_config.mounts, mount))
-    is_set = any(one.partition("=")[0] == task_api.HOST_VARIABLE for one in body.env)
+    is_set = any(variable.partition("=")[0] == task_api.HOST_VARIABLE for variable in body.env)
     added = () if is_set else (f"{task_api.HOST_VARIABLE}={task_api.HOST}",)
     return msgspec.structs.replace(body, host_config=config, env=(*body.env, *added))
 

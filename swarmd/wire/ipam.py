@@ -32,12 +32,12 @@ def ipam_configs(asked: Sequence[Subnet]) -> tuple[IPAMConfig, ...]:
         raise BadRequestError("\n".join(("invalid network config:", *lines)))
     return tuple(
         IPAMConfig(
-            subnet=one.subnet,
-            ip_range=one.ip_range,
-            gateway=one.gateway,
-            auxiliary={name: _written(text) for name, text in (one.auxiliary or {}).items()},
+            subnet=config.subnet,
+            ip_range=config.ip_range,
+            gateway=config.gateway,
+            auxiliary={name: _written(text) for name, text in (config.auxiliary or {}).items()},
         )
-        for one in asked
+        for config in asked
     )
 
 

@@ -107,7 +107,7 @@ def _has_ipv6(asked: _Create, version: tuple[int, int]) -> bool:
     """
     is_stack = NAMESPACE_LABEL in (asked.labels or {})
     subnets = (asked.ipam or _Ipam()).config or ()
-    if asked.enable_ipv6 or (is_stack and any(":" in one.subnet for one in subnets)):
+    if asked.enable_ipv6 or (is_stack and any(":" in config.subnet for config in subnets)):
         return True
     if asked.enable_ipv6 is False and not (is_stack and version < _OPTIONAL_IPV6_SINCE):
         return False
@@ -219,7 +219,7 @@ def _subnets(network: Network) -> Sequence[IPAMConfig]:
 def _configs(subnets: Iterable[IPAMConfig], ip_range: str = "IPRange") -> list[dict[str, str]]:
     """`ip_range` is Docker's name for the part from which addresses are chosen."""
     parts = [{"Subnet": s.subnet, ip_range: s.ip_range, "Gateway": s.gateway} for s in subnets]
-    return [{name: part for name, part in one.items() if part} for one in parts]
+    return [{name: part for name, part in fields.items() if part} for fields in parts]
 
 
 def _config(subnet: IPAMConfig) -> dict[str, Any]:

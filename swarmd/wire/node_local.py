@@ -79,7 +79,9 @@ def local_request(network: NodeLocal, configuration: Configuration | None = None
     What the configuration says is copied: an engine gives no labels to a network that names one.
     """
     spec, given = network.spec, configuration or Configuration()
-    subnets = tuple(_Subnet(one.subnet, one.ip_range, one.gateway) for one in spec.ipam_configs)
+    subnets = tuple(
+        _Subnet(config.subnet, config.ip_range, config.gateway) for config in spec.ipam_configs
+    )
     body = _Create(
         name=network.name,
         driver=spec.driver,

@@ -249,7 +249,9 @@ def _endpoint(
     )
     if spec.uses_vip:
         configs = spec.task_template.networks
-        ips += tuple(_VirtualIP(network_id=one.target) for one in configs if one.node_local)
+        ips += tuple(
+            _VirtualIP(network_id=config.target) for config in configs if config.node_local
+        )
     ports = _with_addresses(_known(service.ports), spec)
     if not (service.ports or ips):
         return _UNUSED

@@ -122,7 +122,7 @@ def update_after_recovery(change: SpecChange, present: ClusterSpec) -> bytes:
     It takes no lock, label or external CA away: clients send `false` and `{}` for "not given".
     """
     wanted = change.over(present)
-    is_locked = any(one.encryption_config.auto_lock_managers for one in (present, wanted))
+    is_locked = any(spec.encryption_config.auto_lock_managers for spec in (present, wanted))
     external_cas = wanted.ca_config.external_cas or present.ca_config.external_cas
     wanted = msgspec.structs.replace(
         wanted,

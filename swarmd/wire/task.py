@@ -122,13 +122,13 @@ class TaskEncoder:
         return self._specs[key]
 
     def _attachments(self, attachments: Iterable[Attachment]) -> Iterable[_Attachment]:
-        for one in attachments:
-            network = self._networks.get(one.network_id)
+        for attachment in attachments:
+            network = self._networks.get(attachment.network_id)
             if network is None:
                 continue  # it was removed after the task ended
             if network.id not in self._attached:
                 self._attached[network.id] = attached(network)
-            addresses = [prefixed(address, network) for address in one.addresses]
+            addresses = [prefixed(address, network) for address in attachment.addresses]
             yield _Attachment(network=self._attached[network.id], addresses=addresses)
 
 

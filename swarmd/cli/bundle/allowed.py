@@ -70,7 +70,7 @@ def _labels(labels: Json) -> Json:
 
 def _constraints(constraints: list[str]) -> list[str]:
     """Without their values, which may be those of labels."""
-    return [(found[0] if (found := _CONSTRAINT.match(one)) else "") + GAP for one in constraints]
+    return [(found[0] if (found := _CONSTRAINT.match(text)) else "") + GAP for text in constraints]
 
 
 def _changed(field: str) -> str:
@@ -107,7 +107,7 @@ VERSION = _only(
 LEVELS = _only(
     "FeatureLevel",
     Nodes=lambda nodes: {
-        key: kept(one, _only("Version FeatureLevel")) for key, one in nodes.items()
+        key: kept(node, _only("Version FeatureLevel")) for key, node in nodes.items()
     },
 )
 NETWORK = _only(
@@ -234,7 +234,7 @@ def doctor(gist: Gist) -> Shape:
         text = _plain if one.get("MayQuote") is False else gist
         return kept(one, _only("Node Severity", Text=text, Remedy=text))
 
-    return _only("Nodes InLine", Findings=lambda found: [finding(one) for one in found])
+    return _only("Nodes InLine", Findings=lambda found: [finding(item) for item in found])
 
 
 def log_entry(entry: Json, gist: Gist) -> Json:

@@ -77,14 +77,14 @@ class _Report:
                 "nodes.json"
             ]
             return {}
-        hostnames = {one["ID"]: one.get("Description", {}).get("Hostname", "") for one in nodes}
+        hostnames = {node["ID"]: node.get("Description", {}).get("Hostname", "") for node in nodes}
         gist.learn([*hostnames, *hostnames.values()])
         asked = self._get("/services", {"status": "1"})
         services = self._part("services.json", "the services", asked, allowed.service(gist))
-        gist.learn(one["Spec"]["Name"] for one in services or ())
+        gist.learn(service["Spec"]["Name"] for service in services or ())
         asked = self._get("/networks", {"filters": json.dumps({"scope": ["swarm"]})})
         networks = self._part("networks.json", "the swarm's networks", asked, allowed.NETWORK)
-        gist.learn(one["Name"] for one in networks or ())
+        gist.learn(network["Name"] for network in networks or ())
         self._part("tasks.json", "the tasks", self._get("/tasks"), allowed.task(gist))
         asked = self._get("/swarmd/volumes", {"sizes": "1"})
         self._part(
@@ -137,7 +137,7 @@ class _Report:
         if "Settings" in found:  # not if the log is from the files of a daemon that does not run
             about = "its versions and flags"
             self._part(f"{folder}/daemon.json", about, lambda: found, allowed.DAEMON)
-        entries = (allowed.log_entry(one, self._gist) for one in found["Entries"])
+        entries = (allowed.log_entry(entry, self._gist) for entry in found["Entries"])
         about = f"the last {len(found['Entries'])} entries of its log"
         self._write(f"{folder}/swarmd.log", about, "".join(node_logs.lines(entries)))
 

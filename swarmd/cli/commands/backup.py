@@ -206,8 +206,8 @@ def _passphrase(name: str, *, is_new: bool) -> str:
     return str(found)
 
 
-def _is_same_file(one: str, other: str) -> bool:
-    return Path(one).is_file() and Path(other).is_file() and Path(one).samefile(other)
+def _is_same_file(first: str, other: str) -> bool:
+    return Path(first).is_file() and Path(other).is_file() and Path(first).samefile(other)
 
 
 def _write(output: str, data: bytes) -> bool:

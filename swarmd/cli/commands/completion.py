@@ -99,7 +99,7 @@ def _names(wanted: Expected, host: str) -> list[str]:
         return []
     where, name_of = _NAMES[wanted.named]
     try:
-        found = [name_of(one) for one in Client(host, _PATIENCE_S).list(where)]
+        found = [name_of(item) for item in Client(host, _PATIENCE_S).list(where)]
     except (SwarmError, OSError, ValueError, LookupError):
         return []
     return sorted({name + wanted.suffix for name in found if name and _PLAIN.fullmatch(name)})

@@ -103,7 +103,7 @@ def daemon(session: Session, args: list[str], *, host: tuple[str, ...], **flags:
     from swarmd.daemon.launch import launch  # noqa: PLC0415
 
     kept = {"size_bytes": flags.pop("kept_logs_size"), "days": flags.pop("kept_logs_days")}
-    kept_logs = KeptLogsConfig(**{name: one for name, one in kept.items() if one is not None})
+    kept_logs = KeptLogsConfig(**{name: value for name, value in kept.items() if value is not None})
     given = {name: value for name, value in {**flags, "hosts": host}.items() if value}
     sys.exit(launch(DaemonConfig(**given, kept_logs=kept_logs)))
 

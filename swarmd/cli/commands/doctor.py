@@ -105,7 +105,9 @@ def say_worst(session: Session) -> None:
         report = session.client.get("/swarmd/doctor", {"local": "1"})
     except SwarmError:  # an older daemon
         return
-    report["Findings"] = [one for one in report["Findings"] if one["Severity"] == PROBLEM]
+    report["Findings"] = [
+        finding for finding in report["Findings"] if finding["Severity"] == PROBLEM
+    ]
     if report["Findings"]:
         report["InLine"] = []
         click.echo("\n" + told(report), err=True, nl=False)

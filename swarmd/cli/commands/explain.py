@@ -76,9 +76,11 @@ def told(found: Json, now: float = 0) -> Iterator[str]:
     yield from _failures(found, now or utc_now())
     if found["Failures"] or (found.get("Cause") and running < wanted and not waiting):
         yield from ("", f"Its output: swarmd service logs {name}")
-        crashes = [one for one in found["Failures"] if one.get("Task")]
+        crashes = [failure for failure in found["Failures"] if failure.get("Task")]
         if crashes:
-            yield last_lines_hint(max(crashes, key=lambda one: parse_time(one["Time"]))["Task"])
+            yield last_lines_hint(
+                max(crashes, key=lambda failure: parse_time(failure["Time"]))["Task"]
+            )
     elif running < wanted and not waiting and not found["Update"]:
         yield from ("", f"The state of the other tasks: swarmd service ps {name}")
     if found.get("Data"):
@@ -89,13 +91,15 @@ def told(found: Json, now: float = 0) -> Iterator[str]:
 
 def _failures(found: Json, now: float) -> Iterator[str]:
     earlier = "replaced versions" if found.get("Completed") is None else "earlier runs"
-    for is_replaced, failures in groupby(found["Failures"], lambda one: one.get("IsReplaced")):
+    for is_replaced, failures in groupby(
+        found["Failures"], lambda failure: failure.get("IsReplaced")
+    ):
         yield from ("", f"Failures of {earlier}:" if is_replaced else "Recent failures:")
-        for one in failures:
-            times = "once" if one["Count"] == 1 else f"{one['Count']} times, last"
-            when = f" {age(one['Time'], now).lower()}" if "Time" in one else ""
-            where = f" on {one['Hostname']}" if one["Hostname"] else ""
-            yield f"  {times}{where}{when}: {one['Text']}"
+        for failure in failures:
+            times = "once" if failure["Count"] == 1 else f"{failure['Count']} times, last"
+            when = f" {age(failure['Time'], now).lower()}" if "Time" in failure else ""
+            where = f" on {failure['Hostname']}" if failure["Hostname"] else ""
+            yield f"  {times}{where}{when}: {failure['Text']}"
 
 
 def _obstacles(found: Json) -> Iterator[str]:
@@ -124,8 +128,8 @@ def _gap_table(nodes: list[Json]) -> Iterator[str]:
     haves = [
         {
             (gap["Filter"], gap["Need"]): gap["Have"]
-            for one in node["Refusals"]
-            for gap in one["Gaps"]
+            for refusal in node["Refusals"]
+            for gap in refusal["Gaps"]
         }
         for node in nodes
     ]

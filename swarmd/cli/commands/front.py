@@ -37,7 +37,7 @@ def on(session: Session, args: list[str]) -> None:
     del session, args
     _check_systemd()
     _check_engine()
-    proxy = next((one for one in _PROXIES if Path(one).exists()), "")
+    proxy = next((proxy for proxy in _PROXIES if Path(proxy).exists()), "")
     if not proxy:
         raise PreconditionError("systemd-socket-proxyd is missing: install systemd's package")
     _finish_what_begins()
@@ -124,9 +124,9 @@ def remarks(environment: Mapping[str, str], user: str) -> list[str]:
 def holders(containers: Iterable[Json]) -> list[str]:
     """The names of the containers that mount Docker's socket."""
     return sorted(
-        one["Names"][0].removeprefix("/")
-        for one in containers
-        if any(mount.get("Source") in (DOCKER, f"/var{DOCKER}") for mount in one["Mounts"])
+        container["Names"][0].removeprefix("/")
+        for container in containers
+        if any(mount.get("Source") in (DOCKER, f"/var{DOCKER}") for mount in container["Mounts"])
     )
 
 

@@ -106,7 +106,7 @@ def events_text(found: Json) -> str:
     rows = [row for event in found["Events"] for row in _rows(event)]
     text = _table([_HEADING, *rows])
     if failed := [
-        one for one in found["Events"] if one["Kind"] == "task" and tells_of_failure(one)
+        event for event in found["Events"] if event["Kind"] == "task" and tells_of_failure(event)
     ]:
         text += (
             f"\n\n{one_line(failed[-1]['Name'])} failed last. {last_lines_hint(failed[-1]['ID'])}"
@@ -152,8 +152,8 @@ def state_text(found: Json) -> str:
     tables = []
     for kind, columns in _TABLES.items():
         rows = [
-            ["-" if one[field] is None else str(one[field]) for field in columns.values()]
-            for one in sorted(found[kind], key=lambda one: natural_key(one["Name"]))
+            ["-" if row[field] is None else str(row[field]) for field in columns.values()]
+            for row in sorted(found[kind], key=lambda row: natural_key(row["Name"]))
         ]
         if rows:
             tables.append(_table([list(columns), *rows]))

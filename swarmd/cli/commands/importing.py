@@ -66,8 +66,8 @@ def import_(  # noqa: PLR0913 - one for each flag
     else:
         import_files(result, [(name, text(name)) for given in args for name in _files(given)])
         result.steps += [
-            f"Name the subdirectory {one} too if you want its files imported."
-            for one in _skipped(args)
+            f"Name the subdirectory {folder} too if you want its files imported."
+            for folder in _skipped(args)
         ]
     content = stack_file(result)
     if output == STDIN:
@@ -133,7 +133,7 @@ def _read_swarm(host: str) -> Lists:
         lists = {kind: client.list(path(kind)) for kind in LISTS}
         check_lists(lists)
         # Services refer to `host` and `bridge` by ids that the list of networks lacks.
-        known = {one[key] for one in lists["networks"] for key in ("Id", "Name")}
+        known = {network[key] for network in lists["networks"] for key in ("Id", "Name")}
         used = used_networks(lists["services"])
         lists["networks"] += [client.get(path("networks", i)) | {"Id": i} for i in used - known]
     except (ApiError, UnavailableError, ValueError, RecursionError) as error:

@@ -100,10 +100,10 @@ def _with_versions(session: Session, rows: Sequence[Row]) -> list[Row]:
     return [
         {
             **row,
-            "SwarmdVersion": one.get("Version", ""),
-            "FeatureLevel": str(one.get("FeatureLevel", "")),
+            "SwarmdVersion": versions.get("Version", ""),
+            "FeatureLevel": str(versions.get("FeatureLevel", "")),
         }
-        for row, one in found
+        for row, versions in found
     ]
 
 

@@ -106,7 +106,10 @@ def _muted(session: Session, names: list[str], duration: int) -> str:
 def ls(session: Session, _args: list[str], *, json: bool) -> None:
     """List the receivers, without their addresses."""
     found = session.client.list(_RECEIVERS)
-    rows = [(one["Name"], one["Service"], _gets(one), _state(one)) for one in found]
+    rows = [
+        (receiver["Name"], receiver["Service"], _gets(receiver), _state(receiver))
+        for receiver in found
+    ]
     heading = ("NAME", "SERVICE", "GETS", "STATE")
     click.echo(json_text(found, indent=4) if json else table([heading, *rows]).rstrip("\n"))
 

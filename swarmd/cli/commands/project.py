@@ -312,7 +312,7 @@ def _warn_of_unnamed_volumes(
 def _print_addresses(client: Client, stack: str) -> None:
     found = retry(lambda: list(addresses(client, stack)))
     for name, address in found:
-        click.echo(one_line(f"{name:<{max(len(one) for one, _ in found)}}  {address}"))
+        click.echo(one_line(f"{name:<{max(len(name) for name, _ in found)}}  {address}"))
 
 
 def _show_preview(plan: ProjectPlan, outcome: Json, *, changes_ttl: bool = False) -> int:

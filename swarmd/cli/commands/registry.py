@@ -67,13 +67,13 @@ def ls(session: Session, _args: list[str], *, json: bool) -> None:
     logins, now = session.client.list(_LOGINS), utc_now()
     rows = [
         (
-            one["Registry"],
-            one["Username"] or "-",
-            one["Program"] or "-",
-            age(one["UpdatedAt"], now),
-            one["Problem"],
+            login["Registry"],
+            login["Username"] or "-",
+            login["Program"] or "-",
+            age(login["UpdatedAt"], now),
+            login["Problem"],
         )
-        for one in logins
+        for login in logins
     ]
     heading = ("REGISTRY", "USER", "PROGRAM", "UPDATED", "PROBLEM")
     click.echo(json_text(logins, indent=4) if json else table([heading, *rows]).rstrip("\n"))

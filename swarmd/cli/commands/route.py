@@ -25,18 +25,18 @@ def ls(session: Session, _args: list[str], /, **flags: bool) -> None:
         return
     rows = [
         (
-            one["Host"] + one["Path"],
-            f"-> {one['RedirectTo']}"
-            if one.get("RedirectTo")
-            else f"{one['Service']}:{one['Port']}",
-            str(one["ReadyTasks"]),
-            one["Certificate"],
-            one["ExpiresAt"][:10] or "-",
-            str(one["Requests"]),
-            str(one["Errors"]),
-            ",".join(one.get("Guards", ["unknown"])) or "none",
+            route["Host"] + route["Path"],
+            f"-> {route['RedirectTo']}"
+            if route.get("RedirectTo")
+            else f"{route['Service']}:{route['Port']}",
+            str(route["ReadyTasks"]),
+            route["Certificate"],
+            route["ExpiresAt"][:10] or "-",
+            str(route["Requests"]),
+            str(route["Errors"]),
+            ",".join(route.get("Guards", ["unknown"])) or "none",
         )
-        for one in found["Routes"]
+        for route in found["Routes"]
     ]
     click.echo(table([_HEADER, *rows]).rstrip("\n"))
     if floating := found.get("Floating"):
@@ -107,7 +107,7 @@ def ca(session: Session, _args: list[str]) -> None:
 
 def problems(found: Json) -> Iterator[str]:
     """A line for each fault of a route, and of a node's proxy."""
-    for one in found["Routes"]:
-        if one["Problem"]:
-            yield f"{one['Host']}{one['Path']}: {one['Problem']}"
+    for route in found["Routes"]:
+        if route["Problem"]:
+            yield f"{route['Host']}{route['Path']}: {route['Problem']}"
     yield from found["Problems"]

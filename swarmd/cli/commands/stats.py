@@ -62,5 +62,5 @@ def _print(usage: Json, names: dict[str, str], *, clears: bool) -> None:
     if clears and sys.stdout.isatty():
         click.clear()
     click.echo(table([_HEADER, *rows]).rstrip("\n"))
-    if missing := sorted(names.get(one, one) for one in usage["Missing"]):
+    if missing := sorted(names.get(node_id, node_id) for node_id in usage["Missing"]):
         click.echo(f"These nodes did not report their usage: {', '.join(missing)}", err=True)

@@ -51,7 +51,7 @@ def stored(client: Client, body: Json) -> str:
 @rights.changed_rights_flags
 def update(session: Session, args: list[str], /, **flags: Any) -> None:
     """Change a token's rights, which ends its open connections."""
-    found = next((one for one in session.client.list(TOKENS) if one["Name"] == args[0]), None)
+    found = next((token for token in session.client.list(TOKENS) if token["Name"] == args[0]), None)
     body = rights.changed_rights(flags, required("token", args[0], found))
     if not body:
         raise InvalidArgumentError("name a change, such as --role or --grant-add")
@@ -66,14 +66,14 @@ def ls(session: Session, _args: list[str], *, json: bool) -> None:
     tokens, now = session.client.list(TOKENS), utc_now()
     rows = [
         (
-            one["Name"],
-            "certificate" if one["IsCertificate"] else "token",
-            one["User"] or "-",
-            *rights.rights_cells(one),
-            "expired" if one["HasExpired"] else f"{one['ExpiresAt'][:16]}Z",
-            age(one["UsedAt"], now) if one["UsedAt"] else "never",
+            token["Name"],
+            "certificate" if token["IsCertificate"] else "token",
+            token["User"] or "-",
+            *rights.rights_cells(token),
+            "expired" if token["HasExpired"] else f"{token['ExpiresAt'][:16]}Z",
+            age(token["UsedAt"], now) if token["UsedAt"] else "never",
         )
-        for one in tokens
+        for token in tokens
     ]
     heading = ("NAME", "KIND", "USER", "ROLE", "STACKS", "GRANTS", "EXPIRES", "LAST USED")
     click.echo(json_text(tokens, indent=4) if json else table([heading, *rows]).rstrip("\n"))

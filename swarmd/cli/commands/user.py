@@ -42,7 +42,9 @@ def update(session: Session, args: list[str], /, **flags: Any) -> None:
     """Change a user's rights or password, which ends the user's sessions."""
     present: Json = {"Name": args[0]}
     if any(flags[f"{kind}_{verb}"] for kind in ("stack", "grant") for verb in ("add", "rm")):
-        found = next((one for one in session.client.list(_USERS) if one["Name"] == args[0]), None)
+        found = next(
+            (user for user in session.client.list(_USERS) if user["Name"] == args[0]), None
+        )
         present = required("user", args[0], found)
     body = rights.changed_rights(flags, present)
     if flags["password"] or flags["password_stdin"]:
@@ -66,9 +68,9 @@ def ls(session: Session, _args: list[str]) -> None:
     users = session.client.list(_USERS)
     rows = [
         ("NAME", "ROLE", "STACKS", "GRANTS"),
-        *((one["Name"], *rights.rights_cells(one)) for one in users),
+        *((user["Name"], *rights.rights_cells(user)) for user in users),
     ]
-    if any(one.get("Stacks") or one.get("Grants") for one in users):
+    if any(user.get("Stacks") or user.get("Grants") for user in users):
         click.echo(table(rows).rstrip("\n"))
         return
     width = max(len(row[0]) for row in rows)

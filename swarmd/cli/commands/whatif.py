@@ -107,7 +107,7 @@ def _stacks(given: Sequence[str]) -> dict[str, list[str]]:
 def _totals(found: Json) -> Iterator[str]:
     if found["Services"] and "IsExact" in found:  # an older leader counts no moves
         moves, waiting = (
-            sum(one[key] for one in found["Services"]) for key in ("Moves", "Waiting")
+            sum(service[key] for service in found["Services"]) for key in ("Moves", "Waiting")
         )
         yield from (
             "",
@@ -140,5 +140,5 @@ def _places(before: Json, after: Json) -> str:
 
 
 def _change(name: str, before: Json, after: Json) -> str:
-    one, other = before.get(name, 0), after.get(name, 0)
-    return f"{name} {one}" if one == other else f"{name} {one} → {other}"
+    count, other = before.get(name, 0), after.get(name, 0)
+    return f"{name} {count}" if count == other else f"{name} {count} → {other}"

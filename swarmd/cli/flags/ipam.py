@@ -27,7 +27,7 @@ def pools(
     found: dict[_Pool, Json] = {}
     for text in subnets:
         subnet = _network(text, "subnet")
-        if any(subnet.version == one.version and subnet.overlaps(one) for one in found):
+        if any(subnet.version == other.version and subnet.overlaps(other) for other in found):
             problem = "multiple overlapping subnet configuration is not supported"
             raise InvalidArgumentError(problem)
         found[subnet] = {"Subnet": text}

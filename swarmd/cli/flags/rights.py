@@ -75,12 +75,12 @@ def changed_rights(flags: Mapping[str, Any], present: Json) -> Json:
     body = {"Role": flags["role"]} if flags["role"] else {}
     for flag, field in _LISTS.items():
         has, added, removed = present.get(field, []), flags[f"{flag}_add"], flags[f"{flag}_rm"]
-        if missing := [one for one in removed if one not in has]:
+        if missing := [item for item in removed if item not in has]:
             raise InvalidArgumentError(
                 f"{present['Name']} has no {flag} {missing[0]}; it has {', '.join(has) or 'none'}"
             )
         if added or removed:
-            body[field] = [one for one in (*has, *added) if one not in removed]
+            body[field] = [item for item in (*has, *added) if item not in removed]
     if flags["all_stacks"]:
         body["Stacks"] = []
     elif body.get("Stacks") == []:

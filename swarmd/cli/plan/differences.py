@@ -33,11 +33,13 @@ _NODES = 3
 
 def told(differences: Sequence[Json], *, is_exact: bool = True) -> Iterator[Line]:
     """The planned differences as human-readable lines."""
-    if not any(one["Action"] for one in differences):
+    if not any(difference["Action"] for difference in differences):
         yield "Nothing would change.", ""
         return
     yield from objects(differences)
-    for quota in dict.fromkeys(one["Quota"] for one in differences if one.get("Quota")):
+    for quota in dict.fromkeys(
+        difference["Quota"] for difference in differences if difference.get("Quota")
+    ):
         yield one_line(f"Quota: afterwards, {quota}."), ""
     yield _sum(differences), ""
     if not is_exact:
@@ -46,45 +48,48 @@ def told(differences: Sequence[Json], *, is_exact: bool = True) -> Iterator[Line
 
 def objects(differences: Sequence[Json]) -> Iterator[Line]:
     """The lines of each object, and an empty one at the end."""
-    for one in differences:
-        lines = [*_object(one)]
+    for difference in differences:
+        lines = [*_object(difference)]
         yield from lines
-        if len(lines) > 1 or one is differences[-1]:
+        if len(lines) > 1 or difference is differences[-1]:
             yield "", ""
 
 
-def _object(one: Json) -> Iterator[Line]:
-    sign, colour = _SIGNS.get(one["Action"], (" ", ""))
-    summary = one.get("Summary") if one["Action"] else "tasks move"
+def _object(difference: Json) -> Iterator[Line]:
+    sign, colour = _SIGNS.get(difference["Action"], (" ", ""))
+    summary = difference.get("Summary") if difference["Action"] else "tasks move"
     also = f": {summary}" if summary else ""
-    yield one_line(f"{sign} {one['Kind']} {one['Name']}{also}"), colour
-    for change in one["Fields"]:
+    yield one_line(f"{sign} {difference['Kind']} {difference['Name']}{also}"), colour
+    for change in difference["Fields"]:
         yield from _field(change)
-    listed = () if summary and one["Action"] == "create" else one["Tasks"]
+    listed = () if summary and difference["Action"] == "create" else difference["Tasks"]
     tasks = [text for task in listed if (text := _task(task))]
     for text in tasks[:_TASKS]:
         yield f"    {text}", ""
     if len(tasks) > _TASKS:
         yield f"    and {len(tasks) - _TASKS} tasks more (--json names them all)", ""
-    yield from _capacity(one.get("Capacity", ()))
-    if one["Waiting"]:
-        yield one_line(f"  ! No node for {_tasks(one['Waiting'])}: {one['Reason']}"), "red"
-    if one["Remedy"]:
-        yield one_line(f"    Try: {one['Remedy']}"), ""
-    if (share := one.get("CanaryShare")) is not None:
+    yield from _capacity(difference.get("Capacity", ()))
+    if difference["Waiting"]:
+        yield (
+            one_line(f"  ! No node for {_tasks(difference['Waiting'])}: {difference['Reason']}"),
+            "red",
+        )
+    if difference["Remedy"]:
+        yield one_line(f"    Try: {difference['Remedy']}"), ""
+    if (share := difference.get("CanaryShare")) is not None:
         yield f"    As a canary with {share}% of connections: old tasks run until a promotion.", ""
-    elif one["Outdated"]:
-        why = "The update waits for them: " if one["Waiting"] else ""
-        yield f"  ! {why}{_tasks(one['Outdated'])} would stay as before.", "red"
-    if one["HasGap"]:
-        yield _GAP if one.get("HasData") or one.get("IsSticky") else GAP, "yellow"
-    if one["LeftVolumes"]:
-        names = ", ".join(one["LeftVolumes"])
+    elif difference["Outdated"]:
+        why = "The update waits for them: " if difference["Waiting"] else ""
+        yield f"  ! {why}{_tasks(difference['Outdated'])} would stay as before.", "red"
+    if difference["HasGap"]:
+        yield _GAP if difference.get("HasData") or difference.get("IsSticky") else GAP, "yellow"
+    if difference["LeftVolumes"]:
+        names = ", ".join(difference["LeftVolumes"])
         yield (
             one_line(f"  ! Each node has its own volume: {names} does not move with the task."),
             "yellow",
         )
-        yield _advise_on_volumes(one), ""
+        yield _advise_on_volumes(difference), ""
 
 
 def _advise_on_volumes(service: Json) -> str:
@@ -149,13 +154,13 @@ def _task(task: Json) -> str:
 
 
 def _sum(differences: Sequence[Json]) -> str:
-    actions = Counter(one["Action"] for one in differences)
+    actions = Counter(difference["Action"] for difference in differences)
     objects = [f"{actions[action]} {word}" for action, word in _DONE.items() if actions[action]]
-    tasks = [task for one in differences for task in one["Tasks"]]
+    tasks = [task for difference in differences for task in difference["Tasks"]]
     counts = {
         "stop": sum(bool(task["Before"]) for task in tasks),
         "start": sum(bool(task["After"]) for task in tasks),
-        "without a node": sum(one["Waiting"] for one in differences),
+        "without a node": sum(difference["Waiting"] for difference in differences),
     }
     moves = [f"{count} {word}" for word, count in counts.items() if count]
     told = f" Tasks: {', '.join(moves)}." if moves else ""

@@ -50,7 +50,7 @@ def show(found: Json, *, is_json: bool) -> int:
         click.echo(json.dumps(found["Differences"], indent=4, ensure_ascii=False))
     else:
         print_lines(told(found["Differences"], is_exact=found["IsExact"]))
-    return CHANGES if any(one["Action"] for one in found["Differences"]) else 0
+    return CHANGES if any(difference["Action"] for difference in found["Differences"]) else 0
 
 
 def print_lines(lines: Iterable[Line]) -> None:

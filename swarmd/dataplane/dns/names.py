@@ -53,7 +53,7 @@ class NetworkNames:
     def set(self, service_id: ServiceID, now: Membership | None) -> None:
         """Replace a service's records; None removes them."""
         before = self._members.pop(service_id, None)
-        gone, come = differing(*(one[1].backends if one else () for one in (before, now)))
+        gone, come = differing(*(pair[1].backends if pair else () for pair in (before, now)))
         if before:
             self._note_service(before, is_there=False)
             self._note_tasks(service_id, before[1].avoided, is_there=False)
@@ -102,7 +102,7 @@ class NetworkNames:
         for short in (name, name.removeprefix(_TASKS)):
             full = f"{stack.lower()}_{short}"
             services = (self._members[i][0] for i, _ in self._of_services.get(full, ()))
-            if any(one.stack == stack and one.name.lower() == full for one in services):
+            if any(service.stack == stack and service.name.lower() == full for service in services):
                 return True
         return False
 
@@ -124,7 +124,12 @@ class NetworkNames:
 
     def _task_addresses(self, service_id: ServiceID) -> Iterator[str]:
         backends = self._members[service_id][1].backends
-        return (address for one in backends if one.canary_share != 0 for address in one.addresses)
+        return (
+            address
+            for backend in backends
+            if backend.canary_share != 0
+            for address in backend.addresses
+        )
 
     def _note_service(self, membership: Membership, *, is_there: bool) -> None:
         service, part = membership
@@ -142,9 +147,9 @@ class NetworkNames:
     ) -> None:
         for backend in backends:
             if names := [name.lower() for name in backend.names]:
-                one = {(service_id, backend.task_id): (backend.addresses, backend.names[0])}
-                self._of_tasks.note(names, one, is_there=is_there)
-                self._pointers.note(backend.addresses, one, is_there=is_there)
+                owners = {(service_id, backend.task_id): (backend.addresses, backend.names[0])}
+                self._of_tasks.note(names, owners, is_there=is_there)
+                self._pointers.note(backend.addresses, owners, is_there=is_there)
                 self._forget(names)
 
     def _forget(self, names: Iterable[str]) -> None:

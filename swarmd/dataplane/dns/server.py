@@ -75,7 +75,9 @@ class Known(Record, frozen=True, kw_only=True):
 
 def own_addresses(plane: DataPlane) -> tuple[str, ...]:
     """Where the node's resolver listens: one address for each bridge and family."""
-    bridges = (one for network in plane.networks for one in gateways(network, plane.node_id))
+    bridges = (
+        gateway for network in plane.networks for gateway in gateways(network, plane.node_id)
+    )
     return tuple(address for addresses in bridges for address in addresses)
 
 

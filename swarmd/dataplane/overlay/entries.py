@@ -85,7 +85,9 @@ def _needs_tunnel(then: DataPlane, now: DataPlane) -> bool:
     if own and own.tunnel_key and any(node.tunnel_key == own.tunnel_key for node in others):
         return True
     encrypted = (network for network in now.networks if network.is_encrypted)
-    return any(one.node_id != now.node_id for network in encrypted for one in network.endpoints)
+    return any(
+        endpoint.node_id != now.node_id for network in encrypted for endpoint in network.endpoints
+    )
 
 
 def forwarding_of(wanted: DataPlane, network: PlaneNetwork) -> dict[str, str]:

@@ -255,7 +255,9 @@ def _request(network: PlaneNetwork, own: Sequence[str], mtu: int, engine: Quirks
         gateways=own,
         is_internal=network.is_internal and not (engine.is_silent or is_routed),
         is_open=is_routed or (network.is_ingress and engine.has_nftables),
-        trusted=[bridge_name(one.vni) for one in network.segments if one.vni != network.vni],
+        trusted=[
+            bridge_name(segment.vni) for segment in network.segments if segment.vni != network.vni
+        ],
         labels=_labels(network, own),
     )
 

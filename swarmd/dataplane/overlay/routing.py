@@ -96,7 +96,9 @@ def refused_segments(plane: DataPlane, observed: Observed) -> set[int]:
 async def write_rules(kernel: Kernel, plane: DataPlane, observed: Observed) -> None:
     """Write the host's rules, or remove them with the engine's last segments.  Raises OSError."""
     table = rules(plane, refused_segments(plane, observed))
-    if table.is_empty and all(without_segment(one.name) == one.name for one in observed.networks):
+    if table.is_empty and all(
+        without_segment(network.name) == network.name for network in observed.networks
+    ):
         return
     writer = TableWriter(kernel)
     writer.forget()
@@ -175,7 +177,12 @@ def _default_route(plane: DataPlane, task: LocalTask) -> _DefaultRoute | None:
     dual_stack = [n for n in plane.networks if n.has_ipv6 and n.id in task.addresses]
     if not dual_stack:
         return None
-    ports = (port for one in plane.services if one.id == task.service_id for port in one.ports)
+    ports = (
+        port
+        for service in plane.services
+        if service.id == task.service_id
+        for port in service.ports
+    )
     if any(port.protocol == "udp" for port in ports) and "udp" not in dict(task.host_ports):
         for gateway in ingress.node_addresses(plane.node_id)[:1]:
             others = frozenset(
@@ -253,7 +260,9 @@ class RouteLoop:
 
 
 def _default_gateway(routes: Sequence[Route]) -> str:
-    defaults = (one for one in routes if (one.table, one.destination) == (MAIN_TABLE, "default"))
+    defaults = (
+        route for route in routes if (route.table, route.destination) == (MAIN_TABLE, "default")
+    )
     return next((route.gateway for route in defaults), "")
 
 

@@ -214,7 +214,7 @@ def encrypted_networks(plane: DataPlane) -> Sequence[PlaneNetwork]:
 
 def encrypted_vnis(plane: DataPlane, links: Mapping[str, Link]) -> set[int]:
     """The VXLAN ids of the encrypted networks here, and of removed ones that containers still use."""
-    there = {one.vxlan.vni for one in links.values() if one.vxlan and one.vxlan.link == TUNNEL}
+    there = {link.vxlan.vni for link in links.values() if link.vxlan and link.vxlan.link == TUNNEL}
     left = there.difference(n.vni for n in plane.networks if n.node_addresses(plane.node_id))
     return left.union(network.vni for network in encrypted_networks(plane))
 

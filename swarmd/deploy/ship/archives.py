@@ -112,7 +112,9 @@ def _read_saved(saved: Path, digests: tuple[str, ...], known: int) -> Iterator[I
     with tarfile.open(saved) as archive:
         images = json.load(_member(archive, "manifest.json"))
         fits = (
-            one for one in images if layers_of(_member(archive, one["Config"]).read()) == digests
+            image
+            for image in images
+            if layers_of(_member(archive, image["Config"]).read()) == digests
         )
         if (image := next(fits, None)) is None:
             raise PreconditionError("`docker save` wrote another image than the one that was built")

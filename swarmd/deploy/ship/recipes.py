@@ -133,7 +133,7 @@ class _Reading:
             dockerfile=build.get("dockerfile_inline", ""),
             file=file,
             variables=self._variables,
-            secrets=tuple(one["source"] for one in build.get("secrets", ())),
+            secrets=tuple(secret["source"] for secret in build.get("secrets", ())),
             of_buildx=tuple(key for key in _OF_BUILDX if key in build),
         )
 
@@ -165,7 +165,7 @@ class _Reading:
         for key, flag in _FLAGS.items():
             values = build.get(key, [])
             items = values if isinstance(values, list) else [values]
-            yield from (f"{flag}={one}" for one in items)
+            yield from (f"{flag}={item}" for item in items)
         yield from (f"--{key.replace('_', '-')}" for key in ("no_cache", "pull") if key in build)
         yield from (f"--label={name}={text}" for name, text in build.get("labels", {}).items())
         for name, given in build.get("args", {}).items():
@@ -182,9 +182,9 @@ class _Reading:
             yield f"--build-context={name}={self._path(place)}"
         for name, key in self._build.get("ssh", {}).items():
             yield f"--ssh={name}={self._path(key)}" if key else f"--ssh={name}"
-        for one in self._build.get("secrets", ()):
-            line, name = io.StringIO(), one.get("source", "")
-            fields = [f"id={one.get('target', name)}", self._source(name)]
+        for reference in self._build.get("secrets", ()):
+            line, name = io.StringIO(), reference.get("source", "")
+            fields = [f"id={reference.get('target', name)}", self._source(name)]
             csv.writer(line, lineterminator="").writerow(fields)
             yield f"--secret={line.getvalue()}"
 

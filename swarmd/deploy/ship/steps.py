@@ -86,7 +86,7 @@ def build_and_ship(  # noqa: PLR0913 - the keywords are optional
         copies.start()
     for service, name in names.items():
         on_built(name, built[service])
-    return with_images(loaded, names, [name for one in wanted for name in one.secrets])
+    return with_images(loaded, names, [name for recipe in wanted for name in recipe.secrets])
 
 
 def _import_push() -> None:
@@ -109,14 +109,16 @@ def with_images(loaded: Loaded, names: Mapping[str, str], build_secrets: Sequenc
     A service without `build` gets one too, if it has the same `image` as a service with it.
     """
     services = cast("Mapping[str, Mapping[str, Any]]", loaded.model["services"])
-    by_tag = {_tag(services[one]): name for one, name in names.items() if _tag(services[one])}
-    images = {one: names.get(one) or by_tag.get(_tag(service)) for one, service in services.items()}
-    used = {one["source"] for service in services.values() for one in service.get("secrets", ())}
+    by_tag = {_tag(services[key]): name for key, name in names.items() if _tag(services[key])}
+    images = {key: names.get(key) or by_tag.get(_tag(service)) for key, service in services.items()}
+    used = {
+        secret["source"] for service in services.values() for secret in service.get("secrets", ())
+    }
     model = {
         **loaded.model,
         "services": {
-            one: {**service, "image": images[one]} if images[one] else service
-            for one, service in services.items()
+            name: {**service, "image": images[name]} if images[name] else service
+            for name, service in services.items()
         },
         "secrets": {
             name: secret

@@ -146,8 +146,8 @@ class Execution:
             self._budget.step()
             is_empty = False
             named = (key, item) if len(variables) == 2 else (item,)
-            for variable, one in zip(variables, named, strict=False):
-                self._set(variable, one, declares=node.pipeline.declares)
+            for variable, assigned in zip(variables, named, strict=False):
+                self._set(variable, assigned, declares=node.pipeline.declares)
             leave = self._body(node.body, item)
             del self._variables[known:]
             if leave == "break":

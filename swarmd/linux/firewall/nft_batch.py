@@ -70,7 +70,9 @@ _FAMILIES = {"ip": _Family(socket.AF_INET, 7, 4), "ip6": _Family(socket.AF_INET6
 def encode_batch(text: str) -> bytes | None:
     """The netlink batch of a transaction; None if it has a line that is not supported here."""
     try:
-        body = [one for n, line in enumerate(text.splitlines(), 1) for one in _messages(n, line)]
+        body = [
+            message for n, line in enumerate(text.splitlines(), 1) for message in _messages(n, line)
+        ]
     except (ValueError, KeyError, OSError, struct.error):  # inet_pton raises OSError
         return None
     head = _NFTABLES.to_bytes(4)

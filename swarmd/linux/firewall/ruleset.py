@@ -147,8 +147,8 @@ def _lines(before: Table, wanted: Table) -> Iterator[str]:
     for chain in filled:
         yield from _empty_chain(table, before.chains.get(chain.name), chain)
     yield from (f"flush chain {table} {name}" for name in unwanted)
-    for one in changed_sets:
-        yield from _set_lines(table, before.sets.get(one.name), one)
+    for changed in changed_sets:
+        yield from _set_lines(table, before.sets.get(changed.name), changed)
     for chain in filled:
         yield from (f"add rule {table} {chain.name} {rule}" for rule in chain.rules)
     yield from (f"delete {before.sets[name].keyword} {table} {name}" for name in unwanted_sets)

@@ -45,7 +45,10 @@ def destroy_sockets(own: Iterable[str], peers: Iterable[str], vips: Iterable[str
 
 
 def _pack(addresses: Iterable[str]) -> set[bytes]:
-    return {inet_pton(socket.AF_INET6 if ":" in one else socket.AF_INET, one) for one in addresses}
+    return {
+        inet_pton(socket.AF_INET6 if ":" in address else socket.AF_INET, address)
+        for address in addresses
+    }
 
 
 def _list_sockets(kernel: socket.socket) -> Iterator[tuple[bytes, TcpFlow]]:

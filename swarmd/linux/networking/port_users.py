@@ -18,7 +18,7 @@ _UNUSED = "127.93.0.2"
 
 def port_users(protocol: str, port: int) -> list[PortUser]:
     """As `Kernel.port_users`."""
-    found = [one for family in ("", "6") for one in _sockets(protocol, family, port)]
+    found = [entry for family in ("", "6") for entry in _sockets(protocol, family, port)]
     addresses = {address for address, _ in found}
     # /proc does not say whether a socket of all IPv6 addresses serves IPv4 too.
     is_dual = "::" in addresses and "0.0.0.0" not in addresses and _has_ipv4(protocol, port)  # noqa: S104

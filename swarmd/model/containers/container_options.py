@@ -193,7 +193,9 @@ class ContainerOptions:
     @property
     def shared(self) -> tuple[str, ...]:
         """The services that the container shares something with; that of its network first."""
-        return tuple(dict.fromkeys((*self.joined, *(one.service for one in self.volumes_from))))
+        return tuple(
+            dict.fromkeys((*self.joined, *(source.service for source in self.volumes_from)))
+        )
 
 
 NO_OPTIONS = ContainerOptions()

@@ -130,7 +130,7 @@ class PlaneNetwork(Record, frozen=True, kw_only=True, weakref=True):
         """The same for several nodes."""
         if isinstance(self.endpoints, Ordered):
             return filter(None, map(self.node_endpoint, node_ids))
-        own = {one.node_id: one for one in self.endpoints if not one.task_id}
+        own = {endpoint.node_id: endpoint for endpoint in self.endpoints if not endpoint.task_id}
         return filter(None, map(own.get, node_ids))
 
     def node_addresses(self, node_id: NodeID) -> tuple[str, ...]:

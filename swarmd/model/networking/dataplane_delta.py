@@ -226,7 +226,9 @@ class _Sorted(Generic[K, V]):
             place = bisect_left(self._keys, key)
             self._keys.insert(place, key)
             self._values.insert(place, self._new[key])
-        left, come = (tuple(one[key] for key in sorted(one)) for one in (self._gone, self._new))
+        left, come = (
+            tuple(table[key] for key in sorted(table)) for table in (self._gone, self._new)
+        )
         self._whole, self._gone, self._new = self._whole.then(self._values, (left, come)), {}, {}
         return self._whole
 
@@ -349,9 +351,11 @@ class PlaneMirror:
         for node in self._nodes:
             yield NodePart(id=node.id, node=node)
         for i, network in self._networks.items():
-            for one in network.endpoints:
-                node_id = NodeID("") if one.task_id else one.node_id
-                yield EndpointPart(network_id=i, node_id=node_id, task_id=one.task_id, endpoint=one)
+            for endpoint in network.endpoints:
+                node_id = NodeID("") if endpoint.task_id else endpoint.node_id
+                yield EndpointPart(
+                    network_id=i, node_id=node_id, task_id=endpoint.task_id, endpoint=endpoint
+                )
         for service_id, service in self._services.items():
             yield from service.headers.values()
             for i, backends in service.backends.items():

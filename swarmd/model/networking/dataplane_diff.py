@@ -119,16 +119,16 @@ def narrowed(old: DataPlane, new: DataPlane) -> tuple[DataPlane, DataPlane] | No
         return None
     moved, (left, joined) = _moved(old, new), differing(old.nodes, new.nodes)
     paths = {node.id: node.data_path for node in joined}
-    entered = [one.node_id for _, come in moved for one in come if not one.task_id]
+    entered = [endpoint.node_id for _, come in moved for endpoint in come if not endpoint.task_id]
     if (
         any(paths.get(node.id) != node.data_path for node in left)
-        or not all(one.task_id for gone, _ in moved for one in gone)
+        or not all(endpoint.task_id for gone, _ in moved for endpoint in gone)
         or new.node_id in entered
         or old.node(old.node_id) != new.node(new.node_id)
         or _had_tasks(old, moved, paths.keys() - {node.id for node in left})
     ):
         return None
-    of_endpoints = (one.node_id for pair in moved for some in pair for one in some)
+    of_endpoints = (endpoint.node_id for pair in moved for some in pair for endpoint in some)
     node_ids = sorted({new.node_id, *paths, *of_endpoints})
     return (
         _with_only(old, node_ids, [gone for gone, _ in moved]),
@@ -139,7 +139,7 @@ def narrowed(old: DataPlane, new: DataPlane) -> tuple[DataPlane, DataPlane] | No
 def _had_tasks(old: DataPlane, moved: Sequence[Difference[Endpoint]], joined: set[NodeID]) -> bool:
     """Whether a node that is new in the swarm or in a network had tasks there before."""
     for network, (_, come) in zip(old.networks, moved, strict=True):
-        new = joined.union(one.node_id for one in come if not one.task_id)
+        new = joined.union(endpoint.node_id for endpoint in come if not endpoint.task_id)
         if new and not _nodes_with_tasks(network).isdisjoint(new):
             return True
     return False
@@ -183,7 +183,7 @@ def tasks_here(known: TasksHere, old: DataPlane, new: DataPlane) -> TasksHere:
     found = {}
     for network in new.networks:
         gone, come = (
-            [one for one in some if one.task_id and one.node_id == new.node_id]
+            [endpoint for endpoint in some if endpoint.task_id and endpoint.node_id == new.node_id]
             for some in differing(before.get(network.id, ()), network.endpoints)
         )
         kept = known[network.id] if network.id in before else ()
@@ -218,7 +218,11 @@ def changed_memberships(
 ) -> Iterator[tuple[tuple[ServiceID, NetworkID], Membership | None, Membership | None]]:
     """For `changed_services`: each of their networks, and what they were and are in it."""
     gone, come = (
-        {(one.id, part.network_id): (one, part) for one in plane.services for part in one.networks}
+        {
+            (service.id, part.network_id): (service, part)
+            for service in plane.services
+            for part in service.networks
+        }
         for plane in changed_services(old, new)
     )
     return ((key, gone.get(key), come.get(key)) for key in gone | come)
@@ -242,6 +246,6 @@ class Derived(msgspec.Struct, Generic[K, V], frozen=True):
         old, new = (self.plane, plane) if self.has_clash else changed_services(self.plane, plane)
         gone, come = dict(sources(old)), list(sources(new))
         values = edited(
-            self.values, gone, {key: derive(key, one, self.values.get(key)) for key, one in come}
+            self.values, gone, {key: derive(key, item, self.values.get(key)) for key, item in come}
         )
         return Derived(plane, values, len(values) != len(self.values) - len(gone) + len(come))

@@ -87,21 +87,27 @@ def of_family(addresses: Iterable[str], *, is_ipv6: bool) -> list[str]:
     """The addresses of one family, with overlapping ones merged."""
     networks: list[Any] = [ipaddress.ip_network(a) for a in addresses if (":" in a) == is_ipv6]
     merged = ipaddress.collapse_addresses(networks)
-    return [str(one if one.num_addresses > 1 else one.network_address) for one in merged]
+    return [
+        str(network if network.num_addresses > 1 else network.network_address) for network in merged
+    ]
 
 
 def matches(addresses: Iterable[str], address: str) -> bool:
     """Whether one of the addresses or prefixes has `address`."""
     own = ipaddress.ip_address(address)
-    return any(own in ipaddress.ip_network(one) for one in addresses)
+    return any(own in ipaddress.ip_network(network) for network in addresses)
 
 
 def on_host(addresses: Addresses, own: Iterable[str]) -> list[str]:
     """The addresses that a host with the addresses `own` can bind."""
-    found = {one for one in own if matches(addresses, one)}
+    found = {address for address in own if matches(addresses, address)}
     # A host lists only the first of its loopback addresses.  A link-local one would need a zone.
-    found |= {one for one in addresses if "/" not in one and ipaddress.ip_address(one).is_loopback}
-    return sorted(one for one in found if not one.startswith("fe80:"))
+    found |= {
+        address
+        for address in addresses
+        if "/" not in address and ipaddress.ip_address(address).is_loopback
+    }
+    return sorted(address for address in found if not address.startswith("fe80:"))
 
 
 # ---- the label
@@ -225,7 +231,11 @@ def host_bindings(spec: "ServiceSpec") -> Mapping[Key, Addresses]:
     """The ports of mode host that have addresses.  The engine binds them for a container's life."""
     if PUBLISH_ON not in spec.labels:
         return {}
-    return {key: one for key, one in port_addresses(spec, is_ingress=False).items() if one}
+    return {
+        key: addresses
+        for key, addresses in port_addresses(spec, is_ingress=False).items()
+        if addresses
+    }
 
 
 def check_addresses(spec: "ServiceSpec", stored: "ServiceSpec | None") -> None:
@@ -256,7 +266,9 @@ def opened(old: "ServiceSpec", new: "ServiceSpec") -> list[str]:
     before, after = _by_target(old), _by_target(new)
     for (protocol, target), ports in before.items():
         limited = [key for key, addresses in ports.items() if addresses]
-        now_open = [key for key, one in after.get((protocol, target), {}).items() if not one]
+        now_open = [
+            key for key, addresses in after.get((protocol, target), {}).items() if not addresses
+        ]
         if len(limited) == len(ports) and now_open:
             key, what = limited[0], f"target port {target}/{protocol}"
         elif same := set(limited).intersection(now_open):

@@ -107,7 +107,7 @@ def gateways(network: PlaneNetwork, node_id: NodeID) -> list[tuple[str, ...]]:
     if not (own and network.segments):
         return [own] * (len(network.segments) or 1)
     home = segment_index(network.segments, own[0])
-    return [own if i == home else one.gateways for i, one in enumerate(network.segments)]
+    return [own if i == home else segment.gateways for i, segment in enumerate(network.segments)]
 
 
 def by_segment(plane: DataPlane, tasks: Iterable[LocalTask]) -> Iterator[LocalTask]:

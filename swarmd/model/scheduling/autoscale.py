@@ -59,7 +59,14 @@ class Policy(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def unknown_zone(self) -> str:
         """The timetable's time zone if this host lacks it; otherwise empty."""
-        return next((one.zone for one, _ in self.timetable[:1] if not is_known_zone(one.zone)), "")
+        return next(
+            (
+                schedule.zone
+                for schedule, _ in self.timetable[:1]
+                if not is_known_zone(schedule.zone)
+            ),
+            "",
+        )
 
     def limited(self, replicas: int) -> int:
         """The nearest number within the limits."""

@@ -96,7 +96,7 @@ def spread_keys(spec: ServiceSpec) -> list[str]:
     """The labels that the spec's preferences spread over."""
     placement = spec.task_template.placement
     preferences = placement.preferences if placement else ()
-    return [one.spread.spread_descriptor for one in preferences if one.spread]
+    return [preference.spread.spread_descriptor for preference in preferences if preference.spread]
 
 
 def placement_excess(expressions: Sequence[str], spreads: Sequence[str] = ()) -> str:
@@ -152,7 +152,7 @@ def topology_terms(spec: ServiceSpec) -> list[Term]:
     """The spec's topology constraints; none if an older version stored too many to evaluate."""
     if not spec.constraints or placement_excess(spec.constraints):
         return []
-    return [term for one in spec.constraints for term in parse(one).terms if term.is_topology]
+    return [term for text in spec.constraints for term in parse(text).terms if term.is_topology]
 
 
 def parse_preferences(labels: Mapping[str, str]) -> list[tuple[int, str]]:

@@ -203,4 +203,4 @@ def _in_case(text: str, convert: Callable[[str], str]) -> str:
     """Of the same length: `ß` stays as it is."""
     if text.isascii():
         return convert(text)
-    return "".join(other if len(other := convert(one)) == 1 else one for one in text)
+    return "".join(other if len(other := convert(letter)) == 1 else letter for letter in text)

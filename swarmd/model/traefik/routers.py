@@ -131,7 +131,7 @@ def traefik_labels(spec: "ServiceSpec") -> TraefikLabels:
         for name, options in sections["routers"].items()
     ]
     routers += _other_routers(own)
-    if len({target for one in routers for target in one.targets}) > MOST_TARGETS:
+    if len({target for router in routers for target in router.targets}) > MOST_TARGETS:
         many = f"its service has over {MOST_TARGETS} routes: split it"
         routers = [Router(routers[0].name, (Target(problem=many),))]
     # Where labels contradict each other, no middleware is known.
@@ -146,7 +146,7 @@ def _other_routers(labels: Mapping[str, str]) -> Iterator[Router]:
             )
         elif key.endswith("frontend.rule"):
             problem = "its labels are those of Traefik 1: use --route instead"
-            targets = tuple(one._replace(problem=problem) for one in targets_of(rule))
+            targets = tuple(target._replace(problem=problem) for target in targets_of(rule))
             yield Router("frontend", targets, is_secure=True)
 
 
@@ -200,6 +200,8 @@ def leading_routers(spec: "ServiceSpec") -> dict[tuple[str, str], list[Router]]:
     """The routers of each host and path.  The first one leads: that for HTTPS, if there is one."""
     found: dict[tuple[str, str], list[Router]] = {}
     for router in sorted(traefik_labels(spec).routers, key=lambda r: (-r.is_secure, -r.priority)):
-        for address in dict.fromkeys((one.host, one.path) for one in router.targets if one.host):
+        for address in dict.fromkeys(
+            (target.host, target.path) for target in router.targets if target.host
+        ):
             found.setdefault(address, []).append(router)
     return found

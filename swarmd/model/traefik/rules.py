@@ -62,7 +62,9 @@ def _all_of(tokens: deque[str], depth: int) -> list[Target]:
     found = _term(tokens, depth)
     while _skips(tokens, "&&"):
         others = _term(tokens, depth)
-        found = _few([both for one in found for other in others if (both := _both(one, other))])
+        found = _few(
+            [both for target in found for other in others if (both := _both(target, other))]
+        )
     return found
 
 
@@ -72,13 +74,13 @@ def _few(found: list[Target]) -> list[Target]:
     return found
 
 
-def _both(one: Target, other: Target) -> Target | None:
+def _both(first: Target, other: Target) -> Target | None:
     """What both match; None if nothing."""
-    if one.host and other.host and one.host != other.host:
+    if first.host and other.host and first.host != other.host:
         return None
-    for general, special in ((one.path, other.path), (other.path, one.path)):
+    for general, special in ((first.path, other.path), (other.path, first.path)):
         if covers(general, special):
-            return Target(one.host or other.host, special, one.problem or other.problem)
+            return Target(first.host or other.host, special, first.problem or other.problem)
     return None
 
 

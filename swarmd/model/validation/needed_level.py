@@ -50,7 +50,7 @@ def feature_level_needed(spec: ServiceSpec) -> int:
 def has_secret_variables(spec: ServiceSpec) -> bool:
     """Whether the template of a variable calls `secret`."""
     container = spec.task_template.container_spec
-    return container is not None and any(calls("secret", one) for one in container.env)
+    return container is not None and any(calls("secret", text) for text in container.env)
 
 
 def _uses_ordinal(spec: ServiceSpec) -> bool:
@@ -58,10 +58,12 @@ def _uses_ordinal(spec: ServiceSpec) -> bool:
     if container is None:
         return False
     texts = (container.hostname, *container.env, *(mount.source for mount in container.mounts))
-    return any(calls("ordinal", one) for one in texts)
+    return any(calls("ordinal", text) for text in texts)
 
 
 def calls(function: str, text: str) -> bool:
     """Whether a template in the text names the function."""
     actions = _ACTION.findall(text) if function in text else ()
-    return any(re.search(rf"(?<![\w.$]){function}\b", _STRING.sub(" ", one)) for one in actions)
+    return any(
+        re.search(rf"(?<![\w.$]){function}\b", _STRING.sub(" ", action)) for action in actions
+    )

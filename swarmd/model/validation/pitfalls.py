@@ -46,7 +46,7 @@ def _labels(spec: ServiceSpec) -> Iterator[str]:
     # People put them under `labels` in a Compose file.
     misplaced = set(container.labels if container else ()).difference(spec.labels)
     misplaced -= container_settings.SETTINGS.keys()
-    if names := misplaced and ", ".join(one for one in settings.SETTINGS if one in misplaced):
+    if names := misplaced and ", ".join(key for key in settings.SETTINGS if key in misplaced):
         yield f"these labels have no effect on a container: {names}. Use --label or deploy.labels"
     if settings.rebalance_moves(spec.labels) and not spec.mode.replicated:
         yield f"label {settings.REBALANCE} affects only replicated services: remove it"

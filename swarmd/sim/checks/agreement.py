@@ -71,7 +71,7 @@ class Agreement:
     def look(self, replicas: Sequence[tuple[str, Replica]]) -> None:
         """Start watching new replicas, and check the current leaders."""
         for name, replica in replicas:
-            if not any(replica is one for one in self._watched):
+            if not any(replica is other for other in self._watched):
                 self._watched.append(replica)
                 self._remembers(name, replica.store.view())
                 replica.store.watch(partial(self._applied, name, replica.store))
@@ -147,9 +147,9 @@ def _as_read(record: msgspec.Struct) -> msgspec.Struct:
 
 def _written(view: View, touched: Sequence[Touched]) -> Iterator[msgspec.Struct]:
     """The records that a batch wrote, as they are after it."""
-    for one in touched:
-        yield one
-        record = ROW_OF[one.kind].find(view, one.id)
+    for change in touched:
+        yield change
+        record = ROW_OF[change.kind].find(view, change.id)
         if record is not None:
             yield record
 

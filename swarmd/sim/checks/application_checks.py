@@ -108,8 +108,13 @@ class ApplicationChecks:
         """Whether every host has lost power since a database last ran."""
         machines, now = self._world.machines, self._world.loop.now
         boots = [machine.host.clock.boots for machine in machines]
-        containers = (one for machine in machines for one in machine.engine.containers.values())
-        if any(one.name.startswith(f"{DB}.") and one.status == "running" for one in containers):
+        containers = (
+            container for machine in machines for container in machine.engine.containers.values()
+        )
+        if any(
+            container.name.startswith(f"{DB}.") and container.status == "running"
+            for container in containers
+        ):
             self._boots, self._rebooted_at = boots, None
         if not self._boots or any(map(int.__eq__, boots, self._boots)):
             return False
@@ -151,7 +156,7 @@ def _keeps_what_works(before: View, view: View, service: Service) -> Iterator[st
         yield "it was rolled back to a version that has never worked"
     statuses = (old and old.update_status, service.update_status)
     if (
-        not all(one and one.state is UpdateState.PAUSED for one in statuses)
+        not all(status and status.state is UpdateState.PAUSED for status in statuses)
         or statuses[0] != statuses[1]
     ):
         return
@@ -172,7 +177,7 @@ def _starts_first(before: View, view: View, service: Service) -> Iterator[str]:
     if placement and placement.max_replicas:
         return
     for task in view.tasks_of(service.id).values():
-        old, nodes = before.task(task.id), (one.node(task.node_id) for one in (before, view))
+        old, nodes = before.task(task.id), (state.node(task.node_id) for state in (before, view))
         is_stopped = old and old.is_wanted and task.desired_state is TaskState.SHUTDOWN
         is_moved = any(
             t.is_wanted and t.is_running and t.slot == task.slot
@@ -204,7 +209,7 @@ def _lets_work_end(before: View, view: View, service: Service) -> Iterator[str]:
                 for t in before.tasks_of(service.id).values()
                 if t.job_iteration == task.job_iteration
             ]
-            if run and not any(one.is_wanted for one in run):
+            if run and not any(member.is_wanted for member in run):
                 yield f"task {task.id} joins a run that is over"
 
 
@@ -213,9 +218,9 @@ def _ends(view: View, now: int) -> Iterator[str]:
     services = view.services_in(STACK)
     if watched := open_deployment(view, STACK):
         yield f"the atomic deployment of revision {watched.number} has not ended"
-    for one in judged(view, services, now):
-        if one.state in (State.WORKING, State.RECOVERING):
-            yield f"{one.name}: its deployment has not ended: {one.text}"
+    for progress in judged(view, services, now):
+        if progress.state in (State.WORKING, State.RECOVERING):
+            yield f"{progress.name}: its deployment has not ended: {progress.text}"
     newest = revisions(view, STACK)[-1]
     if newest.atomic and newest.atomic.state is AtomicState.STUCK:
         yield f"revision {newest.number} was not taken back: {newest.outcome}"
@@ -276,9 +281,11 @@ def _placed(before: View, view: View, service: Service) -> list[Task]:
 def _predecessor(view: View, task: Task) -> Task | None:
     """The last earlier task of the same slot and version."""
     earlier = (
-        one
-        for one in view.tasks_of(task.service_id).values()
-        if (one.slot_key, one.spec_version) == (task.slot_key, task.spec_version)
-        and one.created_at < task.created_at
+        other
+        for other in view.tasks_of(task.service_id).values()
+        if (other.slot_key, other.spec_version) == (task.slot_key, task.spec_version)
+        and other.created_at < task.created_at
     )
-    return max(earlier, key=lambda one: one.created_at, default=None) if task.is_wanted else None
+    return (
+        max(earlier, key=lambda other: other.created_at, default=None) if task.is_wanted else None
+    )

@@ -49,7 +49,9 @@ class Checkers:
             before, self.newest = self.newest, view
             self._newer(before, view, touched)
         # A new manager replays old entries, in which a node may have been down with good cause.
-        if view.index == self.newest.index and any(one.kind is Kind.NODE for one in touched or ()):
+        if view.index == self.newest.index and any(
+            change.kind is Kind.NODE for change in touched or ()
+        ):
             for node in _reach(view, touched)[1].values():
                 self._down(node)
 
@@ -64,7 +66,7 @@ class Checkers:
             self._fits(view, node)
         if before is not None:
             self._same_images(before, view, touched)
-        if any(not one.is_status for one in touched or ()):
+        if any(not change.is_status for change in touched or ()):
             self._addresses(view)
         if problem := self._world.servers.wrong(view, touched):
             self._world.violate(problem)
@@ -73,11 +75,11 @@ class Checkers:
 
     def _same_images(self, before: View, view: View, touched: Sequence[Touched] | None) -> None:
         """What a version of a spec runs is decided once."""
-        for one in touched or ():
-            if one.kind is Kind.SPEC and not one.is_deleted:
-                old, new = (ROW_OF[one.kind].find(state, one.id) for state in (before, view))
+        for change in touched or ():
+            if change.kind is Kind.SPEC and not change.is_deleted:
+                old, new = (ROW_OF[change.kind].find(state, change.id) for state in (before, view))
                 if old and new and old.digest not in ("", new.digest):
-                    self._world.violate(f"spec {one.id} got another image")
+                    self._world.violate(f"spec {change.id} got another image")
 
     def _moved(self, task: Task) -> None:
         """A task's state never goes back, and its node never changes."""
@@ -94,7 +96,7 @@ class Checkers:
         assigned = TaskState.ASSIGNED.rank
         if task.state is not TaskState.ASSIGNED or (was is not None and was.state.rank >= assigned):
             return
-        known = [one.node(task.node_id) for one in (before, view) if one is not None]
+        known = [state.node(task.node_id) for state in (before, view) if state is not None]
         spec = view.spec_of(task)
         if not any(node and node.is_ready and may_be_on(spec, node) for node in known):
             where = (
@@ -158,9 +160,11 @@ def _reach(view: View, touched: Sequence[Touched] | None) -> tuple[list[Task], d
     """The tasks that a batch wrote and the nodes that it concerns; None = all of them."""
     if touched is None:
         return list(view.tasks()), {node.id: node for node in view.nodes().values()}
-    tasks = [task for one in touched if (task := view.task(one.id)) is not None]
-    ids = [one.id for one in touched if one.kind is Kind.NODE] + [task.node_id for task in tasks]
-    return tasks, {node.id: node for one in ids if (node := view.node(one)) is not None}
+    tasks = [task for change in touched if (task := view.task(change.id)) is not None]
+    ids = [change.id for change in touched if change.kind is Kind.NODE] + [
+        task.node_id for task in tasks
+    ]
+    return tasks, {node.id: node for node_id in ids if (node := view.node(node_id)) is not None}
 
 
 def _owners(view: View) -> Iterator[tuple[str, str, str]]:

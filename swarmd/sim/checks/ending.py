@@ -46,7 +46,7 @@ def unwell(view: View, wishes: Wishes, machines: Sequence[Machine]) -> str:
 
 def _unkept(view: View, machines: Sequence[Machine]) -> str:
     """Each built image that a spec names is on three nodes."""
-    for image in sorted({one.spec.image for one in view.all_specs()}):
+    for image in sorted({stored.spec.image for stored in view.all_specs()}):
         copies = sum(image in machine.engine.images for machine in machines)
         if image.startswith(BUILT) and copies < min(3, len(machines)):
             return f"only {copies} nodes have {image}"
@@ -117,7 +117,7 @@ def _differs(view: View, service: Service, wish: ServiceWish) -> str:
         "environment": template.container_spec.env if template.container_spec else (),
         "constraints": template.placement.constraints if template.placement else (),
         "reservations": (reserved(spec).memory_bytes, reserved(spec).nano_cpus),
-        "networks": tuple(one.target for one in template.networks),
+        "networks": tuple(network.target for network in template.networks),
         "host ports": tuple(host_ports(spec)),
         "published ports": tuple(port.published_port for port in service.ports if port.is_ingress),
         "addresses of ports": spec.labels.get(PUBLISH_ON, ""),

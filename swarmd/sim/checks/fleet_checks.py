@@ -97,8 +97,9 @@ class FleetChecks:
         for slot, node_id in list(self._volumes.items()):
             node = view.node(node_id)
             is_overdue = patience is not None and any(
-                one.status.state is NodeState.DOWN and one.status.since + patience <= view.time
-                for one in filter(None, (node, before.node(node_id)))
+                record.status.state is NodeState.DOWN
+                and record.status.since + patience <= view.time
+                for record in filter(None, (node, before.node(node_id)))
             )
             label = settings.home_label(DATABASE, slot)
             is_released = is_overdue or (patience is None and label in view.losses())
@@ -122,8 +123,12 @@ class FleetChecks:
         if what != "start":
             return
         engine, volume = machine.engine, f"{VOLUME}-{container.name.split('.')[1]}"
-        running = (one.id for one in engine.containers.values() if one.status == "running")
-        users = [one for one in running if volume in engine.sources[one]]
+        running = (
+            container.id
+            for container in engine.containers.values()
+            if container.status == "running"
+        )
+        users = [container_id for container_id in running if volume in engine.sources[container_id]]
         if users != [container.id]:
             task_id = container.labels[TASK_ID_LABEL]
             self._world.violate(f"{len(users)} containers use {volume} as task {task_id} starts")
@@ -206,7 +211,9 @@ def _limits(before: View, view: View, service: Service) -> Iterator[str]:
         yield f"the target {target} is outside {low} to {high}"
     old = before.service(service.id)
     if old and _range(before, old) == (low, high):
-        had, has = (len({task.slot for task in _wanted(one, service)}) for one in (before, view))
+        had, has = (
+            len({task.slot for task in _wanted(state, service)}) for state in (before, view)
+        )
         if not min(had, low) <= has <= max(had, high):
             yield f"went from {had} to {has} slots, outside {low} to {high}"
 
@@ -224,8 +231,8 @@ def _moves(before: View, view: View, service: Service) -> Iterator[str]:
             yield f"the old task stopped before task {new.id} ran"
             continue
         gain = _gain(list(slots.values()), old, new) or max(
-            _gain([t for t in one.tasks() if t.is_wanted and t.id != new.id], old, new)
-            for one in (before, view)
+            _gain([t for t in state.tasks() if t.is_wanted and t.id != new.id], old, new)
+            for state in (before, view)
         )
         if gain <= 0:
             yield f"task {new.id} moves without a gain"
@@ -256,8 +263,8 @@ def _topology(before: View, view: View, service: Service) -> Iterator[str]:
     for task in _placed(before, view, service):
         node, spec = view.nodes()[task.node_id], view.spec_of(task)
         is_unchanged = all(
-            (old := before.node(one.id)) and (old.spec, old.status) == (one.spec, one.status)
-            for one in view.nodes().values()
+            (old := before.node(other.id)) and (old.spec, old.status) == (other.spec, other.status)
+            for other in view.nodes().values()
         )
         # The state before the batch would excuse tasks that were placed together.
         states = [view] if is_unchanged and DATABASE not in spec.constraints[0] else [view, before]
@@ -284,8 +291,12 @@ def _allows(view: View, spec: ServiceSpec, task: Task, node: Node) -> bool:
         case "MAX_PER":
             return count < int(rest[0])
         case "GROUP_BY":
-            ready = (one for one in view.nodes().values() if one.is_ready and may_be_on(spec, one))
-            return all(count <= counts[value_on(key, one)] for one in ready)
+            ready = (
+                other
+                for other in view.nodes().values()
+                if other.is_ready and may_be_on(spec, other)
+            )
+            return all(count <= counts[value_on(key, other)] for other in ready)
         case "CLUSTER":
             return bool(count) or not counts
         case _:

@@ -112,8 +112,8 @@ class Histories:
 
 def unexplained(history: Sequence[Asked]) -> str:
     """Empty if the history is linearizable; else the requests at which the longest order stops."""
-    asked = sorted(history, key=lambda one: (one.called, one.answered))
-    owed = sum(1 << at for at, one in enumerate(asked) if one.answered != NEVER)
+    asked = sorted(history, key=lambda operation: (operation.called, operation.answered))
+    owed = sum(1 << at for at, operation in enumerate(asked) if operation.answered != NEVER)
     start = (0, ABSENT)
     tried, open_ends, furthest = {start}, [start], start
     while open_ends:

@@ -71,7 +71,7 @@ def _ports(view: View, machine: Machine, wire: Wire) -> str:
     }
     if rules != owed:
         return f"published ports lead to {rules}, not {owed}"
-    served = (one for one in view.services().values() if _backends(view, one, ingress))
+    served = (service for service in view.services().values() if _backends(view, service, ingress))
     limited = {view.spec(service).labels.get(PUBLISH_ON, "") for service in served} - {""}
     if limits(machine.host.kernel) != limited:
         return f"ports are limited to {sorted(limits(machine.host.kernel))}, not {sorted(limited)}"
@@ -91,7 +91,9 @@ def _routes(view: View, machine: Machine, wire: Wire) -> str:
         if spec.reads_traefik and not reads_traefik(view.cluster):
             return f"{spec.name} has routes from Traefik's labels, which the swarm does not read"
     has = {route.key for route in proxy.table.routes if not route.is_closed}
-    owed = {(one.id, route.address) for one in routed for route in routes_of(view.spec(one))}
+    owed = {
+        (service.id, route.address) for service in routed for route in routes_of(view.spec(service))
+    }
     if has != owed:
         return f"the proxy has the routes {sorted(has)}, not {sorted(owed)}"
     guarded = {
@@ -128,11 +130,15 @@ def _routes(view: View, machine: Machine, wire: Wire) -> str:
 def uncertified(view: View, world: World) -> str:
     """Each proxy shows the one certificate that the CA has issued for a host, unless it has refused."""
     issued = dict(world.acme.issued.values())
-    refused = {one.host for one in view.certificates().values() if one.failures}
+    refused = {
+        certificate.host for certificate in view.certificates().values() if certificate.failures
+    }
     for machine in world.machines:
-        for one in machine.host.proxy.table.certificates:
-            if one.host not in refused and not one.pem.startswith(issued.get(one.host, "none")):
-                return f"{machine.name} does not show the CA's certificate for {one.host}"
+        for certificate in machine.host.proxy.table.certificates:
+            if certificate.host not in refused and not certificate.pem.startswith(
+                issued.get(certificate.host, "none")
+            ):
+                return f"{machine.name} does not show the CA's certificate for {certificate.host}"
     return next((f"the TXT record {txt.name} is left" for txt in world.acme.dns.records), "")
 
 
@@ -227,7 +233,7 @@ def _way(view: View, service: Service, asker: Asker, wire: Wire) -> str:
 
 
 def _is_in(view: View, service: Service, network: Network) -> bool:
-    targets = [one.target for one in view.spec(service).task_template.networks]
+    targets = [network.target for network in view.spec(service).task_template.networks]
     return network.id in targets
 
 

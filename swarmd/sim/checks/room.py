@@ -75,8 +75,8 @@ def room(view: View, node: Node) -> Room:
         reserved(view.spec_of(task)) for task in view.tasks_on(node.id).values() if _is_in(task)
     ]
     return Room(
-        (has.memory_bytes if has else 0) - sum(one.memory_bytes for one in needs),
-        (has.nano_cpus if has else 0) - sum(one.nano_cpus for one in needs),
+        (has.memory_bytes if has else 0) - sum(need.memory_bytes for need in needs),
+        (has.nano_cpus if has else 0) - sum(need.nano_cpus for need in needs),
     )
 
 

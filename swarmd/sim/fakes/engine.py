@@ -123,7 +123,10 @@ class SimEngine:
             labels=parsed.labels,
             status="created",
             image=parsed.image,
-            addresses={name: one.ipam.ipv4 if one.ipam else "" for name, one in networks.items()},
+            addresses={
+                name: endpoint.ipam.ipv4 if endpoint.ipam else ""
+                for name, endpoint in networks.items()
+            },
             ports=tuple(
                 (protocol, int(target), int(binding.host_port))
                 for port, bindings in (parsed.host_config.port_bindings or {}).items()
@@ -286,7 +289,7 @@ class SimEngine:
     async def save_image(self, image_id: str) -> AsyncGenerator[bytes, None]:
         """As `Engine.save_image`."""
         built = (await self._call()).built.values()
-        blobs = next((one for one in built if digest_of(one[0]) == image_id), None)
+        blobs = next((image for image in built if digest_of(image[0]) == image_id), None)
         yield archive_of(*blobs) if blobs else image_id.encode()
 
     async def image_manifests(self, digest: str) -> Sequence[bytes]:
@@ -308,7 +311,7 @@ class SimEngine:
 
     async def list_volumes(self) -> Sequence[Volume]:
         """As `Engine.list_volumes`."""
-        return [self._with_users(one) for one in (await self._call()).volumes.values()]
+        return [self._with_users(volume) for volume in (await self._call()).volumes.values()]
 
     async def list_writers(
         self, cluster_id: str, *, with_stopped: bool = False
@@ -467,13 +470,19 @@ def _load_built(state: EngineState, data: bytes) -> str:
     """As the classic image store, which opens only the layers that it lacks.  Returns the tag."""
     try:
         with tarfile.open(fileobj=io.BytesIO(data)) as archive:
-            files = {one.name: file.read() for one in archive if (file := archive.extractfile(one))}
+            files = {
+                member.name: file.read()
+                for member in archive
+                if (file := archive.extractfile(member))
+            }
         [image] = msgspec.json.decode(files["manifest.json"])
         config, layers = files[image["Config"]], list[bytes]()
         present = [blobs[1:] for name, blobs in state.built.items() if name in state.images]
         for number, digest in enumerate(layers_of(config)):
-            below = (one[number] for one in present if one[number:] and [*one[:number]] == layers)
-            layer = next((one for one in below if digest_of(one) == digest), None)
+            below = (
+                chain[number] for chain in present if chain[number:] and [*chain[:number]] == layers
+            )
+            layer = next((layer for layer in below if digest_of(layer) == digest), None)
             layers.append(layer or files[image["Layers"][number]])
     except (tarfile.TarError, KeyError) as error:
         raise EngineError(500, f"the archive is incomplete: {error}") from error

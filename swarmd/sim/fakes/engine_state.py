@@ -269,7 +269,9 @@ class EngineState:
 
     def volumes_of(self, container_id: str) -> list[str]:
         """The named volumes that a container mounts."""
-        return [one for one in self.sources[container_id] if one and not one.startswith("/")]
+        return [
+            source for source in self.sources[container_id] if source and not source.startswith("/")
+        ]
 
     def add_foreign(self, name: str, volume: str, labels: Mapping[str, str]) -> str:
         """Run a container that is no task, with a volume.  Returns its id."""
@@ -316,7 +318,7 @@ class EngineState:
 
     def hook_started(self, container: Container, request: bytes) -> None:
         """No container may run the same command twice."""
-        earlier = (one for one in self.execs.values() if one[:2] == (container.id, request))
+        earlier = (entry for entry in self.execs.values() if entry[:2] == (container.id, request))
         if any(found != Exec() for _, _, found in earlier):
             self.on_act("hook twice", container)
 

@@ -231,8 +231,8 @@ class SimProxy:
         state = self._state
         split = {route.service_id for route in state.table.routes if route.canary_room}
         return [
-            one
-            for (service_id, address), one in state.samples.items()
+            sample
+            for (service_id, address), sample in state.samples.items()
             if service_id in services and service_id in split
             if address in state.servers.get(service_id, ())
         ]

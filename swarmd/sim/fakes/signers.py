@@ -111,9 +111,15 @@ class SimAcme:
     async def check(self, host: str, thumbprint: str, address: str = "") -> str:
         """As `Acme.check`."""
         await asyncio.sleep(0.01)
-        asked = [one for one in self._hosts() if one.proxy.serving and address in ("", one.address)]
-        tables = [one.proxy.table for one in asked if address or host not in self.elsewhere]
-        is_ours = any(host in one.challenged and one.thumbprint == thumbprint for one in tables)
+        asked = [
+            machine
+            for machine in self._hosts()
+            if machine.proxy.serving and address in ("", machine.address)
+        ]
+        tables = [machine.proxy.table for machine in asked if address or host not in self.elsewhere]
+        is_ours = any(
+            host in table.challenged and table.thumbprint == thumbprint for table in tables
+        )
         return "" if is_ours else "another server answers at an address of its name"
 
     async def find_silent_addresses(self, host: str) -> list[str]:

@@ -44,7 +44,7 @@ class Servers:
 
     def wrong(self, view: View, touched: Sequence[Touched] | None) -> str:
         """The first status that no probe bears out; empty if there is none."""
-        tasks = view.tasks() if touched is None else (view.task(one.id) for one in touched)
+        tasks = view.tasks() if touched is None else (view.task(change.id) for change in touched)
         return next(filter(None, (self._wrong(view, task) for task in tasks if task)), "")
 
     def _wrong(self, view: View, task: Task) -> str:

@@ -55,7 +55,7 @@ class Members:
         """The leader with the highest term, if there is one."""
         led = [(r.raft.leading_term(), r) for r in self._council.replicas.values()]
         return max(
-            ((t, r) for t, r in led if t is not None), key=lambda one: one[0], default=(0, None)
+            ((t, r) for t, r in led if t is not None), key=lambda pair: pair[0], default=(0, None)
         )[1]
 
     def is_whole(self) -> bool:
@@ -69,7 +69,9 @@ class Members:
             return False
         status = leader.raft.status()
         roles = {member.id: member.is_voter for member in status.members}
-        return not status.is_changing and roles == {one.raft_id: True for one in replicas.values()}
+        return not status.is_changing and roles == {
+            replica.raft_id: True for replica in replicas.values()
+        }
 
     # ---- changes
 

@@ -119,9 +119,9 @@ class DataClient:
         """Raises SwarmError or UnansweredError."""
         world, chance = self._world, self._chance
         managers = [
-            one
-            for one in world.live()
-            if one.manager and one.daemon and one.daemon.standing().is_manager
+            machine
+            for machine in world.live()
+            if machine.manager and machine.daemon and machine.daemon.standing().is_manager
         ]
         if not managers:
             raise UnansweredError("no manager")
@@ -141,7 +141,9 @@ class DataClient:
         elif roll < 0.1:
             world.storage.is_reachable = False
             world.loop.call_later(4.0, setattr, world.storage, "is_reachable", True)
-        elif roll < 0.15 and (found := sorted(one.run for one in view.open_operations().values())):
+        elif roll < 0.15 and (
+            found := sorted(operation.run for operation in view.open_operations().values())
+        ):
             await self._client.write("operation_cancel", "DELETE", chance.choice(found))
         elif roll > 0.9:
             self._start_foreign_writer()
@@ -262,35 +264,39 @@ class DataChecks:
         self._view, ended = view, []
         self._follow_homes(before, view)
         self._follow_mirrors(before, view)
-        for one in view.operations().values():
-            old = before.operations().get(one.id)
-            is_new = old is None or (old.run, old.phase) != (one.run, one.phase)
-            if is_new and one.has_ended:
-                self._world.trace("operation", one.title, one.phase, one.problem)
-            if is_new and one.phase is Phase.DONE and one.action is Action.BACKUP:
-                self._check_backup(before, one)
-            if is_new and one.phase is Phase.DONE and one.action in (Action.MOVE, Action.RESTORE):
-                ended.append(one)
-                self._check_lease(one)
-                if one.reads_mirror:
-                    self._given_up.add((one.slot, one.source))
-                    self._lost.pop(one.slot, None)
-                    self._mirrored[one.slot] = self._copied[one.slot][0]
-                    self._newest[one.slot] = self._copied[one.slot][-1], ""
-                elif one.backup:
-                    self._mirrored.pop(one.slot, None)
-                    self._given_up.add((one.slot, one.source))
-                    self._lost.pop(one.slot, None)
-                    (saved,) = self._world.storage.contents[one.backup.id].values()
+        for operation in view.operations().values():
+            old = before.operations().get(operation.id)
+            is_new = old is None or (old.run, old.phase) != (operation.run, operation.phase)
+            if is_new and operation.has_ended:
+                self._world.trace("operation", operation.title, operation.phase, operation.problem)
+            if is_new and operation.phase is Phase.DONE and operation.action is Action.BACKUP:
+                self._check_backup(before, operation)
+            if (
+                is_new
+                and operation.phase is Phase.DONE
+                and operation.action in (Action.MOVE, Action.RESTORE)
+            ):
+                ended.append(operation)
+                self._check_lease(operation)
+                if operation.reads_mirror:
+                    self._given_up.add((operation.slot, operation.source))
+                    self._lost.pop(operation.slot, None)
+                    self._mirrored[operation.slot] = self._copied[operation.slot][0]
+                    self._newest[operation.slot] = self._copied[operation.slot][-1], ""
+                elif operation.backup:
+                    self._mirrored.pop(operation.slot, None)
+                    self._given_up.add((operation.slot, operation.source))
+                    self._lost.pop(operation.slot, None)
+                    (saved,) = self._world.storage.contents[operation.backup.id].values()
                     assert isinstance(saved, tuple)
-                    self._newest[one.slot] = self._own(saved), ""
-                    self._restored[one.slot] = one.backup.id
-                self._given_up.discard((one.slot, one.node_id))
-            if is_new and one.phase is Phase.DONE and one.action is Action.IMPORT:
-                ended.append(one)
-                self.forget(one.slot)
-                self._lost.pop(one.slot, None)
-                self._newest[one.slot] = list_imported_writes(one.run), ""
+                    self._newest[operation.slot] = self._own(saved), ""
+                    self._restored[operation.slot] = operation.backup.id
+                self._given_up.discard((operation.slot, operation.node_id))
+            if is_new and operation.phase is Phase.DONE and operation.action is Action.IMPORT:
+                ended.append(operation)
+                self.forget(operation.slot)
+                self._lost.pop(operation.slot, None)
+                self._newest[operation.slot] = list_imported_writes(operation.run), ""
         return ended
 
     def _follow_homes(self, before: View, view: View) -> None:
@@ -397,9 +403,17 @@ class DataChecks:
         troubled_at = max(machine.started_at, machine.engine.failed_at)
         if machine.daemon is None or self._world.loop.now - troubled_at < _RECENT_S:
             return False
-        running = (one for one in machine.engine.containers.values() if one.status == "running")
-        own = (one for one in running if one.name.startswith(f"{self._service}.{slot}."))
-        return any(not self._is_given_up(one, slot) for one in own)
+        running = (
+            container
+            for container in machine.engine.containers.values()
+            if container.status == "running"
+        )
+        own = (
+            container
+            for container in running
+            if container.name.startswith(f"{self._service}.{slot}.")
+        )
+        return any(not self._is_given_up(item, slot) for item in own)
 
     def _is_given_up(self, container: Container, slot: int) -> bool:
         """Whether an operator has decided to go on without the container's node."""
@@ -409,9 +423,9 @@ class DataChecks:
 
     def unsettled(self, view: View) -> str:
         """An operation that has not ended, or a volume that one has left; empty if there is none."""
-        for one in view.open_operations().values():
-            if one.is_under_way:
-                return f"the {one.title} is {one.phase}: {one.problem}"
+        for operation in view.open_operations().values():
+            if operation.is_under_way:
+                return f"the {operation.title} is {operation.phase}: {operation.problem}"
         for machine in self._world.machines:
             for volume in machine.engine.volumes.values():
                 if OPERATION_LABEL in volume.labels:

@@ -170,9 +170,9 @@ class JobChecks:
         running = [
             task.id
             for other in self._world.machines
-            for one in other.engine.containers.values()
-            if one.status == "running"
-            and (task := view.task(one.labels.get(TASK_ID_LABEL, ""))) is not None
+            for container in other.engine.containers.values()
+            if container.status == "running"
+            and (task := view.task(container.labels.get(TASK_ID_LABEL, ""))) is not None
             and task.service_id == own.service_id
             and task.id not in self._lost
         ]

@@ -96,7 +96,9 @@ class Operator:
         if any(machine.is_leaving for machine in self._world.machines):
             return False
         managers = self._managers()
-        return len(managers) - 1 in MANAGERS and all(_is_voter(one) for one in (*managers, node))
+        return len(managers) - 1 in MANAGERS and all(
+            _is_voter(member) for member in (*managers, node)
+        )
 
     async def _change(self, node: Node, **parts: object) -> None:
         before = self._wishes.nodes.get(node.id)

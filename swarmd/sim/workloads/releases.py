@@ -174,7 +174,9 @@ class ReleaseChecks:
             and old.update_status.state is UpdateState.ROLLBACK_STARTED
         ):
             self._world.violate(f"the rollback of {RELEASED} became an update")
-        worked = (_mark(one.spec) for one in view.specs_of(service.id).values() if one.proven_at)
+        worked = (
+            _mark(stored.spec) for stored in view.specs_of(service.id).values() if stored.proven_at
+        )
         if state.is_rollback and max(worked, default=0) > _mark(view.spec(service)):
             self._world.violate(f"the rollback of {RELEASED} passed over a version that worked")
         if _image(view.spec(service)) != BROKEN:
@@ -238,7 +240,7 @@ class Canaries:
                 if service_id != view.id_by_name("service", _TRIED):
                     continue
                 for task in view.tasks_of(ServiceID(service_id)).values():
-                    held = (one for part in task.attachments for one in part.addresses)
+                    held = (address for part in task.attachments for address in part.addresses)
                     errors = _REQUESTS * _is_bad(view.spec_of(task))
                     if task.is_wanted:
                         for address in filter(addresses.__contains__, held):
@@ -344,12 +346,14 @@ class CanaryChecks:
         versions = view.specs_of(service.id)
         releases = {
             number: container.args
-            for number, one in versions.items()
-            if (container := one.spec.task_template.container_spec)
+            for number, stored in versions.items()
+            if (container := stored.spec.task_template.container_spec)
         }
-        has_good = any(one.proven_at for one in versions.values())
+        has_good = any(stored.proven_at for stored in versions.values())
         self._admitted |= {
-            releases[number] for number, one in versions.items() if one.is_promoted or not has_good
+            releases[number]
+            for number, stored in versions.items()
+            if stored.is_promoted or not has_good
         }
         slots = defaultdict(set)
         for task in view.tasks_of(service.id).values():

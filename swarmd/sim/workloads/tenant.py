@@ -197,8 +197,8 @@ class TenantChecks:
             if not _memory(view.spec_of(task)):
                 self._world.violate(f"task {task.id} was placed without a memory limit")
         # A node that returns may still run tasks which have been replaced meanwhile.
-        nodes = {i for one in (before, view) for i in _down(one)}
-        had, has = (_taken(one, nodes) for one in (before, view))
+        nodes = {i for state in (before, view) for i in _down(state)}
+        had, has = (_taken(state, nodes) for state in (before, view))
         for was, is_, most in zip(had, has, (_MEMORY, _TASKS), strict=True):
             if placed and is_ > max(was, most):
                 self._world.violate(f"task {placed[0].id} takes its stack to {is_}, over {most}")

@@ -181,9 +181,9 @@ def _checked(
 
 def _manager_addresses(nodes: Sequence[Json]) -> list[str]:
     return [
-        one["ManagerStatus"]["Addr"]
-        for one in nodes
-        if one.get("ManagerStatus") and turns.is_well(one)
+        node["ManagerStatus"]["Addr"]
+        for node in nodes
+        if node.get("ManagerStatus") and turns.is_well(node)
     ]
 
 
@@ -193,13 +193,13 @@ def _addresses(
     nodes: Sequence[Json],
     subnet: IPv4Network | IPv6Network | None,
 ) -> dict[str, str]:
-    known = [one.rpartition(":")[0].strip("[]") for one in _manager_addresses(nodes)]
+    known = [address.rpartition(":")[0].strip("[]") for address in _manager_addresses(nodes)]
     located = [replace(host, ssh_address=ssh.find_address(remote.url(host.name))) for host in hosts]
     ranked = joining.candidates(located, known, subnet)
     offered = {host.name: ranked[host.name] for host in new}
     reached = {}
     for host in hosts:
-        asked = [one for name, own in offered.items() if name != host.name for one in own]
+        asked = [address for name, own in offered.items() if name != host.name for address in own]
         reached[host.name] = remote.reached(host.name, asked + (known if host in new else []))
     return joining.addresses(offered, reached, known)
 

@@ -26,9 +26,11 @@ def packages() -> list[str]:
     """The files of the version that `make package` built last there, one for each architecture."""
     checkout = folder()
     found = checkout.glob("dist/swarmd_*_*.deb") if checkout else ()
-    own = [one for one in found if one.lstat().st_uid in (0, os.getuid()) and one.is_file()]
-    versions = [one.name.split("_")[1] for one in sorted(own, key=lambda one: one.stat().st_mtime)]
-    return sorted(str(one) for one in own if one.name.split("_")[1] == versions[-1])
+    own = [file for file in found if file.lstat().st_uid in (0, os.getuid()) and file.is_file()]
+    versions = [
+        file.name.split("_")[1] for file in sorted(own, key=lambda file: file.stat().st_mtime)
+    ]
+    return sorted(str(file) for file in own if file.name.split("_")[1] == versions[-1])
 
 
 def remedy(architecture: str) -> str:

@@ -59,7 +59,7 @@ def _describe(tree: Path) -> None:
     for name in {*_query("--control-list").split()} - {"md5sums", "conffiles"}:
         (folder / name).write_text(_query("--control-show", name), encoding="utf-8")
         (folder / name).chmod(0o755)
-    settings = (f"/{one.relative_to(tree)}\n" for one in tree.glob("etc/**/*") if one.is_file())
+    settings = (f"/{file.relative_to(tree)}\n" for file in tree.glob("etc/**/*") if file.is_file())
     (folder / "conffiles").write_text("".join(settings), encoding="utf-8")
 
 

@@ -88,21 +88,32 @@ def candidates(
     """
     found = {}
     for host in hosts:
-        others = [ip_interface(one).ip for peer in hosts if peer != host for one in peer.addresses]
-        own = [one for one in map(ip_interface, host.addresses) if one.ip not in others]
+        others = [
+            ip_interface(interface).ip
+            for peer in hosts
+            if peer != host
+            for interface in peer.addresses
+        ]
+        own = [
+            interface
+            for interface in map(ip_interface, host.addresses)
+            if interface.ip not in others
+        ]
         own.sort(
-            key=lambda one: (
-                not any(ip_address(address) in one.network for address in known),
-                one.version,
-                not one.ip.is_private,
-                -sum(address in one.network for address in others),
+            key=lambda interface: (
+                not any(ip_address(address) in interface.network for address in known),
+                interface.version,
+                not interface.ip.is_private,
+                -sum(address in interface.network for address in others),
             )
         )
         taken = {*map(str, others), *known, *(str(interface.ip) for interface in own)}
         taken |= {peer.ssh_address for peer in hosts if peer != host}
         if host.ssh_address and host.ssh_address not in taken:
             own.append(ip_interface(host.ssh_address))
-        found[host.name] = [str(one.ip) for one in own if subnet is None or one.ip in subnet]
+        found[host.name] = [
+            str(interface.ip) for interface in own if subnet is None or interface.ip in subnet
+        ]
     return found
 
 
@@ -116,7 +127,7 @@ def addresses(
     remedy = "open 2377/tcp, 7946/udp and 4789/udp between the hosts"
     for name, own in offered.items():
         others = [other for other in reached if other != name]
-        good = [one for one in own if all(one in reached[other] for other in others)]
+        good = [address for address in own if all(address in reached[other] for other in others)]
         if missed := sorted(set(known) - set(reached[name])):
             problems.append(
                 f"{name} does not reach the manager at {missed[0]}: {remedy}. If that address is "
@@ -142,7 +153,7 @@ def promoted(nodes: Sequence[Json], named: Sequence[str], wanted: int | None) ->
     is promoted if too few are named.
     """
     managers = {node["ID"] for node in nodes if node["Spec"]["Role"] == "manager"}
-    workers = [one for one in named if one not in managers]
+    workers = [name for name in named if name not in managers]
     missing = max(0, (wanted or 3) - len(managers))
     return workers[:missing] if len(workers) >= missing else []
 

@@ -174,7 +174,7 @@ class _Fleet:
     def hosts(self, begun: Sequence[str] = ()) -> list[tuple[Json, Facts]]:
         """The nodes in order, each with its host.  Raises SwarmError unless ssh leads to all."""
         named = {
-            one["ID"]: one for one in (self._client.get(path("nodes", n)) for n in self._names)
+            node["ID"]: node for node in (self._client.get(path("nodes", n)) for n in self._names)
         }
         remote.refuse([turns.describe_left(n) for n in named.values() if turns.has_left(n)])
         nodes = turns.in_order(list(named.values()) or self._list_members(), begun)
@@ -298,7 +298,7 @@ class _Fleet:
 
         def trouble() -> str:
             tasks = self._client.list("/tasks", filters({"node": [node["ID"]]}))
-            running = (one for one in tasks if one["Status"]["State"] == "running")
-            return held if any(one.get("ServiceID") for one in running) else ""
+            running = (task for task in tasks if task["Status"]["State"] == "running")
+            return held if any(task.get("ServiceID") for task in running) else ""
 
         self.wait(trouble)

@@ -49,12 +49,12 @@ def quorum_trouble(node: Json, nodes: Sequence[Json], *, allows_outage: bool) ->
 
     An outage can be allowed only where no waiting helps: with one or two managers, all of them well.
     """
-    managers = [one for one in nodes if one["Spec"]["Role"] == "manager"]
-    others = [one for one in managers if one["ID"] != node["ID"]]
+    managers = [member for member in nodes if member["Spec"]["Role"] == "manager"]
+    others = [member for member in managers if member["ID"] != node["ID"]]
     if len(others) == len(managers) or 2 * sum(map(is_well, others)) > len(managers):
         return ""
     trouble = f"without {name_of(node)} the managers have no quorum"
-    if ill := [name_of(one) for one in others if not is_well(one)]:
+    if ill := [name_of(member) for member in others if not is_well(member)]:
         return f"{trouble}: first bring back {', '.join(ill)}"
     if allows_outage:
         return ""
@@ -104,10 +104,12 @@ def stranded(node: Json, forecast: Json, homes: Sequence[Json]) -> dict[str, str
     """The services whose tasks would wait for the node, each with the trouble and its remedy."""
     name = name_of(node)
     found = {
-        one["Service"]: f"no other node can take the tasks of {one['Service']} from {name}: see "
+        service[
+            "Service"
+        ]: f"no other node can take the tasks of {service['Service']} from {name}: see "
         f"`swarmd whatif --drain {name}`, or {_ACCEPT}"
-        for one in forecast["Services"] or ()
-        if one["Waiting"]
+        for service in forecast["Services"] or ()
+        if service["Waiting"]
     }
     for home in homes:
         if home["NodeID"] == node["ID"] and home["IsWanted"]:

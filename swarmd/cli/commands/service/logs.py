@@ -126,7 +126,7 @@ def stack_logs(session: Session, args: list[str], **flags: Any) -> None:
     """Fetch the logs of all services in the stack."""
     client, stack, query = session.client, valid_name(args[0]), _query(flags)
     services = client.list("/services", filters({"label": [f"{NAMESPACE_LABEL}={stack}"]}))
-    slots = {one["ID"]: _highest_slot(one) for one in services}
+    slots = {service["ID"]: _highest_slot(service) for service in services}
     count = _search(client, {**query, "stack": stack}, slots, flags, is_past=not services)
     if not (services or count):
         raise PreconditionError(f"nothing found in stack: {stack}{_nor_kept(flags, count)}")
@@ -210,7 +210,10 @@ def _print(
         is_resolving=not flags["no_resolve"],
     )
     names = Names(client, is_resolving=style.is_resolving)
-    width = max((len(f"{names.service(one)}.{slot}") for one, slot in slots.items()), default=0)
+    width = max(
+        (len(f"{names.service(service_id)}.{slot}") for service_id, slot in slots.items()),
+        default=0,
+    )
     origins = _Origins(client, names, style, width)
     #: stream → the origin of the line that it has left without an end
     unfinished: dict[int, bytes] = {}

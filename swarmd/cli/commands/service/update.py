@@ -327,8 +327,8 @@ def _ports(current: Sequence[Json], flags: Flags) -> list[Json]:
     removed = [
         port
         for ports in flags["publish_rm"]
-        for one in ports
-        for port in _match_ports(one, current)
+        for removed in ports
+        for port in _match_ports(removed, current)
     ]
     known = set(map(_port_text, current))
     added = [port for ports in flags["publish_add"] for port in ports]

@@ -60,8 +60,8 @@ def _print_warnings(revisions: Sequence[Json]) -> None:
 
 
 def _row(stack: str, revision: Json, now: float) -> list[str]:
-    changed = sorted(revision["Changed"], key=lambda one: one["Kind"] != "service")
-    names = [FileNames(stack).shorten(one["Name"]) for one in changed]
+    changed = sorted(revision["Changed"], key=lambda difference: difference["Kind"] != "service")
+    names = [FileNames(stack).shorten(difference["Name"]) for difference in changed]
     images = [short_image(image) for image in revision.get("Images", ())]
     cells = (
         str(revision["Number"]),

@@ -91,12 +91,12 @@ def _table(found: Json) -> str:
 
 def _listed(quotas: list[Json]) -> str:
     rows = [["NAME", *(name.upper() for name, _ in _RESOURCES.values())]]
-    for one in quotas:
+    for quota in quotas:
         cells = (
-            f"{text(one['Booked'][field])}/{text(bound) if (bound := one['Quota'][field]) else '-'}"
+            f"{text(quota['Booked'][field])}/{text(bound) if (bound := quota['Quota'][field]) else '-'}"
             for field, (_, text) in _RESOURCES.items()
         )
-        rows.append([one_line(one["Stack"]), *cells])
+        rows.append([one_line(quota["Stack"]), *cells])
     return table(rows).rstrip()
 
 

@@ -115,7 +115,7 @@ class _Wait:
         self._services: list[Json] = []
         changed = sent.revision["Changed"] if sent.revision else ()
         #: ids of the services that get a line: those that changed, or were not done at some time
-        self._shown = {one["ID"] for one in changed}
+        self._shown = {service["ID"] for service in changed}
         self._changed = {item["Name"] for item in changed if item["Kind"] == "service"}
         #: names of the deployment's services that still have surplus containers
         self._stopping: list[str] = []
@@ -211,22 +211,24 @@ class _Wait:
             query["after"] = self._index
         found = self._client.get(path("swarmd", "stacks", self._sent.stack, "progress"), query)
         self._revision, self._index = found["Revision"], str(found.get("Index", ""))
-        by_id = {one["ID"]: one for one in found["Services"]}
+        by_id = {service["ID"]: service for service in found["Services"]}
         self._services = [self._keep_ahead(by_id[i]) for i in self._sent.service_ids if i in by_id]
-        self._shown.update(one["ID"] for one in self._services if one["State"] != "done")
+        self._shown.update(
+            service["ID"] for service in self._services if service["State"] != "done"
+        )
         names = self._changed.union(service["Name"] for service in self._services)
         self._stopping = sorted(names.intersection(found.get("Stopping", ())))
         self._names.update(row["Name"] for row in self._services if row["ID"] in self._shown)
         self._since = str(found.get("Since", ""))
         self._superseded = [name for name in found.get("Superseded", ()) if name in self._names]
         is_frozen = self._atomic_state() in ("undone", "stuck") or self._list_undone()
-        for one in self._services:
-            known = self._failures.get(one["ID"])
-            if one["State"] in _FAILED and not (is_frozen or self._is_overtaken(one)):
-                lines = known[1] if known else _log_end(self._client, one["TaskID"])
-                self._failures[one["ID"]] = (one, lines)
+        for status in self._services:
+            known = self._failures.get(status["ID"])
+            if status["State"] in _FAILED and not (is_frozen or self._is_overtaken(status)):
+                lines = known[1] if known else _log_end(self._client, status["TaskID"])
+                self._failures[status["ID"]] = (status, lines)
             elif self._atomic_state() in ("watched", "succeeded"):
-                self._failures.pop(one["ID"], None)
+                self._failures.pop(status["ID"], None)
 
     def _keep_ahead(self, service: Json) -> Json:
         """A setback is told once, with its cause.  Further attempts leave the line as it is."""
@@ -278,7 +280,7 @@ class _Wait:
             return False  # the leader decides, and keeps the time
         if self._atomic_state() not in ("", "succeeded") or self._superseded or self._is_late():
             return True
-        is_recovering = any(one["State"] == "recovering" for one in self._services)
+        is_recovering = any(service["State"] == "recovering" for service in self._services)
         return not is_recovering if self._failures else self._is_settled()
 
     def _follow_rollback(self) -> None:
@@ -330,19 +332,23 @@ class _Wait:
     def _reword(self, text: str) -> str:
         return self.names.reword(text) if self.names else text
 
-    def _line(self, one: Json) -> str:
-        width = len(self._reword(max((row["Name"] for row in (one, *self._services)), key=len)))
-        failed = f"failed: {one['Cause']}" if one["State"] in _FAILED else ""
-        text = self._reword("; ".join(filter(None, (failed, one["Text"]))))
-        return one_line(f"{self._reword(one['Name']):<{width}}  {text}")
+    def _line(self, service: Json) -> str:
+        width = len(self._reword(max((row["Name"] for row in (service, *self._services)), key=len)))
+        failed = f"failed: {service['Cause']}" if service["State"] in _FAILED else ""
+        text = self._reword("; ".join(filter(None, (failed, service["Text"]))))
+        return one_line(f"{self._reword(service['Name']):<{width}}  {text}")
 
     def _lines(self) -> dict[str, str]:
         """Those for standard output, by service id."""
-        reported = [one for one, _ in self._failures.values() if one["State"] == "failed"]
+        reported = [
+            service for service, _ in self._failures.values() if service["State"] == "failed"
+        ]
         lines = {
-            one["ID"]: self._line(one)
-            for one in self._services
-            if one["ID"] in self._shown and one not in reported and not self._is_overtaken(one)
+            service["ID"]: self._line(service)
+            for service in self._services
+            if service["ID"] in self._shown
+            and service not in reported
+            and not self._is_overtaken(service)
         }
         if self._stopping:
             lines[""] = one_line(
@@ -352,8 +358,8 @@ class _Wait:
 
     def _failure_lines(self) -> list[str]:
         lines = []
-        for one, log in self._failures.values():
-            lines += [self._line(one), *self._label_log(one, log)]
+        for service, log in self._failures.values():
+            lines += [self._line(service), *self._label_log(service, log)]
         return [one_line(line) for line in lines]
 
     def _label_log(self, service: Json, log: Sequence[str]) -> list[str]:
@@ -364,9 +370,11 @@ class _Wait:
         return f"Revision {self._revision['Number']}" if self._revision else "The deployment"
 
     def _success(self) -> str:
-        if waiting := [one["Name"] for one in self._services if one["State"] == "waiting"]:
+        if waiting := [
+            service["Name"] for service in self._services if service["State"] == "waiting"
+        ]:
             return f"{self._title()} waits for your decision on {', '.join(waiting)}."
-        if any(one["State"] == "working" for one in self._services):
+        if any(service["State"] == "working" for service in self._services):
             return (
                 f"{self._title()} has started, and the leader still watches its tasks.  "
                 f"More: swarmd stack ps {self._sent.stack}"
@@ -376,14 +384,16 @@ class _Wait:
         return f"{self._title()} is deployed." if self._sent.revision else "Nothing had to change."
 
     def _summary(self, *sentences: str) -> str:
-        count = sum(one["ID"] not in self._shown for one in self._services)
+        count = sum(service["ID"] not in self._shown for service in self._services)
         unchanged = f"{count} service{'' if count == 1 else 's'} unchanged." if count else ""
         return one_line(self._reword("  ".join(filter(None, (unchanged, *sentences)))))
 
     def _next_command(self) -> str:
-        failed = [one for one, _ in self._failures.values()]
-        suspects = failed or [one for one in self._services if one["State"] != "done"]
-        first = next((one for one in suspects if one["TaskID"]), next(iter(suspects), None))
+        failed = [service for service, _ in self._failures.values()]
+        suspects = failed or [service for service in self._services if service["State"] != "done"]
+        first = next(
+            (service for service in suspects if service["TaskID"]), next(iter(suspects), None)
+        )
         if (
             first is None
             or self._superseded

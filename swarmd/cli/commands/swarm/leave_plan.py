@@ -24,7 +24,9 @@ def plan_leave(client: Client, *, force: bool, is_json: bool) -> int:
         raise PreconditionError("This node is not part of a swarm")
     is_manager = swarm.get("ControlAvailable")
     # A manager that restarted without a majority has no `ControlAvailable` yet.
-    is_listed = any(one["NodeID"] == swarm["NodeID"] for one in swarm.get("RemoteManagers") or [])
+    is_listed = any(
+        manager["NodeID"] == swarm["NodeID"] for manager in swarm.get("RemoteManagers") or []
+    )
     if (is_manager or is_listed or swarm["LocalNodeState"] == "locked") and not force:
         raise PreconditionError(
             "a manager leaves only with --force: add it, or demote the node first"
@@ -46,7 +48,7 @@ def plan_leave(client: Client, *, force: bool, is_json: bool) -> int:
     if not others:
         click.echo("This is the last manager: leaving erases the swarm's state.", err=True)
         return show(_local(client, info["Name"]), is_json=is_json)
-    if 2 * sum(one["Reachability"] == "reachable" for one in others) <= len(others) + 1:
+    if 2 * sum(manager["Reachability"] == "reachable" for manager in others) <= len(others) + 1:
         click.echo("The other managers may lose their quorum: demote this node first.", err=True)
     planning = PlannedClient(client.host)
     planning.post("/swarm/leave", query={"node": swarm["NodeID"]})

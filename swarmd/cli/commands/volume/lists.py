@@ -45,15 +45,15 @@ def ls(
     """List the volumes of all nodes."""
     found = session.client.get("/swarmd/volumes", {} if no_size else {"sizes": "1"})
     volumes = [
-        one
-        for one in found["Volumes"]
-        if (is_all or not one["IsAnonymous"]) and (one["State"] in _LEFT_OVER or not orphans)
+        volume
+        for volume in found["Volumes"]
+        if (is_all or not volume["IsAnonymous"]) and (volume["State"] in _LEFT_OVER or not orphans)
     ]
-    volumes.sort(key=lambda one: (natural_key(one["Name"]), natural_key(one["Hostname"])))
-    _print([_row(one) for one in volumes], _HEADINGS, format_)
+    volumes.sort(key=lambda volume: (natural_key(volume["Name"]), natural_key(volume["Hostname"])))
+    _print([_row(volume) for volume in volumes], _HEADINGS, format_)
     for node in found["Missing"]:
         name = node["Hostname"] or node["NodeID"]
-        if any(one["Hostname"] == name for one in found["Volumes"]):
+        if any(volume["Hostname"] == name for volume in found["Volumes"]):
             name = f"the former {name} ({node['NodeID']})"
         click.echo(one_line(f"The volumes of {name} are not listed: {node['Error']}"), err=True)
 
@@ -67,13 +67,13 @@ def backups(session: Session, args: list[str], *, format_: str) -> None:
     args = [qualify_slot(session, arg) for arg in args]
     rows: list[Row] = [
         {
-            "ID": one["ID"][:8],
-            "Slot": one_line(one["Slot"] or _STATE),
-            "Time": local_time(one["Time"]),
-            "Mode": describe_mode(one),
-            "Size": size_text(one["SizeBytes"]),
+            "ID": backup["ID"][:8],
+            "Slot": one_line(backup["Slot"] or _STATE),
+            "Time": local_time(backup["Time"]),
+            "Mode": describe_mode(backup),
+            "Size": size_text(backup["SizeBytes"]),
         }
-        for one in session.client.list("/swarmd/backups", {"of": "".join(args)})
+        for backup in session.client.list("/swarmd/backups", {"of": "".join(args)})
     ]
     _print(rows, _OF_BACKUPS, format_)
     if not args:
@@ -92,13 +92,13 @@ def ps(session: Session, _args: list[str], *, format_: str) -> None:
     listed = session.client.get(OPERATIONS)
     rows: list[Row] = [
         {
-            "Slot": one_line(one["Slot"] or _STATE),
-            "Action": one["Action"],
-            "Node": one_line(one["Node"]),
-            "Since": age(one["Since"], utc_now()),
-            "Status": one_line(one["Text"]),
+            "Slot": one_line(operation["Slot"] or _STATE),
+            "Action": operation["Action"],
+            "Node": one_line(operation["Node"]),
+            "Since": age(operation["Since"], utc_now()),
+            "Status": one_line(operation["Text"]),
         }
-        for one in listed["Operations"]
+        for operation in listed["Operations"]
     ]
     rows += (
         {

@@ -58,8 +58,10 @@ def backup(session: Session, args: list[str], /, *, allow_empty: bool, **how: bo
     For a schedule, give the service a label such as swarmd.backup=@daily; in a file, under deploy.labels.
     """
     args = [qualify_slot(session, arg) for arg in args]
-    homes = [one["Slot"] for one in session.client.get(OPERATIONS)["Homes"]]
-    slots = (sorted(one for one in homes if one.rpartition(".")[0] == arg) or [arg] for arg in args)
+    homes = [home["Slot"] for home in session.client.get(OPERATIONS)["Homes"]]
+    slots = (
+        sorted(home for home in homes if home.rpartition(".")[0] == arg) or [arg] for arg in args
+    )
     unique = dict.fromkeys(slot for some in slots for slot in some)
     requests = [{"Action": "backup", "Slot": slot, "AllowEmpty": allow_empty} for slot in unique]
     carry_out(session.client, requests, **how)
@@ -96,7 +98,7 @@ def restore(session: Session, args: list[str], /, *, at: str, node: str, **how: 
     backups = client.list("/swarmd/backups", {"of": args[0]})
     if not backups and (hint := explain_shared_home(client, args[0])):
         raise PreconditionError(one_line(hint))
-    if len(slots := sorted({one["Slot"] for one in backups})) > 1:
+    if len(slots := sorted({backup["Slot"] for backup in backups})) > 1:
         raise InvalidArgumentError(f"{args[0]} has backups of {', '.join(slots)}: name one of them")
     request = _restoring(_choose_backup(client, backups, at, args[0]), node)
     carry_out(client, [request | ({"Action": "trial"} if is_trial else {})], **how)
@@ -234,9 +236,9 @@ def cancel(session: Session, args: list[str]) -> None:
     found = [op for op in own if op["Phase"] not in ("done", "failed") or op.get("IsRetried")]
     if not found:
         raise PreconditionError(f"nothing works on the data of {args[0]}: see `swarmd volume ps`")
-    for one in found:
-        session.client.delete(f"{OPERATIONS}/{one['ID']}")
-        click.echo(one_line(f"Cancelled the {one['Title']}."))
+    for item in found:
+        session.client.delete(f"{OPERATIONS}/{item['ID']}")
+        click.echo(one_line(f"Cancelled the {item['Title']}."))
 
 
 def _concerns(operation: Json, reference: str) -> bool:
@@ -261,9 +263,9 @@ def drain(session: Session, args: list[str], *, move_data: bool, dry_run: bool) 
     for warning in client.get("/swarmd/whatif", {"drain": node_id}).get("Warnings") or ():
         click.echo(one_line(f"WARNING: {warning}"), err=True)
     while slots := [
-        one["Slot"]
-        for one in retry(lambda: client.get(OPERATIONS))["Homes"]
-        if one["NodeID"] == node_id
+        home["Slot"]
+        for home in retry(lambda: client.get(OPERATIONS))["Homes"]
+        if home["NodeID"] == node_id
     ]:
         if not move_data:
             waiting = one_line(", ".join(sorted(slots)))
@@ -381,56 +383,66 @@ def _post(client: Client, request: Json, query: dict[str, str]) -> Json:
     return found
 
 
-def _plan_text(one: Json) -> str:
-    where = f"from {one['Source']} to" if one["Source"] not in ("", one["Node"]) else "on"
-    volumes = f" ({', '.join(one['Volumes'])})" if one["Volumes"] else ""
-    if not one["Node"]:
-        return f"The {one['Title']} would be {one['Text']}."
-    task = "stop for a while" if one["StopsTask"] else "keep running"
-    return f"Would run the {one['Title']}{volumes} {where} {one['Node']}. Its task would {task}."
+def _plan_text(operation: Json) -> str:
+    where = (
+        f"from {operation['Source']} to"
+        if operation["Source"] not in ("", operation["Node"])
+        else "on"
+    )
+    volumes = f" ({', '.join(operation['Volumes'])})" if operation["Volumes"] else ""
+    if not operation["Node"]:
+        return f"The {operation['Title']} would be {operation['Text']}."
+    task = "stop for a while" if operation["StopsTask"] else "keep running"
+    return f"Would run the {operation['Title']}{volumes} {where} {operation['Node']}. Its task would {task}."
 
 
 def _follow(client: Client, begun: Sequence[Json]) -> None:
     display = Display(is_quiet=False)
 
     def show(operations: Sequence[Json]) -> None:
-        shown = (one for one in operations if one["Phase"] != "failed")
-        display.show([Line(one_line(one["Title"]), one_line(one["Text"])) for one in shown])
+        shown = (operation for operation in operations if operation["Phase"] != "failed")
+        display.show(
+            [Line(one_line(operation["Title"]), one_line(operation["Text"])) for operation in shown]
+        )
 
     report_outcomes(client, [in_values(operation) for operation in followed(client, begun, show)])
 
 
 def report_outcomes(client: Client, ended: Sequence[Json]) -> None:
     """Wait for the slots that these operations stopped, and print the results.  Raises SeveralError."""
-    problems = [f"the {one['Title']} {one['Text']}" for one in ended if one["Phase"] == "failed"]
-    for one in (one for one in ended if one["Phase"] == "done"):
-        problem = _start_problem(client, one["Slot"]) if one["StopsTask"] else ""
-        click.echo("\n".join(_outcome(client, one, has_started=not problem)))
-        for warning in one.get("Warnings", ()):
+    problems = [
+        f"the {operation['Title']} {operation['Text']}"
+        for operation in ended
+        if operation["Phase"] == "failed"
+    ]
+    for operation in (operation for operation in ended if operation["Phase"] == "done"):
+        problem = _start_problem(client, operation["Slot"]) if operation["StopsTask"] else ""
+        click.echo("\n".join(_outcome(client, operation, has_started=not problem)))
+        for warning in operation.get("Warnings", ()):
             click.echo(f"WARNING: {warning}", err=True)
         problems += [problem] if problem else []
     if problems:
         raise SeveralError(problems)
 
 
-def _outcome(client: Client, one: Json, *, has_started: bool) -> Iterator[str]:
-    slot, node, volumes = one["Slot"], one["Node"], " ".join(one["Volumes"])
-    match one["Action"]:
+def _outcome(client: Client, operation: Json, *, has_started: bool) -> Iterator[str]:
+    slot, node, volumes = operation["Slot"], operation["Node"], " ".join(operation["Volumes"])
+    match operation["Action"]:
         case "move":
-            yield from _describe_move(client, one, has_started=has_started)
+            yield from _describe_move(client, operation, has_started=has_started)
         case "restore":
-            copy = "the backup" if one["Backup"]["ID"] else "its mirror"
+            copy = "the backup" if operation["Backup"]["ID"] else "its mirror"
             yield f"{slot} has the data of {copy} now, on {node}."
         case "import":
             yield f"Volume {volumes} on {node} has the imported files now."
         case "export":
             yield f"Exported volume {volumes} of {node}."
         case "backup":
-            yield f"Saved {slot} as {one['Backup']['ID'][:8]} ({describe_mode(one['Backup'])})."
+            yield f"Saved {slot} as {operation['Backup']['ID'][:8]} ({describe_mode(operation['Backup'])})."
         case _:
             yield f"The backup of {slot} can be restored."
-    if one["Kept"]:
-        yield f"The data that {node} had before is in volume {', '.join(one['Kept'])}."
+    if operation["Kept"]:
+        yield f"The data that {node} had before is in volume {', '.join(operation['Kept'])}."
 
 
 def _describe_move(client: Client, move: Json, *, has_started: bool) -> Iterator[str]:
