@@ -190,9 +190,8 @@ def _plan_removal(client: Client, chore: Chore) -> _Plan:
             if remove_all(writer, kind, members[kind], SILENT._replace(warn=failures.append)):
                 raise PreconditionError("\n".join(failures))
 
-    remove(
-        planned := PlannedClient(client.host), _KINDS[:-1]
-    )  # the leader cannot plan that of a network
+    planned = PlannedClient(client.host)
+    remove(planned, _KINDS[:-1])  # the leader cannot plan the removal of a network
     differences = [{**found, "Fields": []} for found in planned.outcome()["Differences"]]
     risks = _describe_anonymous(client, members["service"])
     if secrets := [found["Name"] for found in differences if found["Kind"] == "secret"]:

@@ -258,16 +258,14 @@ def catch_up(view: View, stack: str) -> list[Change]:
     undone: dict[Key, str] = {}
     for key, member in content_at(view, stack, last.number).items():
         service = view.service(member.object_id)
-        if service is None or member.service is None:
+        if service is None or (former := member.service) is None:
             continue
-        if view.stored_spec(service.id, service.spec_version) == member.service:
+        if view.stored_spec(service.id, service.spec_version) == former:
             continue
         spec = view.spec(service)
-        if spec == member.service.spec:  # a node has reported the image's digest, for example
+        if spec == former.spec:  # a node has reported the image's digest, for example
             changes.append(_version(stack, member.number, key, service.id))
-        elif service.spec_version > member.service.version and _bare(spec) == _bare(
-            member.service.spec
-        ):
+        elif service.spec_version > former.version and _bare(spec) == _bare(former.spec):
             changes.append(_version(stack, last.number, key, service.id))
         else:
             undone[key] = service.id

@@ -177,7 +177,8 @@ def observe(case: tuple, version: str, received: list[loopback.Received]) -> dic
         facts["body"] = answer.body
     else:  # the proxies word their own pages differently
         headers["client"] = {"location": answer.headers.get("location")}
-    if version == "--http2" and upload and not (answer.status or received):
+    is_over_limit = url == "/small" and len(upload) > BODY_LIMIT
+    if is_over_limit and version == "--http2" and not (answer.status or received):
         facts["status"] = 413  # curl may notice that its upload is stopped before it reads why
     for request in received:
         role = "auth" if request.port == AUTH_PORT else "task"

@@ -1,6 +1,6 @@
 """A stack on three hosts is planned, deployed, explained and rolled back.
 
-With `pytest -s`, the test prints the transcript that docs/reference/changes.md quotes.
+With `pytest -s`, the test prints its transcript.
 """
 
 import json
