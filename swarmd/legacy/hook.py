@@ -57,18 +57,43 @@ def _adapt(row: str, current: Any) -> Any:
     return adapt(row, current)
 
 
+def _find_target(path: str, name: str) -> str:
+    """The `module:name` to which a name of the module at `path` has moved; else empty."""
+    if target := OLD_NAMES.get(f"{path}:{name}"):
+        return target
+    return f"{OLD_NAMES[path]}:{name}" if path in OLD_NAMES and not name.startswith("__") else ""
+
+
 def _find_old_name(path: str, name: str) -> object:
     """The `__getattr__` of the module at `path`."""
     row = f"{path}:{name}"
     if f"{path}.{name}" in OLD_NAMES:
         return import_module(f"{_PREFIX}{path}.{name}")
-    if row in OLD_NAMES:
-        value = _resolve(OLD_NAMES[row])
-    elif path in OLD_NAMES and not name.startswith("__"):
-        value = _resolve(f"{OLD_NAMES[path]}:{name}")
-    else:
+    if not (target := _find_target(path, name)):
         raise AttributeError(f"module '{_PREFIX}{path}' has no attribute '{name}'")
-    return _adapt(row, value) if row in _ADAPTED else value
+    return _adapt(row, _resolve(target)) if row in _ADAPTED else _resolve(target)
+
+
+class _Forwarder(ModuleType):
+    """A module whose names have moved to several others.  A patch of one reaches the real code."""
+
+    def __getattr__(self, name: str) -> object:
+        return _find_old_name(self.__name__.removeprefix(_PREFIX), name)
+
+    def __setattr__(self, name: str, value: object) -> None:
+        ModuleType.__setattr__(*_locate(self, name), value)
+
+    def __delattr__(self, name: str) -> None:
+        ModuleType.__delattr__(*_locate(self, name))
+
+
+def _locate(forwarder: ModuleType, name: str) -> tuple[ModuleType, str]:
+    """Where a name is kept.  Submodules and former signatures are the forwarder's own."""
+    path = forwarder.__name__.removeprefix(_PREFIX)
+    module, _, new_name = _find_target(path, name).partition(":")
+    if not module or f"{path}.{name}" in OLD_NAMES or f"{path}:{name}" in _ADAPTED:
+        return forwarder, name
+    return import_module(_PREFIX + module), new_name
 
 
 class _MovedModules:
@@ -83,8 +108,9 @@ class _MovedModules:
         is_package = any(row.startswith(f"{path}.") for row in OLD_NAMES)
         return ModuleSpec(name, self, is_package=is_package)  # type: ignore[arg-type]  # importlib.abc is slow to import
 
-    def create_module(self, _spec: ModuleSpec) -> None:
-        """Let Python make an ordinary module."""
+    def create_module(self, spec: ModuleSpec) -> ModuleType:
+        """A thread that waits for the import gets this object, even if it is replaced."""
+        return _Forwarder(spec.name)
 
     def exec_module(self, module: ModuleType) -> None:
         """It is its successor, or forwards to that if it has rows of its own."""
@@ -92,9 +118,8 @@ class _MovedModules:
         successor = import_module(_PREFIX + OLD_NAMES[path])
         if any(row.startswith((f"{path}:", f"{path}.")) for row in (*OLD_NAMES, *_ADAPTED)):
             public = [name for name in vars(successor) if not name.startswith("_")]
-            vars(module).update(
-                __getattr__=partial(_find_old_name, path), __all__=public, __dir__=public.copy
-            )
+            public += [row.partition(":")[2] for row in OLD_NAMES if row.startswith(f"{path}:")]
+            vars(module).update(__all__=public, __dir__=public.copy)
         else:
             sys.modules[module.__name__] = successor
 
