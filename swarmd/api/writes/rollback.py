@@ -17,6 +17,7 @@ from swarmd.api.writes.transaction import Transaction
 from swarmd.dispatcher.control.logins import login_for
 from swarmd.dispatcher.control.migrations import (
     describe_completed_job,
+    describe_database_client,
     describe_migration,
     to_warning,
 )
@@ -134,15 +135,23 @@ class RollbackDecision:
                 f"stack {self._target.stack} cannot be rolled back to revision "
                 f"{self._target.number}, and nothing was changed:{lines}"
             )
-        risks = find_risks(self._before, self._view, self._target.stack)
-        for risk in risks.values():
+        for risk in self._list_migrations():
             self._warn_of_migration(risk)
-        for job in self._before.services_in(self._target.stack):
-            restored = None if job.name in risks else self._view.service_named(job.name)
-            former = restored and self._view.current(restored)
-            if former and (risk := describe_completed_job(self._before, job, former)):
-                self._warn_of_migration(f"{risk}, on which its former image runs again")
         return self._write.changes
+
+    def _list_migrations(self) -> list[str]:
+        """How the later images may have changed data.  A mere client counts if nothing else does."""
+        risks = find_risks(self._before, self._view, self._target.stack)
+        by_client = ""
+        for service in self._before.services_in(self._target.stack):
+            restored = self._view.service_named(service.name)
+            if restored is None or service.name in risks:
+                continue
+            former = self._view.current(restored)
+            if risk := describe_completed_job(self._before, service, former):
+                risks[service.name] = f"{risk}, on which its former image runs again"
+            by_client = by_client or describe_database_client(self._before, service, former)
+        return [by_client] if by_client and not risks else list(risks.values())
 
     def _warn_of_migration(self, risk: str) -> None:
         advice = advise_undo(self._before, self._target.stack, self._target.number)

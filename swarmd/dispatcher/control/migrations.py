@@ -1,13 +1,17 @@
 """Finds the data that a new image may have migrated, and that a rollback gives to an old one."""
 
+import re
 from collections.abc import Iterator, Sequence
 
 from swarmd.dispatcher.control.versions import last_good, list_failed_releases, way_back
 from swarmd.dispatcher.swarm_logins import repository_of
+from swarmd.model.deployment.project import is_compose, short_name
 from swarmd.model.names import NAMESPACE_LABEL, short_image
 from swarmd.model.scheduling.dependencies import Condition, dependencies
 from swarmd.model.service import Service, StoredSpec
 from swarmd.model.settings import is_one_off
+from swarmd.model.spec import ContainerSpec
+from swarmd.model.storage.databases import find_database_volumes
 from swarmd.model.storage.migration import find_adopted_path, find_written_data, is_same_image
 from swarmd.model.storage.volumes import REPLICA_SUFFIX
 from swarmd.model.task import Task, TaskState
@@ -20,6 +24,7 @@ def list_data_warnings(view: View, service: Service | None, to: StoredSpec | Non
     if not (service and to):
         return []
     risk = describe_service_risk(view, service, to) or _describe_awaited_job(view, service, to)
+    risk = risk or describe_database_client(view, service, to)
     stack = to.spec.labels.get(NAMESPACE_LABEL, "")
     return [to_warning(risk, advise_undo(view, stack))] if risk else []
 
@@ -51,6 +56,30 @@ def describe_completed_job(view: View, job: Service, former: StoredSpec) -> str:
         f"{job.name} has completed with the new image {short_image(current.spec.image)}, and may "
         "have migrated a database"
     )
+
+
+def describe_database_client(view: View, service: Service, former: StoredSpec) -> str:
+    """How a project's service may have migrated a database that it names; else empty.
+
+    Many applications migrate as they start.  Nothing shows whether one has, so this only warns.
+    """
+    current = view.current(service)
+    spec = current.spec
+    if not is_compose(spec) or is_same_image(current, former):
+        return ""
+    if not any(is_same_image(current, ran) for ran in list_started_versions(view, service)):
+        return ""
+    named = set(dependencies(spec))
+    for variable in (spec.task_template.container_spec or ContainerSpec()).env:
+        named.update(re.findall(r"[\w.-]+", variable.partition("=")[2]))
+    for other in map(view.spec, view.services_in(spec.labels.get(NAMESPACE_LABEL, ""))):
+        is_named = other.name != spec.name and named & {other.name, short_name(other)}
+        if is_named and find_database_volumes(other):
+            return (
+                f"{spec.name} has started the new image {short_image(spec.image)}, and may have "
+                f"migrated the database in {other.name}"
+            )
+    return ""
 
 
 def to_warning(risk: str, advice: str = "") -> str:

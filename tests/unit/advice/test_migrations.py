@@ -84,6 +84,34 @@ def test_each_way_back_warns_of_a_completed_migration(site: Site, way: str) -> N
     assert "migrate has completed with the new image app:2" in run(site, f"swarmd {way}")
 
 
+POSTGRES = {"image": "postgres", "volumes": ["data:/var/lib/postgresql/data"]}
+CLIENT_WARNING = "web has started the new image app:2, and may have migrated the database in"
+
+
+@pytest.mark.parametrize(
+    ("way", "web", "is_warned"),
+    [
+        ("stack rollback -d --no-resolve-image blog", {"depends_on": ["db"]}, True),
+        ("service rollback -d blog_web", {"environment": {"URL": "postgres://db:5432/a"}}, True),
+        ("stack rollback -d --no-resolve-image blog", {"environment": {"db": "my.db"}}, False),
+    ],
+)
+def test_each_way_back_warns_of_a_databases_client(site: Site, way, web, is_warned) -> None:
+    for version in (1, 2):
+        write_project(db=POSTGRES, web={"image": f"app:{version}", **web})
+        run(site, f"{UP} --wait")
+    assert (CLIENT_WARNING in run(site, f"swarmd {way}")) is is_warned
+
+
+def test_a_failed_client_of_a_database_goes_back_with_a_warning(site: Site) -> None:
+    write_project(db=POSTGRES, web={"image": "app:1", "depends_on": ["db"]})
+    run(site, f"{UP} --wait")
+    write_project(db=POSTGRES, web={"image": "app:2", "depends_on": ["db"], **CRASH})
+    assert CLIENT_WARNING in run(site, f"{UP} --wait", 1)
+    site.user.wait(20)
+    assert list_running_images(site, "web") == ["app:1"]
+
+
 def test_a_rollback_runs_the_migration_only_beside_the_restored_database(site: Site) -> None:
     release(site, 1)
     write_release(2, stage="new")
