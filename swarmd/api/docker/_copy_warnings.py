@@ -4,11 +4,11 @@ from collections.abc import Iterator
 
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.node import PoolState
-from swarmd.model.settings import BACKUP
+from swarmd.model.settings import BACKUP, failover_max_loss
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.storage.coverage import describe_unmirrored_mounts, describe_unsaved_mounts
-from swarmd.model.storage.homes import describe_lost_protection
-from swarmd.model.storage.volumes import MIRROR, SHARED_HOME
+from swarmd.model.storage.homes import describe_failover_cost, describe_lost_protection
+from swarmd.model.storage.volumes import MIRROR, PROTECTED, SHARED_HOME
 from swarmd.store.view import View
 from swarmd.volumes.repository import NO_REPOSITORY, location_of
 
@@ -35,6 +35,9 @@ def describe_copies(view: View, old: ServiceSpec | None, new: ServiceSpec) -> It
     else:
         yield from _list_sharers_gaps(view, new)
     yield from _describe_mirror(view, old, new)
+    is_new = failover_max_loss(new.labels) and not (old and failover_max_loss(old.labels))
+    if is_new and PROTECTED not in new.labels:  # the plan of `protect` has said it
+        yield describe_failover_cost(new.name)
 
 
 def _list_sharers_gaps(view: View, spec: ServiceSpec) -> list[str]:

@@ -180,6 +180,14 @@ def check_failover_removal(old: Mapping[str, str], new: Mapping[str, str]) -> No
         )
 
 
+def describe_failover_cost(services: str) -> str:
+    """What a user has to know before a fail-over gives these services a lease."""
+    return (
+        f"So as never to run twice, {services} will stop while most managers are unreachable, or "
+        "while swarmd stays off on the data's host"
+    )
+
+
 def describe_lost_copies(old: ServiceSpec, new: ServiceSpec) -> Iterator[str]:
     """Warn of the backups, mirrors and fail-overs that an update or a rollback ends."""
     effects = {

@@ -9,6 +9,7 @@ from swarmd.lib.golang import size_text
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Node
 from swarmd.model.settings import BACKUP, home_label
+from swarmd.model.storage.homes import describe_failover_cost
 from swarmd.model.storage.operation import Mode
 from swarmd.model.storage.protection import NewPool, Options, Plan, Settings, format_policy
 from swarmd.model.storage.volumes import FAILOVER_MAX_LOSS, MIRROR
@@ -254,7 +255,7 @@ class Planner:
             count = "for each move, and once more" if _list_moved(unit) else "once,"
             yield f"There is a short stop of {title} {count} as the data enters the pool."
         if FAILOVER_MAX_LOSS in policy - labels.keys():
-            yield f"While most managers are unreachable, {title} will stop, so as never to run twice."
+            yield f"{describe_failover_cost(title)}."
         is_stopped = backup_mode(self._view, unit.homes[0].owner) is Mode.STOPPED
         if self._needs_backup(unit) and MIRROR not in policy and is_stopped:
             yield f"Without a mirror, each backup stops {title} while it copies: daily, and before each new image."

@@ -206,3 +206,9 @@ def test_only_a_caller_with_the_stacks_grants_leaves_files_to_deploy(site: Site,
         view, refresh_files(view, "blog", files), view.time, Author("ci"), caller
     )
     assert bool(change.record.files[0].inputs) == bool(grants)
+
+
+def test_the_cost_of_a_failover_is_told_once(site: Site) -> None:
+    update = "swarmd service update -d --no-resolve-image blog_db --mirror 10s --failover-max-loss"
+    assert "while swarmd stays off" in run(site, f"{update} 1m")
+    assert "while swarmd stays off" not in run(site, f"{update} 2m")
