@@ -20,7 +20,7 @@ from swarmd.model.deployment.project import Source
 
 _VARIABLE = re.compile(r"\$\$|\$\{?([A-Za-z_]\w*)")
 _COMMENT = re.compile(r"^[ \t]*#.*\n?", re.MULTILINE)
-_ASSIGNMENT = re.compile(r"^[^=\n]+=", re.MULTILINE)
+_ASSIGNMENT = re.compile(r"^[^=:\n]+[=:]", re.MULTILINE)
 _RAW_FORMAT = re.compile(r"format\W+raw")
 _SURROGATE = re.compile("[\ud800-\udfff]")
 
@@ -77,7 +77,7 @@ def _trim(text: str, wanted: Collection[str], variables: Mapping[str, str], *, i
     """A file of variables without unused ones and comments, where old passwords tend to stay."""
     values, bare = _parse(text, variables), _COMMENT.sub("", text)
     used = {name: value for name, value in values.items() if name in wanted}
-    if not is_raw and (" #" in bare or len(_ASSIGNMENT.findall(bare)) > len(used)):
+    if not is_raw and ("#" in bare or len(_ASSIGNMENT.findall(bare)) > len(used)):
         return format_variables(used)
     return bare if _parse(bare, variables) == used else format_variables(used)
 

@@ -45,7 +45,10 @@ from swarmd.wire.container import hostname_of
 _ORIGIN_LABEL = "io.swarmd.trial-of"
 _KEPT_OPTIONS = (options.READY, options.COMMAND_SECRETS, options.SHM_SIZE, options.RUNTIME)
 _HOST_CAPABILITIES = capabilities(
-    ("SYS_ADMIN", "SYS_BOOT", "SYS_MODULE", "SYS_RAWIO", "SYS_TIME", "DAC_READ_SEARCH")
+    (
+        *("SYS_ADMIN", "SYS_BOOT", "SYS_MODULE", "SYS_RAWIO", "SYS_TIME", "DAC_READ_SEARCH"),
+        *("AUDIT_CONTROL", "AUDIT_READ", "BPF", "MAC_ADMIN", "MAC_OVERRIDE", "PERFMON", "SYSLOG"),
+    )
 )
 #: An application may exit until its database answers.
 _RESTARTS = RestartPolicy(condition=RestartCondition.ANY, delay=10 * SECOND, max_attempts=3)

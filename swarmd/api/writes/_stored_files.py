@@ -20,11 +20,18 @@ from swarmd.store.view import View
 def strip_untrusted_inputs(
     view: View, changes: Sequence[Change], caller: Caller
 ) -> Iterator[Change]:
-    """Yield the changes, without the inputs of new files for a stack that needs other grants."""
+    """Yield the changes, without the inputs of new files for a stack that needs other grants.
+
+    Such files also replace none that a revision has.
+    """
     for change in changes:
         if isinstance(change, PutStackRevision) and _is_untrusted(view, change.record, caller):
-            files = tuple(replace(file, inputs=None) for file in change.record.files)
-            yield replace(change, record=replace(change.record, files=files))
+            revision = change.record
+            files = tuple(replace(file, inputs=None) for file in revision.files)
+            for kept in revisions(view, revision.stack):
+                if kept.number == revision.number and kept.files:
+                    files = kept.files
+            yield replace(change, record=replace(revision, files=files))
         else:
             yield change
 

@@ -33,7 +33,13 @@ from swarmd.model.task import Task
 from swarmd.ports import Timestamp
 from swarmd.stacks.content import AUTOMATIC_ROLLBACK, find_revision, forked
 from swarmd.stacks.recording import Author, recorded
-from swarmd.stacks.saves import describe_hold, list_members, list_versions, resume_services
+from swarmd.stacks.saves import (
+    describe_hold,
+    has_other_image,
+    list_members,
+    list_versions,
+    resume_services,
+)
 from swarmd.store.entry import Change, PutOperation, PutService, PutSpec
 from swarmd.store.saves import find_data, put_data
 from swarmd.store.view import View
@@ -73,9 +79,12 @@ def find_save(view: View, stack: str, revision: int = 0) -> Save:
 
 
 def _has_unsaved_release(view: View, stack: str, last: Save) -> bool:
-    contents = (list_versions(view, stack, number) for number in (last.revision, last.release))
-    images = {stored.spec.image for content in contents for stored in content.values()}
-    return any(view.spec(service).image not in images for service in list_members(view, stack))
+    contents = [list_versions(view, stack, number) for number in (last.revision, last.release)]
+    known = [stored for content in contents for stored in content.values()]
+    return any(
+        all(has_other_image(view.current(service), stored) for stored in known)
+        for service in list_members(view, stack)
+    )
 
 
 class UndoDecision(RollbackDecision):

@@ -184,12 +184,15 @@ def test_a_pull_spares_an_image_that_is_never_pulled(site: Site) -> None:
     assert plan("pull")["differences"] == []
 
 
+@pytest.mark.parametrize(
+    "text", ["A=hidden\nA=new # hidden", 'A="new"#hidden', "A: hidden\nA: new"]
+)
 def test_former_values_and_those_of_other_profiles_are_not_kept(
-    site: Site, monkeypatch: pytest.MonkeyPatch
+    site: Site, monkeypatch: pytest.MonkeyPatch, text: str
 ) -> None:
     tool = {"image": "busybox", "profiles": ["tools"], "environment": {"KEY": "${PROD_KEY}"}}
     Path("compose.override.yaml").write_text(json.dumps({"services": {"tool": tool}}))
-    Path("web.env").write_text("A=hidden\nA=new # was hidden\n")
+    Path("web.env").write_text(text)
     monkeypatch.setenv("PROD_KEY", "hidden")
     run(site, UP)
     assert b"hidden" not in msgspec.json.encode(revisions(site.swarm.first.daemon.view(), "blog"))
@@ -205,7 +208,7 @@ def test_only_a_caller_with_the_stacks_grants_leaves_files_to_deploy(site: Site,
     (change,) = apply_policies(
         view, refresh_files(view, "blog", files), view.time, Author("ci"), caller
     )
-    assert bool(change.record.files[0].inputs) == bool(grants)
+    assert change.record.files[0] == (files[0] if grants else first)
 
 
 def test_the_cost_of_a_failover_is_told_once(site: Site) -> None:

@@ -363,6 +363,12 @@ def test_the_default_skips_no_release(blog: Blog) -> None:
     assert "nothing was saved before the last release" in blog.run(f"{UNDO} -y blog", 1)
 
 
+def test_the_default_skips_no_rebuilt_image(blog: Blog) -> None:
+    blog.release(2)
+    blog.run(f"{UPDATE} --label-add {SAVE_BEFORE_RELEASE}=no --force blog_web")
+    assert "nothing was saved before the last release" in blog.run(f"{UNDO} -y blog", 1)
+
+
 @given("pool")
 def test_a_volume_that_the_save_lacks_keeps_its_files(blog: Blog) -> None:
     worker = {"image": "busybox", "volumes": ["db:/d", "new:/n"]}
