@@ -57,7 +57,7 @@ def on(session: Session, args: list[str]) -> None:
     click.echo(
         f"swarmd answers on {DOCKER}: the docker command sees the swarm. `swarmd front off` undoes it."
     )
-    _name_holders("see the swarm once they are restarted")
+    _name_holders("can control the swarm once they are restarted")
 
 
 @command("off")

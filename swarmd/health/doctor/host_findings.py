@@ -163,7 +163,10 @@ def _ports(facts: HostFacts) -> Iterator[Finding]:
         )
         return
     if shut:
-        yield _problem(f"The firewall blocks {_blocked(shut)}.", _make_open_command(facts, shut))
+        text = f"The firewall blocks {_blocked(shut)}."
+        if set(shut) - set(ROUTE_PORTS):
+            text += " On a public network, limit the rules for the nodes to their addresses."
+        yield _problem(text, _make_open_command(facts, shut))
 
 
 def _blocked(shut: list[str]) -> str:

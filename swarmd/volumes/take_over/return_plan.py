@@ -42,8 +42,9 @@ from swarmd.wire.container import hostname_of
 def advise_new_containers(host: str) -> str:
     """How to hand a project back to other containers than those from before its take-over."""
     return (
-        f"run `docker compose up --no-start --force-recreate` with the current files "
-        f"on {host} (first save any files that its old containers have outside volumes), "
+        f"run `docker compose up --no-start --force-recreate` with the current files and images "
+        f"on {host} (first save any files that its old containers have outside volumes, and put "
+        "back any `ports` that a route has replaced), "
         "then `swarmd down --hand-back`"
     )
 
