@@ -57,43 +57,18 @@ def _adapt(row: str, current: Any) -> Any:
     return adapt(row, current)
 
 
-def _find_target(path: str, name: str) -> str:
-    """The `module:name` to which a name of the module at `path` has moved; else empty."""
-    if target := OLD_NAMES.get(f"{path}:{name}"):
-        return target
-    return f"{OLD_NAMES[path]}:{name}" if path in OLD_NAMES and not name.startswith("__") else ""
-
-
 def _find_old_name(path: str, name: str) -> object:
     """The `__getattr__` of the module at `path`."""
     row = f"{path}:{name}"
     if f"{path}.{name}" in OLD_NAMES:
         return import_module(f"{_PREFIX}{path}.{name}")
-    if not (target := _find_target(path, name)):
+    if row in OLD_NAMES:
+        value = _resolve(OLD_NAMES[row])
+    elif path in OLD_NAMES and not name.startswith("__"):
+        value = _resolve(f"{OLD_NAMES[path]}:{name}")
+    else:
         raise AttributeError(f"module '{_PREFIX}{path}' has no attribute '{name}'")
-    return _adapt(row, _resolve(target)) if row in _ADAPTED else _resolve(target)
-
-
-class _Forwarder(ModuleType):
-    """A module whose names have moved to several others.  A patch of one reaches the real code."""
-
-    def __getattr__(self, name: str) -> object:
-        return _find_old_name(self.__name__.removeprefix(_PREFIX), name)
-
-    def __setattr__(self, name: str, value: object) -> None:
-        ModuleType.__setattr__(*_locate(self, name), value)
-
-    def __delattr__(self, name: str) -> None:
-        ModuleType.__delattr__(*_locate(self, name))
-
-
-def _locate(forwarder: ModuleType, name: str) -> tuple[ModuleType, str]:
-    """Where a name is kept.  Submodules and former signatures are the forwarder's own."""
-    path = forwarder.__name__.removeprefix(_PREFIX)
-    module, _, new_name = _find_target(path, name).partition(":")
-    if not module or f"{path}.{name}" in OLD_NAMES or f"{path}:{name}" in _ADAPTED:
-        return forwarder, name
-    return import_module(_PREFIX + module), new_name
+    return _adapt(row, value) if row in _ADAPTED else value
 
 
 class _MovedModules:
@@ -109,8 +84,10 @@ class _MovedModules:
         return ModuleSpec(name, self, is_package=is_package)  # type: ignore[arg-type]  # importlib.abc is slow to import
 
     def create_module(self, spec: ModuleSpec) -> ModuleType:
-        """A thread that waits for the import gets this object, even if it is replaced."""
-        return _Forwarder(spec.name)
+        """A thread that waits for the import gets this module, even if its successor replaces it."""
+        module = ModuleType(spec.name)
+        vars(module)["__getattr__"] = partial(_find_old_name, spec.name.removeprefix(_PREFIX))
+        return module
 
     def exec_module(self, module: ModuleType) -> None:
         """It is its successor, or forwards to that if it has rows of its own."""

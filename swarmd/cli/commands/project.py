@@ -311,8 +311,9 @@ def _warn_of_unnamed_volumes(
 
 def _print_addresses(client: Client, stack: str) -> None:
     found = retry(lambda: list(addresses(client, stack)))
+    width = max((len(name) for name, _ in found), default=0)
     for name, address in found:
-        click.echo(one_line(f"{name:<{max(len(name) for name, _ in found)}}  {address}"))
+        click.echo(one_line(f"{name:<{width}}  {address}"))
 
 
 def _show_preview(plan: ProjectPlan, outcome: Json, *, changes_ttl: bool = False) -> int:

@@ -106,7 +106,13 @@ def test_each_way_back_warns_of_a_databases_client(site: Site, way, web, is_warn
 def test_a_failed_client_of_a_database_goes_back_with_a_warning(site: Site) -> None:
     write_project(db=POSTGRES, web={"image": "app:1", "depends_on": ["db"]})
     run(site, f"{UP} --wait")
-    write_project(db=POSTGRES, web={"image": "app:2", "depends_on": ["db"], **CRASH})
+    write_project(db=POSTGRES, web={"image": "app:2", "depends_on": ["db"]})
+
+    def crash(machine, what, container) -> None:
+        if what == "start" and container.image.startswith("app:2"):
+            site.swarm.loop.call_later(1, machine.engine.exited, container.id, 1)
+
+    site.world.on_act = crash
     assert CLIENT_WARNING in run(site, f"{UP} --wait", 1)
     site.user.wait(20)
     assert list_running_images(site, "web") == ["app:1"]

@@ -7,7 +7,6 @@ import subprocess
 import sys
 from importlib import import_module
 from importlib.util import find_spec, module_from_spec
-from unittest import mock
 
 import msgspec
 import pytest
@@ -58,13 +57,9 @@ def test_a_thread_that_has_waited_for_the_import_finds_the_names(monkeypatch):
     assert awaited.time is import_module("swarmd.linux.clock").time
 
 
-def test_a_module_that_was_split_lists_all_its_names_and_passes_patches_on():
-    former, current = map(import_module, ("swarmd.model.routes", "swarmd.model.routing.routes"))
+def test_a_module_that_was_split_lists_all_its_names():
+    former = import_module("swarmd.model.routes")
     assert {"host_matches", "check_canary_options"} <= set(former.__all__)
-    real = current.host_matches
-    with mock.patch.object(former, "host_matches", print):
-        assert former.host_matches is current.host_matches is print
-    assert former.host_matches is current.host_matches is real
 
 
 def test_swarmd_and_other_programs_get_the_same_object():
