@@ -101,7 +101,7 @@ class Planner:
         costs = [cost for unit in units for cost in self._describe_costs(unit)]
         if any(not pool.device for pool in pools):
             costs.append(
-                "A pool's file takes its whole size now, and the data cannot outgrow it. A database's "
+                "A pool's file takes its whole --pool-size now, and the data cannot outgrow it. A database's "
                 "commits take about three times as long in it; --pool-device avoids that."
             )
         return Plan(

@@ -143,6 +143,8 @@ def _list_home_exposures(view: View, home: Home, state: HomeStatus) -> Iterator[
     labels = view.spec(home.owner).labels
     for name in list_read_only_volumes(view, home.owner):
         yield f"Volume {name} has no copy, because it is only mounted read-only."
+    if labels.get(FAILOVER_MAX_LOSS) and not has_enough_managers(view):
+        yield f"A manager's death stops {state.title}: a fail-over needs three managers."
     if SHARED_HOME not in labels or labels.get(FAILOVER_MAX_LOSS):
         return
     if len(view.nodes()) == 1:

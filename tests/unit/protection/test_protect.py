@@ -112,6 +112,9 @@ def test_one_host_gets_backups_and_more_hosts_get_the_rest(one_host: Blog) -> No
     blog.run("swarmd node promote h2 h3")
     blog.user.wait(20)
     assert "another host starts db and web" in blog.run("swarmd protect -y")
+    blog.run("swarmd node demote h3")
+    blog.user.wait(20)
+    assert "A manager's death stops db and web" in blog.run("swarmd protect -y")
 
 
 def test_a_hosts_folder_is_named_and_costs_the_others_nothing(one_host: Blog) -> None:
