@@ -131,6 +131,8 @@ def test_help_and_commands_do_not_import_each_other(cli, args, unneeded):
 )
 def test_the_commands_of_the_guide_parse_also_those_in_its_sentences(cli, monkeypatch, page):
     monkeypatch.setattr(Command, "invoke", lambda *_: None)
+    # This one would replace pytest's process by docker.
+    monkeypatch.setattr("swarmd.cli.commands.docker_cli.Passed.invoke", lambda *_: None)
     commands = re.findall(r"(?m)(?:`|^    (?:\$ |host\d# )?)swarmd ([^`\n]+)", page.read_text())
     assert commands
     for command in commands:
