@@ -60,6 +60,8 @@ def pytest_runtest_protocol(item: pytest.Item) -> bool | None:
         item.session._setupstate.teardown_exact(item)  # noqa: SLF001
     if ours[item.path]:
         item.stash[_STARTED_AT] = _read_clock()
+        # This result stands if the test ends the process, or replaces it by another program.
+        _write_result(item, has_failed=True)
         return None
     item.session.testscollected -= 1  # the progress is told in parts of these
     return True
@@ -75,11 +77,15 @@ def pytest_runtest_makereport(
     if report.failed and item.config.getoption("share"):
         _print_failure(item.config, report)
     if report.when == "teardown" and item.config.getoption("share"):
-        tier = str(dict(item.user_properties).get("tier", ""))
-        result = Result(_read_clock() - item.stash[_STARTED_AT], item.nodeid, tier, has_failed)
-        with _note(item.config, item.path).open("a") as note:
-            print(json.dumps(result), file=note)
+        _write_result(item, has_failed=has_failed)
     return report
+
+
+def _write_result(item: pytest.Item, *, has_failed: bool) -> None:
+    tier = str(dict(item.user_properties).get("tier", ""))
+    result = Result(_read_clock() - item.stash[_STARTED_AT], item.nodeid, tier, has_failed)
+    with _note(item.config, item.path).open("a") as note:
+        print(json.dumps(result), file=note)
 
 
 def _print_failure(config: pytest.Config, report: pytest.TestReport) -> None:
@@ -93,9 +99,10 @@ def _print_failure(config: pytest.Config, report: pytest.TestReport) -> None:
 
 
 def read_results(folder: Path) -> list[Result]:
-    """Return the results of all runs that shared the folder."""
+    """Return the last result of each test, in all runs that shared the folder."""
     lines = (line for note in folder.glob("*.taken") for line in note.read_text().splitlines())
-    return [Result(*json.loads(line)) for line in lines]
+    results = (Result(*json.loads(line)) for line in lines)
+    return list({result.test: result for result in results}.values())
 
 
 def slowest(folder: Path, count: int) -> list[tuple[float, str]]:

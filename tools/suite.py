@@ -66,6 +66,7 @@ def main() -> int:
         results += read_results(notes / "also")
     failed = sorted(result.test for result in results if result.has_failed)
     for test in failed:
+        has_passed = False
         _tell(f"failed: {test}")
     if not results:
         has_passed = False

@@ -10,6 +10,8 @@ from typing import NamedTuple
 
 import pytest
 
+from tools.tiers import COMPUTING_FOLDERS, QUICK_FOLDERS
+
 _ROOT = Path(__file__).parents[3]
 _RUN = """
 import asyncio, sys
@@ -118,3 +120,27 @@ def test_an_interruption_is_passed_on_and_the_cleaning_up_is_waited_for(
     suite.send_signal(number)
     suite.send_signal(number)  # as `make` and a terminal do, each for itself
     assert ended(suite) == Ended(1, ["cleaned up", "cleaned up"])
+
+
+@pytest.mark.slow
+def test_a_test_that_ends_pytest_with_status_0_fails_the_suite(tmp_path: Path) -> None:
+    for folder in (*COMPUTING_FOLDERS, *QUICK_FOLDERS):
+        (tmp_path / folder).mkdir(parents=True, exist_ok=True)
+    (tmp_path / "pytest.ini").write_text("[pytest]\n")
+    (tmp_path / "conftest.py").write_text(
+        "def pytest_addoption(parser): parser.addoption('--tier'); parser.addoption('--area')\n"
+    )
+    (tmp_path / "tests/unit/test_it.py").write_text(
+        "import os\ndef test_a(): ...\ndef test_b(): os.execlp('true', 'true')\n"
+    )
+    run = subprocess.run(
+        [sys.executable, "-m", "tools.suite", "--quick"],
+        cwd=tmp_path,
+        env={**os.environ, "PYTHONPATH": str(_ROOT)},
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert run.returncode == 1
+    assert "failed: tests/unit/test_it.py::test_b" in run.stdout
+    assert "1 passed, 1 failed" in run.stdout
