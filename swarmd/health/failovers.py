@@ -17,14 +17,12 @@ from swarmd.model.spec import SECOND
 from swarmd.model.storage.failover import Failover, LostWrites
 from swarmd.model.storage.volumes import home_slot
 from swarmd.ports import Timestamp
-from swarmd.store.marks import MANAGING
 from swarmd.store.view import View
 from swarmd.volumes.failover import find_fence, find_restore, forecast, list_failover_slots
-from swarmd.volumes.lookups import name_of
+from swarmd.volumes.lookups import has_enough_managers, name_of
 from swarmd.volumes.status import status_text
 from swarmd.wire.times import rfc3339
 
-_SAFE_MANAGERS = 3
 #: Longer than the time between two renewals of a short lease.
 _RELAY_INTERVAL = 15 * SECOND
 
@@ -92,8 +90,7 @@ def _describe_risk(
 
 def _describe_few_managers(view: View, service: Service, slot: int) -> Problem | None:
     """A slot on a worker can fail over under one manager, but its lease needs that manager."""
-    members = (node.member for node in view.nodes_marked(MANAGING))
-    if sum(member is not None and not member.is_learner for member in members) >= _SAFE_MANAGERS:
+    if has_enough_managers(view):
         return None
     cause = (
         "with fewer than three managers, the loss of one ends the quorum, and a node without it stops such a service. "

@@ -46,10 +46,9 @@ from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, Delete, Kind, PatchTask, PutFailover, PutOperation, level_of
 from swarmd.store.homes import homes_of, is_down_since_restore
 from swarmd.store.losses import find_last_backup, find_mirror_copy
-from swarmd.store.marks import MANAGING
 from swarmd.store.view import Contact, View
 from swarmd.volumes._outages import find_last_write, find_outage_start, note_silence, track_pool
-from swarmd.volumes.lookups import absence, name_of, sharers
+from swarmd.volumes.lookups import absence, list_voters, name_of, sharers
 from swarmd.volumes.repository import last_good
 from swarmd.volumes.requests import queued
 from swarmd.volumes.slots import (
@@ -410,8 +409,7 @@ def _find_gap(view: View, service: Service, slot: int, home: Node, backup: Backu
 
 def _check_other_nodes(view: View, service: Service, slot: int, home: Node) -> Iterator[str]:
     """Yield reasons why the rest of the swarm could not go on without the home."""
-    managers = view.nodes_marked(MANAGING)
-    voters = [node for node in managers if node.member and not node.member.is_learner]
+    voters = list_voters(view)
     survivors = [
         node for node in voters if node is not home and node.status.state is NodeState.READY
     ]

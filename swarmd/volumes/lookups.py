@@ -5,7 +5,11 @@ from swarmd.model.node import Node, NodeState
 from swarmd.model.service import Service
 from swarmd.model.settings import home_label
 from swarmd.model.storage.volumes import SHARED_HOME
+from swarmd.store.marks import MANAGING
 from swarmd.store.view import View
+
+#: With fewer, one manager's death would stop the data on all other hosts too.
+_MIN_VOTERS = 3
 
 
 def name_of(node: Node) -> str:
@@ -39,3 +43,14 @@ def is_lost(view: View, home: Node, service: str, slot: int) -> bool:
     """Whether the slot's home cannot work, or has had its lease revoked."""
     record = view.failovers().get(home_label(service, slot))
     return bool(absence(home) or (record and record.is_revoked))
+
+
+def list_voters(view: View) -> list[Node]:
+    """The managers that count for the quorum.  A promoted node does once it has caught up."""
+    managers = view.nodes_marked(MANAGING)
+    return [node for node in managers if node.member and not node.member.is_learner]
+
+
+def has_enough_managers(view: View) -> bool:
+    """Whether the swarm outlives any one of its hosts."""
+    return len(list_voters(view)) >= _MIN_VOTERS

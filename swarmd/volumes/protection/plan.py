@@ -15,11 +15,10 @@ from swarmd.model.storage.protection import NewPool, Options, Plan, Settings, fo
 from swarmd.model.storage.volumes import FAILOVER_MAX_LOSS, MIRROR
 from swarmd.ports.meters import DiskSpace
 from swarmd.store.losses import find_last_backup
-from swarmd.store.marks import MANAGING
 from swarmd.store.view import View
 from swarmd.volumes.hosts import HostFacts
 from swarmd.volumes.local import SPARE_BYTES
-from swarmd.volumes.lookups import name_of
+from swarmd.volumes.lookups import has_enough_managers, name_of
 from swarmd.volumes.protection.homes import (
     Home,
     can_join,
@@ -40,8 +39,6 @@ _NEEDED_COPIES, _WANTED_COPIES = 2, 4
 _USUAL_POOL_BYTES = 10 * _GIB
 #: A pool's file leaves the engine at least this much.
 _DISK_RESERVE_BYTES = 2 * _GIB
-#: With fewer, one manager's death would stop the data on all other hosts too.
-MIN_MANAGERS = 3
 
 
 class Survey(NamedTuple):
@@ -65,11 +62,6 @@ class _Unit(NamedTuple):
 
 def _count_free(space: DiskSpace) -> int:
     return space.total_bytes - space.used_bytes
-
-
-def has_enough_managers(view: View) -> bool:
-    """Whether the swarm outlives any one of its hosts."""
-    return len(list(view.nodes_marked(MANAGING))) >= MIN_MANAGERS
 
 
 class Planner:

@@ -18,10 +18,9 @@ from swarmd.model.storage.writers import is_system_path
 from swarmd.ports import Timestamp
 from swarmd.store.view import View
 from swarmd.volumes.failover import find_fence, forecast
-from swarmd.volumes.lookups import absence, name_of
+from swarmd.volumes.lookups import absence, has_enough_managers, name_of
 from swarmd.volumes.mirrors.plan import find_move_into_pool
 from swarmd.volumes.protection.homes import Home, list_homes, list_services, name_homes
-from swarmd.volumes.protection.plan import has_enough_managers
 from swarmd.volumes.repository import last_good, location_of
 from swarmd.volumes.slots import list_read_only_volumes
 

@@ -117,6 +117,17 @@ def test_one_host_gets_backups_and_more_hosts_get_the_rest(one_host: Blog) -> No
     assert "A manager's death stops db and web" in blog.run("swarmd protect -y")
 
 
+def test_a_promoted_node_without_a_vote_does_not_turn_the_fail_over_on(one_host: Blog) -> None:
+    blog = one_host
+    blog.up(db=DB, web=WEB)
+    blog.grow("worker")
+    blog.lose(blog.world.machines[2])
+    blog.run("swarmd node promote h2 h3")
+    blog.user.wait(20)
+    assert "needs three managers" in blog.run(PROTECT)
+    assert FAILOVER_MAX_LOSS not in blog.labels("db")
+
+
 def test_a_hosts_folder_is_named_and_costs_the_others_nothing(one_host: Blog) -> None:
     blog = one_host
     blog.grow()
