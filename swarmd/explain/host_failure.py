@@ -129,7 +129,7 @@ class HostFailure(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
 
 def count_voters(view: View) -> tuple[int, int]:
     """How many of the voting managers are up, and how many there are."""
-    voters = [node for node in view.nodes().values() if node.member and not node.member.is_learner]
+    voters = [node for node in view.nodes().values() if node.is_voter]
     return sum(node.status.state is not NodeState.DOWN for node in voters), len(voters)
 
 

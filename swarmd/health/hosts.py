@@ -45,9 +45,7 @@ def findings(view: View, facts: Facts, now: Timestamp | None = None) -> Iterator
     for node in nodes:
         yield from _outage(view, node, facts, now)
         yield from _disk(node, facts)
-    yield from _managers(
-        [node for node in nodes if node.member and not node.member.is_learner], facts
-    )
+    yield from _managers([node for node in nodes if node.is_voter], facts)
 
 
 def has_expired(node: Node, now: Timestamp | None) -> bool:

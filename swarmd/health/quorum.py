@@ -31,7 +31,7 @@ def find_lost_quorum(
 ) -> Found:
     """`reached` are the Raft members to which this manager has a connection, and itself."""
     members = ((node, node.member) for node in view.nodes().values() if node.member)
-    voters = [(node, member) for node, member in members if not member.is_learner]
+    voters = [(node, member) for node, member in members if node.is_voter]
     away = sorted(
         node.hostname or node.id for node, voter in voters if voter.raft_id not in reached
     )

@@ -239,6 +239,11 @@ class Node(Record, frozen=True, kw_only=True, weakref=True):
         return self.status.state is NodeState.DOWN or self.spec.availability is Availability.DRAIN
 
     @property
+    def is_voter(self) -> bool:
+        """Whether it counts for the quorum.  A promoted node does once it has caught up."""
+        return self.member is not None and not self.member.is_learner
+
+    @property
     def is_witness(self) -> bool:
         """Whether it is there only to vote.  Its drain keeps tasks off, also under an older leader."""
         is_drained = self.spec.availability is Availability.DRAIN

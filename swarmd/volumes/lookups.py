@@ -46,9 +46,8 @@ def is_lost(view: View, home: Node, service: str, slot: int) -> bool:
 
 
 def list_voters(view: View) -> list[Node]:
-    """The managers that count for the quorum.  A promoted node does once it has caught up."""
-    managers = view.nodes_marked(MANAGING)
-    return [node for node in managers if node.member and not node.member.is_learner]
+    """The managers that count for the quorum."""
+    return [node for node in view.nodes_marked(MANAGING) if node.is_voter]
 
 
 def has_enough_managers(view: View) -> bool:

@@ -88,7 +88,7 @@ def _count_wanted_managers(view: View) -> int:
 
 
 def _is_staying_voter(node: Node) -> bool:
-    return node.member is not None and not node.member.is_learner and node.spec.role is Role.MANAGER
+    return node.is_voter and node.spec.role is Role.MANAGER
 
 
 def _check_demotion(view: View, node: Node, managers: Managers) -> None:

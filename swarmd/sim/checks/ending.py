@@ -64,7 +64,7 @@ def _node(view: View, machine: Machine, wish: NodeWish | None) -> str:
     if node.status.state is not NodeState.READY or not node.status.engine_reachable:
         return f"{machine.name} is not ready: {node.status}"
     is_manager = node.spec.role is Role.MANAGER
-    is_member = node.member is not None and not node.member.is_learner
+    is_member = node.is_voter
     standing = machine.daemon.standing()
     if node.role is not node.spec.role or {is_member, standing.is_manager} != {is_manager}:
         return (

@@ -224,7 +224,7 @@ def _is_worker(node: Node) -> bool:
 
 def _is_voter(node: Node) -> bool:
     is_ready = node.status.state is NodeState.READY
-    return is_ready and node.member is not None and not node.member.is_learner
+    return is_ready and node.is_voter
 
 
 def _has_data(node: Node) -> bool:
