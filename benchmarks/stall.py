@@ -33,7 +33,7 @@ from tests.unit.dispatcher.cluster import Cluster, spec
 TOGETHER = 256
 #: The update of a service of 10,000 tasks is meant to come to an end.
 AT_ONCE = UpdateConfig(parallelism=0, max_failure_ratio=1.0)
-#: So many turns of the loop without a write: control rests.
+#: So many turns of the loop without a write or queued work: control rests.
 _QUIET_TURNS = 200
 
 
@@ -83,14 +83,16 @@ class Leader:
     def __init__(self) -> None:
         self.store = Store(SystemClock(), "n1")
         self.log = MemoryLog(self.store)
+        self._control: ControlLoop
 
     @contextlib.asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
         """Its loops, for one term."""
+        self._control = ControlLoop(self.store)
         async with asyncio.TaskGroup() as group:
             tasks = [
                 group.create_task(self.store.run(self.log)),
-                group.create_task(ControlLoop(self.store).run()),
+                group.create_task(self._control.run()),
             ]
             yield
             for task in tasks:
@@ -102,11 +104,13 @@ class Leader:
         await self.store.write(write)
 
     async def rest(self, quiet_turns: int = _QUIET_TURNS) -> None:
-        """Returns when nothing has been written for a while."""
+        """Wait until control is idle.  The log alone does not tell: control may pause before work."""
+        queue = self._control._work_queue  # noqa: SLF001 - the daemon never asks this
         index, turns = self.log.index, 0
         while turns < quiet_turns:
             await asyncio.sleep(0)
-            turns = turns + 1 if index == self.log.index else 0
+            is_idle = index == self.log.index and not queue.is_due(self.store.now())
+            turns = turns + 1 if is_idle else 0
             index = self.log.index
 
     async def measured(self, what: str, *writes: Sequence[Change]) -> None:

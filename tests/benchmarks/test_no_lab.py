@@ -1,8 +1,13 @@
 """Benchmarks that need neither root nor an engine."""
 
+import asyncio
+
 import pytest
 
+from benchmarks import stall
+from swarmd.store.entry import PutCluster
 from tests.benchmarks.tiny import check_run
+from tests.unit.dispatcher.cluster import Cluster
 
 RUNS = {
     "app_search": ("--templates=3 --rounds=1", "cached # #"),
@@ -29,3 +34,16 @@ RUNS = {
 @pytest.mark.parametrize("name", RUNS)
 def test_a_tiny_run_prints_its_figures(name: str) -> None:
     check_run(name, *RUNS[name])
+
+
+def test_stall_waits_for_work_that_arrives_while_control_pauses() -> None:
+    async def count_tasks() -> int:
+        leader = stall.Leader()
+        async with leader.running():
+            await leader.write([PutCluster(record=Cluster(nodes=1).tables.cluster)])
+            for number in range(40):  # rounds that change nothing make control pause
+                await leader.write(stall.deploy(f"idle{number}", 0))
+            await leader.measured("three tasks", stall.deploy("web", 3))
+            return len(list(leader.store.view().tasks()))
+
+    assert asyncio.run(count_tasks()) == 3
