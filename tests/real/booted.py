@@ -70,6 +70,15 @@ class Host:
             )
         return self._process
 
+    def _clear_cgroup(self) -> None:
+        """Wait until an earlier boot has left the control group, and remove the group.
+
+        On a busy machine, killed processes outlast `fail`, which then removes the group from some
+        trees only.  systemd-nspawn does not complete such a group, and exits.
+        """
+        if not any(cgroups.remove(self._cgroup) for _ in attempts(_LONGEST_S)):
+            raise FailedError(f"another host still runs in the control group {self._cgroup}")
+
     def fail(self) -> None:
         """As without power: its peers hear nothing of it.  It may boot again."""
         if self._process is not None:
@@ -179,6 +188,7 @@ class Booted(Host):
 
     def boot(self) -> None:
         """Returns when the engine answers."""
+        self._clear_cgroup()
         self._start("sh", "-c", _START, str(self._folder), self._cgroup, sys.prefix)
         self.eventually("the engine answers", lambda: self.tried("docker", "version")[0] == 0)
         self.run("ip", "link", "add", "up0", "type", "veth", "peer", "name", "nowhere")

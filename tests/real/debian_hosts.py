@@ -25,7 +25,6 @@ from pathlib import Path
 import pytest
 
 from tests.real.booted import FREE_CGROUPS, Host
-from tools.lab import cgroups
 from tools.lab.shell import sh
 
 #: What `tools/get-hosts` has made for each suite.
@@ -158,6 +157,7 @@ class DebianHost(Host):
 
     def power_on(self) -> None:
         """Begin to boot; see `await_boot`."""
+        self._clear_cgroup()
         self._has_power.set()
         started = threading.Event()
 
@@ -167,7 +167,7 @@ class DebianHost(Host):
                 started.set()
                 if process.wait() != _REBOOT_STATUS:
                     return
-                cgroups.remove(self._cgroup)
+                self._clear_cgroup()
                 threading.Event().wait(_FIRMWARE_S)
 
         self._power_supply = threading.Thread(target=supply_power, daemon=True)

@@ -14,11 +14,12 @@ def of_host(host: str) -> str:
     return f"/swarmlab-{host}"
 
 
-def remove(group: str) -> None:
-    """What is empty of it; processes that were killed a moment ago are waited for."""
+def remove(group: str) -> bool:
+    """Remove what is empty of it, after a short wait for killed processes.  True if all is gone."""
     name = group.removeprefix("/")
     # Version 1 has a tree per controller, version 2 one.
-    for top in (*_ROOT.glob(f"*/{name}"), _ROOT / name):
+    tops = (*_ROOT.glob(f"*/{name}"), _ROOT / name)
+    for top in tops:
         for _ in range(_TRIES):
             for folder, _, _ in os.walk(top, topdown=False):
                 with contextlib.suppress(OSError):  # not yet empty
@@ -26,3 +27,4 @@ def remove(group: str) -> None:
             if not top.exists():
                 break
             time.sleep(_PAUSE_S)
+    return not any(top.exists() for top in tops)
