@@ -44,6 +44,9 @@ from swarmd.ports import Kernel, Link, Seconds
 
 log = logging.getLogger(__name__)
 
+#: How a repair by the `OverlayRouter` is reported.
+OVERLAY_ROUTES = "the routes of overlay networks"
+
 
 def _bridge_vnis(links: Iterable[Link]) -> frozenset[int]:
     """The VXLAN ids of swarmd's bridges."""
@@ -285,7 +288,7 @@ class HostMesh:
                 is_repaired |= await self._ipv6_router.write(links, plane, direct)
         except OSError as error:
             self._ipv6_problem = str(error)
-        self.mended += ["the routes of overlay networks"] if is_repaired else []
+        self.mended += [OVERLAY_ROUTES] if is_repaired else []
 
     async def _write_rules(self, rules: _Rules) -> None:
         """Write the nftables tables, with the rules that move UDP flows.  Raises OSError."""
