@@ -44,9 +44,6 @@ from swarmd.ports import Kernel, Link, Seconds
 
 log = logging.getLogger(__name__)
 
-#: How a repair by the `OverlayRouter` is reported.
-OVERLAY_ROUTES = "the routes of overlay networks"
-
 
 def _bridge_vnis(links: Iterable[Link]) -> frozenset[int]:
     """The VXLAN ids of swarmd's bridges."""
@@ -81,6 +78,8 @@ class HostMesh:
         self.taken = NONE_TAKEN
         #: the plane whose routes are in the kernel; None if unknown
         self._routed_plane: DataPlane | None = None
+        #: the plane whose routes a check should find; an empty one if unknown
+        self._expected_plane = DataPlane()
         #: None = the table of an earlier run has not been read yet
         self._tables: HostRules | None = None
         self._recent_clients = RecentClients()
@@ -102,10 +101,10 @@ class HostMesh:
         self.guarded: frozenset[int] = frozenset()
         #: False once a failure of iptables was logged, so that not every check repeats it
         self._has_iptables = True
-        #: the last check found the firewall correct for this plane, so others removed any missing
-        #: rule
+        #: the plane of the firewall's last check, and whether that check found nothing to change
+        self._firewall_plane = DataPlane()
         self.is_firewall_right = False
-        #: what a check found missing or changed
+        #: what a check found missing or changed, of what was written before and is still wanted
         self.mended: list[str] = []
 
     @property
@@ -144,7 +143,7 @@ class HostMesh:
 
     def forget(self, *, rules_too: bool) -> None:
         """Make the next write read the routes from the kernel, and with `rules_too` the rules."""
-        self._routed_plane = None
+        self._expected_plane, self._routed_plane = self._routed_plane or DataPlane(), None
         if rules_too:
             self._writer.forget()
             self._ipv6_writer.forget()
@@ -229,9 +228,13 @@ class HostMesh:
             return
         self._has_iptables = True
         changes = firewall.changes(plane, listed)
-        if self.is_firewall_right and firewall.lacks_rules(plane, listed):
+        if (
+            self.is_firewall_right
+            and firewall.lacks_rules(plane, listed)
+            and firewall.lacks_rules(self._firewall_plane, listed)
+        ):
             self.mended.append("the firewall rules")
-        self.is_firewall_right = not changes
+        self._firewall_plane, self.is_firewall_right = plane, not changes
         for command in changes:
             await self._kernel.output(*command)
 
@@ -269,7 +272,9 @@ class HostMesh:
             await self._route_overlays(plane)
             return False
         work, placeholder = route_work(plane, observed), nobody_lines(plane)
-        self.mended += ["the routes of published ports"] if work.before else []
+        missing = set(work.before)
+        if missing and missing.intersection(route_work(self._expected_plane, observed).before):
+            self.mended.append("the routes of published ports")
         await self._kernel.ip([*placeholder.neighbours, *work.before])
         await self._kernel.bridge([*placeholder.forwarding, *ports.lines])
         await self._write_rules(rules)
@@ -288,7 +293,8 @@ class HostMesh:
                 is_repaired |= await self._ipv6_router.write(links, plane, direct)
         except OSError as error:
             self._ipv6_problem = str(error)
-        self.mended += [OVERLAY_ROUTES] if is_repaired else []
+        if is_repaired:
+            self.mended.append("the routes of overlay networks")
 
     async def _write_rules(self, rules: _Rules) -> None:
         """Write the nftables tables, with the rules that move UDP flows.  Raises OSError."""

@@ -10,7 +10,7 @@ import logging
 from collections.abc import Collection, Mapping
 
 from swarmd.ingress.balance import ipv4
-from swarmd.ingress.host import OVERLAY_ROUTES, HostMesh
+from swarmd.ingress.host import HostMesh
 from swarmd.ingress.ipv6_relay.loop import RelayLoop
 from swarmd.ingress.listing import listed_tables
 from swarmd.ingress.marks import COUNTER_PREFIX, TABLE
@@ -193,11 +193,13 @@ class MeshLoop:
         converged = self._converged_plane
         is_known = converged is not None and _has_same_mesh(converged, plane)
         self._converged_plane, self._host.mended = None, []
-        self._host.is_firewall_right = self._host.is_firewall_right and is_known
+        if converged is None:
+            self._host.is_firewall_right = False
         try:
             is_touched = is_full_check and bool(await self._kernel.touched((0,)))
             if is_full_check:
                 self._host.forget(rules_too=is_touched)
+            # The listings before and after show another program's change only if we make none.
             listed = await self._list_rules() if is_touched and is_known else None
             rules = self._host.rules
             is_complete = await self._host.write(plane, asyncio.get_running_loop().time())
@@ -224,10 +226,8 @@ class MeshLoop:
             self._repairs.ended(_COMPONENT, f"{_COMPONENT} could not be updated: {error}")
             return False
         if is_full_check and converged is not None:
-            # A new plane may explain any difference but the overlays' routes, which follow the
-            # bridges.  Their loss itself changes the plane, because the other nodes fall silent.
-            repaired = (what for what in self._host.mended if is_known or what == OVERLAY_ROUTES)
-            self._repairs.repaired(dict.fromkeys(repaired), asyncio.get_running_loop().time())
+            now = asyncio.get_running_loop().time()
+            self._repairs.repaired(dict.fromkeys(self._host.mended), now)
         self._repairs.ended(_COMPONENT)
         self._converged_plane = plane if is_complete else None
         return is_complete
