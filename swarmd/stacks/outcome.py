@@ -11,7 +11,14 @@ from swarmd.model.sameness import in_one_order, is_same_work
 from swarmd.model.service import CheckState, Service, UpdateState
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.task import TaskState
-from swarmd.stacks.content import AUTOMATIC_ROLLBACK, changed_in, content_at, is_empty_at, revisions
+from swarmd.stacks.content import (
+    AUTOMATIC_ROLLBACK,
+    changed_in,
+    content_at,
+    is_empty_at,
+    open_deployment,
+    revisions,
+)
 from swarmd.store.view import View
 
 #: Services named in one outcome.
@@ -36,6 +43,14 @@ def outcome(view: View, revision: StackRevision) -> str:
     if len(problems) > _NAMED:
         problems[_NAMED:] = [f"{len(problems) - _NAMED} more"]
     return "; ".join(problems) or CONVERGED
+
+
+def shown_outcome(view: View, revision: StackRevision) -> str:
+    """The outcome for clients: "verifying" while its tasks run, but a failure would take it back."""
+    result, watched = outcome(view, revision), open_deployment(view, revision.stack)
+    if result == CONVERGED and watched and watched.number == revision.number:
+        return "verifying"
+    return result
 
 
 def list_superseded(view: View, stack: str, number: int) -> list[str]:

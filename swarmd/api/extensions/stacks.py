@@ -38,7 +38,7 @@ from swarmd.stacks.content import (
     open_deployment,
     revisions,
 )
-from swarmd.stacks.outcome import find_bystanders, list_superseded, outcome
+from swarmd.stacks.outcome import find_bystanders, list_superseded, shown_outcome
 from swarmd.stacks.progress import judged
 from swarmd.stacks.recording import Author, catch_up, limit_files, limit_warnings, purged, recorded
 from swarmd.stacks.surplus import list_stopping_services
@@ -365,7 +365,7 @@ def _summary(view: View, revision: StackRevision, rights: Rights) -> Mapping[str
             {"Kind": version.kind, "Name": version.name, "ID": version.object_id}
             for version in changed
         ],
-        "Outcome": outcome(view, revision),
+        "Outcome": shown_outcome(view, revision),
         "Message": revision.message,
         "Images": sorted({version.service.spec.image for version in changed if version.service}),
         "Atomic": _atomic(view, revision),

@@ -151,6 +151,22 @@ def test_a_successful_atomic_deployment_is_never_rolled_back(running: Shop) -> N
     assert running.history("Outcome")[1] == "converged"
 
 
+@pytest.mark.parametrize(
+    ("outcome", "image"), [("verifying", "busybox:1"), ("converged", "busybox:2")]
+)
+def test_a_revision_is_shown_as_converged_once_the_next_failure_would_return_to_it(
+    shop: Shop, outcome: str, image: str
+) -> None:
+    assert deploy(shop, {"web": {"image": "busybox:1"}}).code == 0
+    shop.ok(f"stack deploy --atomic --detach {shop.write({'web': {'image': 'busybox:2'}})}")
+    deadline = shop.swarm.loop.now + 30
+    while shop.history("Outcome")[1] != outcome:
+        assert shop.swarm.loop.now < deadline
+        shop.wait(0.5)
+    assert deploy(shop, {"web": {"image": "broken:3"}}, "--atomic").code == 1
+    assert images(shop) == [image]
+
+
 def test_the_leader_rolls_back_without_the_client_and_after_an_election(running: Shop) -> None:
     before = running.state()
     changed = stack("busybox:2", "broken:2", db={"image": "busybox:2"})
