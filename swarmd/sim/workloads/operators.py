@@ -97,7 +97,7 @@ class Operator:
             return False
         managers = self._managers()
         return len(managers) - 1 in MANAGERS and all(
-            _is_voter(member) for member in (*managers, node)
+            _is_ready_voter(member) for member in (*managers, node)
         )
 
     async def _change(self, node: Node, **parts: object) -> None:
@@ -222,9 +222,8 @@ def _is_worker(node: Node) -> bool:
     return Role.MANAGER not in (node.spec.role, node.role) and node.member is None
 
 
-def _is_voter(node: Node) -> bool:
-    is_ready = node.status.state is NodeState.READY
-    return is_ready and node.is_voter
+def _is_ready_voter(node: Node) -> bool:
+    return node.status.state is NodeState.READY and node.is_voter
 
 
 def _has_data(node: Node) -> bool:
