@@ -54,6 +54,7 @@ export const changedText = ({ Changed }) =>
 const OUTCOMES = [
   [/^converged$/, "converged", "good"],
   [/^verifying$/, "verifying", "plain"],
+  [/^superseded$/, "superseded", "plain"],
   [/^removed$/, "removed", "plain"],
   [/^failed|: (update|rollback) paused/, "failed", "bad"],
   [/: rolled back/, "rolled back", "bad"],

@@ -19,7 +19,8 @@ from swarmd.model.storage.operation import Action, Phase
 from swarmd.model.task import TaskState, TaskStatus
 from swarmd.model.usage import POINTS
 from swarmd.ports import Volume
-from swarmd.store.entry import PatchTask, PutNode, PutTask
+from swarmd.stacks.content import revisions
+from swarmd.store.entry import PatchTask, PutNode, PutStackRevision, PutTask
 from swarmd.volumes.phases import advance
 from swarmd.wire.swarm import Standing
 from tests.browser import SET_HIDDEN, confirm, follow, press, sees
@@ -185,6 +186,17 @@ def test_the_overview_leads_to_revisions_and_runs(swarm: Simulated, page: Page) 
     expect(page.locator("tbody tr")).to_have_text(runs)
     press(page, "Explain")
     expect(page.get_by_role("dialog")).to_contain_text("host-n1")
+
+
+@pytest.mark.parametrize("outcome", ["verifying", "superseded", "removed"])
+def test_an_outcome_that_is_no_fault_is_no_warning(swarm: Simulated, page: Page, outcome) -> None:
+    swarm.run(swarm.api.create(service("shop_web", Labels={NAMESPACE_LABEL: "shop"})))
+    swarm.run(swarm.cluster.settle())
+    [revision] = revisions(swarm.cluster.view(), "shop")
+    swarm.run(swarm.cluster.commit(PutStackRevision(record=replace(revision, outcome=outcome))))
+    page.reload()
+    deployments = page.get_by_role("region", name="Last deployments")
+    expect(deployments.locator(".badge.plain")).to_have_text(outcome)
 
 
 def test_a_phone_reaches_routes_and_tokens_from_one_row(swarm: Simulated, page: Page) -> None:
