@@ -6,9 +6,10 @@ import itertools
 import json
 import socket
 import ssl
+import statistics
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any, NamedTuple
 
@@ -19,6 +20,8 @@ from tools.lab.linux import CLONE_NEWNET, setns
 PORT, SITE = 8088, "shop.localhost"
 #: Five orders a second, each on a new connection.
 _PAUSE_S = 0.2
+#: A slow shop gets fewer: about so many at once, which is half of its workers.
+_CONCURRENT_ORDERS, _LONGEST_PAUSE_S = 3, 2.0
 _PATIENCE_S, _LONGEST_S = 10.0, 120.0
 
 
@@ -96,6 +99,16 @@ def ask(
     return answer.status, json.loads(body) if is_json else {"error": body.decode()}
 
 
+def choose_pause(confirmed_s: Sequence[float]) -> float:
+    """Seconds until the next order, given how long each confirmed order has taken.
+
+    A busy machine serves fewer than five orders a second.  At a fixed pace they would pile up until
+    the readiness probe times out behind them.  Failed orders do not count, so an outage is seen whole.
+    """
+    recent_s = statistics.fmean(confirmed_s[-5:]) if confirmed_s else 0.0
+    return min(max(_PAUSE_S, recent_s / _CONCURRENT_ORDERS), _LONGEST_PAUSE_S)
+
+
 class Load:
     """Orders from each host in turn: half by the published port, and half by HTTPS."""
 
@@ -103,6 +116,7 @@ class Load:
         self.street = street
         self._trust: ssl.SSLContext | None = None
         self._orders: list[Future[Seen]] = []
+        self._confirmed_s: list[float] = []
 
     @contextlib.contextmanager
     def running(self) -> Iterator[None]:
@@ -142,7 +156,7 @@ class Load:
 
     def _tick(self, customers: ThreadPoolExecutor, stop: threading.Event) -> None:
         for turn in itertools.count():
-            if stop.wait(_PAUSE_S):
+            if stop.wait(choose_pause(self._confirmed_s)):
                 return
             places = list(self.street.hosts().items())
             order = customers.submit(self._order, self.mark(), *places[turn % len(places)])
@@ -156,4 +170,7 @@ class Load:
         except (OSError, http.client.HTTPException) as error:
             status, body = 0, {"error": repr(error)}
         told = {key: body[key] for key in ("version", "banner", "error") if key in body}
-        return sent._replace(ended=time.perf_counter(), status=status, order=body.get("id"), **told)
+        seen = sent._replace(ended=time.perf_counter(), status=status, order=body.get("id"), **told)
+        if seen.order is not None:
+            self._confirmed_s.append(seen.ended - seen.began)
+        return seen
