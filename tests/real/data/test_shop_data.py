@@ -16,10 +16,10 @@ from pathlib import Path
 import pytest
 
 from tests.real.data.helpers.shop_data import DUMP, LOAD
-from tests.real.ledger.cases import find_processes, freeze
 from tests.real.s3 import Store, s3
 from tests.real.shop import ROOT, Shop, opened
 from tests.real.shop_load import ask, outside
+from tests.real.shop_processes import find_processes, freeze
 from tests.real.swarm import RealSwarm
 from tests.unit.agent.helpers.folder_store import write
 

@@ -6,7 +6,7 @@ from contextlib import ExitStack
 
 import pytest
 
-from tests.real.ledger.cases import Case, find_processes, freeze, judge
+from tests.real.ledger.cases import Case, judge
 from tests.real.ledger.observer import Observer
 from tests.real.ledger.work import (
     find_database_host,
@@ -15,6 +15,7 @@ from tests.real.ledger.work import (
     start_host,
 )
 from tests.real.shop import Shop
+from tests.real.shop_processes import find_processes, freeze
 from tests.real.small_disk import SmallEngineDisk
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(900)]

@@ -6,13 +6,14 @@ from pathlib import Path
 
 import pytest
 
-from tests.real.ledger.cases import Case, find_processes, freeze, judge, send_signal
+from tests.real.ledger.cases import Case, judge
 from tests.real.ledger.observer import Observer
 from tests.real.ledger.work import (
     release,
     run,
 )
 from tests.real.shop import Shop
+from tests.real.shop_processes import find_processes, freeze, send_signal
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(900)]
 
