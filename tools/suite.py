@@ -31,6 +31,9 @@ from tools.tiers import COMPUTING_FOLDERS, ENGINE_FOLDERS, QUICK_FOLDERS, SHARDS
 
 _TIERS = [tier.value for tier in Tier if tier is not Tier.MACHINE]
 _SLOWEST = 20
+#: These tests boot up to four hosts with systemd, and two of them at once overload two processors.
+#: So one group begins with them, and the others join it only when they have no other real test left.
+_HEAVY_FOLDER = "tests/real/install"
 #: How far what computes steps back: about a tenth of a processor that both want.
 _NICENESS = 10
 #: Runs that end together remove the same old temporary folders, and the slower one warns.
@@ -108,10 +111,16 @@ def _plan_groups(args: argparse.Namespace, notes: Path) -> list[list[Command]]:
         name = os.environ.get("SWARMD_TEST_LAB", "test")[:6]
         # Each group's hosts have a prefix of their own.
         second, third = (("env", f"SWARMD_TEST_LAB={letter}{name}", *pytest) for letter in "yz")
+        heavy, light = (_HEAVY_FOLDER,), (real, f"--ignore={_HEAVY_FOLDER}")
         groups = [
-            [Command((*pytest, real)), rest],
-            [Command((*second, benchmarks)), Command((*second, real)), rest],
-            [Command((*pytest, compat)), Command((*third, real))],
+            [Command(pytest + heavy), Command(pytest + light), rest],
+            [
+                Command((*second, benchmarks)),
+                Command(second + light),
+                Command(second + heavy),
+                rest,
+            ],
+            [Command((*pytest, compat)), Command(third + light), Command(third + heavy)],
             [Command((*pytest, *COMPUTING_FOLDERS), gives_way=True), rest],
         ]
     if args.also:
