@@ -105,7 +105,8 @@ def choose_pause(confirmed_s: Sequence[float]) -> float:
     """Seconds until the next order, given how long each confirmed order has taken.
 
     A busy machine serves fewer than five orders a second.  At a fixed pace they would pile up until
-    the readiness probe times out behind them.  Failed orders do not count, so an outage is seen whole.
+    the readiness probe times out behind them.  Failed orders do not change the pace.
+    An outage that is shorter than the pause can go unseen.
     """
     recent_s = statistics.fmean(confirmed_s[-_RECENT_ORDERS:]) if confirmed_s else 0.0
     return min(max(_PAUSE_S, recent_s / _CONCURRENT_ORDERS), _LONGEST_PAUSE_S)
