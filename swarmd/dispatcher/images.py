@@ -223,7 +223,11 @@ def _list_spared_specs(view: View) -> list[StoredSpec]:
     for stack, revisions in view.stacks().items():
         running = {service.name: view.spec(service).image for service in view.services_in(stack)}
         objects = view.stack_objects(stack).values() if running else ()
-        good = {revision.number for revision in revisions.values() if revision.outcome == CONVERGED}
+        good = {
+            revision.number
+            for revision in revisions.values()
+            if revision.outcome == CONVERGED and not revision.is_undecided
+        }
         earlier: dict[tuple[str, bool], StoredSpec] = {}
         for item in sorted(objects, key=lambda item: item.number):
             if item.service and item.service.spec.image != running.get(item.name):

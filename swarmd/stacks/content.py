@@ -93,7 +93,7 @@ def open_deployment(view: View, stack: str) -> StackRevision | None:
     last = next(
         (revision for revision in reversed(revisions(view, stack)) if revision.deployment), None
     )
-    if last is None or not (last.atomic and last.atomic.state.is_open):
+    if last is None or not last.is_undecided:
         return None
     later = (
         version for version in view.stack_objects(stack).values() if version.number > last.number

@@ -5,7 +5,7 @@ from collections.abc import Container
 import msgspec
 
 from swarmd.dispatcher.control.slots import Cleanliness
-from swarmd.model.deployment.stack import CONVERGED, StackRevision
+from swarmd.model.deployment.stack import CONVERGED, SUPERSEDED, StackRevision
 from swarmd.model.ids import ServiceID
 from swarmd.model.sameness import in_one_order, is_same_work
 from swarmd.model.service import CheckState, Service, UpdateState
@@ -46,11 +46,12 @@ def outcome(view: View, revision: StackRevision) -> str:
 
 
 def shown_outcome(view: View, revision: StackRevision) -> str:
-    """The outcome for clients: "verifying" while its tasks run, but a failure would take it back."""
-    result, watched = outcome(view, revision), open_deployment(view, revision.stack)
-    if result == CONVERGED and watched and watched.number == revision.number:
-        return "verifying"
-    return result
+    """The outcome for clients: an atomic deployment is "converged" only once it has succeeded."""
+    result = outcome(view, revision)
+    if result != CONVERGED or not revision.is_undecided:
+        return result
+    watched = open_deployment(view, revision.stack)
+    return "verifying" if watched and watched.number == revision.number else SUPERSEDED
 
 
 def list_superseded(view: View, stack: str, number: int) -> list[str]:

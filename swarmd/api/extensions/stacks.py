@@ -381,7 +381,7 @@ def _atomic(view: View, revision: StackRevision) -> Mapping[str, object] | None:
     if (atomic := revision.atomic) is None:
         return None
     watched = open_deployment(view, revision.stack)
-    is_replaced = atomic.state.is_open and (watched is None or watched.number != revision.number)
+    is_replaced = revision.is_undecided and (watched is None or watched.number != revision.number)
     state = "superseded" if is_replaced else atomic.state
     guarded = {"IsGuarded": True, "Undone": atomic.undone} if atomic.is_guarded else {}
     return {"State": state, "To": atomic.to, **guarded}

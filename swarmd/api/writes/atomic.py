@@ -15,7 +15,7 @@ from swarmd.api.writes.rollback import RollbackDecision
 from swarmd.dispatcher.control.monitor import find_pending_check
 from swarmd.dispatcher.control.rollback import HOW_TO_KEEP
 from swarmd.errors import ConflictError
-from swarmd.model.deployment.stack import CONVERGED, Atomic, AtomicState, StackRevision
+from swarmd.model.deployment.stack import CONVERGED, SUPERSEDED, Atomic, AtomicState, StackRevision
 from swarmd.model.ids import RequestID, id_from
 from swarmd.model.spec import SECOND
 from swarmd.ports import Timestamp
@@ -80,7 +80,7 @@ def _judge(view: View, revision: StackRevision, atomic: Atomic, now: Timestamp) 
     if not working:
         own = {member.name for member in changed_in(view, revision) if member.service}
         is_superseded = own.intersection(list_superseded(view, revision.stack, revision.number))
-        return [_put(revision, AtomicState.SUCCEEDED, "superseded" if is_superseded else CONVERGED)]
+        return [_put(revision, AtomicState.SUCCEEDED, SUPERSEDED if is_superseded else CONVERGED)]
     if atomic.is_guarded and not any(service.state is State.WORKING for service in working):
         # The rest is up to the services' own failure actions, or to a user.
         return [PutStackRevision(record=replace(revision, atomic=None))]

@@ -20,6 +20,8 @@ from swarmd.ports import Timestamp
 EXPIRE = "expire"
 #: The outcome of a revision whose services all came up.
 CONVERGED = "converged"
+#: The outcome of an atomic deployment that a later change overtook before its verdict.
+SUPERSEDED = "superseded"
 
 
 class AtomicState(StrEnum):
@@ -90,6 +92,11 @@ class StackRevision(Record, frozen=True, kw_only=True):
     def id(self) -> str:
         """`number/stack`."""
         return f"{self.number}/{self.stack}"
+
+    @property
+    def is_undecided(self) -> bool:
+        """Whether it is atomic and has no verdict: the leader watches it, or it was superseded."""
+        return self.atomic is not None and self.atomic.state.is_open
 
 
 class StackObject(Record, frozen=True, kw_only=True):

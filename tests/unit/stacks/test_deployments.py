@@ -11,6 +11,7 @@ from swarmd.api.writes.atomic import ABANDONED
 from swarmd.deploy.revision import DeploymentClient
 from swarmd.dispatcher.control import monitor
 from swarmd.dispatcher.control.logins import login_for
+from swarmd.dispatcher.images import _list_spared_specs
 from swarmd.model.names import registry_of
 from swarmd.model.spec import SECOND
 from tests.unit.cli.conftest import Ran
@@ -152,10 +153,11 @@ def test_a_successful_atomic_deployment_is_never_rolled_back(running: Shop) -> N
 
 
 @pytest.mark.parametrize(
-    ("outcome", "image"), [("verifying", "busybox:1"), ("converged", "busybox:2")]
+    ("outcome", "image", "final_outcome"),
+    [("verifying", "busybox:1", "superseded"), ("converged", "busybox:2", "converged")],
 )
 def test_a_revision_is_shown_as_converged_once_the_next_failure_would_return_to_it(
-    shop: Shop, outcome: str, image: str
+    shop: Shop, outcome: str, image: str, final_outcome: str
 ) -> None:
     assert deploy(shop, {"web": {"image": "busybox:1"}}).code == 0
     shop.ok(f"stack deploy --atomic --detach {shop.write({'web': {'image': 'busybox:2'}})}")
@@ -165,6 +167,19 @@ def test_a_revision_is_shown_as_converged_once_the_next_failure_would_return_to_
         shop.wait(0.5)
     assert deploy(shop, {"web": {"image": "broken:3"}}, "--atomic").code == 1
     assert images(shop) == [image]
+    assert shop.history("Outcome")[1] == final_outcome
+
+
+def test_the_image_that_a_failure_would_return_to_is_spared(shop: Shop) -> None:
+    """Each version of `web` proves itself, but the watch of `slow` keeps each deployment open."""
+    assert deploy(shop, {"web": {"image": "busybox:1"}, "slow": {"image": "slow:1"}}).code == 0
+    for version in (2, 3):
+        slow = {"image": f"slow:{version}", "deploy": {"update_config": {"monitor": "10m"}}}
+        file = shop.write({"web": {"image": f"busybox:{version}"}, "slow": slow})
+        shop.ok(f"stack deploy --atomic --detach {file}")
+        shop.wait(30)
+    assert shop.history("Atomic")[-1] == {"State": "watched", "To": 1}
+    assert "busybox:1" in {stored.spec.image for stored in _list_spared_specs(shop.view)}
 
 
 def test_the_leader_rolls_back_without_the_client_and_after_an_election(running: Shop) -> None:
