@@ -139,7 +139,18 @@ class Workload:
         before = [container.id for _, _, container in self._app.list_running()]
         self._user.wait(0.2)
         running = self._app.list_running()
-        return {slot for slot, _, container in running if container.id in before} - {"once.1"}
+        lasting = {slot for slot, _, container in running if container.id in before}
+        return lasting & self._list_wanted_slots()
+
+    def _list_wanted_slots(self) -> set[str]:
+        """A command that fails does not wait for the containers of the slots that it has removed."""
+        view = self._manager.daemon.view()
+        return {
+            f"{name}.{index + 1}"
+            for name in _REPLICAS
+            if (service := view.service_named(f"blog_{name}"))
+            for index in range(view.scaled_spec(service).slots)
+        }
 
     def _await_slots(self, slots: set[str]) -> None:
         are_back = self._world.until(lambda: slots.issubset(self._app.list_slots()), 90)
