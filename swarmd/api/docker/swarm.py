@@ -1,5 +1,6 @@
 """`/swarm`: init, join, unlock and leave, which the local node answers."""
 
+import asyncio
 import ipaddress
 from collections.abc import Awaitable, Callable, Mapping
 
@@ -23,7 +24,8 @@ from swarmd.errors import (
     UnsupportedError,
 )
 from swarmd.model.cluster import ClusterSpec
-from swarmd.model.ids import id_of
+from swarmd.model.ids import NodeID, id_of
+from swarmd.model.node import Role
 from swarmd.model.routing.routes import ACME_DNS
 from swarmd.model.settings import BACKUP_TO, FLOATING_ADDRESS
 from swarmd.volumes.messages import Departure
@@ -61,6 +63,10 @@ _SETTINGS_STAY = (
 )
 _PORTS = range(1024, 49152)
 _MAX_SUBNET_SIZE = 29
+#: How long a leave waits for a demotion that this manager knows of, and for one that it may have
+#: missed: the leader can remove a follower from Raft before that has applied its demotion.
+_DEMOTION_TIMEOUT_S, _MISSED_DEMOTION_TIMEOUT_S = 15.0, 3.0
+_POLL_INTERVAL_S = 0.1
 
 #: Returns what becomes of this node's data if it leaves.  Given the id of a forced leave instead of
 #: an empty text, it first moves the mirrored slots to other nodes.
@@ -145,7 +151,10 @@ class SwarmHandlers:
 
     async def _prepare_leave(self, request: Request, run: str) -> Departure:
         """Raise if the node may not leave.  For `run`, see `Depart`."""
-        standing, force = self._cluster.standing(), request.flag("force")
+        force = request.flag("force")
+        if not force:
+            await self._await_demotion()
+        standing = self._cluster.standing()
         if standing.state == "inactive":
             raise UnavailableError(_NOT_IN_SWARM)
         if standing.state == "locked" and not force:
@@ -161,6 +170,25 @@ class SwarmHandlers:
         if departure.refusal:
             raise UnavailableError(departure.refusal).with_code(ErrorCode.FAILED_PRECONDITION)
         return departure
+
+    async def _await_demotion(self) -> None:
+        """`node demote` returns before the role has changed, and a leave often follows at once."""
+        waited_s = 0.0
+        while waited_s < self._choose_demotion_timeout():
+            await asyncio.sleep(_POLL_INTERVAL_S)
+            waited_s += _POLL_INTERVAL_S
+
+    def _choose_demotion_timeout(self) -> float:
+        """Seconds within which this node may become a worker; 0 if it is one, or will not be."""
+        standing = self._cluster.standing()
+        if not standing.has_log or standing.error:
+            return 0
+        node_id = NodeID(standing.node_id)
+        node = self._cluster.view().node(node_id)
+        if node and node.spec.role is Role.WORKER:
+            return _DEMOTION_TIMEOUT_S
+        status = self._cluster.manager_statuses().get(node_id)
+        return 0 if status and status.is_leader else _MISSED_DEMOTION_TIMEOUT_S
 
     async def unlock(self, request: Request) -> Response:
         """Unlock this manager with the unlock key."""

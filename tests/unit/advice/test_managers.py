@@ -262,3 +262,21 @@ def test_a_follower_demotes_itself_and_never_applies_that(
     _, demote, _ = find_commands(site.user.refused(second, "swarmd swarm leave"), NODE="h2")
     site.user.ok(second, demote)
     site.check(first, managers=1)
+
+
+@pytest.mark.parametrize("leads", [True, False])
+def test_a_manager_leaves_right_after_its_demotion(site: Site, leads: bool) -> None:
+    first, second, third = site.form(managers=3)
+    leaving = first if leads else third
+    site.user.ok(second, f"swarmd node demote {leaving.name}")
+    assert leaving.manager is not None, "the demotion has not arrived yet"
+    site.user.ok(leaving, "swarmd swarm leave")
+    site.user.ok(second, f"swarmd node rm {leaving.name}")
+    site.check(second, managers=2)
+
+
+def test_a_dry_run_right_after_a_demotion_plans_for_a_worker(site: Site) -> None:
+    first, _, third = site.form(managers=3)
+    site.user.ok(first, "swarmd node demote h3")
+    ran = site.user.run(third, "swarmd swarm leave --dry-run")
+    assert "This node knows only which tasks would stop" in ran.err

@@ -20,6 +20,7 @@ from swarmd.defaults import ERROR_CODE_HEADER
 from swarmd.deploy.commit import Commit
 from swarmd.errors import SwarmError
 from swarmd.model.spec import ServiceSpec
+from swarmd.sim.checks.history import UnansweredError
 from swarmd.sim.workloads.client import answer
 from swarmd.sim.workloads.payloads import data_of
 from swarmd.sim.world import Machine
@@ -147,6 +148,10 @@ class Shop:
             response = self.swarm.loop.run_until_complete(work)
         except SwarmError as error:
             response = respond.refusal(error)
+        except UnansweredError as error:  # the simulator takes status 503 for no answer
+            if not isinstance(error.__cause__, SwarmError):
+                raise
+            response = respond.refusal(error.__cause__)
         assert isinstance(response.body, bytes)
         if match.name.endswith("_logs") and match.name != "route_logs" and response.status < 400:
             return SimpleNamespace(chunks=lambda: iter([response.body]))

@@ -1,10 +1,12 @@
 """`swarmd swarm leave --dry-run`: what would happen if this node left."""
 
+from contextlib import suppress
+
 import click
 
 from swarmd.cli.format.tables import Json
 from swarmd.cli.plan.run import show
-from swarmd.client.http import Client, filters
+from swarmd.client.http import ApiError, Client, filters
 from swarmd.client.planned import PlannedClient
 from swarmd.errors import PreconditionError
 from swarmd.lib.printable import one_line
@@ -16,8 +18,11 @@ def check_leave(client: Client, *, force: bool) -> Json:
     return client.find("/swarmd/node/leave", {"force": "1"} if force else None) or {}
 
 
-def plan_leave(client: Client, *, force: bool, is_json: bool) -> int:
-    """Print the forecast, and return the exit status of a plan."""
+def _check_role(client: Client, *, force: bool) -> Json:
+    """Return the node's `/info`, or raise if its role forbids it to leave."""
+    if not force:
+        with suppress(ApiError):  # only waits for a demotion; a refusal is reported later
+            check_leave(client, force=False)
     info = client.get("/info")
     swarm = info["Swarm"]
     if swarm["LocalNodeState"] == "inactive":
@@ -31,12 +36,19 @@ def plan_leave(client: Client, *, force: bool, is_json: bool) -> int:
         raise PreconditionError(
             "a manager leaves only with --force: add it, or demote the node first"
         )
+    return info
+
+
+def plan_leave(client: Client, *, force: bool, is_json: bool) -> int:
+    """Print the forecast, and return the exit status of a plan."""
+    info = _check_role(client, force=force)
+    swarm = info["Swarm"]
     forecast = check_leave(client, force=force)
     for move in forecast.get("Moves", ()):
         click.echo(one_line(f"It would move {move} first."), err=True)
     for warning in forecast.get("Warnings", ()):
         click.echo(one_line(f"WARNING: {warning}"), err=True)
-    if not is_manager:
+    if not swarm.get("ControlAvailable"):
         click.echo(
             "This node knows only which tasks would stop. To see where they would start, run "
             f"`swarmd whatif --down {info['Name']}` on a manager.",
