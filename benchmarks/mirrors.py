@@ -290,14 +290,13 @@ def measure_backup(database: Database) -> None:
     took = datetime.fromisoformat(restore["Since"]) - datetime.fromisoformat(began).astimezone()
     password = hmac.digest(_PASSWORD.encode(), b"db", "sha256").hex()
     restic = ["env", f"RESTIC_PASSWORD={password}", programs.find("restic"), "--no-cache"]
+    restic += [f"--repo={store}/services/db", "--retry-lock=5m"]
+    # The swarm may be tidying the repository.  Wait for that before the clock starts.
+    database.lab.run(database.desk.host, [*restic, "snapshots"], longest_s=_LONGEST_S)
     script = '"$@" --target "$0" && sync --file-system "$0"'
     argv = ["sh", "-c", script, str(database.folder / "restored"), *restic]
     began_s = time.perf_counter()
-    database.lab.run(
-        database.desk.host,
-        [*argv, f"--repo={store}/services/db", "restore", "latest"],
-        longest_s=_LONGEST_S,
-    )
+    database.lab.run(database.desk.host, [*argv, "restore", "latest"], longest_s=_LONGEST_S)
     bare_s = time.perf_counter() - began_s
     print(
         f"its restore: {took.total_seconds():.1f} s, bare {bare_s:.1f} s: {took.total_seconds() / bare_s:.2f} x"
