@@ -40,6 +40,7 @@ class Generation:
 
     def __init__(self, folder: str, serving: Serving) -> None:
         self.folder, self.serving = folder, serving
+        self._config_path = f"{folder}/{config.CONFIG}"
         #: None until they have been read
         self.slots: Slots | None = None
         #: as last read, by backend
@@ -111,9 +112,8 @@ class Generation:
 
     async def kill_if_hung(self) -> bool:
         """As `Proxy.kill_if_hung`."""
-        path, silence = f"{self.folder}/{config.CONFIG}", self._silence
-        if silence:  # before the question, which may wake the master
-            silence.record(await asyncio.to_thread(read_activity, path))
+        if silence := self._silence:  # before the question, which may wake the master
+            silence.record(await asyncio.to_thread(read_activity, self._config_path))
         with contextlib.suppress(OSError):
             async with asyncio.timeout(_CHECK_TIMEOUT_S):
                 await self.about()
@@ -122,7 +122,15 @@ class Generation:
         if not self._silence.is_hung:
             return False
         self._silence = None
-        return await asyncio.to_thread(kill_processes, path)
+        return await self.kill()
+
+    async def kill(self) -> bool:
+        """Kill its processes; False if none runs.
+
+        Call it before forgetting a generation.  A master that hangs before it has opened its
+        socket seems to have ended with its worker.
+        """
+        return await asyncio.to_thread(kill_processes, self._config_path)
 
     async def is_outdated(self) -> bool:
         """Whether an update has replaced its program or a library.  Call `about` before."""

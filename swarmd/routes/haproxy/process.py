@@ -93,6 +93,7 @@ class HAProxy:
             about, now = await generation.about(), asyncio.get_running_loop().time()
             self._has_health_checks |= generation.has_health_checks
             if about is None:
+                await generation.kill()
                 del known[name]
                 await self._files.remove(name)
             elif generation.left_at is None and newest is None:
@@ -297,6 +298,8 @@ class HAProxy:
         for generation in (await self._generations()).values():
             if await generation.about():
                 generation.end(signal.SIGUSR1)
+            else:
+                await generation.kill()
         self._known, self._totals = {}, {}
         await self._files.clear()
 

@@ -73,6 +73,28 @@ def test_it_is_replaced_within_ten_seconds(root: Path, stopped: str) -> None:
     asyncio.run(story())
 
 
+@pytest.mark.parametrize("call", ["serving", "stop"])
+def test_a_master_that_hangs_before_it_listens_is_not_left_behind(root: Path, call: str) -> None:
+    async def story() -> None:
+        with contextlib.closing(process.HAProxy(LinuxKernel(), root)) as proxy:
+            await proxy.start(TABLE, Serving("old", (80,)), {})
+            async with asyncio.timeout(30):
+                while len(old := find_processes(root)) != 2:  # noqa: ASYNC110
+                    await asyncio.sleep(0.1)
+                (master,) = (pid for pid in old if old[pid] not in old)
+                os.kill(master, signal.SIGSTOP)
+                os.kill(*(old.keys() - {master}), signal.SIGKILL)
+                while not watchdog.read_activity(f"{root}/1/{config.CONFIG}").is_stopped:  # noqa: ASYNC110
+                    await asyncio.sleep(0.1)
+                (root / "1" / process.MASTER_SOCKET).unlink(missing_ok=True)
+                assert await proxy._newest().about() is None
+                await getattr(proxy, call)()
+                while find_processes(root):  # noqa: ASYNC110
+                    await asyncio.sleep(0.1)
+
+    asyncio.run(story())
+
+
 def test_a_new_swarmd_replaces_one_that_never_answered_it(root: Path) -> None:
     async def story() -> None:
         async with run_loop(root):

@@ -20,4 +20,5 @@ def root(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     yield tmp_path / "p"
     for generation in (1, 2, 3):
         watchdog.kill_processes(f"{tmp_path}/p/{generation}/{config.CONFIG}")
-    subprocess.run(["umount", "--lazy", tmp_path / "p"], check=True)
+    if (tmp_path / "p").exists():  # `stop` removes it
+        subprocess.run(["umount", "--lazy", tmp_path / "p"], check=True)
