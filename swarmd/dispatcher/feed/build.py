@@ -212,8 +212,11 @@ def has_endpoint(task: Task) -> bool:
 
 
 def is_serving(view: View, task: Task) -> bool:
-    """Whether new connections may go to the task."""
-    if not (task.is_ready and task.is_wanted):
+    """Whether new connections may go to the task.
+
+    The tasks of a removed service stay wanted until the next round of control.
+    """
+    if not (task.is_ready and task.is_wanted) or view.service(task.service_id) is None:
         return False
     node = view.node(task.node_id)
     return node is not None and node.may_serve

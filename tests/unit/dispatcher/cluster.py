@@ -3,7 +3,8 @@
 No event loop: `control` is called and its changes are applied as entries, with a growing index.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 
 import msgspec
 
@@ -145,6 +146,16 @@ class Cluster:
         touched = apply(self.tables, index, entry)
         self.work_queue.touched(self.tables, touched)
         for watcher in self.watchers:
+            watcher(touched)
+
+    @contextmanager
+    def batch(self) -> Iterator[None]:
+        """Tell the watchers of these entries at once, as the store does of concurrent writes."""
+        touched: list[Touched] = []
+        watchers, self.watchers = self.watchers, [touched.extend]
+        yield
+        self.watchers = watchers
+        for watcher in watchers:
             watcher(touched)
 
     def add_node(self, name: str, *, cpus: int = 4, memory: int = 8 * GIB, **labels: str) -> Node:
