@@ -237,9 +237,11 @@ class Store:
             _fail_writes([self._queue.get_nowait()], NoLeaderError())
 
     def _notify(self, touched: Sequence[Touched] | None) -> None:
-        """Call watchers and subscribers, and wake the waiters whose index is applied."""
-        for watcher in self._watchers:
-            watcher(touched)
+        """Call watchers and subscribers, and wake the waiters whose index is applied.
+
+        The batch is never applied again, so a watcher's error is raised only after all are told.
+        """
+        errors = [error for watcher in self._watchers if (error := _call_watcher(watcher, touched))]
         kinds = set(Kind) if touched is None else {item.kind for item in touched}
         for kind, callback in self._kind_subscribers:
             if kind in kinds:
@@ -247,6 +249,8 @@ class Store:
         for waiter, index in self._index_waiters.items():
             if index <= self._tables.index and not waiter.done():
                 waiter.set_result(None)
+        if errors:
+            raise errors[0]
 
     # ---- writing
 
@@ -413,6 +417,17 @@ def _decode_or_stop(read: Callable[[], T]) -> T:
         return read()
     except WireError as error:
         raise StateError(str(error)) from error
+
+
+def _call_watcher(watcher: Watcher, touched: Sequence[Touched] | None) -> Exception | None:
+    """Return the watcher's error, if any.  It has then missed changes, and is told to read all anew."""
+    try:
+        watcher(touched)
+    except Exception as error:
+        if touched is not None:
+            _call_watcher(watcher, None)
+        return error
+    return None
 
 
 def _fail_writes(batch: Iterable[tuple[Write, asyncio.Future[Version]]], error: SwarmError) -> None:

@@ -175,6 +175,29 @@ async def test_watchers_are_notified_until_they_unsubscribe(scene: Scene) -> Non
     assert everything is None
 
 
+async def test_a_bug_in_one_watcher_hides_the_batch_from_no_other(scene: Scene) -> None:
+    """The broken one is told to read everything anew, and its error is still raised."""
+    other = Scene()
+    async with running(other):
+        await other.create("w1")
+    heard_by_broken: list[Sequence[Touched] | None] = []
+    heard: list[Sequence[Touched] | None] = []
+
+    def broken(touched: Sequence[Touched] | None) -> None:
+        heard_by_broken.append(touched)
+        raise KeyError("a bug" if touched else "another bug")
+
+    scene.store.watch(broken)
+    scene.store.watch(heard.append)
+    async with asyncio.timeout(5), asyncio.TaskGroup() as group:
+        group.create_task(scene.store.wait_for(Version(1)))
+        await asyncio.sleep(0)
+        with pytest.raises(KeyError, match="'a bug'"):
+            scene.store.apply(1, other.log.commands[0])
+    [batch] = heard
+    assert heard_by_broken == [batch, None]
+
+
 async def test_a_view_is_immutable_and_cached(scene: Scene) -> None:
     await scene.create("w1")
     view = scene.store.view()
