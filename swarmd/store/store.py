@@ -241,7 +241,15 @@ class Store:
 
         The batch is never applied again, so a watcher's error is raised only after all are told.
         """
-        errors = [error for watcher in self._watchers if (error := _call_watcher(watcher, touched))]
+        errors = []
+        for watcher in self._watchers:
+            try:
+                watcher(touched)
+            except Exception as error:
+                errors.append(error)
+                if touched is not None:  # it has missed changes, and must read everything anew
+                    with contextlib.suppress(Exception):  # the first error is raised below
+                        watcher(None)
         kinds = set(Kind) if touched is None else {item.kind for item in touched}
         for kind, callback in self._kind_subscribers:
             if kind in kinds:
@@ -417,17 +425,6 @@ def _decode_or_stop(read: Callable[[], T]) -> T:
         return read()
     except WireError as error:
         raise StateError(str(error)) from error
-
-
-def _call_watcher(watcher: Watcher, touched: Sequence[Touched] | None) -> Exception | None:
-    """Return the watcher's error, if any.  It has then missed changes, and is told to read all anew."""
-    try:
-        watcher(touched)
-    except Exception as error:
-        if touched is not None:
-            _call_watcher(watcher, None)
-        return error
-    return None
 
 
 def _fail_writes(batch: Iterable[tuple[Write, asyncio.Future[Version]]], error: SwarmError) -> None:
