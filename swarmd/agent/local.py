@@ -10,16 +10,7 @@ from swarmd.model.containers.container_options import options_of
 from swarmd.model.ids import TaskID
 from swarmd.model.names import is_mutable
 from swarmd.model.spec import ContainerSpec, ServiceSpec
-from swarmd.model.task import (
-    EXITED,
-    UNREACHABLE,
-    HostPort,
-    PortState,
-    Task,
-    TaskState,
-    TaskStatus,
-    task_name,
-)
+from swarmd.model.task import HostPort, PortState, Task, TaskState, TaskStatus, task_name
 from swarmd.ports import Container, Timestamp
 from swarmd.wire.task_networks import TaskNetworks
 
@@ -172,13 +163,9 @@ class Local(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def unreadiness(self) -> str:
         """Why its readiness probe fails.  Without a verdict, what was last reported holds."""
-        verdict, status = self.memory.readiness, self.memory.status
-        is_from_probe = not status.has_lost_port and status.err not in (UNREACHABLE, EXITED)
-        return (
-            (status.err if status.is_unready and is_from_probe else "")
-            if verdict is None
-            else verdict
-        )
+        if self.memory.readiness is not None:
+            return self.memory.readiness
+        return self.memory.status.err if self.memory.status.fails_probe else ""
 
     @property
     def lacks_files(self) -> bool:

@@ -2,6 +2,8 @@
 
 from collections.abc import Iterable, Iterator
 
+import msgspec
+
 from swarmd.agent.assigned import AssignedSet
 from swarmd.agent.local import Local
 from swarmd.agent.payloads import RegistryCredentials
@@ -56,6 +58,9 @@ def restored(
     for task in assigned.tasks.values():
         stored = assigned.spec_of(task)
         memory = not_behind(memories.get(task.id), task)
+        if memory.status.state is TaskState.RUNNING and memory.readiness == "":
+            # The managers may know of a later verdict, because a report does not wait for the disk.
+            memory = msgspec.structs.replace(memory, readiness=None)
         has_started = memory.status.state.rank >= TaskState.STARTING.rank
         yield Local(
             task=task,

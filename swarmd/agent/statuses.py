@@ -77,10 +77,15 @@ def stamped(local: Local, before: TaskStatus, now: Timestamp) -> TaskStatus:
 
 
 def not_behind(memory: Memory | None, task: Task) -> Memory:
-    """The task's `Memory`, advanced to the manager's status if that is further along."""
+    """The task's `Memory`, advanced to the manager's status if that is further along.
+
+    That includes a failed probe which the last process reported, but had no time to save.
+    """
     if memory is None:
         return Memory(task_id=task.id, status=task.status)
-    if task.state.rank > memory.status.state.rank:
+    is_undecided = memory.readiness is None and memory.status.state is task.state
+    has_missed_failure = is_undecided and task.status.fails_probe and not memory.status.is_unready
+    if task.state.rank > memory.status.state.rank or has_missed_failure:
         return msgspec.structs.replace(memory, status=task.status, readiness=None)
     return memory
 

@@ -138,6 +138,11 @@ class TaskStatus(Record, frozen=True, kw_only=True, gc=False):
         return self.is_unready and self.port_state is PortState.CLOSED
 
     @property
+    def fails_probe(self) -> bool:
+        """Whether it is unready because of its readiness probe, and not its port, node or engine."""
+        return self.is_unready and not self.has_lost_port and self.err not in (UNREACHABLE, EXITED)
+
+    @property
     def unreadiness(self) -> str:
         """Why a running task gets no traffic, to follow its name: "is not ready: status 503"."""
         return self.err if self.has_lost_port else f"is {self.err}"

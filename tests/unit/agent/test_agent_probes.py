@@ -2,6 +2,7 @@
 
 import asyncio
 
+import msgspec
 import pytest
 
 from swarmd.agent.probes import Readiness, choose_port_interval
@@ -73,6 +74,25 @@ async def test_a_restart_of_swarmd_changes_no_verdict(failure: str) -> None:
         assert [one.is_unready for one in world.local] == [bool(failure)]
     since = [one.status for report in world.manager.reports[reports:] for one in report.updates]
     assert set(since) <= {before}
+
+
+@pytest.mark.parametrize("failure", [REFUSED, ""])
+@in_virtual_time
+async def test_a_verdict_that_was_reported_but_not_saved_holds_until_the_next(failure: str) -> None:
+    world = probed()
+    async with world.running(task()):
+        await asyncio.sleep(30)
+        world.failures[80] = REFUSED
+        await until(lambda: status(world).is_unready, within_s=11)
+    world.manager.want(msgspec.structs.replace(task(), status=status(world)))
+    reports = len(world.manager.reports)
+    world.failures[80] = failure
+    async with world.running():
+        await asyncio.sleep(2)
+        assert [container.is_unready for container in world.local] == [bool(failure)]
+        await asyncio.sleep(30)
+    since = [update for report in world.manager.reports[reports:] for update in report.updates]
+    assert [update.status.is_unready for update in since] == ([] if failure else [False])
 
 
 @in_virtual_time
