@@ -33,7 +33,7 @@ from swarmd.volumes.images import PrePull, StandbyImages
 from swarmd.volumes.local import SPARE_BYTES, LocalVolumes
 from swarmd.volumes.messages import Order, Round
 from swarmd.volumes.mirrors._pool_health import PoolHealth, PoolScrubs
-from swarmd.volumes.mirrors.pool import LocalPool, OutsidePoolError
+from swarmd.volumes.mirrors.pool import LocalPool, OutsidePoolError, inspect_pool
 from swarmd.volumes.mirrors.retention import Retention
 from swarmd.volumes.mirrors.streams import (
     RefusedError,
@@ -121,6 +121,18 @@ class MirrorKeeper:
         if self._info.problem or self._health.problem:
             return PoolState.UNUSABLE
         return PoolState.FULL if free < SPARE_BYTES else PoolState.READY
+
+    async def detect_pool(self) -> bool:
+        """Whether the node has a pool, even one that was created since the last inspection.
+
+        A new one is reported at once, because the leader tells only nodes with a pool of a mirror.
+        """
+        if self._info is None:
+            with contextlib.suppress(SwarmError, OSError):  # the next inspection tries again
+                if await inspect_pool(self._ports):
+                    self._cleanup_bell.ring()
+                    return True
+        return self._info is not None
 
     def add_facts(self, facts: NodeFacts) -> NodeFacts:
         """The node's facts with those of its pool."""

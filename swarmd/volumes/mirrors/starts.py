@@ -41,9 +41,9 @@ class TaskStarts:
     @contextlib.asynccontextmanager
     async def guard(self, container_id: str) -> AsyncIterator[None]:
         """Wrap a container's start: prepare its volumes, and keep them in place meanwhile."""
-        tasks = self._list_tasks() if self._keeper.pool_state else ()
+        tasks = self._list_tasks()
         local = next((t for t in tasks if t.container and t.container.id == container_id), None)
-        if local is None or not volumes_of(local.spec):
+        if local is None or not volumes_of(local.spec) or not await self._has_pool(local):
             yield
             return
         subject = "{}.{}".format(*home_slot(local.spec.labels, local.spec.name, local.task.slot))
@@ -63,6 +63,11 @@ class TaskStarts:
             yield
         finally:
             self._starting -= Counter([local.task.id])
+
+    async def _has_pool(self, local: Local) -> bool:
+        if mirror_interval(local.spec.labels):
+            return await self._keeper.detect_pool()
+        return bool(self._keeper.pool_state)
 
     async def _check_volumes(self, local: Local, mirror: Mirror) -> None:
         """Fail the start if the engine has made an empty volume in place of a removed one."""

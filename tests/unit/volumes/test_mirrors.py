@@ -6,6 +6,7 @@ from random import Random
 
 import pytest
 
+from swarmd.model.settings import home_label
 from swarmd.model.storage.operation import Phase
 from swarmd.sim.fakes.engine_state import POOL_PATH
 from swarmd.sim.workloads.client import answer
@@ -210,6 +211,16 @@ def test_a_missing_pool_is_named_and_mirroring_begins_with_it(
     story.await_copy(story.other)
     story.user.wait(10)
     assert story.read_problems() == ""
+
+
+@given(labels={}, without_pool=["h1", "h2", "h3"])
+def test_a_service_that_is_created_right_after_the_pools_needs_no_move(story: MirrorStory) -> None:
+    story.home.engine.has_pool = story.other.engine.has_pool = True
+    flags = "--mirror 10s --mount source=wiki,target=/d,per=slot --constraint node.hostname!=h1"
+    story.run(f"swarmd service create -d --no-resolve-image --name wiki {flags} busybox")
+    story.user.wait(180)
+    assert story.scene.view.mirrors()[home_label("wiki", 1)].copy
+    assert story.scene.last("move", "wiki") is None
 
 
 @given(labels={"swarmd.mirror": "10s"})
