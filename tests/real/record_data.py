@@ -112,9 +112,9 @@ class DataSwarm:
     def lose_host(self, number: int, other: int) -> None:
         """Cut it off, write a last row there, and bring it back after the fail-over."""
         swarm = self.swarm
-        (task,) = swarm.settled("db", 1)
         self.await_fence()
         await_copies(swarm, 1)
+        (task,) = swarm.settled("db", 1)  # only now, because a move into the pool replaces it
         swarm.lab.run(swarm.host(number), ["ip", "link", "set", "eth0", "down"])
         write = "echo lost >>/data/rows; sync /data/rows"
         swarm.engine_docker(number, "exec", task.container_id, "sh", "-c", write)
@@ -130,6 +130,7 @@ class DataSwarm:
 @contextlib.contextmanager
 def use_data(swarm: RealSwarm, folder: Path) -> Iterator[DataSwarm]:
     """Form the swarm, with the daemons' versions.  The registry and git answer meanwhile."""
+    _create_pools(swarm)
     swarm.form(managers=1)
     user = DataSwarm(swarm, folder, f"{ADDRESS}/busybox")
     _use_volumes(user)  # first, because a host's registry ends with its power
@@ -149,13 +150,17 @@ def use_data(swarm: RealSwarm, folder: Path) -> Iterator[DataSwarm]:
         yield user
 
 
-def _use_volumes(user: DataSwarm) -> None:
-    swarm = user.swarm
+def _create_pools(swarm: RealSwarm) -> None:
+    """Before the daemons start: 0.4.0 notices a new pool late, and then stops `db` for a move."""
     for number in (OLD_HOME, NEW_HOME):
         source = swarm.daemons[number].source
-        create = ("-m", "swarmd", "-H", "unix:///run/swarmd.sock", "volume", "pool", "create")
+        create = ("-m", "swarmd", "-H", "unix:///run/docker.sock", "volume", "pool", "create")
         argv = ["env", f"PYTHONPATH={source}", sys.executable, "-P", *create, "--size=1G"]
         swarm.lab.run(swarm.host(number), argv)
+
+
+def _use_volumes(user: DataSwarm) -> None:
+    swarm = user.swarm
     for name, flags in (("files", ""), ("db", "--mirror=5s --failover-max-loss=5m")):
         home = f"--label-add=swarmd.home.{name}.1=yes"
         swarm.docker(1, "node", "update", home, swarm.host(OLD_HOME))
