@@ -248,8 +248,7 @@ class Store:
             except Exception as error:
                 errors.append(error)
                 if touched is not None:  # it has missed changes, and must read everything anew
-                    with contextlib.suppress(Exception):  # the first error is raised below
-                        watcher(None)
+                    _resync_watcher(watcher)
         kinds = set(Kind) if touched is None else {item.kind for item in touched}
         for kind, callback in self._kind_subscribers:
             if kind in kinds:
@@ -257,6 +256,8 @@ class Store:
         for waiter, index in self._index_waiters.items():
             if index <= self._tables.index and not waiter.done():
                 waiter.set_result(None)
+        for later_error in errors[1:]:
+            log.error("a watcher of the store has failed", exc_info=later_error)
         if errors:
             raise errors[0]
 
@@ -425,6 +426,13 @@ def _decode_or_stop(read: Callable[[], T]) -> T:
         return read()
     except WireError as error:
         raise StateError(str(error)) from error
+
+
+def _resync_watcher(watcher: Watcher) -> None:
+    try:
+        watcher(None)
+    except Exception:
+        log.exception("a watcher of the store could not read the state anew")
 
 
 def _fail_writes(batch: Iterable[tuple[Write, asyncio.Future[Version]]], error: SwarmError) -> None:

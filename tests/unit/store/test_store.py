@@ -175,7 +175,7 @@ async def test_watchers_are_notified_until_they_unsubscribe(scene: Scene) -> Non
     assert everything is None
 
 
-async def test_a_bug_in_one_watcher_hides_the_batch_from_no_other(scene: Scene) -> None:
+async def test_a_bug_in_one_watcher_hides_the_batch_from_no_other(scene: Scene, caplog) -> None:
     """The broken one is told to read everything anew, and its error is still raised."""
     other = Scene()
     async with running(other):
@@ -196,6 +196,7 @@ async def test_a_bug_in_one_watcher_hides_the_batch_from_no_other(scene: Scene) 
             scene.store.apply(1, other.log.commands[0])
     [batch] = heard
     assert heard_by_broken == [batch, None]
+    assert "KeyError: 'another bug'" in caplog.text
 
 
 async def test_a_view_is_immutable_and_cached(scene: Scene) -> None:
