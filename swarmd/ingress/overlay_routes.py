@@ -33,7 +33,7 @@ from swarmd.ingress.marks import (
     RULE_PROTOCOL,
     TO_OUTSIDE,
 )
-from swarmd.linux.firewall.ruleset import Chain, Table, hook
+from swarmd.linux.firewall.ruleset import Chain, Set, Table, hook
 from swarmd.model.networking.devices import BRIDGE_PREFIX, ROUTED_MARK, TO_OVERLAY
 from swarmd.ports import MAIN_TABLE, Link, Route, RoutingRule
 
@@ -95,7 +95,10 @@ def build_table(bridges: Collection[Bridge], family: Family) -> Table:
     table, ip = Table(f"{family.keyword} {ROUTING_TABLE_NAME}"), family.keyword
     if not bridges:
         return table
-    subnets = f"{{ {', '.join(sorted({bridge.subnet for bridge in bridges}))} }}"
+    # Not a set within the rules: that is empty for a moment when they are written, as at each start.
+    declaration = f"type {family.name}_addr; flags interval"
+    subnet_set = Set("subnets", declaration, _list_outer_subnets(bridges))
+    subnets = f"@{subnet_set.name}"
     outside = f"ct mark and {FROM_OUTSIDE:#x} == {FROM_OUTSIDE:#x}"
     to_overlay = f"meta mark set {TO_OVERLAY:#x}"
     client = f"{ip} saddr {subnets} ct direction original iifname != {_OVERLAY}"
@@ -122,7 +125,16 @@ def build_table(bridges: Collection[Bridge], family: Family) -> Table:
     ]
     if family is IPV4:
         chains.append(_source_nat_chain(f"ip saddr {subnets} {outside}"))
-    return table.having(chains)
+    return table.having([subnet_set, *chains])
+
+
+def _list_outer_subnets(bridges: Iterable[Bridge]) -> frozenset[str]:
+    """The subnets that no other one contains, as nft lists them.  It refuses overlaps in a set."""
+    outer: list[ipaddress.IPv4Network | ipaddress.IPv6Network] = []
+    for subnet in sorted(ipaddress.ip_network(bridge.subnet) for bridge in bridges):
+        if not (outer and subnet.network_address in outer[-1]):
+            outer.append(subnet)
+    return frozenset(_destination(str(subnet)) for subnet in outer)
 
 
 def _source_nat_chain(outsider: str) -> Chain:

@@ -63,6 +63,42 @@ async def test_a_restarted_daemon_deletes_nothing_that_is_right(inside, tables):
     assert any(".102" in line for line in await inside.lines())
 
 
+#: Sends to itself while the overlays' table is written as at a start, and counts unmarked datagrams.
+SEND_DURING_STARTS = """
+import asyncio, os, socket, subprocess
+from swarmd.ingress.overlay_router import separate_unused_overlays
+from swarmd.linux.networking.kernel import LinuxKernel
+os.system("ip link set lo up")
+for number, address in enumerate(("10.0.0.1/16", "10.0.5.1/24", "10.1.0.1/24"), 4096):
+    os.system(f"ip link add swb{number} up type bridge; ip address add {address} dev swb{number}")
+asyncio.run(separate_unused_overlays(LinuxKernel()))
+subprocess.run(["nft", "-f", "-"], check=True, text=True, input=f'''table ip probe {{
+    counter sent {{}}
+    counter unmarked {{}}
+    chain before {{ type filter hook prerouting priority -100; ct mark set 0; }}
+    chain after {{ type filter hook prerouting priority 0; counter name sent ct mark 0 counter name unmarked; }}
+}}''')
+if not (pid := os.fork()):
+    sender, receiver = (socket.socket(type=socket.SOCK_DGRAM) for _ in range(2))
+    receiver.bind(("10.1.0.1", 9))
+    while True:
+        sender.sendto(b"", ("10.1.0.1", 9))
+try:
+    for _ in range(100):
+        asyncio.run(separate_unused_overlays(LinuxKernel()))
+finally:
+    os.kill(pid, 9)
+counters = asyncio.run(LinuxKernel().counters("probe"))
+print(counters["sent"], counters["unmarked"])
+"""
+
+
+async def test_no_packet_misses_the_overlays_subnets_while_a_daemon_starts(inside):
+    sent, unmarked = map(int, (await inside.python(SEND_DURING_STARTS)).split())
+    assert sent > 100
+    assert unmarked == 0
+
+
 async def test_base_chains_of_an_older_version_are_removed_in_place(inside):
     table = of_host(plane())[0]
     old = Chain("apart", ("ip daddr @local accept",), hook("filter", "prerouting", -300))
