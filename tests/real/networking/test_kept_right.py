@@ -31,7 +31,13 @@ nft --stateless list table ip swarmd | sort
 nft list table bridge swarmd | sort
 nsenter -t {pid} -n -- nft list table ip swarmd | sort
 """
+#: The tables come first: the rest can silence a node, whose return repairs a table without a report.
 DAMAGE = {
+    "container-without-table": "nsenter -t {pid} -n nft delete table ip swarmd",
+    "container-with-another-way": "nsenter -t {pid} -n nft flush chain ip swarmd asking",
+    "published-port-out-of-the-map": "nft delete element ip swarmd ports '{{ tcp . 8080 }}'",
+    "chain-flushed": "nft flush chain ip swarmd arriving",
+    "rule-added": "nft insert rule ip swarmd hide counter",
     "neighbour-deleted": "ip neigh del {address} dev {port}",
     "neighbour-changed": "ip neigh replace {address} lladdr 02:42:00:00:00:99 dev {port} nud permanent",
     "forwarding-deleted": "bridge fdb del {mac} dev {port} dst {node} self",
@@ -39,14 +45,9 @@ DAMAGE = {
     "tunnel-down": "ip link set {port} down",
     "tunnel-out-of-its-bridge": "ip link set {port} nomaster",
     "bridge-without-address": "ip addr flush dev {bridge}",
-    "published-port-out-of-the-map": "nft delete element ip swarmd ports '{{ tcp . 8080 }}'",
-    "chain-flushed": "nft flush chain ip swarmd arriving",
-    "rule-added": "nft insert rule ip swarmd hide counter",
     "route-changed": "ip route replace $(ip route show table 5201 proto 93 | head -n 1 | cut -d' ' -f1) dev lo table 5201 proto 93",
     "overlay-routes-flushed": "ip route flush table 5201",
     "routing-rule-deleted": "ip rule del pref 521",
-    "container-without-table": "nsenter -t {pid} -n nft delete table ip swarmd",
-    "container-with-another-way": "nsenter -t {pid} -n nft flush chain ip swarmd asking",
 }
 
 
