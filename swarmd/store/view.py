@@ -164,6 +164,10 @@ class View:
         outside = filterfalse(inside.__contains__, self._nodes)
         return map(self._nodes.__getitem__, islice(outside, len(self._nodes) - len(inside)))
 
+    def count_nodes_outside(self, network_id: NetworkID) -> int:
+        """How many nodes have no address in a network."""
+        return len(self._nodes) - len(self._attached.get(network_id, ()))
+
     def nodes_in_removed_networks(self) -> Iterator[Node]:
         """The nodes that have an address in a removed network; once for each such network."""
         for network_id in sorted(filterfalse(self._networks.__contains__, self._attached)):

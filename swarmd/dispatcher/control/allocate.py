@@ -3,10 +3,14 @@
 `View.holders` indexes the addresses in use, so nothing is searched.  A failed allocation is
 reported in the task's `err` and retried when its service is next processed.
 
+A node gets its address in a network with its first task there.  So tasks that have no node yet
+leave addresses for the nodes that they may go to, and the scheduler avoids nodes that can get none.
+
 Source: swarmkit manager/allocator; there failures are only logged and tasks stay NEW without a word.
 """
 
 import itertools
+from collections import deque
 from collections.abc import Collection, Iterator, Sequence
 
 import msgspec
@@ -144,20 +148,32 @@ class _AddressAllocator:
     def __init__(self, view: View) -> None:
         self._view = view
         self._free: dict[NetworkID, Iterator[str]] = {}
+        #: the addresses that were drawn from `_free`, and are not allocated yet
+        self._found: dict[NetworkID, deque[str]] = {}
         self._last: dict[NetworkID, str] = {}
 
-    def next(self, network_id: NetworkID) -> str | None:
-        """Allocate an address; None if all are taken, or the network has no subnet yet."""
+    def has_free(self, network_id: NetworkID, count: int) -> bool:
+        """Whether a network has this many free addresses.  Without a subnet it has none."""
         if network_id not in self._free:
             network = self._view.network(network_id)
             holders = self._view.holders(network_id)
             if network is not None and network.spec.is_node_local:
                 holders = {**_host_addresses(self._view), **holders}
             self._free[network_id] = free_addresses(network, holders) if network else iter(())
-        address = next(self._free[network_id], None)
-        if address is not None:
-            self._last[network_id] = address
-        return address
+            self._found[network_id] = deque()
+        found = self._found[network_id]
+        if len(found) < count:
+            found.extend(itertools.islice(self._free[network_id], count - len(found)))
+        return len(found) >= count
+
+    def take(self, network_id: NetworkID) -> str:
+        """Allocate an address that `has_free` has found."""
+        self._last[network_id] = self._found[network_id].popleft()
+        return self._last[network_id]
+
+    def next(self, network_id: NetworkID) -> str | None:
+        """Allocate an address; None if there is none."""
+        return self.take(network_id) if self.has_free(network_id, 1) else None
 
     def cursor_changes(self) -> list[Change]:
         """The changes that store each network's last allocated address."""
@@ -183,12 +199,7 @@ class _Allocation:
         changes: list[Change] = []
         if service != self._service:
             changes.append(PutService(record=service, reason=_ALLOCATION))
-        tasks = self._view.tasks_of(service.id).values()
-        new = TaskState.NEW
-        for task in [task for task in tasks if task.status.state is new and task.is_wanted]:
-            if len(changes) >= CHANGE_TASKS:
-                break
-            changes.extend(self._allocate_task(task))
+        changes.extend(itertools.islice(self._allocate_tasks(), CHANGE_TASKS - len(changes)))
         return [*changes, *self._addresses.cursor_changes()]
 
     def _allocate_endpoint(self) -> Service:
@@ -209,30 +220,69 @@ class _Allocation:
             elif (address := self._addresses.next(network_id)) is not None:
                 yield VirtualIP(network_id=network_id, address=address)
 
-    def _allocate_task(self, task: Task) -> Iterator[Change]:
-        """Give a NEW task its addresses and make it PENDING, or record why that failed."""
-        attachments: list[Attachment] = []
-        spec = self._view.spec_of(task)
-        overlays = _overlay_ids(self._view, spec)
-        for network_id in (*overlays, *_shared_subnet_ids(self._view, spec)):
-            address = self._addresses.next(network_id)
-            if address is None:
-                network = self._view.network(network_id)
-                err = no_address(self._view, network) if network else f"no network {network_id}"
-                if task.status.err != err:
-                    status = TaskStatus(
-                        state=TaskState.NEW, timestamp=self._now, message="created", err=err
-                    )
-                    yield PatchTask(id=task.id, status=status, reason=Reason(Cause.NO_ADDRESS))
-                return
-            attachments.append(Attachment(network_id=network_id, addresses=(address,)))
+    def _allocate_tasks(self) -> Iterator[Change]:
+        """Give the NEW tasks their addresses, or record why that failed."""
+        tasks = self._view.tasks_of(self._service.id).values()
+        new = TaskState.NEW
+        waiting = [task for task in tasks if task.status.state is new and task.is_wanted]
+        if not waiting:
+            return
+        pending = TaskState.PENDING
+        unplaced = sum(task.is_wanted for task in tasks if task.status.state is pending)
+        has_allocated = False
+        for task in waiting:
+            spec = self._view.spec_of(task)
+            overlays = _overlay_ids(self._view, spec)
+            shared = _shared_subnet_ids(self._view, spec)
+            full = self._find_full_network(overlays, shared, unplaced)
+            if full is None:
+                yield self._make_pending(task, overlays, shared)
+                unplaced += 1
+                has_allocated = True
+            elif not has_allocated:
+                # Otherwise the next round knows how many addresses the nodes have needed.
+                yield from self._report_full(task, full)
+
+    def _find_full_network(
+        self, overlays: Sequence[NetworkID], shared: Sequence[NetworkID], unplaced: int
+    ) -> NetworkID | None:
+        """The first network without room for one more task, beside `unplaced` that await a node.
+
+        Each of them may go to a node that needs an address too.  A single task may take the last
+        address, because it can run on a node that has one already.
+        """
+        for network_id in overlays:
+            outside = self._view.count_nodes_outside(network_id) if unplaced else 0
+            if not self._addresses.has_free(network_id, 1 + min(unplaced + 1, outside)):
+                return network_id
+        for network_id in shared:
+            if not self._addresses.has_free(network_id, 1):
+                return network_id
+        return None
+
+    def _make_pending(
+        self, task: Task, overlays: Sequence[NetworkID], shared: Sequence[NetworkID]
+    ) -> Change:
+        """Give a task its addresses in networks that have room for it."""
+        attachments = tuple(
+            Attachment(network_id=network_id, addresses=(self._addresses.take(network_id),))
+            for network_id in (*overlays, *shared)
+        )
         status = TaskStatus(state=TaskState.PENDING, timestamp=self._now, message=PENDING)
         task = msgspec.structs.replace(
             task,
-            attachments=tuple(attachments[: len(overlays)]),
-            local_attachments=tuple(attachments[len(overlays) :]),
+            attachments=attachments[: len(overlays)],
+            local_attachments=attachments[len(overlays) :],
         )
-        yield PutTask(record=task.observed(status, self._now), reason=_ALLOCATION)
+        return PutTask(record=task.observed(status, self._now), reason=_ALLOCATION)
+
+    def _report_full(self, task: Task, network_id: NetworkID) -> Iterator[Change]:
+        err = no_address(self._view, self._view.networks()[network_id])
+        if task.status.err != err:
+            status = TaskStatus(
+                state=TaskState.NEW, timestamp=self._now, message="created", err=err
+            )
+            yield PatchTask(id=task.id, status=status, reason=Reason(Cause.NO_ADDRESS))
 
 
 def no_address(view: View, network: Network) -> str:

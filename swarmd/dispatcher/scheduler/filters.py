@@ -10,6 +10,7 @@ from functools import cache, lru_cache, reduce
 
 import msgspec
 
+from swarmd.dispatcher.control.addresses import free_addresses
 from swarmd.dispatcher.scheduler import refusals
 from swarmd.dispatcher.scheduler._engines import has_plugins, list_needed_plugins, matches_platform
 from swarmd.dispatcher.scheduler.constraints import matches, untolerated
@@ -36,7 +37,7 @@ from swarmd.lib.memo import Memo
 from swarmd.model.containers.container_options import options_of
 from swarmd.model.containers.grants import missing_grants
 from swarmd.model.features import FIRST_LEVEL, SEGMENTS_LEVEL
-from swarmd.model.ids import NodeID, ServiceID, TaskID
+from swarmd.model.ids import NetworkID, NodeID, ServiceID, TaskID
 from swarmd.model.node import Node
 from swarmd.model.scheduling.constraints import Term, placement_excess, spread_keys, topology_terms
 from swarmd.model.settings import home_label, is_sticky, priority
@@ -109,6 +110,7 @@ def pipeline(view: View, task: Task, *, brings_data: bool = False) -> list[Filte
         _max_replicas_filter(spec),
         _taints_filter(labels),
         _nominee_filter(view, task),
+        *(_address_filter(view, attachment.network_id) for attachment in task.attachments),
         *(_topology_filter(view, task, term, labels) for term in topology_terms(spec)),
     )
     filters = [node_filter for node_filter in optional if node_filter is not None]
@@ -356,6 +358,19 @@ def _tunnel_port_filter(view: View, spec: ServiceSpec) -> Filter | None:
         passes=passes,
         explain=lambda n: f"a service publishes the port for encryption on {_format_nodes(n)}",
         tell=lambda c: refusals.claimed_tunnel_port(find_tunnel_port(c.node)),
+    )
+
+
+def _address_filter(view: View, network_id: NetworkID) -> Filter | None:
+    """Keep the tasks of a full network on the nodes that have their own address in it."""
+    network = view.network(network_id) if view.count_nodes_outside(network_id) else None
+    if network is None or any(free_addresses(network, view.holders(network_id))):
+        return None
+    name = network.spec.name
+    return Filter(
+        passes=lambda c: c.node.address_in(network_id) is not None,
+        explain=lambda n: f"network {name} has no address left for {_format_nodes(n)}",
+        tell=lambda _: refusals.no_address(name),
     )
 
 

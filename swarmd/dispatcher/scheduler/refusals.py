@@ -185,6 +185,13 @@ def claimed_tunnel_port(port: int) -> Refusal:
     )
 
 
+def no_address(network: str) -> Refusal:
+    """The refusal of a node that needs an address of its own in a full network."""
+    change = f"give network {network} a larger subnet"
+    gap = Gap("network", "an address", "none", change, 2)
+    return Refusal(text=f"it needs an address in a full network: {change}", gaps=(gap,))
+
+
 def not_allowed(grants: Sequence[str]) -> Refusal:
     """The refusal of a node whose administrator has not allowed the host access."""
     flags = allow_flags(grants)

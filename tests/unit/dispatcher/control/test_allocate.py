@@ -16,7 +16,7 @@ from swarmd.model.node import Member
 from swarmd.model.spec import EndpointSpec, NetworkAttachmentConfig, PortConfig
 from swarmd.model.task import TaskState
 from swarmd.store.entry import FEATURE_LEVEL, Delete, Kind, PutNetwork, PutNode
-from tests.unit.dispatcher.cluster import Cluster, spec
+from tests.unit.dispatcher.cluster import Cluster, constraints, spec
 from tests.unit.dispatcher.control.helpers.allocate import attached, with_network
 
 NETWORK = Network(id=NetworkID("n"), spec=NetworkSpec(name="n", labels={}))
@@ -248,6 +248,64 @@ def test_a_task_without_an_address_says_so_and_gets_one_later() -> None:
     cluster.remove("first")
     cluster.settle()
     assert len(cluster.running()) == 1
+
+
+FULL = "network small has no address left: give it a larger subnet"
+
+
+@pytest.mark.parametrize(
+    ("nodes", "steps", "rules", "running"),
+    [
+        (3, [14], (), 9),
+        (3, [1, 14], (), 9),
+        (3, [9], (), 9),
+        (20, [14], (), 6),
+        # No address is kept back for nodes that get no task.
+        (3, [11], ("node.id==n1",), 11),
+        (3, [14], ("node.id==n1",), 11),
+        (3, [14], ("node.id!=n1",), 10),
+    ],
+)
+def test_a_full_network_runs_the_tasks_that_fit(nodes, steps, rules, running):
+    cluster = Cluster(nodes=nodes)
+    with_network(cluster, "small", "10.9.0.0/28")  # 13 addresses, of which one is the VIP
+    for replicas in steps:
+        cluster.deploy(spec(replicas, networks=attached("small"), placement=constraints(*rules)))
+        cluster.settle()
+    assert len(cluster.running()) == running
+    assert all(cluster.tables.node(task.node_id).address_in("small") for task in cluster.running())
+    waiting = [task.status.err for task in cluster.tasks() if task.state is not TaskState.RUNNING]
+    assert waiting == [FULL] * (steps[-1] - running)
+
+
+def test_tasks_that_wait_for_a_node_leave_addresses_for_it():
+    cluster = Cluster(nodes=1)
+    with_network(cluster, "small", "10.9.0.0/28")
+    cluster.deploy(spec(14, networks=attached("small"), placement=constraints("node.labels.a==b")))
+    cluster.settle()
+    cluster.change_node("n1", labels={"a": "b"})
+    cluster.settle()
+    assert len(cluster.running()) == 11
+
+
+def test_the_last_address_goes_to_a_task_on_a_node_that_has_one():
+    cluster = Cluster(nodes=3)
+    with_network(cluster, "small", "10.9.0.0/29")  # 5 addresses
+    cluster.deploy(spec(2, networks=attached("small"), placement=constraints("node.id==n1")))
+    cluster.settle()
+    no_vip = EndpointSpec(mode="dnsrr")
+    cluster.deploy(spec(1, name="other", networks=attached("small"), endpoint_spec=no_vip))
+    cluster.settle()
+    assert [task.node_id for task in cluster.running("other")] == ["n1"]
+
+
+def test_a_global_service_in_a_full_network_runs_on_the_nodes_that_fit():
+    cluster = Cluster(nodes=8)
+    with_network(cluster, "small", "10.9.0.0/28")
+    cluster.deploy(spec(None, networks=attached("small")))
+    cluster.settle()
+    assert len(cluster.running()) == 6
+    assert all(cluster.tables.node(task.node_id).address_in("small") for task in cluster.running())
 
 
 def test_a_dynamic_port_is_kept_over_updates_and_unique() -> None:
