@@ -1,14 +1,16 @@
 """Replicated services: as many filled slots as the spec asks for.
 
 A slot is filled if it has a wanted task, or no restarts left.  Missing slots get the lowest free
-numbers; surplus ones are chosen in Swarm's order (`victims`).
+numbers; surplus ones are chosen so that the rest stays spread (`victims`).
 
 Source: swarmkit orchestrator/replicated/services.go.
 """
 
 import itertools
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from functools import partial
 from operator import itemgetter
+from typing import TypeAlias
 
 from swarmd.dispatcher.control.restart import is_given_up, may_run
 from swarmd.dispatcher.control.slots import (
@@ -22,15 +24,22 @@ from swarmd.dispatcher.control.slots import (
 )
 from swarmd.dispatcher.control.step import CHANGE_TASKS, Portion, Step
 from swarmd.dispatcher.control.versions import slot_version
+from swarmd.dispatcher.scheduler.spread import label
 from swarmd.dispatcher.scheduler.topology import domain, groupings
-from swarmd.model.ids import NO_NODE
+from swarmd.model.node import Node
 from swarmd.model.reason import Cause, Reason
+from swarmd.model.scheduling.constraints import spread_keys
 from swarmd.model.service import Service
 from swarmd.model.settings import is_one_off, is_ordered, is_stateful
 from swarmd.model.task import Task, TaskState
 from swarmd.ports import Timestamp
 from swarmd.store.entry import PutTask
 from swarmd.store.view import View
+
+#: Names the group, such as a node or a zone, that a placed task is in.
+_Grouping: TypeAlias = Callable[[Task], str]
+#: A task's groups, the outermost first.
+_Path: TypeAlias = tuple[str, ...]
 
 
 def replicated(view: View, service: Service, now: Timestamp) -> Step:
@@ -62,7 +71,8 @@ def replicated(view: View, service: Service, now: Timestamp) -> Step:
             view, service, [*filled, *map(alone, service_roster.quiet_tasks())], -missing
         )
     elif missing < 0:
-        surplus = victims(filled, service_roster, wanted, _grouping(view, service))
+        outer_groups = _list_outer_groups(view, service)
+        surplus = victims(filled, service_roster, wanted, _get_partner_or_node, outer_groups)
     to_remove = [*dead, *itertools.islice(surplus, CHANGE_TASKS)]
     for slot in service_roster.whole(to_remove):
         if not portion.takes(removal(slot), Reason(Cause.SURPLUS_REPLICA)):
@@ -85,48 +95,73 @@ def _iter_highest_slots(
 
 
 def victims(
-    slots: Iterable[Slot], listed: Roster, keep: int, group: Callable[[Task], str]
+    slots: Iterable[Slot],
+    listed: Roster,
+    keep: int,
+    group: _Grouping,
+    outer_groups: Sequence[_Grouping] = (),
 ) -> Iterator[Slot]:
     """Yield the slots that a scale-down removes, in order, from `slots` and the quiet ones.
 
-    Slots are ranked, running ones and lower numbers first, and each is numbered as the n-th copy in
-    its group.  Slots in transition or without a node are removed first, then the highest copies,
-    which keeps the groups balanced.  Removing the first few does not change the choice of the rest,
-    so a scale-down may take several rounds.
+    Slots in transition or without a node are removed first.  The others are ranked, running ones and
+    lower numbers first, and each is numbered as the n-th copy in its group.  The highest copies go,
+    which keeps the groups balanced.  `outer_groups` count before `group`, as zones do before nodes.
+    Removing the first few does not change the choice of the rest, so a scale-down may take several
+    rounds.
     """
-    rows: list[tuple[bool, int, str, Task | Slot]]
-    rows = [(not task.is_ready, task.slot, group(task), task) for task in listed.quiet_tasks()]
-    rows.extend(
-        (not slot.is_running, slot.number, _slot_group(slot, group), slot) for slot in slots
-    )
+    rows: list[tuple[bool, int, Task | Slot]]
+    rows = [(not task.is_ready, task.slot, task) for task in listed.quiet_tasks()]
+    rows += [(not slot.is_running, slot.number, slot) for slot in slots]
     rows.sort(key=itemgetter(0, 1))
-    copies: dict[str, int] = {NO_NODE: len(rows)}
-    ranked: list[tuple[int, int]] = []
-    for position, (_, _, group_key, _) in enumerate(rows):
-        copy = copies[group_key] = copies.get(group_key, 0) + 1
-        ranked.append((copy, position))
-    ranked.sort()
-    for _, position in reversed(ranked[keep:]):
-        victim = rows[position][3]
+    levels = (*outer_groups, group)
+    paths: dict[int, _Path] = {}
+    unsettled = []
+    for position, (_, _, entry) in enumerate(rows):
+        task = entry if isinstance(entry, Task) else _find_settled_task(entry)
+        if task is None:
+            unsettled.append(position)
+        else:
+            paths[position] = tuple(level(task) for level in levels)
+    order = [*_interleave_groups(paths, len(levels)), *unsettled]
+    for position in reversed(order[keep:]):
+        victim = rows[position][2]
         yield alone(victim) if isinstance(victim, Task) else victim
 
 
-def _grouping(view: View, service: Service) -> Callable[[Task], str]:
-    """The key that a scale-down keeps balanced: a task's partner, GROUP_BY domain, or else node."""
-    terms = groupings(view.spec(service))
+def _interleave_groups(paths: Mapping[int, _Path], depth: int) -> list[int]:
+    """Order the positions so that each prefix of the order is spread evenly at every level."""
+    order = list(paths)
+    for length in range(depth, 0, -1):
+        copies: dict[_Path, int] = {}
+        ranked = []
+        for position in order:
+            branch = paths[position][:length]
+            copies[branch] = copies.get(branch, 0) + 1
+            ranked.append((copies[branch], position))
+        order = [position for _, position in sorted(ranked)]
+    return order
 
-    def group(task: Task) -> str:
-        if task.partners:
-            return task.partners[0].task_id
-        node = view.node(task.node_id) if terms else None
-        return domain(terms[0], node) if node else task.node_id
 
-    return group
+def _find_settled_task(slot: Slot) -> Task | None:
+    """The slot's only wanted task, if that has a node."""
+    return slot.wanted[0] if len(slot.wanted) == 1 and slot.wanted[0].node_id else None
 
 
-def _slot_group(slot: Slot, group: Callable[[Task], str]) -> str:
-    """The group in which the slot counts as a copy; none for a slot in transition."""
-    return group(slot.wanted[0]) if len(slot.wanted) == 1 else NO_NODE
+def _list_outer_groups(view: View, service: Service) -> list[_Grouping]:
+    """What the scheduler spreads tasks over before nodes: a GROUP_BY, then each preference."""
+    spec = view.spec(service)
+    readers = [partial(domain, term) for term in groupings(spec)[:1]]
+    readers += [partial(label, descriptor) for descriptor in spread_keys(spec)]
+
+    def group(read: Callable[[Node], str], task: Task) -> str:
+        node = view.node(task.node_id)
+        return read(node) if node else ""
+
+    return [partial(group, read) for read in readers]
+
+
+def _get_partner_or_node(task: Task) -> str:
+    return task.partners[0].task_id if task.partners else task.node_id
 
 
 def _free_numbers(taken: Iterable[int]) -> Iterator[int]:

@@ -6,7 +6,15 @@ import pytest
 from swarmd.model.cluster import Orchestration, TaskDefaults
 from swarmd.model.ids import NodeID, ServiceID
 from swarmd.model.node import Availability, NodeState
-from swarmd.model.spec import Driver, Reservations, ResourceRequirements, RestartCondition
+from swarmd.model.spec import (
+    Driver,
+    Placement,
+    PlacementPreference,
+    Reservations,
+    ResourceRequirements,
+    RestartCondition,
+    Spread,
+)
 from swarmd.model.task import TaskState
 from swarmd.store.entry import PutCluster
 from tests.unit.dispatcher.cluster import Cluster, no_delay, spec
@@ -40,6 +48,25 @@ def test_a_scale_down_takes_from_the_nodes_with_most_copies() -> None:
     cluster.settle()
     assert cluster.nodes_of() == ["n1", "n2"]
     assert len(cluster.tasks()) == 2
+
+
+@pytest.mark.parametrize("zones", ["aab", "aba", "baa", "aaab", "abbc"])
+def test_a_scale_down_keeps_the_spread_over_zones_and_their_nodes(zones: str) -> None:
+    cluster = Cluster(nodes=0)
+    zone_of = {f"n{number}": zone for number, zone in enumerate(zones, 1)}
+    for name, zone in zone_of.items():
+        cluster.add_node(name, zone=zone)
+    by_zone = PlacementPreference(spread=Spread(spread_descriptor="node.labels.zone"))
+    for replicas in (12, 8, 6, 3, 2):
+        cluster.deploy(spec(replicas, placement=Placement(preferences=(by_zone,))))
+        cluster.settle()
+        nodes = cluster.nodes_of()
+        assert len(nodes) == replicas
+        in_zones = [sum(zone_of[node] == zone for node in nodes) for zone in set(zones)]
+        assert max(in_zones) - min(in_zones) <= 1
+        for zone in zones:
+            on_nodes = [nodes.count(node) for node in zone_of if zone_of[node] == zone]
+            assert max(on_nodes) - min(on_nodes) <= 1
 
 
 def test_a_scale_down_removes_unplaced_slots_first_and_the_lowest_last() -> None:
