@@ -252,7 +252,7 @@ class _Failure:
             return Effect(service=name, outcome=Outcome.NO_QUORUM)
         if not task.slot and task.node_id == self._node.id:
             return Effect(service=name, outcome=Outcome.PER_NODE)
-        if successor is None:
+        if successor is None or successor.id == task.id:  # it is only spared
             return Effect(service=name, outcome=Outcome.ENDS)
         if not successor.is_running:
             return Effect(service=name, outcome=Outcome.PENDING, reason=successor.status.err)

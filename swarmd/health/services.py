@@ -74,7 +74,7 @@ class Examiner:
         lacking = [
             attempts
             for key, attempts in slots.items()
-            if key not in ready and attempts[0].is_wanted
+            if key not in ready and attempts[0].is_expected
         ]
         wanted = view.scaled_spec(service).slots
         wanted = len(ready) + len(lacking) if wanted is None else wanted

@@ -324,6 +324,11 @@ class Task(Record, frozen=True, kw_only=True, gc=False):
         return TaskState.SHUTDOWN if is_lost else self.desired_state
 
     @property
+    def is_expected(self) -> bool:
+        """Whether it is wanted and counts as a replica.  A global task on a lost host does not."""
+        return self.is_wanted and (self.slot > 0 or self.status.err != UNREACHABLE)
+
+    @property
     def is_ready(self) -> bool:
         """Whether it runs, and its readiness probe, if any, passes.  Not Docker's state READY."""
         return self.status.state is TaskState.RUNNING and not self.status.is_unready

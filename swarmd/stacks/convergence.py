@@ -70,7 +70,7 @@ def _decide(view: View, service: Service, progress: Progress) -> State:
     if status and status.state.is_under_way:
         return State.WORKING  # after a failure, its failure action is still to come
     tasks, slots = current_tasks(view, service), view.scaled_spec(service).slots
-    wanted = [task for task in tasks if task.is_wanted]
+    wanted = [task for task in tasks if task.is_expected]
     if progress.has_failed:
         is_blocked = not progress.task_id and not all(task.is_running for task in wanted)
         return State.WORKING if is_blocked else State.FAILED

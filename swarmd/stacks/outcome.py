@@ -122,7 +122,7 @@ def _problem(view: View, service: Service) -> str:
         last = {task.slot_key: task for task in tasks if clean.is_clean(task)}
         done = sum(task.state is TaskState.COMPLETE for task in last.values())
         return "" if done == len(last) else f"{done}/{len(last)} completed"
-    wanted = [task for task in tasks if task.is_wanted]
+    wanted = [task for task in tasks if task.is_expected]
     running = sum(task.is_running and clean.is_clean(task) for task in wanted)
     slots = view.scaled_spec(service).slots
     count = len(wanted) if slots is None else slots

@@ -107,12 +107,11 @@ def _spare_task(
         return None
     if len(slot.wanted) > 1:
         return [] if find_successor(slot.wanted, task) else None
-    successors: list[Change] = [
+    return [
         PutTask(record=msgspec.structs.replace(change.record, replaces=task.id))
         for change in replacement(view, service, task, now)
         if isinstance(change, PutTask)
     ]
-    return successors if successors or view.nodes()[task.node_id].status.is_host_up else None
 
 
 def _restart_reason(view: View, service: Service, task: Task, now: Timestamp) -> Reason:

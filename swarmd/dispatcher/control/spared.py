@@ -6,7 +6,7 @@
     the node returns           the successor is removed
 
 So the scheduler decides what cannot be replaced: a sticky slot, a task that is pinned, or one for
-which no node has room.  A task that gets no successor is spared only while its host answers.
+which no node has room.  A task that gets no successor, such as a global one, is spared too.
 """
 
 from collections.abc import Iterator, Sequence
@@ -15,7 +15,7 @@ from itertools import islice
 from msgspec.structs import replace
 
 from swarmd.dispatcher.control.reasons import node_reason
-from swarmd.dispatcher.control.slots import Cleanliness, Slot, roster
+from swarmd.dispatcher.control.slots import Cleanliness, Slot, alone, key_of, roster
 from swarmd.dispatcher.control.step import CHANGE_TASKS, Portion, Step
 from swarmd.dispatcher.scheduler.constraints import matches
 from swarmd.model.features import SPARED_LEVEL
@@ -24,7 +24,6 @@ from swarmd.model.node import Availability, Node, NodeState
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.service import Service
 from swarmd.model.settings import home_label, is_one_off, is_sticky
-from swarmd.model.spec import ServiceSpec
 from swarmd.model.storage.volumes import home_slot
 from swarmd.model.task import EXITED, UNREACHABLE, Task, TaskState
 from swarmd.ports import Timestamp
@@ -45,7 +44,7 @@ def is_spared(view: View, service: Service, wanted: Sequence[Task], task: Task) 
     if has_placed_successor or not Cleanliness(view, service).is_clean(task):
         return False
     if spec.mode.kind.is_per_node:
-        return node.status.is_host_up and _is_only_node(view, spec, node)
+        return matches(spec.constraints, node)
     return not is_sticky(spec.labels) or _is_home(view, service, task, node)
 
 
@@ -53,14 +52,6 @@ def _may_return(node: Node) -> bool:
     """Whether the node is down, but has neither left nor been drained."""
     is_retired = node.status.has_left or node.spec.availability is Availability.DRAIN
     return node.status.state is NodeState.DOWN and not is_retired
-
-
-def _is_only_node(view: View, spec: ServiceSpec, node: Node) -> bool:
-    """Whether this node meets the constraints, and no available one does."""
-    others = (other for other in view.nodes().values() if not other.is_invalid)
-    return matches(spec.constraints, node) and not any(
-        matches(spec.constraints, other) for other in others
-    )
 
 
 def _is_home(view: View, service: Service, task: Task, node: Node) -> bool:
@@ -94,18 +85,23 @@ def remove_successors(view: View, service: Service, _now: Timestamp) -> Step:
 
 def settle_spared(view: View, service: Service) -> list[Change]:
     """After placement: stop the tasks whose successor has a node, and mark those on silent hosts."""
-    node_ids = {task.node_id for task in view.tasks_of(service.id).values() if task.is_wanted}
-    if not any(_is_down(view, node_id) for node_id in node_ids):
+    wanted = [task for task in view.tasks_of(service.id).values() if task.is_wanted]
+    down = {node_id for node_id in {task.node_id for task in wanted} if _is_down(view, node_id)}
+    if not down:
         return []
-    stops, marks = [], []
-    for slot, task, successor in _list_successors(view, service):
+    slots = roster(view, service).slots
+    stops: list[Change] = []
+    marks: list[Change] = []
+    for task in [task for task in wanted if task.node_id in down]:
+        slot = slots.get(key_of(task)) or alone(task)
+        successor = find_successor(slot.wanted, task)
         reason = node_reason(view, task.node_id)
-        if successor.node_id:
+        if successor and successor.node_id:
             stops.append(PatchTask(id=task.id, desired_state=TaskState.SHUTDOWN, reason=reason))
         elif (
             task.is_running
-            and is_spared(view, service, slot.wanted, task)
             and not view.nodes()[task.node_id].status.is_host_up
+            and is_spared(view, service, slot.wanted, task)
         ):
             status = replace(task.status, is_unready=True, err=UNREACHABLE)
             marks.append(PatchTask(id=task.id, status=status, reason=reason))

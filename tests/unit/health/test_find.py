@@ -33,7 +33,8 @@ def test_a_swarm_that_starts_updates_and_scales_has_no_problem(shop: Shop) -> No
 
 def test_a_dead_host_is_one_incident_with_all_that_waits_for_it(shop: Shop) -> None:
     on_h3 = {"placement": {"constraints": ["node.hostname==h3"]}}
-    shop.deploy({"db": {"deploy": on_h3}, "web": {"deploy": {"replicas": 30}}})
+    everywhere = {"deploy": {"mode": "global"}}
+    shop.deploy({"db": {"deploy": on_h3}, "web": {"deploy": {"replicas": 30}}, "logs": everywhere})
     shop.wait(15)
     shop.swarm.world.kill(shop.swarm.third, power=True)
     shop.wait(30)

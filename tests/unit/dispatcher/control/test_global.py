@@ -36,7 +36,7 @@ def test_a_node_that_is_down_or_drained_has_no_task_until_it_is_back(
     cluster.change_node("n2", **why)
     cluster.settle()
     assert cluster.nodes_of() == ["n1", "n3"]
-    assert len([task for task in cluster.tasks() if task.is_wanted]) == 2
+    assert len([task for task in cluster.tasks() if task.is_expected]) == 2
     cluster.change_node("n2", state=NodeState.READY, availability=Availability.ACTIVE)
     cluster.settle()
     assert cluster.nodes_of() == ["n1", "n2", "n3"]

@@ -34,6 +34,7 @@ WITH_SUCCESSOR = {
     "no room": spec(3, placement=Placement(max_replicas=1)),
 }
 WITHOUT_SUCCESSOR = {
+    "global": spec(None),
     "global on one node": spec(None, placement=PINNED),
     "never restarted": spec(1, restart_policy=NEVER),
 }
@@ -77,11 +78,11 @@ def test_a_spared_task_serves_for_days_while_its_host_answers(name: str) -> None
 
 
 @pytest.mark.parametrize("was_host_up", [False, True])
-@pytest.mark.parametrize("name", WITH_SUCCESSOR)
+@pytest.mark.parametrize("name", [*WITH_SUCCESSOR, *WITHOUT_SUCCESSOR])
 def test_a_task_on_a_silent_host_is_unreachable_until_its_node_reports(
     name: str, was_host_up: bool
 ) -> None:
-    cluster, task = lose_node(WITH_SUCCESSOR[name], is_host_up=was_host_up)
+    cluster, task = lose_node((WITH_SUCCESSOR | WITHOUT_SUCCESSOR)[name], is_host_up=was_host_up)
     cluster.change_node(task.node_id, is_host_up=False)
     cluster.settle()
     bring_back(cluster, task)
@@ -94,17 +95,24 @@ def test_a_task_on_a_silent_host_is_unreachable_until_its_node_reports(
     assert cluster.tasks() == cluster.running()
 
 
-@pytest.mark.parametrize(
-    ("wanted", "is_host_up"),
-    [
-        (spec(1), True),
-        (spec(1), False),
-        (spec(None), True),
-        *((wanted, False) for wanted in WITHOUT_SUCCESSOR.values()),
-    ],
-)
-def test_other_tasks_are_stopped_at_once(wanted: ServiceSpec, is_host_up: bool) -> None:
-    cluster, task = lose_node(wanted, is_host_up=is_host_up)
+@pytest.mark.parametrize("change", ["update", "drain", "a day"])
+def test_a_global_task_on_a_silent_host_is_replaced_after(change: str) -> None:
+    cluster, task = lose_node(spec(None), is_host_up=False)
+    if change == "update":
+        cluster.deploy(spec(None, force_update=1))
+    elif change == "drain":
+        cluster.change_node(task.node_id, availability=Availability.DRAIN)
+    cluster.pass_time(25 * 3600 if change == "a day" else 60)
+    assert not reread(cluster, task).is_wanted
+    cluster.change_node(task.node_id, availability=Availability.ACTIVE)
+    bring_back(cluster, task)
+    cluster.settle()
+    assert cluster.nodes_of() == ["n1", "n2", "n3"]
+
+
+@pytest.mark.parametrize("is_host_up", [False, True])
+def test_other_tasks_are_stopped_at_once(is_host_up: bool) -> None:
+    cluster, task = lose_node(spec(1), is_host_up=is_host_up)
     stopped = reread(cluster, task)
     assert (stopped.desired_state, stopped.status) == (TaskState.SHUTDOWN, task.status)
 

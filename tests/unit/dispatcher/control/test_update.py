@@ -297,7 +297,7 @@ def test_a_global_update_does_not_wait_for_unavailable_nodes(
 
 @pytest.mark.parametrize("replicas", [3, None])
 def test_a_reboot_does_not_fail_an_update(replicas: int | None) -> None:
-    """What ran there was replaced before anybody heard how it ended."""
+    """A replica was replaced before anybody heard how it ended.  A global task was spared."""
     cluster = Cluster()
     cluster.deploy(version("v1", replicas))
     cluster.pass_time(30)
@@ -309,10 +309,22 @@ def test_a_reboot_does_not_fail_an_update(replicas: int | None) -> None:
     cluster.pass_time(20)
     cluster.change_node(lost.node_id, state=NodeState.READY)
     cluster.think()
-    cluster.set_status(lost, TaskState.FAILED, err="task: non-zero exit (137)")
+    cluster.set_status(lost, TaskState.FAILED, is_interrupted=replicas is None)
     cluster.pass_time(300)
     assert status_of(cluster) is UpdateState.COMPLETED
     assert images(cluster) == ["v2"] * 3
+
+
+@pytest.mark.parametrize("is_host_up", [False, True])
+def test_the_update_of_a_global_service_does_not_wait_for_a_spared_task(is_host_up: bool) -> None:
+    cluster = Cluster()
+    cluster.deploy(version("v1", None))
+    cluster.pass_time(30)
+    cluster.deploy(version("v2", None, update_config=config(monitor=120 * SECOND)))
+    cluster.pass_time(10)
+    cluster.change_node("n1", state=NodeState.DOWN, since=cluster.now, is_host_up=is_host_up)
+    cluster.pass_time(300)
+    assert status_of(cluster) is UpdateState.COMPLETED
 
 
 @pytest.mark.parametrize(
