@@ -11,6 +11,7 @@ from swarmd.api.docker.networks import ForwardedNetworks
 from swarmd.api.docker.payloads import Payloads
 from swarmd.api.docker.swarm_settings import Settings
 from swarmd.api.extensions import (
+    _left_data,
     _protection,
     explain,
     history,
@@ -64,6 +65,7 @@ _ROUTED: Mapping[str, CallHandler] = {
     **job_runs.HANDLERS,
     **steering.HANDLERS,
     **operations.HANDLERS,
+    **_left_data.HANDLERS,
     **history.HANDLERS,
     **problems.HANDLERS,
     **state_index.HANDLERS,

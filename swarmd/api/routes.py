@@ -118,6 +118,7 @@ _OURS = """
     GET    /swarmd/operations/{id}/archive         archive_download     deploy      own
     POST   /swarmd/operations/{id}/archive         archive_upload       deploy      own
     DELETE /swarmd/losses/{id}                     loss_accept          deploy      own
+    POST   /swarmd/losses/{id}/return              loss_return          deploy      own
     GET    /swarmd/problems                        problem_list         read        own
     GET    /swarmd/routes                          route_list           read        own
     GET    /swarmd/routes/logs                     route_logs           read        own

@@ -340,6 +340,10 @@ volume = LazyGroup(
             "swarmd.cli.commands.volume.operations:restore",
             "Restore a slot from a backup",
         ),
+        "return": (
+            "swarmd.cli.commands.volume.operations:return_",
+            "Restart a slot where it has left its data",
+        ),
     },
     "Move, back up and restore volumes",
 )

@@ -12,7 +12,7 @@ from swarmd.errors import InvalidArgumentError
 from swarmd.lib.golang import int64_or_zero
 from swarmd.lib.printable import one_line
 from swarmd.model.assignment import SessionRequest
-from swarmd.model.features import NOTED_LEAVES_LEVEL, SPARED_LEVEL
+from swarmd.model.features import NOTED_LEAVES_LEVEL, SLOT_VOLUMES_LEVEL, SPARED_LEVEL
 from swarmd.model.ids import NodeID
 from swarmd.model.names import LEFT_MESSAGE
 from swarmd.model.node import (
@@ -80,6 +80,7 @@ def registered(
         message="",
         addr=host or before.addr,
         engine_reachable=request.engine_reachable,
+        engine_lost_at=0 if request.engine_reachable else _date_engine_loss(view, node, now),
         since=before.since if is_unchanged else now,
         is_host_up=False,
     )
@@ -209,12 +210,20 @@ def engine_health(
     status = msgspec.structs.replace(
         node.status,
         engine_reachable=is_reachable,
+        engine_lost_at=0 if is_reachable else _date_engine_loss(view, node, now),
         state=NodeState.READY if is_reachable else node.status.state,
         message="" if is_reachable else ENGINE_AWAY,
         since=now,
         is_host_up=node.status.is_host_up and not is_reachable,
     )
     return _update_node(node, status=status)
+
+
+def _date_engine_loss(view: View, node: Node, now: Timestamp) -> Timestamp:
+    """When an engine that is away now was lost.  A reboot in between does not change that."""
+    if level_of(view.cluster) < SLOT_VOLUMES_LEVEL:
+        return 0
+    return node.status.engine_lost_at or now
 
 
 def down(

@@ -18,7 +18,7 @@ from swarmd.model.node import NodeState
 from swarmd.model.scheduling.constraints import topology_terms
 from swarmd.model.settings import LEAST_LOAD, PREFER, REBALANCE, STRATEGY
 from swarmd.model.spec import Placement
-from swarmd.model.task import COUNTED_NODES, Choice, Task, TaskState
+from swarmd.model.task import BY_VOLUME, COUNTED_NODES, Choice, Task, TaskState
 from swarmd.ports import Timestamp
 from swarmd.store.view import View
 from swarmd.wire.times import rfc3339
@@ -120,6 +120,9 @@ def _placement(view: View, task: Task) -> Iterator[str]:
 def _ranking(view: View, task: Task, placement: Placement) -> Iterator[str]:
     if task.choice is None:
         yield "The reason was not recorded: a manager ran an older version of swarmd then."
+        return
+    if task.choice.setting == BY_VOLUME:
+        yield "This node has the volume that the slot's previous task wrote to."
         return
     if task.choice.setting == REBALANCE:
         yield "Rebalancing moved it here, because this node had less than its share."

@@ -12,6 +12,7 @@ slow_starts  tasks that take too long to get ready
 answers      routes whose clients get errors, and ejected tasks
 guards       pages that clients reach without their guard
 losses       slots that have lost their data, or may have old data
+left_data    data that slots without a home have left on other nodes
 failovers    slots that could not fail over, or have left writes behind
 protection   how well each service's data is protected
 floating     a floating address without a holder, or with several

@@ -14,6 +14,7 @@ from swarmd.health.expiries import find_stalled_expiries
 from swarmd.health.failovers import find_failover_problems
 from swarmd.health.floating import find_floating_problems
 from swarmd.health.guards import find_guard_gaps
+from swarmd.health.left_data import find_left_data
 from swarmd.health.losses import (
     find_doubts,
     find_losses,
@@ -103,6 +104,7 @@ def find(view: View, facts: Facts, crypto: Crypto, now: Timestamp) -> Found:
 def _findings(view: View, facts: Facts, crypto: Crypto, now: Timestamp) -> Iterator[Finding]:
     yield from hosts.findings(view, facts, now)
     yield from find_losses(view, now)
+    yield from find_left_data(view)
     yield from find_failover_problems(view, now)
     yield from find_wrong_clocks(view, facts)
     yield from find_doubts(view)

@@ -230,6 +230,9 @@ MIRROR_CONFLICTS_LEVEL = 11
 LOSS_FENCES_LEVEL = 11
 #: Adds a swarm's former epochs, and to each backup who has written it.
 ANCESTRY_LEVEL = 11
+#: Adds the records of where other slots than sticky ones have their volumes, and to a node when
+#: it lost its engine.
+SLOT_VOLUMES_LEVEL = 11
 
 
 keep_old_names(__name__)

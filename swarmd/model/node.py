@@ -155,6 +155,8 @@ class NodeStatus(Record, frozen=True, kw_only=True):
     is_host_up: bool = False
     #: its leases run from this time, if that is after `since`; from `RENEWALS_LEVEL` on
     renewed_at: Timestamp = 0
+    #: since when its engine has been away without a break, or 0; from `SLOT_VOLUMES_LEVEL` on
+    engine_lost_at: Timestamp = 0
 
     @property
     def leased_at(self) -> Timestamp:

@@ -35,6 +35,7 @@ from swarmd.model.setting_types import (
     SHARE,
     TEXT,
     YES_NO,
+    YES_NO_OR_BOOLEAN,
     Setting,
     ValueType,
     number,
@@ -137,6 +138,13 @@ MOVE_AFTER = _row(
     "swarmd.move-after",
     DURATION,
     "Move a sticky slot once its node is down this long; without a fail-over it starts empty",
+)
+AWAIT_RESTART = _row(
+    "swarmd.await-restart",
+    YES_NO_OR_BOOLEAN,
+    "A single replica with a local volume waits up to five minutes for its node to return",
+    default="yes",
+    has_flag=False,
 )
 ORDERED = _row(
     "swarmd.ordered",

@@ -163,6 +163,8 @@ class Attachment(Record, frozen=True, kw_only=True, gc=False):
 
 #: In a larger swarm, the scheduler may stop looking for eligible nodes when it has this many to spare.
 COUNTED_NODES = 500
+#: The `Choice.setting` of a task that has returned to the volumes of its slot.
+BY_VOLUME = "volume"
 
 
 class Choice(Record, frozen=True, kw_only=True, gc=False, array_like=True):

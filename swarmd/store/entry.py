@@ -31,6 +31,7 @@ from swarmd.model.storage.handover import Handover
 from swarmd.model.storage.loss import Loss
 from swarmd.model.storage.mirror import Mirror
 from swarmd.model.storage.operation import Operation
+from swarmd.model.storage.slot_volumes import SlotVolumes
 from swarmd.model.storage.volume_record import VolumeRecord
 from swarmd.model.task import Task, TaskState, TaskStatus
 from swarmd.ports import Timestamp
@@ -71,6 +72,7 @@ class Kind(StrEnum):
     FAILOVER = "failover"
     MIRROR = "mirror"
     VOLUME = "volume"
+    SLOT_VOLUMES = "slot volumes"
 
 
 class _Change(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag_field="change"):
@@ -229,6 +231,13 @@ class PutVolume(_Change, frozen=True, kw_only=True, tag="vo"):
     reason: Reason | None = None
 
 
+class PutSlotVolumes(_Change, frozen=True, kw_only=True, tag="sv"):
+    """Where a slot has its local volumes.  From `model.features.SLOT_VOLUMES_LEVEL` on."""
+
+    record: SlotVolumes
+    reason: Reason | None = None
+
+
 class PatchTask(_Change, frozen=True, kw_only=True, tag="x"):
     """Updates a task's desired state or observed status, in about 100 bytes."""
 
@@ -269,6 +278,7 @@ Put = (
     | PutFailover
     | PutMirror
     | PutVolume
+    | PutSlotVolumes
 )
 Change = Put | PatchTask | Delete
 C = TypeVar("C", bound=Change)

@@ -42,6 +42,7 @@ from swarmd.store.entry import (
     PutReceiver,
     PutSecret,
     PutService,
+    PutSlotVolumes,
     PutSpec,
     PutStackObject,
     PutStackRevision,
@@ -283,6 +284,14 @@ ROWS: tuple[Row[Any], ...] = (
         each=lambda view: view.handovers().values(),
         write=Tables.put_handover,
         delete=Tables.delete_handover,
+    ),
+    Row(
+        kind=Kind.SLOT_VOLUMES,
+        put=PutSlotVolumes,
+        find=lambda view, object_id: view.slot_volumes().get(object_id),
+        each=lambda view: view.slot_volumes().values(),
+        write=Tables.put_slot_volumes,
+        delete=Tables.delete_slot_volumes,
     ),
 )
 

@@ -28,6 +28,7 @@ from swarmd.model.storage.loss import Loss
 from swarmd.model.storage.mirror import MirrorCopy
 from swarmd.model.storage.operation import Backup, Operation
 from swarmd.model.storage.saves import Save, SavedHome, Undo
+from swarmd.model.storage.slot_volumes import LeftCopy, SlotVolumes
 from swarmd.model.task import Task, TaskStatus
 from swarmd.model.time_reset import TimeReset
 from swarmd.model.user import Token
@@ -41,7 +42,7 @@ from swarmd.store.view import View
 _EVENTS: Mapping[type, str] = {
     Meta: "created_at updated_at",
     Cluster: "unmarked_at",
-    NodeStatus: "since renewed_at",
+    NodeStatus: "since renewed_at engine_lost_at",
     Task: "observed_at running_at created_at restarts tried_since",
     StoredSpec: "proven_at",
     AnswerCheck: "failed_at",
@@ -62,6 +63,8 @@ _EVENTS: Mapping[type, str] = {
     Failover: "served_until cold_start_at pool_failed_at",
     LostWrites: "copied_at down_at fenced_at",
     MirrorCopy: "at",
+    SlotVolumes: "since",
+    LeftCopy: "left_at",
     Certificate: "issued_at unused_since",
     Login: "updated_at",
     Token: "created_at used_at",

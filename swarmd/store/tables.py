@@ -34,6 +34,7 @@ from swarmd.model.storage.handover import Handover
 from swarmd.model.storage.loss import Loss
 from swarmd.model.storage.mirror import Mirror
 from swarmd.model.storage.operation import Operation
+from swarmd.model.storage.slot_volumes import SlotVolumes
 from swarmd.model.storage.volume_record import VolumeRecord
 from swarmd.model.storage.volumes import SHARED_HOME
 from swarmd.model.task import Task
@@ -321,6 +322,16 @@ class Tables(CopyOnWrite):
         """Delete a loss."""
         self._unshare("_losses")
         self._losses.pop(identity, None)
+
+    def put_slot_volumes(self, record: SlotVolumes) -> None:
+        """Store where a slot has its volumes."""
+        self._unshare("_slot_volumes")
+        self._slot_volumes[record.id] = record
+
+    def delete_slot_volumes(self, identity: str) -> None:
+        """Forget where a slot has its volumes."""
+        self._unshare("_slot_volumes")
+        self._slot_volumes.pop(identity, None)
 
     def put_failover(self, failover: Failover) -> None:
         """Add or replace the record of a slot's fail-over."""

@@ -40,6 +40,7 @@ from swarmd.model.storage.handover import Handover
 from swarmd.model.storage.loss import Loss
 from swarmd.model.storage.mirror import Mirror
 from swarmd.model.storage.operation import Operation
+from swarmd.model.storage.slot_volumes import SlotVolumes
 from swarmd.model.storage.volume_record import VolumeRecord
 from swarmd.model.task import Task
 from swarmd.ports import Timestamp
@@ -107,6 +108,7 @@ class View:
         self._expiries: MutableMapping[str, Expiry] = {}
         self._handovers: MutableMapping[str, Handover] = {}
         self._losses: MutableMapping[str, Loss] = {}
+        self._slot_volumes: MutableMapping[str, SlotVolumes] = {}
         self._failovers: MutableMapping[str, Failover] = {}
         self._mirrors: MutableMapping[str, Mirror] = {}
         self._volumes: MutableMapping[str, VolumeRecord] = {}
@@ -308,6 +310,10 @@ class View:
     def losses(self) -> Mapping[str, Loss]:
         """The slots that have lost their homes, by home label."""
         return self._losses
+
+    def slot_volumes(self) -> Mapping[str, SlotVolumes]:
+        """Where the slots without a home have their volumes, by the label that a home would have."""
+        return self._slot_volumes
 
     def failovers(self) -> Mapping[str, Failover]:
         """The slots that ask for a fail-over, or have left writes behind in one, by home label."""

@@ -12,7 +12,7 @@ from tests.house.tree import PRODUCT, ROOT, files, parsed
 _RISKY = re.compile(
     r"swarm leave|leave the swarm|--force-new-cluster|swarmd (?:recover|restore|down)\b"
     r"|node (?:rm|demote|promote|drain|reboot)\b|--availability drain|--move-data|--label-rm"
-    r"|volume (?:rm|restore|move|accept-loss)\b|--allow-empty|(?:stack|service) rm\b"
+    r"|volume (?:rm|restore|return|move|accept-loss)\b|--allow-empty|(?:stack|service) rm\b"
     r"|docker (?:(?!builder)\w+ prune|rm|stop|kill|update|compose -p)\b|down (?:-v|--volumes)|rm -r\b"
     r"|(?:out of the|(?:move|delete) (?:its|the)) state directory|from its data root"
 )

@@ -40,10 +40,7 @@ from swarmd.model.spec import (
     ServiceSpec,
     TaskSpec,
 )
-from swarmd.model.storage.failover import Failover
-from swarmd.model.storage.homes import describe_lost_copies
-from swarmd.model.storage.loss import Loss
-from swarmd.model.storage.mirror import Mirror
+from swarmd.model.storage.homes import SlotRecord, describe_lost_copies
 from swarmd.model.storage.operation import Action, Operation
 from swarmd.model.storage.volume_record import VolumeRecord
 from swarmd.model.storage.volumes import MIRROR, PROTECTED
@@ -204,7 +201,13 @@ class _Check:
                 self._node(change.record)
             case entry.PutOperation():
                 self._operation(change.record)
-            case entry.PutLoss() | entry.PutFailover() | entry.PutMirror() | entry.PutVolume():
+            case (
+                entry.PutLoss()
+                | entry.PutFailover()
+                | entry.PutMirror()
+                | entry.PutVolume()
+                | entry.PutSlotVolumes()
+            ):
                 self._loss(change.record)
             case entry.PutStackRevision() | entry.PutPlan() if self._rights.owns(
                 change.record.stack
@@ -460,7 +463,7 @@ class _Check:
             ),
         )
 
-    def _loss(self, record: Loss | Failover | Mirror | VolumeRecord) -> None:
+    def _loss(self, record: SlotRecord | VolumeRecord) -> None:
         """Whoever gives data up must be able to deploy its services, in the stack that owns it."""
         if isinstance(record, VolumeRecord):
             subject, owner, names = record.name, record.stack, [*map(home_service, record.homes)]

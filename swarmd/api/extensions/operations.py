@@ -14,6 +14,7 @@ from swarmd.api.access.placement import ON_WORKERS
 from swarmd.api.access.slots import check_slot
 from swarmd.api.access.writes import check_constraints
 from swarmd.api.cluster import Call, CallHandler
+from swarmd.api.extensions._left_data import find_left_data, is_with_its_volumes
 from swarmd.api.message import Response
 from swarmd.api.read import read_json
 from swarmd.api.writes.levels import check_level
@@ -43,7 +44,7 @@ from swarmd.model.storage.stamps import Condition
 from swarmd.model.storage.volume_record import VolumeRecord
 from swarmd.model.user import Rights
 from swarmd.ports import Timestamp
-from swarmd.store.entry import Change, Kind, PutFailover, PutOperation, level_of
+from swarmd.store.entry import Change, Kind, PutFailover, PutOperation, PutSlotVolumes, level_of
 from swarmd.store.homes import whereabouts
 from swarmd.store.losses import (
     Slot,
@@ -155,6 +156,8 @@ async def accept(call: Call) -> Response:
     if any(_give_up_writes(call.view, reference, now)):
         await call.write(decide)
         return respond.json({"WasLost": True, "HasBackup": False})
+    if is_with_its_volumes(call.view, reference):
+        return respond.json({"WasLost": False, "HasBackup": False})
     loss = _find_loss(call.view, reference, now)
     slot, records = (
         ((loss.service, loss.slot), []) if loss else _find_unusable(call.view, reference)
@@ -182,6 +185,9 @@ def _find_unusable(view: View, reference: str) -> tuple[Slot, list[VolumeRecord]
 
 def _give_up_writes(view: View, reference: str, now: Timestamp) -> Iterator[Change]:
     """Accept the writes that only another copy has.  They come first, since that changes no data."""
+    if left := find_left_data(view, reference):
+        yield PutSlotVolumes(record=left.accept())
+        return
     slot = split_slot(reference)
     if home_label(*slot) not in view.failovers() and home_label(*slot) not in view.mirrors():
         with contextlib.suppress(SwarmError):

@@ -71,6 +71,8 @@ class Forecasting:
             *_lost_quorum(after),
         ]
         found = {"Services": moves, "IsExact": is_exact, "Warnings": warnings}
+        if left := list(_list_left_data(view, after)):
+            found["LeftData"] = left
         if call.request.flag("any-down"):
             found |= await _fail_each(forecast, call.request.query.get("after", ""), now)
         return respond.json(found)
@@ -143,6 +145,14 @@ def _left_volumes(view: View, moves: Sequence[Move]) -> Iterator[str]:
         mounted = volumes_of(view.spec(find_service(view, name)))
         if paths := [volume.target for volume in mounted if volume.is_local]:
             yield f"{name} would move without its data in {', '.join(paths)}."
+
+
+def _list_left_data(view: View, after: View) -> Iterator[str]:
+    """The slots that would start without the data of their own that they have now."""
+    for record in after.slot_volumes().values():
+        before = view.slot_volumes().get(record.id)
+        if before and any(copy.node_id == before.node_id for copy in record.left):
+            yield record.subject
 
 
 def _changes(

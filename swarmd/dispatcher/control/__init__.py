@@ -17,6 +17,7 @@ rebalance        moves tasks to nodes that have less than their share
 preempt          stops tasks of lower priority to make room
 homes            binds the slots of sticky services to nodes
 kept_volumes     makes those homes follow the records of volumes; gives tasks their stamps
+slot_volumes     records where the other slots have their volumes, and what they have left behind
 restart          replaces tasks that ended
 spared           keeps the tasks of a node that is down, while nothing can replace them
 stopping         stops, starts and restarts a service on a user's order

@@ -1,6 +1,6 @@
 """The leader's decisions: a sequence of passes over the services affected by a change.
 
-    of a service:  orphan → enforce_options → remove_successors → renew → enforce
+    of a service:  orphan → enforce_options → track_volumes → remove_successors → renew → enforce
                    → prove_before_canary → stop_canaries → drain → restart → replicated | global
                    → update → prove → release_homes → end_unplaced → release → rebalance → reap
     of a job:      orphan → enforce_options → schedule → retire → expire → enforce → restart
@@ -43,6 +43,7 @@ from swarmd.dispatcher.control.rebalance import rebalance
 from swarmd.dispatcher.control.replicated import replicated
 from swarmd.dispatcher.control.restart import end_unplaced, release, restart
 from swarmd.dispatcher.control.revisions import renew, unused
+from swarmd.dispatcher.control.slot_volumes import track_volumes
 from swarmd.dispatcher.control.spared import remove_successors, settle_spared
 from swarmd.dispatcher.control.step import CHANGE_TASKS, Step, earliest
 from swarmd.dispatcher.control.stopping import start_tasks, stop_tasks
@@ -161,7 +162,8 @@ def _passes_for_mode(view: View, service: Service) -> tuple[Pass, ...]:
     match kind := view.spec(service).mode.kind:
         case ModeKind.REPLICATED:
             fill = (renew, enforce, prove_before_canary, stop_canaries, drain, restart, replicated)
-            return (remove_successors, *fill, update, prove, release_homes, *tidy, rebalance, reap)
+            roll_out = (update, prove, release_homes)
+            return (track_volumes, remove_successors, *fill, *roll_out, *tidy, rebalance, reap)
         case ModeKind.GLOBAL:
             return (renew, enforce, restart, global_service, update, prove, *tidy, reap)
         case ModeKind.REPLICATED_JOB:

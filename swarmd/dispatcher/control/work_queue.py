@@ -75,7 +75,7 @@ class WorkQueue:
                     self._on_task_change(view, change)
                 case Kind.NODE:
                     self._on_node_change(view, change)
-                case Kind.VOLUME:
+                case Kind.VOLUME | Kind.SLOT_VOLUMES:
                     self._on_volume_change(view, change)
                 case Kind.SECRET | Kind.CONFIG:
                     self._mark_payload_users(view, change)
@@ -139,6 +139,9 @@ class WorkQueue:
             self._mark_homes(view, change.new_homes or node.spec.labels)
 
     def _on_volume_change(self, view: View, change: Touched) -> None:
+        if change.kind is Kind.SLOT_VOLUMES:
+            self._mark_homes(view, [change.id])
+            return
         self.release_waiting()
         if record := view.volumes().get(change.id):
             self._mark_homes(view, record.homes)

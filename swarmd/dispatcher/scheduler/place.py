@@ -5,9 +5,9 @@ may go, preferences divide them, and at a leaf the better node comes first: not 
 service keeps failing, then the best by `ranking`, then the one with fewest tasks of the service,
 then with fewest in all.
 
-A task that knows its node already (global services) is checked against it.  A task that finds no
-place keeps PENDING and is told why.  So does one that waits for a dependency, a partner, or
-room in the quota of its stack.
+A task that knows its node already (global services) is checked against it, and one whose slot has
+volumes on a node tries that first.  A task that finds no place keeps PENDING and is told why.
+So does one that waits for a dependency, a partner, or room in the quota of its stack.
 
 Source: swarmkit manager/scheduler/scheduler.go.
 """
@@ -16,6 +16,7 @@ import heapq
 import itertools
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
+from functools import partial
 
 import msgspec
 
@@ -31,6 +32,7 @@ from swarmd.dispatcher.scheduler.filters import (
     pipeline,
 )
 from swarmd.dispatcher.scheduler.load import Loads
+from swarmd.dispatcher.scheduler.local_volumes import find_volume_node, has_own_data
 from swarmd.dispatcher.scheduler.partners import Pairing
 from swarmd.dispatcher.scheduler.quota import waiting_for_room
 from swarmd.dispatcher.scheduler.ranking import Ranking
@@ -54,7 +56,7 @@ from swarmd.model.scheduling.dependencies import dependencies
 from swarmd.model.service import Service
 from swarmd.model.settings import LEAST_LOAD, PREFER, STRATEGY
 from swarmd.model.spec import SECOND, ServiceSpec
-from swarmd.model.task import COUNTED_NODES, Choice, Task, TaskState, TaskStatus
+from swarmd.model.task import BY_VOLUME, COUNTED_NODES, Choice, Task, TaskState, TaskStatus
 from swarmd.model.usage import Usage
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, PatchTask, PutTask, level_of
@@ -112,7 +114,8 @@ def place(
         yield from changes
         most -= len(changes)
         waiting = [task for task in waiting if task.id not in errors]
-    for hold, cause in ((held_back, Cause.SLOT_WAITS), (waiting_for_room, Cause.QUOTA)):
+    holds = ((partial(held_back, now=now), Cause.SLOT_WAITS), (waiting_for_room, Cause.QUOTA))
+    for hold, cause in holds:
         held = hold(view, service, waiting)
         patches = [_keep_pending([t], held[t.id], now, cause)[0] for t in waiting if t.id in held]
         changes = _take_new(view, patches, most)
@@ -147,7 +150,7 @@ def _dependency_errors(
 def _place(
     view: View, service: Service, waiting: Sequence[Task], context: _RoundContext, limit: int
 ) -> Iterator[Change]:
-    """Place preassigned and paired tasks one by one, and then the others in groups."""
+    """Place the tasks that are tied to a node one by one, and then the others in groups."""
     pairings = {
         version: Pairing(view, sample)
         for version, sample in {task.spec_version: task for task in waiting}.items()
@@ -159,6 +162,10 @@ def _place(
     for task in sorted(waiting, key=lambda task: (task.slot, task.id)):
         pairing = pairings.get(task.spec_version)
         if not (task.node_id or pairing):
+            if left and (returned := _place_with_volumes(view, service, task, context.now)):
+                left -= 1
+                yield returned
+                continue
             bound = task.slot if is_placed_by_slot(view, task) else 0
             groups.setdefault((bound, task.spec_version), []).append(task)
         elif left:
@@ -403,6 +410,24 @@ def _place_with_partners(view: View, pairing: Pairing, task: Task, now: Timestam
     if isinstance(paired, str):
         return _keep_pending([task], paired, now, Cause.DEPENDENCY_UNMET)[0]
     return _confirm_node(view, paired, now)
+
+
+def _place_with_volumes(view: View, service: Service, task: Task, now: Timestamp) -> Change | None:
+    """Assign the task to the node with its slot's volumes; None if that does not take it.
+
+    A slot with data of its own stays where it keeps failing: on an empty volume it would seem cured.
+    """
+    node = find_volume_node(view, service, task.slot)
+    if node is None:
+        return None
+    may_leave = not has_own_data(view, service)
+    if may_leave and _failures(view, service, task, now)[node.id] >= FAULTS_MANY:
+        return None
+    choice = Choice(candidates=1, rank=(0, 0, 0), setting=BY_VOLUME)
+    placed = _confirm_node(view, msgspec.structs.replace(task, node_id=node.id, choice=choice), now)
+    if not isinstance(placed, PutTask):
+        return None
+    return PutTask(record=placed.record, reason=Reason(Cause.BEST_NODE))
 
 
 def _confirm_node(view: View, task: Task, now: Timestamp) -> Change:

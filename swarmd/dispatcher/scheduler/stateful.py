@@ -9,6 +9,7 @@ remembers it too, and `store.homes` compares the two.  All slots of the services
 from collections.abc import Iterator, Sequence
 
 from swarmd.dispatcher.control.restart import may_run
+from swarmd.dispatcher.scheduler.local_volumes import explain_volume_waits
 from swarmd.dispatcher.scheduler.lost_data import (
     advise_if_lost,
     describe_loss,
@@ -36,6 +37,7 @@ from swarmd.model.storage.stamps import Condition
 from swarmd.model.storage.volumes import SHARED_HOME, home_slot
 from swarmd.model.storage.writers import describe_source
 from swarmd.model.task import Task
+from swarmd.ports import Timestamp
 from swarmd.store.homes import homes_of, whereabouts
 from swarmd.store.losses import Slot, find_newest_copy, find_old_copies, keeps_data, parse_slots
 from swarmd.store.old_copies import find_old_mounts
@@ -97,7 +99,9 @@ def is_restorable(view: View, task: Task) -> bool:
     return keeps_data(view, slot) and is_lost(view, slot) and bool(find_newest_copy(view, slot))
 
 
-def held_back(view: View, service: Service, pending: Sequence[Task]) -> dict[TaskID, str]:
+def held_back(
+    view: View, service: Service, pending: Sequence[Task], now: Timestamp = 0
+) -> dict[TaskID, str]:
     """The pending tasks that must not be placed yet, each with what it waits for."""
     labels, reasons = view.spec(service).labels, {}
     if pending and is_ordered(labels):
@@ -132,6 +136,7 @@ def held_back(view: View, service: Service, pending: Sequence[Task]) -> dict[Tas
             for task in pending
             if _needs_former_home(view.spec_of(task), view.spec(service))
         }
+    reasons = explain_volume_waits(view, service, pending, now or view.time) | reasons
     reasons |= {task.id: _IN_USE for task in pending if _is_obsolete_successor(view, task)}
     if view.open_operations():
         reasons |= {

@@ -8,6 +8,7 @@ Modules:
     volume_record  a kept volume with its copies on all nodes, and all its transitions
     stamps     the file that says which data a copy is of, and when a node admits a task to it
     coverage   the mounts that a dump covers, and those that no backup holds
+    slot_volumes  where a slot that is not sticky has its volumes, and what it has left behind
     loss       a slot that has lost its home, and with it its data
     failover   a slot that goes on from a copy when its host dies, and the writes that it lacks
     mirror     a slot whose volumes a second node copies at an interval

@@ -137,8 +137,13 @@ def _reboot(fleet: "_Fleet", node: Json, host: Facts, notes: Json) -> None:
         notes.update(remembered.read("reboots"))
     note = notes[node["ID"]]
     if host.boot == note["Boot"]:
-        remote.say(f"{host.name}: draining")
-        fleet.drain(node)
+        if slots := fleet.list_left_data(node):
+            # Without a drain, the host stops its tasks in order, and these wait for it.
+            names = ", ".join(slots)
+            remote.say(f"{host.name}: is not drained, or {names} would start empty elsewhere")
+        else:
+            remote.say(f"{host.name}: draining")
+            fleet.drain(node)
         fleet.wait_to_spare(node, note["Stranded"])
         remote.say(f"{host.name}: rebooting")
         with contextlib.suppress(UnavailableError):  # sshd may end before it has answered
@@ -228,6 +233,11 @@ class _Fleet:
             }
             excused |= {name for name in labels if labels[name].get(SHARED_HOME, name) in owners}
         return {name: text for name, text in found.items() if name not in excused}
+
+    def list_left_data(self, node: Json) -> list[str]:
+        """The slots that a drain of the node would start without their data."""
+        forecast = retry(lambda: self._client.get("/swarmd/whatif", {"drain": node["ID"]}))
+        return list(forecast.get("LeftData", ()))
 
     def move_mirrored(self, node: Json) -> None:
         """Move the node's mirrored slots to their mirrors, once those have a recent copy."""

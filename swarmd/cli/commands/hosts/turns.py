@@ -116,6 +116,10 @@ def stranded(
         for service in forecast["Services"] or ()
         if service["Waiting"]
     }
+    for slot in forecast.get("LeftData", ()):
+        found[slot.rpartition(".")[0]] = (
+            f"{slot} has its data on {name}, and would stop until that is back: {_ACCEPT}"
+        )
     for home in homes:
         if home["NodeID"] == node["ID"] and home["IsWanted"]:
             found[home["Slot"].rpartition(".")[0]] = (

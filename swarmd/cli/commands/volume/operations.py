@@ -231,7 +231,7 @@ def _choose_lost_backup(client: Client, slot: str, at: str) -> Json:
 
 @command("accept-loss", "SLOT", count=(1, 1))
 def accept_loss(session: Session, args: list[str]) -> None:
-    """Let a sticky slot go on without the data that it has lost with its home or its volume.
+    """Let a slot go on without the data that it has lost, or has left on another node.
 
     A slot that waits for its restore starts empty.  For one that has started or failed over,
     `swarmd status` stops reporting the loss.  One whose disk was reverted goes on without the later
@@ -248,6 +248,22 @@ def accept_loss(session: Session, args: list[str]) -> None:
             f"Once it runs, `swarmd volume backup --allow-empty {slot}` makes its new data the "
             "newest backup."
         )
+
+
+@command("return", "SLOT [NODE]", count=(1, 2))
+def return_(session: Session, args: list[str]) -> None:
+    """Restart a slot on the node where it has left its data.
+
+    This is for a service that is not sticky, after `swarmd status` has reported such data.  What the
+    slot has written since stays in the volume of the node that it leaves.
+    """
+    slot = qualify_slot(session, args[0])
+    query = {"node": args[1]} if args[1:] else {}
+    response = session.client.call("POST", path("swarmd", "losses", slot, "return"), query)
+    answer = json.loads(response.read())
+    volumes = ", ".join(answer["Volumes"])
+    click.echo(f"{answer['Slot']} returns to {one_line(answer['Hostname'])}.")
+    click.echo(f"Its later writes stay in {volumes} on {one_line(answer['FormerHostname'])}.")
 
 
 @command("cancel", "SERVICE|SLOT", count=(1, 1))

@@ -426,6 +426,34 @@ def test_adding_fails_for_a_probe_or_a_problem_of_an_added_node(finding, fails):
     assert _is_ill({"Findings": [finding]}, {"new"}) is fails
 
 
+def test_a_reboot_does_not_drain_a_database_onto_an_empty_volume(cli, monkeypatch, tmp_path):
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
+    worker = node("w", "worker") | {"Description": {"Hostname": "h"}, "Version": {"Index": 1}}
+    worker["Spec"]["Availability"] = "active"
+    cli.answers(
+        {
+            "GET /nodes": [worker],
+            "GET /nodes/w": worker,
+            "POST /nodes/w/update": {},
+            "GET /services": [],
+            "GET /swarmd/whatif": {"Services": [], "LeftData": ["db.1"]},
+            f"GET {OPERATIONS}": {"Homes": []},
+        }
+    )
+    host = replace(BARE, node_id="w", state="active", boot="before")
+    commands = []
+    monkeypatch.setattr(remote, "survey_all", lambda _: ([host], []))
+    monkeypatch.setattr(remote, "survey", lambda _: replace(host, boot="after"))
+    monkeypatch.setattr(remote, "run", lambda _, command: commands.append(command))
+    ran = cli("node", "reboot", "--all")
+    assert (ran.code, commands) == (1, [])
+    assert "db.1 has its data on h, and would stop until that is back" in ran.err
+    ran = cli("node", "reboot", "--all", "--allow-outage")
+    assert (ran.code, commands) == (0, ["systemctl reboot"]), ran
+    assert "is not drained, or db.1 would start empty" in ran.out
+    assert "draining" not in ran.out
+
+
 @pytest.mark.parametrize("verb", ["reboot", "upgrade"])
 def test_the_entry_of_a_node_that_has_left_is_skipped(cli, monkeypatch, tmp_path, verb) -> None:
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))

@@ -1,0 +1,125 @@
+"""A user's decision about data that a slot has left behind: to return to it, or to give it up."""
+
+from collections.abc import Mapping, Sequence
+
+from swarmd.api import respond
+from swarmd.api.access.slots import check_slot
+from swarmd.api.cluster import Call, CallHandler
+from swarmd.api.message import Response
+from swarmd.dispatcher.control.slots import new_task
+from swarmd.dispatcher.scheduler.filters import Needs, candidate, first_no, own_counts, pipeline
+from swarmd.dispatcher.scheduler.local_volumes import follows_volumes
+from swarmd.errors import InvalidArgumentError, NotFoundError, PreconditionError
+from swarmd.model.node import Node
+from swarmd.model.service import Service
+from swarmd.model.settings import home_label, is_sticky
+from swarmd.model.storage.slot_volumes import LeftCopy, SlotVolumes
+from swarmd.ports import Timestamp
+from swarmd.store.entry import Change, PutSlotVolumes
+from swarmd.store.find import find_node
+from swarmd.store.view import View
+from swarmd.volumes.slots import split_slot
+
+
+def find_left_data(view: View, reference: str) -> SlotVolumes | None:
+    """The record of a slot, or of a service's only such slot, that has left data behind.
+
+    Raises InvalidArgumentError if several slots of the service have.
+    """
+    name, slot = split_slot(reference)
+    if slot:
+        record = view.slot_volumes().get(home_label(name, slot))
+        return record if record and record.left else None
+    records = [
+        record for record in view.slot_volumes().values() if record.service == name and record.left
+    ]
+    if len(records) > 1:
+        example = min(records, key=lambda record: record.slot).subject
+        raise InvalidArgumentError(
+            f"{len(records)} slots of {name} have left data behind: name one, such as {example}"
+        )
+    return records[0] if records else None
+
+
+def is_with_its_volumes(view: View, reference: str) -> bool:
+    """Whether the slot is not sticky, and is known to have lost nothing."""
+    name, slot = split_slot(reference)
+    label = home_label(name, slot or 1)
+    record = view.slot_volumes().get(label)
+    return bool(record and record.node_id and not record.left and label not in view.losses())
+
+
+async def return_to_data(call: Call) -> Response:
+    """Send a slot back to data that it has left, and respond with the nodes that it goes between."""
+    reference = call.request.params["id"]
+    node_reference = call.request.query.get("node", "")
+    check_slot(call.view, call.rights, reference)
+
+    def decide(view: View, now: Timestamp) -> Sequence[Change]:
+        record, copy = _choose_copy(view, reference, node_reference, now)
+        return [PutSlotVolumes(record=record.return_to(copy, now))]
+
+    now = await call.time()
+    record, copy = _choose_copy(call.view, reference, node_reference, now)
+    await call.write(decide)
+    return respond.json(
+        {
+            "Slot": record.subject,
+            "NodeID": copy.node_id,
+            "Hostname": copy.hostname,
+            "FormerHostname": record.hostname,
+            "Volumes": copy.names,
+        }
+    )
+
+
+def _choose_copy(
+    view: View, reference: str, node_reference: str, now: Timestamp
+) -> tuple[SlotVolumes, LeftCopy]:
+    """The slot's record, and the copy to which it can return now.  Raises SwarmError."""
+    name, _ = split_slot(reference)
+    service = view.service_named(name)
+    if service is None:
+        raise NotFoundError("service", name)
+    if is_sticky(view.spec(service).labels):
+        raise PreconditionError(f"{name} is sticky, so it stays at its home: see `swarmd status`")
+    record = find_left_data(view, reference)
+    if record is None or not follows_volumes(view.spec(service)):
+        raise PreconditionError(f"{reference} has left no data behind: see `swarmd volume ls`")
+    copies = record.left
+    hosts = " and ".join(copy.hostname for copy in copies)
+    if node_reference:
+        node_id = find_node(view, node_reference).id
+        copies = tuple(copy for copy in copies if copy.node_id == node_id)
+    if len(copies) != 1:
+        raise InvalidArgumentError(f"{record.subject} has left data on {hosts}: name such a node")
+    node = view.node(copies[0].node_id)
+    if node is None:
+        raise PreconditionError(
+            f"the node {copies[0].hostname} was removed. If its host has joined again, send "
+            f"{name} there with a constraint"
+        )
+    _check_node(view, service, record, node, now)
+    return record, copies[0]
+
+
+def _check_node(
+    view: View, service: Service, record: SlotVolumes, node: Node, now: Timestamp
+) -> None:
+    """Raise PreconditionError unless the node would take the slot's next task."""
+    task = new_task(view, service, now, slot=record.slot)
+    own = own_counts(view, service.id).get(node.id, 0)
+    target = candidate(view, node, Needs.of(view.spec_of(task)), own=own)
+    filters = pipeline(view, task)
+    position = first_no(filters, target)
+    if position is None:
+        return
+    refusal = filters[position].tell(target)
+    remedy = f"Run `{refusal.remedy}`" if refusal.remedy else "Change that"
+    raise PreconditionError(
+        f"{record.subject} cannot return yet. {node.hostname}: {refusal.text}. "
+        f"{remedy}, and try again"
+    )
+
+
+HANDLERS: Mapping[str, CallHandler] = {"loss_return": return_to_data}

@@ -1,0 +1,117 @@
+"""Records the node on which each slot without a home writes to its local volumes.
+
+`scheduler.local_volumes` sends the slot's next task there, and `health.left_data` reports what a
+slot has left behind.  This pass comes before `restart` and `reap`, so it sees each task that has run.
+"""
+
+from collections.abc import Iterator, Sequence
+
+from msgspec.structs import replace
+
+from swarmd.dispatcher.control.homes import replace_task
+from swarmd.dispatcher.control.step import CHANGE_TASKS, NOTHING, Portion, Step, Wake, earliest
+from swarmd.dispatcher.scheduler.local_volumes import (
+    find_volume_node,
+    find_wait_end,
+    follows_volumes,
+    is_per_slot,
+)
+from swarmd.model.features import SLOT_VOLUMES_LEVEL
+from swarmd.model.reason import Cause, Reason
+from swarmd.model.service import Service
+from swarmd.model.settings import home_label, is_sticky
+from swarmd.model.storage.slot_volumes import SlotVolumes
+from swarmd.model.task import Task, TaskState
+from swarmd.ports import Timestamp
+from swarmd.store.entry import Change, Delete, Kind, PatchTask, PutSlotVolumes, level_of
+from swarmd.store.old_copies import expand_source
+from swarmd.store.view import View
+from swarmd.store.volume_records import list_kept_mounts
+
+#: The records of this many slots outlive their services.
+MAX_REMOVED_SLOTS = 1000
+
+
+def track_volumes(view: View, service: Service, now: Timestamp) -> Step:
+    """Update the records of the service's slots, and carry out a user's order to return."""
+    if not follows_volumes(view.spec(service)) or level_of(view.cluster) < SLOT_VOLUMES_LEVEL:
+        return NOTHING
+    slots: dict[int, list[Task]] = {}
+    for task in view.tasks_of(service.id).values():
+        if task.is_wanted:
+            slots.setdefault(task.slot, []).append(task)
+    portion = Portion()
+    wake: Wake = None
+    for slot, wanted in sorted(slots.items()):
+        node = find_volume_node(view, service, slot)
+        if node and (wait_end := find_wait_end(view, service, node)) > now:
+            wake = earliest(wake, wait_end)
+        record = view.slot_volumes().get(home_label(service.name, slot))
+        if record and record.is_returning:
+            changes = list(_return_to_node(view, service, record, wanted, now))
+            reason = Reason(Cause.DATA_FOLLOWED, service.name)
+        else:
+            changes = list(_update_record(view, service, record, wanted, now))
+            reason = Reason(Cause.HOME_BOUND, service.name)
+        if changes and not portion.takes(changes, reason):
+            break
+    step = portion.step(wake)
+    if not step.changes:
+        return step
+    return replace(step, changes=(*step.changes, *_forget_removed_slots(view)))
+
+
+def _return_to_node(
+    view: View, service: Service, record: SlotVolumes, wanted: Sequence[Task], now: Timestamp
+) -> Iterator[Change]:
+    """Stop the slot's tasks on other nodes, one in each round, and replace the last of them."""
+    elsewhere = [task for task in wanted if task.node_id not in ("", record.node_id)]
+    if not elsewhere:
+        yield PutSlotVolumes(record=replace(record, is_returning=False))
+    elif len(wanted) > 1:
+        yield PatchTask(id=elsewhere[0].id, desired_state=TaskState.SHUTDOWN)
+    else:
+        yield from replace_task(view, service, elsewhere[0], now)
+        yield PutSlotVolumes(record=replace(record, is_returning=False))
+
+
+def _update_record(
+    view: View, service: Service, old: SlotVolumes | None, wanted: Sequence[Task], now: Timestamp
+) -> Iterator[Change]:
+    """Follow the slot's newest task that has run."""
+    has_home = is_sticky(view.spec(service).labels)
+    if has_home and not (old and old.node_id):
+        return
+    started = (task for task in wanted if task.running_at)
+    task = max(started, key=lambda task: (task.created_at, task.id), default=None)
+    node = view.node(task.node_id) if task else None
+    if task is None or node is None:
+        return
+    spec = view.spec_of(task)
+    is_single = view.scaled_spec(service).replicas == 1
+    names = [
+        expand_source(mount.source, spec, service.id, task.slot, node)
+        for mount in list_kept_mounts(spec)
+        if is_single or is_per_slot(mount.source)
+    ]
+    record = old or SlotVolumes(service=service.name, slot=task.slot)
+    record = record.record_run(node, names, now)
+    if has_home and not record.left:
+        yield Delete(kind=Kind.SLOT_VOLUMES, id=record.id)
+    elif has_home:
+        yield PutSlotVolumes(record=record.forget_node())
+    elif record != old:
+        yield PutSlotVolumes(record=record)
+
+
+def _forget_removed_slots(view: View) -> list[Change]:
+    """Delete the oldest records of removed services, if they have become too many."""
+    records = view.slot_volumes().values()
+    if len(records) <= MAX_REMOVED_SLOTS:
+        return []
+    removed = [record for record in records if view.service_named(record.service) is None]
+    removed.sort(key=lambda record: (record.since, record.id), reverse=True)
+    return [
+        Delete(kind=Kind.SLOT_VOLUMES, id=record.id, reason=Reason(Cause.UNUSED))
+        for record in removed[MAX_REMOVED_SLOTS:][-CHANGE_TASKS:]
+    ]

@@ -1,0 +1,126 @@
+"""Decides when a slot that has no home returns to the node with its local volumes.
+
+That node is only preferred.  If it cannot take the task, another node does, as in Docker, and
+`control.slot_volumes` records the data that stays behind.  The task waits for the node only
+
+    while the slot's previous task still stops there
+    while a single replica's node restarts, or has only just fallen silent
+"""
+
+from collections.abc import Sequence
+
+from swarmd.dispatcher.control.restart import may_run
+from swarmd.dispatcher.scheduler.constraints import matches
+from swarmd.model.ids import TaskID
+from swarmd.model.node import Availability, Node, NodeState
+from swarmd.model.service import Service
+from swarmd.model.settings import AWAIT_RESTART, STICKY, home_label, is_one_off, is_sticky, value
+from swarmd.model.spec import SECOND, ModeKind, ServiceSpec
+from swarmd.model.storage.databases import find_database_volumes
+from swarmd.model.storage.volumes import home_slot
+from swarmd.model.task import Task
+from swarmd.ports import Timestamp
+from swarmd.store.homes import homes_of
+from swarmd.store.view import View
+from swarmd.store.volume_records import list_kept_mounts
+
+#: How long a single replica waits for a node whose engine, host or swarmd restarts.
+RESTART_WAIT = 300 * SECOND
+#: How long it waits for a host that has fallen silent.  Docker takes this long to notice that.
+SILENCE_WAIT = 15 * SECOND
+
+
+def follows_volumes(spec: ServiceSpec) -> bool:
+    """Whether the service's slots write to local volumes, and it matters which node has them."""
+    return (
+        spec.mode.kind is ModeKind.REPLICATED
+        and bool(list_kept_mounts(spec))
+        and spec.labels.get(STICKY) != "no"
+        and not is_one_off(spec.labels)
+    )
+
+
+def is_per_slot(source: str) -> bool:
+    """Whether a mount with this source gives each replica a volume of its own."""
+    return ".Task.Slot" in source
+
+
+def has_own_data(view: View, service: Service) -> bool:
+    """Whether each slot has a volume that no other replica mounts."""
+    spec = view.scaled_spec(service)
+    return spec.replicas == 1 or any(is_per_slot(mount.source) for mount in list_kept_mounts(spec))
+
+
+def find_volume_node(view: View, service: Service, slot: int) -> Node | None:
+    """The node with the slot's volumes; None if it has none that it should return to."""
+    spec = view.spec(service)
+    record = view.slot_volumes().get(home_label(service.name, slot))
+    if record is None or not follows_volumes(spec):
+        return None
+    home = home_label(*home_slot(spec.labels, service.name, slot))
+    if is_sticky(spec.labels) and homes_of(view, home):
+        return None
+    # Replicas that mount one name share a node's volume, so one of them is enough to keep it in use.
+    is_in_use = not has_own_data(view, service) and any(
+        task.service_id == service.id and task.slot != slot and task.is_active
+        for task in view.tasks_on(record.node_id).values()
+    )
+    return None if is_in_use else view.node(record.node_id)
+
+
+def find_wait_end(view: View, service: Service, node: Node) -> Timestamp:
+    """Until when a slot waits for the absent node with its volumes; 0 if it does not wait."""
+    spec = view.scaled_spec(service)
+    status = node.status
+    may_return = (
+        node.spec.availability is Availability.ACTIVE
+        and not status.has_left
+        and matches(spec.constraints, node)
+    )
+    if node.is_ready or not may_return:
+        return 0
+    if spec.replicas != 1 or not value(spec.labels, AWAIT_RESTART):
+        return 0
+    # Before this leader began, the whole swarm may have been off.
+    since = max(status.engine_lost_at or status.since, view.contact.since)
+    is_silent = status.state is NodeState.DOWN and not (status.is_host_up or status.engine_lost_at)
+    return since + (SILENCE_WAIT if is_silent else RESTART_WAIT)
+
+
+def explain_volume_waits(
+    view: View, service: Service, pending: Sequence[Task], now: Timestamp
+) -> dict[TaskID, str]:
+    """The pending tasks that wait for the node with their volumes, each with the reason."""
+    if not follows_volumes(view.spec(service)):
+        return {}
+    return {
+        task.id: reason for task in pending if (reason := _explain_wait(view, service, task, now))
+    }
+
+
+def _explain_wait(view: View, service: Service, task: Task, now: Timestamp) -> str:
+    node = None if task.node_id else find_volume_node(view, service, task.slot)
+    if node is None:
+        return ""
+    name = node.hostname or node.id
+    if now < find_wait_end(view, service, node):
+        return f"waiting for {name} to return, for five minutes at most: it has the task's volume"
+    if node.is_ready and _has_other_writer(view, service, task, node):
+        return f"waiting for the previous task on {name} to stop"
+    return ""
+
+
+def _has_other_writer(view: View, service: Service, task: Task, node: Node) -> bool:
+    """Whether a task of the slot stops on that node, or runs a database's server there.
+
+    A start-first update then stops that server first, as it does for lack of room.
+    """
+    is_database = bool(find_database_volumes(view.spec_of(task)))
+    # By name, because the previous task may belong to a service that was removed and created again.
+    return any(
+        other.slot == task.slot
+        and (is_database or not other.is_wanted)
+        and may_run(view, other)
+        and view.spec_of(other).name == service.name
+        for other in view.tasks_on(node.id).values()
+    )

@@ -1,0 +1,85 @@
+"""The record of where a slot that is not sticky has written to its local volumes.
+
+Every node has its own volume of each name, so a task on another node starts without the data.
+The record is named after the slot, and outlives its service as the volumes do.
+"""
+
+from collections.abc import Sequence
+
+from msgspec.structs import replace
+
+from swarmd.model.base import Record
+from swarmd.model.ids import NO_NODE, NodeID
+from swarmd.model.node import Node
+from swarmd.model.storage.homes import SlotRecord
+from swarmd.ports import Timestamp
+
+#: A slot remembers this many nodes that it has left: the first, which may have the only real data,
+#: and the latest ones.
+MAX_LEFT_COPIES = 8
+
+
+class LeftCopy(Record, frozen=True, kw_only=True):
+    """Data that stayed on a node when its slot started elsewhere."""
+
+    node_id: NodeID
+    hostname: str
+    #: the names of the volumes
+    names: tuple[str, ...]
+    left_at: Timestamp
+
+
+class SlotVolumes(SlotRecord, frozen=True, kw_only=True):
+    """The node on which a slot has run last; from `features.SLOT_VOLUMES_LEVEL` on."""
+
+    #: empty once the slot is sticky, because its home decides then
+    node_id: NodeID = NO_NODE
+    hostname: str = ""
+    #: the volumes that no other replica mounts, so that their data is missed
+    names: tuple[str, ...] = ()
+    #: when the slot came to that node
+    since: Timestamp = 0
+    #: what it has left behind and no user has accepted, oldest first
+    left: tuple[LeftCopy, ...] = ()
+    #: a user has chosen that node, and the leader has yet to stop the tasks on others
+    is_returning: bool = False
+
+    def record_run(self, node: Node, names: Sequence[str], now: Timestamp) -> "SlotVolumes":
+        """Return the record after a task has run on that node, with these volumes of its own."""
+        if node.id == self.node_id:
+            return replace(self, hostname=node.hostname, names=tuple(names))
+        left = [copy for copy in self.left if copy.node_id != node.id]
+        if missed := tuple(name for name in self.names if name in names):
+            left.append(
+                LeftCopy(node_id=self.node_id, hostname=self.hostname, names=missed, left_at=now)
+            )
+        if len(left) > MAX_LEFT_COPIES:
+            del left[1]
+        return replace(
+            self,
+            node_id=node.id,
+            hostname=node.hostname,
+            names=tuple(names),
+            since=now,
+            left=tuple(left),
+        )
+
+    def return_to(self, copy: LeftCopy, now: Timestamp) -> "SlotVolumes":
+        """Return the record after a user has chosen one copy, and thereby given up the others."""
+        return replace(
+            self,
+            node_id=copy.node_id,
+            hostname=copy.hostname,
+            names=copy.names,
+            since=now,
+            left=(),
+            is_returning=True,
+        )
+
+    def accept(self) -> "SlotVolumes":
+        """Return the record after a user has given up the data that stayed behind."""
+        return replace(self, left=())
+
+    def forget_node(self) -> "SlotVolumes":
+        """Return the record of a slot that has a home now.  It keeps only what stayed behind."""
+        return SlotVolumes(service=self.service, slot=self.slot, left=self.left)
