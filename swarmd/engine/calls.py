@@ -9,6 +9,7 @@ an outage, since the engine may have been upgraded.
 
 import asyncio
 import contextlib
+import re
 from collections.abc import AsyncIterator, Iterator, Mapping
 from urllib.parse import urlencode
 
@@ -25,6 +26,9 @@ CALL_S = 120.0
 #: A refusal is a sentence; what is longer is cut.
 _REFUSAL_BYTES = 64 * 1024
 _CHUNK_BYTES = 256 * 1024
+_VANISHED_CONTENT = re.compile(r"(content digest|snapshot) \S+( does not exist)?: not found")
+_STORE_RETRIES = 4
+_STORE_RETRY_INTERVAL_S = 0.2
 
 Query = Mapping[str, str]
 NO_QUERY: Query = {}
@@ -87,6 +91,20 @@ class EngineCalls:
                 await self._check(answer)
                 data: bytes = await answer.read()
                 return data
+
+    async def read_image_store(self, path: str, query: Query = NO_QUERY) -> bytes:
+        """GET something for which the engine reads every image, such as their list.
+
+        With the containerd store that fails if any image is removed meanwhile (moby/moby#52688).
+        """
+        for _ in range(_STORE_RETRIES):
+            try:
+                return await self.call("GET", path, query)
+            except EngineError as error:
+                if not _VANISHED_CONTENT.search(error.message):
+                    raise
+            await asyncio.sleep(_STORE_RETRY_INTERVAL_S)
+        return await self.call("GET", path, query)
 
     async def upload(self, path: str, query: Query, body: AsyncIterator[bytes]) -> bytes:
         """POST a body of any size, and return the response body.  The caller sets the timeout."""

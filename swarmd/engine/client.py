@@ -285,11 +285,11 @@ class DockerEngine:
 
     async def list_images(self) -> Sequence[str]:
         """The ids of all images."""
-        return observe.identifiers(await self._calls.call("GET", "/images/json", {"all": "1"}))
+        return observe.identifiers(await self._calls.read_image_store("/images/json", {"all": "1"}))
 
     async def image_names(self, prefix: str) -> Sequence[str]:
         """The tags of all images that begin with `prefix`."""
-        names = observe.image_names(await self._calls.call("GET", "/images/json"))
+        names = observe.image_names(await self._calls.read_image_store("/images/json"))
         return sorted(name for name in names if name.startswith(prefix))
 
     async def inspect_image(self, reference: str) -> EngineImage | None:
@@ -432,7 +432,7 @@ class DockerEngine:
     async def disk_usage(self) -> Mapping[str, int]:
         """As `Engine.disk_usage`."""
         has_containerd_store = observe.has_containerd_store(await self._calls.call("GET", "/info"))
-        usage = await self._calls.call("GET", "/system/df")
+        usage = await self._calls.read_image_store("/system/df")
         sizes = volumes.parse_disk_usage(usage, has_containerd_store=has_containerd_store)
         logs = await asyncio.to_thread(measure_logs, (await self.info()).root_dir)
         return {**sizes, "containers' logs": logs}

@@ -201,7 +201,9 @@ class Docker:
             return [image.get("Parent", "") for image in images]
 
         return self._ask(
-            lambda engine: [one["ParentId"] for one in engine.list("/images/json", {"all": "1"})],
+            lambda engine: [
+                image["ParentId"] for image in engine.list("/images/json", {"all": "1"})
+            ],
             by_command,
         )
 

@@ -67,6 +67,16 @@ async def test_calls_are_made_in_the_newest_version_that_both_know(
     assert (await engine.api_version()) == parse_version(used)
 
 
+async def test_images_are_listed_although_one_is_removed_meanwhile(fake, engine):
+    vanished = '{"message": "NotFound: content digest sha256:6ece68: not found"}'
+    answers = [says(vanished, 404), says('[{"Id": "sha256:1", "RepoTags": ["web:1"]}]')]
+    fake.on("GET /images/json", lambda: answers.pop(0))
+    assert await engine.image_names("web") == ["web:1"]
+    fake.on("GET /images/json", lambda: says(vanished, 404))
+    with pytest.raises(EngineError, match="content digest"):
+        await engine.image_names("web")
+
+
 @pytest.mark.parametrize("api", ["1.40", "", "new"])
 async def test_an_engine_that_is_too_old_is_refused_by_its_version(
     api: str, fake: FakeEngine, engine: DockerEngine
