@@ -35,7 +35,7 @@ from swarmd.model.service import Awaited, CheckState, Failure, Service
 from swarmd.model.settings import progress_deadline, value
 from swarmd.model.spec import SECOND
 from swarmd.model.storage.writers import WAITING_FOR_WRITER
-from swarmd.model.task import UNPLACED_STATES, PortState, Task, TaskState, ending
+from swarmd.model.task import UNPLACED_STATES, UNREACHABLE, PortState, Task, TaskState, ending
 from swarmd.ports import Timestamp
 from swarmd.stacks.crashes import Crashes, find_crashes, group_by_slot, has_ended_by_itself
 from swarmd.stacks.health_wait import find_unhealthy_update
@@ -366,6 +366,8 @@ class _Release:
         ]
         if error := next((task.status.err for task in pending if task.status.err), ""):
             return error
+        if any(task.slot and task.status.err == UNREACHABLE for task in self._wanted):
+            return "a task's node is down, and its restart policy replaces no task"
         if status and status.is_held:
             return waiting_for(
                 waits(self._view, self._view.current(self._service), status.started_at)

@@ -159,11 +159,13 @@ def _select_passes(view: View, service: Service) -> tuple[Pass, ...]:
 
 def _passes_for_mode(view: View, service: Service) -> tuple[Pass, ...]:
     tidy = (end_unplaced, release)
-    match kind := view.spec(service).mode.kind:
+    spec = view.spec(service)
+    match kind := spec.mode.kind:
         case ModeKind.REPLICATED:
+            track = (track_volumes,) if spec.mounts else ()
             fill = (renew, enforce, prove_before_canary, stop_canaries, drain, restart, replicated)
             roll_out = (update, prove, release_homes)
-            return (track_volumes, remove_successors, *fill, *roll_out, *tidy, rebalance, reap)
+            return (*track, remove_successors, *fill, *roll_out, *tidy, rebalance, reap)
         case ModeKind.GLOBAL:
             return (renew, enforce, restart, global_service, update, prove, *tidy, reap)
         case ModeKind.REPLICATED_JOB:

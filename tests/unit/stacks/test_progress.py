@@ -4,6 +4,7 @@ import pytest
 
 from swarmd.model.deployment.rollout import PULL_POLICY
 from swarmd.model.names import built_name
+from swarmd.model.node import Availability
 from swarmd.model.settings import PRE_PULL, PROGRESS_DEADLINE, SCHEDULE
 from swarmd.model.spec import GlobalJob, RestartCondition, ServiceMode, ServiceSpec
 from swarmd.model.task import Task, TaskState
@@ -157,6 +158,9 @@ def test_a_rollback_that_fails_too_ends_the_release_with_both_causes() -> None:
 def test_a_service_that_lost_a_task_and_never_restarts_it_has_failed() -> None:
     scene = Scene(release("v1", restart_policy=no_delay(condition=RestartCondition.NONE)))
     scene.down("n1")
+    scene.pass_time(61)
+    assert progress(scene).cause == "a task's node is down, and its restart policy replaces no task"
+    scene.change_node("n1", availability=Availability.DRAIN)
     scene.pass_time(61)
     assert progress(scene).cause == "its restart policy replaces no task"
 

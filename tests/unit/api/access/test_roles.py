@@ -27,7 +27,7 @@ OPEN = {
         stack_progress state_index* whatif*""",
     "deploy": """backup_list config_create config_inspect config_list config_remove config_update
         distribution exec_create exec_inspect exec_resize exec_start network_create network_remove
-        loss_accept archive_download archive_upload swarm_volume_files
+        loss_accept loss_return archive_download archive_upload swarm_volume_files
         task_attach task_forward task_resize task_volume_name
         operation_cancel operation_create secret_create secret_inspect secret_list secret_remove
         secret_update service_create service_remove stack_apply stack_expiry_update stack_diff stack_plan stack_report
