@@ -11,7 +11,7 @@ from swarmd.agent.assigned import SpecKey
 from swarmd.agent.pulls import make_pre_pull
 from swarmd.dispatcher.images import credentials, is_pre_pulling, nodes_of, pre_pull_ended
 from swarmd.dispatcher.swarm_logins import header, login_of
-from swarmd.errors import SwarmError
+from swarmd.errors import SwarmError, UnavailableError
 from swarmd.explain.forecast import Forecast
 from swarmd.images.sources import PullOn
 from swarmd.lib.bell import Bell
@@ -30,6 +30,7 @@ log = logging.getLogger(__name__)
 #: Nodes that pull one service's image at the same time.
 _AT_ONCE = 16
 _ERROR_CHARS = 400
+_AGAIN_S = 1.0
 
 
 async def planned_nodes(view: View, service: Service, now: Timestamp) -> set[NodeID]:
@@ -111,6 +112,16 @@ class PrePulls:
         async with asyncio.TaskGroup() as group:
             for _ in range(_AT_ONCE):
                 group.create_task(work())
-        await self._store.write(
-            Write(request_id=RequestID(""), principal="pre-pull", decide=decide)
-        )
+        await self._record(Write(request_id=RequestID(""), principal="pre-pull", decide=decide))
+
+    async def _record(self, write: Write) -> None:
+        """Store a result.  If the leadership is lost meanwhile, this loop is cancelled."""
+        while True:
+            try:
+                await self._store.write(write)
+            except UnavailableError as error:
+                extra = {"reason": str(error)}
+                log.info("could not store the end of a pre-pull, trying again", extra=extra)
+                await asyncio.sleep(_AGAIN_S)
+            else:
+                return

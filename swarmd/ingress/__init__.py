@@ -5,6 +5,7 @@ balance            a chain that spreads new connections (pure)
 published          the published ports and their backends (pure)
 entry_rules        the rules by which connections to them enter (pure)
 port_reservations  reserves published ports and detects conflicts with local programs
+_pauses            interrupts the work on thousands of ports
 rules              the host's routing mesh as nftables tables (pure)
 node_sets          the sets of those tables that name the nodes (pure)
 guards             the rules that keep networks apart (pure)

@@ -33,7 +33,7 @@ def unserved(ports: Mapping[int, Addresses], family: Family) -> Iterator[Chain]:
     """
     ports_by_match: dict[str, list[int]] = {}
     for number, addresses in sorted(ports.items()):
-        listed = ", ".join(of_family(addresses, is_ipv6=family is IPV6))
+        listed = ", ".join(of_family(addresses, is_ipv6=family is IPV6)) if addresses else ""
         if listed or not addresses:
             ports_by_match.setdefault(
                 listed and f"{family.keyword} daddr {{ {listed} }} ", []

@@ -11,6 +11,7 @@ from collections.abc import Collection, Iterable
 import msgspec
 
 from swarmd.ingress import firewall
+from swarmd.ingress._pauses import pause_after
 from swarmd.ingress.balance import IPV4, IPV6
 from swarmd.ingress.hairpin import BridgePorts, read_ports
 from swarmd.ingress.marks import COUNTER_PREFIX, TABLE
@@ -72,6 +73,8 @@ class HostMesh:
         self._reservations = Reservations(kernel)
         #: the published ports of the last plane
         self.ports = NO_PORTS
+        #: how many of them that plane has changed
+        self._changed_ports = 0
         #: address → the counter of the service whose backend it is, or was last
         self._counters: dict[str, str] = {}
         #: ports that other programs use
@@ -114,7 +117,8 @@ class HostMesh:
             "WARNING: this node does not isolate its overlay networks over IPv6. Switch IPv6 off, "
             f"or use a kernel that has nftables for it: {self._ipv6_problem}"
         )
-        return (*self._reservations.warnings, *([unguarded] if self._ipv6_problem else []))
+        ports = (*self._reservations.warnings, *self._reservations.shortage_warnings)
+        return (*ports, *([unguarded] if self._ipv6_problem else []))
 
     @property
     def port_warnings(self) -> tuple[str, ...]:
@@ -156,10 +160,11 @@ class HostMesh:
 
         Raises OSError.
         """
-        self._update_ports(plane)
+        await self._update_ports(plane)
         udp_backends = self._lingering_udp.ways(self.ports.datagrams, now) if plane.ingress else {}
         is_same_zone = self._rules.ways is not None and not has_lost(self._rules.ways, udp_backends)
         zone = self._rules.zone if is_same_zone else next_zone(self._rules.zone, now)
+        await self._pause()
         self.taken = await self._reservations.take(self.ports)
         await self._update_removed_vnis(plane)
         guarded = frozenset(network.vni for network in plane.networks if network.is_guarded)
@@ -170,6 +175,7 @@ class HostMesh:
         rules = _Rules(
             self._tables.of(self.ports, self.taken, self._removed_vnis), udp_backends, zone, guarded
         )
+        await self._pause()
         known, self._routed_plane = self._routed_plane, None
         if known is None:
             return await self._write_all(plane, rules)
@@ -242,15 +248,22 @@ class HostMesh:
         """Release all reserved ports; the rules stay."""
         self._reservations.release()
 
-    def _update_ports(self, plane: DataPlane) -> None:
+    async def _pause(self) -> None:
+        await pause_after(self._changed_ports)
+
+    async def _update_ports(self, plane: DataPlane) -> None:
         """Update the published ports, and note which service's counter each new backend has."""
         before, self.ports = self.ports.ways, self.ports.following(plane)
-        for port in changed_keys(before, self.ports.ways):
+        changed = changed_keys(before, self.ports.ways)
+        self._changed_ports = len(changed)
+        await self._pause()
+        for port in changed:
             if way := self.ports.ways.get(port):
                 old, added = before.get(port), way.targets.addresses
                 if old and old.service_id == way.service_id:
                     added -= old.targets.addresses
                 self._counters.update(dict.fromkeys(added, COUNTER_PREFIX + way.service_id))
+        await self._pause()
 
     async def _update_removed_vnis(self, plane: DataPlane) -> None:
         """Track removed networks that still have a bridge: their containers still need guards."""
@@ -312,6 +325,7 @@ class HostMesh:
             flow_rules = moved_rules(before.ways, rules.ways, rules.zone, are_ports=True)
         else:
             flow_rules = await full_flow_rules()
+        await self._pause()
         await self._write_ipv6_guards()
         try:
             await self._writer.write(rules.tables, flow_rules, full_flow_rules)

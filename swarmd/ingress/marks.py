@@ -53,7 +53,8 @@ BACK_MAC = "02:42:00:00:00:fe"
 #: IPv6 clients are redirected to this port (`ingress.ipv6_relay.main`), at an address whose last two bytes are the
 #: published port.  These addresses are local, but on no interface.
 RELAY_PORT = devices.RELAY_PORT
-RELAY_NET = "fd73:7761:7236::/112"
+_RELAY_PREFIX = "fd73:7761:7236::"
+RELAY_NET = f"{_RELAY_PREFIX}/112"
 #: The relay connects to published ports at this address, to avoid programs bound to 127.0.0.1.
 RELAY_ENTRY = "127.93.0.1"
 
@@ -70,7 +71,7 @@ def node_zone(mark: int) -> int:
 
 def relay_address(port: int) -> str:
     """The relay's IPv6 address for this published port."""
-    return str(ipaddress.IPv6Network(RELAY_NET)[port])
+    return _RELAY_PREFIX + (f"{port:x}" if port else "")
 
 
 def relayed_port(address: str | bytes) -> int:

@@ -12,18 +12,23 @@ limited to one address of a family is held only there.
 
 A bound UDP socket that is never read swallows datagrams.  So UDP ports are reserved only while the
 rules forward them.
+
+Each reservation is an open file, and the daemon needs those too.  A port for which none can be
+spared is checked for other programs, and then published without a reservation.
 """
 
 import ipaddress
 import logging
 from collections.abc import Mapping, Sequence
 
+from swarmd.ingress._pauses import pause_between
 from swarmd.ingress.published import Port, Published, Taken
 from swarmd.lib.layered import changed_keys
 from swarmd.model.networking.dataplane import DataPlane
 from swarmd.model.networking.devices import RESOLVER_PORT
 from swarmd.model.networking.port_addresses import Addresses, matches, of_family
 from swarmd.ports import HeldPort, Kernel, PortUser
+from swarmd.ports.kernel import NoSpareFileError
 
 log = logging.getLogger(__name__)
 
@@ -43,6 +48,8 @@ class Reservations:
         self._held: dict[Port, HeldPort] = {}
         #: ports that are wanted, but not reserved yet
         self._missing: dict[Port, None] = {}
+        #: ports that were free, but for which no file could be spared
+        self._unreserved: dict[Port, None] = {}
         #: the other program that uses each conflicting port
         self._taken: dict[Port, PortUser] = {}
 
@@ -51,9 +58,11 @@ class Reservations:
 
         Raises OSError.
         """
-        self._update_wanted(ports, excluding)
+        await self._update_wanted(ports, excluding)
+        await self._reserve_with_freed_files()
         taken, inside = {}, set()
-        for port in list(self._missing):
+        for done, port in enumerate(list(self._missing)):
+            await pause_between(done)
             if not (others := await self._try_reserve(port, ports.plane)):
                 continue
             outside = [other for other in others if not _is_loopback(other.address)]
@@ -76,6 +85,20 @@ class Reservations:
         )
 
     @property
+    def shortage_warnings(self) -> tuple[str, ...]:
+        """A warning if some published ports work without a reservation."""
+        if not self._unreserved:
+            return ()
+        family = "IPv6" if self._is_ipv6 else "IPv4"
+        warning = (
+            f"WARNING: swarmd may open too few files to reserve {len(self._unreserved)} of the "
+            f"published ports for {family}. They work, but a program that binds one later gets no "
+            "clients. Restart swarmd with `LimitNOFILE=1048576` in its unit, or after "
+            "`ulimit -n 1048576`."
+        )
+        return (warning,)
+
+    @property
     def lacks_ports(self) -> bool:
         """Whether other programs use some published ports."""
         return bool(self._taken)
@@ -91,24 +114,40 @@ class Reservations:
         for held in self._held.values():
             held.close()
         self._held, self._missing, self._is_served = {}, {}, {}
+        self._unreserved = {}
 
-    def _update_wanted(self, ports: Published, excluding: frozenset[Port]) -> None:
+    async def _update_wanted(self, ports: Published, excluding: frozenset[Port]) -> None:
         """Release the ports that are no longer wanted, and note those that are missing."""
         moved = changed_keys(self._addresses, ports.addresses)
         changed = changed_keys(self._is_served, ports.is_served)
         self._addresses = ports.addresses
-        for port in moved:
+        for done, port in enumerate(moved):
+            await pause_between(done)
             self._release_port(port)
-        for port in (*changed, *moved, *sorted(self._excluded ^ excluding)):
+        for done, port in enumerate((*changed, *moved, *sorted(self._excluded ^ excluding))):
+            await pause_between(done)
             is_in_family = port not in self._addresses or self._limited_addresses(port)
             if port in excluding or not (is_in_family and _should_reserve(port, ports.is_served)):
                 self._release_port(port)
-            elif port not in self._held:
+            elif port not in self._held and port not in self._unreserved:
                 self._missing[port] = None
         self._is_served, self._excluded = ports.is_served, excluding
 
+    async def _reserve_with_freed_files(self) -> None:
+        """Reserve the ports that had no file, for as long as there is one now."""
+        for done, port in enumerate(list(self._unreserved)):
+            await pause_between(done)
+            try:
+                self._held[port] = self._kernel.hold_port(*port, self._bind_address(port))
+            except NoSpareFileError:
+                return
+            except OSError:
+                self._missing[port] = None  # Another program may have bound it meanwhile.
+            del self._unreserved[port]
+
     def _release_port(self, port: Port) -> None:
         self._missing.pop(port, None)
+        self._unreserved.pop(port, None)
         if port in self._held:
             self._held.pop(port).close()
 
@@ -134,6 +173,8 @@ class Reservations:
         """Try to bind the port; return the conflicting programs, if any prevent it."""
         try:
             self._held[port] = self._kernel.hold_port(*port, self._bind_address(port))
+        except NoSpareFileError:
+            self._unreserved[port] = None
         except OSError as error:
             # An outgoing connection may use this as its source port, which is no conflict.
             users = await self._kernel.port_users(*port)

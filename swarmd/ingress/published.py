@@ -66,7 +66,7 @@ class Published(msgspec.Struct, frozen=True):
 
     def following(self, plane: DataPlane) -> "Published":
         """Return the ports updated to `plane`.  Raises ValueError for an invalid address."""
-        derived = self.derived.following(plane, sources, _build_way)
+        derived = self.derived.following(plane, sources, _WayBuilder().build)
         ports = changed_keys(self.ways, derived.values)
         updated = {port: derived.values[port] for port in ports if port in derived.values}
         udp = [number for protocol, number in ports if protocol == "udp"]
@@ -110,15 +110,27 @@ def sources(plane: DataPlane) -> Iterator[tuple[Port, _Source]]:
     if (ingress := plane.ingress) is None:
         return
     for service in plane.services:
+        part = service.in_network(ingress.id) if service.ports else None
         for port in service.ports:
-            part = service.in_network(ingress.id)
             source = service.id, port, part.backends if part else ()
             yield (port.protocol, port.published_port), source
 
 
-def _build_way(_: Port, source: _Source, before: Way | None) -> Way:
-    """Build a port's `Way`, updating the targets of its previous one."""
-    service_id, port, backends = source
-    return Way(
-        service_id, port, (before.targets if before else NO_TARGETS).following(backends, IPV4)
-    )
+class _WayBuilder:
+    """Builds the ways of one change.  The ports of a range share their targets."""
+
+    def __init__(self) -> None:
+        #: the last port's earlier targets, its backends, and the targets that follow from both
+        self._earlier = NO_TARGETS
+        self._backends: tuple[Backend, ...] = ()
+        self._targets = NO_TARGETS
+
+    def build(self, _: Port, source: _Source, before: Way | None) -> Way:
+        """Build a port's `Way`, updating the targets of its previous one."""
+        service_id, port, backends = source
+        earlier = before.targets if before else NO_TARGETS
+        if earlier is not self._earlier or backends is not self._backends:
+            self._earlier = earlier
+            self._backends = backends
+            self._targets = earlier.following(backends, IPV4)
+        return Way(service_id, port, self._targets)

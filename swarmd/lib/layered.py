@@ -194,7 +194,8 @@ class Members(Set[K]):  # noqa: PLW1641 - a hash would read all members
         return copy
 
     def __sub__(self, other: Set[Any]) -> "Members[K]":
-        if isinstance(other, Members):
+        is_small = isinstance(self._table, dict) and len(self._table) <= COMPARED_SIZE
+        if isinstance(other, Members) and not is_small:
             return Members(filter(self.__contains__, changed_keys(other._table, self._table)))
         return Members(filterfalse(other.__contains__, self))
 

@@ -114,6 +114,10 @@ class HeldPort(Protocol):
         ...
 
 
+class NoSpareFileError(OSError):
+    """A port is free, but holding it would take a file descriptor that the process needs."""
+
+
 class IdleRelay(Protocol):
     """Stands in for the relay of IPv6 clients until one arrives.  Its methods raise OSError."""
 
@@ -272,7 +276,10 @@ class Kernel(Protocol):
         ...
 
     def hold_port(self, protocol: str, port: int, address: str) -> HeldPort:
-        """Bind a port without serving it; the host may lack the address.  OSError if it is in use."""
+        """Bind a port without serving it; the host may lack the address.
+
+        Raises NoSpareFileError, or another OSError if the port is in use.
+        """
         ...
 
     def is_port_served(self, protocol: str, port: int, address: str) -> bool:

@@ -48,7 +48,8 @@ class RelayLoop:
             f"WARNING: published ports are not answered on IPv6 addresses of this node: "
             f"{self._problem}"
         )
-        return (*([problem] if self._problem else []), *self._reservations.warnings)
+        ports = (*self._reservations.warnings, *self._reservations.shortage_warnings)
+        return (*([problem] if self._problem else []), *ports)
 
     def follow(self, ports: Published, taken: Taken, *, is_look: bool) -> None:
         """Set the state that the mesh has just written for IPv4; `is_look` requests a full check."""

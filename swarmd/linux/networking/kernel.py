@@ -7,6 +7,7 @@ once, each is bounded in time, and each is killed with the call that waits for i
 
 import asyncio
 import contextlib
+import resource
 import signal
 import socket
 import subprocess
@@ -36,6 +37,7 @@ from swarmd.linux.networking.port_users import port_users
 from swarmd.linux.networking.rtnetlink import parse_lines, send_requests
 from swarmd.linux.thread import CallThread
 from swarmd.ports import Entry, Link, PortUser, Route, RoutingRule, Seconds, UdpFlow
+from swarmd.ports.kernel import NoSpareFileError
 
 T = TypeVar("T")
 
@@ -239,8 +241,17 @@ class LinuxKernel:
         await self._by_rtnetlink(partial(_write_setting, Path("/proc/sys", name), value))
 
     def hold_port(self, protocol: str, port: int, address: str) -> socket.socket:
-        """Reserve a port by binding it.  A TCP socket does not listen, so connections are refused."""
-        return _bound(protocol, port, address)
+        """Reserve a port by binding it.  A TCP socket does not listen, so connections are refused.
+
+        The upper half of the process's file descriptors is left for its other work.
+        """
+        held = _bound(protocol, port, address)
+        limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
+        # The kernel gives out the lowest free number.
+        if held.fileno() >= limit // 2:
+            held.close()
+            raise NoSpareFileError(f"half of the {limit} file descriptors are in use")
+        return held
 
     def is_port_served(self, protocol: str, port: int, address: str) -> bool:
         """Whether a program has bound the port.  Connections in TIME_WAIT do not count."""

@@ -1,12 +1,21 @@
 """A program that listens at a published port keeps it."""
 
+import asyncio
+import itertools
+
 import pytest
 from msgspec.structs import replace
 
+from swarmd.ingress.loop import MeshLoop
 from swarmd.ingress.port_reservations import Reservations
 from swarmd.ingress.published import NO_PORTS
+from swarmd.model.networking.dataplane import PlanePort
 from swarmd.ports import PortUser
+from swarmd.ports.kernel import NoSpareFileError
+from tests.beside import beside
 from tests.planes import plane
+from tests.unit.ingress.helpers.loops import Recorder
+from tests.virtual import in_virtual_time
 
 PORT = ("tcp", 8080)
 
@@ -73,3 +82,53 @@ async def test_a_port_limited_to_an_address_conflicts_only_with_programs_there(
     ports = NO_PORTS.following(replace(whole, services=services))
     taken = await Reservations(Busy([address])).take(ports)
     assert (PORT in taken.everywhere, PORT in taken.inside) == (is_kept, False)
+
+
+def with_range(numbers):
+    whole = plane()
+    ports = tuple(PlanePort(protocol="udp", published_port=n, target_port=n) for n in numbers)
+    return replace(whole, services=(replace(whole.services[0], ports=ports),))
+
+
+@in_virtual_time
+async def test_other_loops_run_while_a_wide_range_is_reserved_and_released():
+    recorder = Recorder()
+    counts = [0]
+
+    async def heartbeats():
+        while True:
+            counts.append(len(recorder.held))
+            await asyncio.sleep(0.001)
+
+    mesh = MeshLoop(recorder)
+    async with beside(mesh.run()), beside(heartbeats()):
+        for numbers in (range(50_000, 52_000), ()):
+            mesh.follow(with_range(numbers))
+            await mesh.settled()
+            assert len(recorder.held) == len(numbers)
+    assert max(abs(after - before) for before, after in itertools.pairwise(counts)) == 500
+
+
+class FewFiles(Recorder):
+    def hold_port(self, protocol, port, address):
+        held = super().hold_port(protocol, port, address)
+        if len(self.held) > 3:
+            held.close()
+            raise NoSpareFileError
+        return held
+
+
+async def test_ports_without_a_spare_file_are_published_unless_a_program_has_them():
+    host = FewFiles()
+    host.taken = {("udp", 9)}
+    reservations = Reservations(host)
+    ports = NO_PORTS.following(with_range(range(1, 10)))
+    assert (await reservations.take(ports)).everywhere == {("udp", 9)}
+    (warning,) = reservations.shortage_warnings
+    assert "too few files to reserve 5 of the published ports for IPv4" in warning
+
+    host.taken = {("udp", 7)}
+    taken = await reservations.take(ports.following(with_range(range(6, 10))))
+    assert taken.everywhere == {("udp", 7)}
+    assert host.held == {("udp", 6), ("udp", 8), ("udp", 9)}
+    assert reservations.shortage_warnings == ()

@@ -7,6 +7,7 @@ import psutil
 import pytest
 
 from swarmd.linux.networking.kernel import LinuxKernel
+from swarmd.ports.kernel import NoSpareFileError
 
 
 async def test_a_command_that_fails_is_an_oserror_with_its_own_words() -> None:
@@ -70,6 +71,18 @@ def test_a_held_port_is_refused_to_others_and_to_clients_and_is_free_again() -> 
         socket.create_connection(("127.0.0.1", port), 5)
     held.close()
     socket.create_server(("127.0.0.1", port)).close()
+
+
+def test_held_ports_leave_half_of_the_file_descriptors(monkeypatch) -> None:
+    kernel = LinuxKernel()
+    with kernel.hold_port("udp", 0, "127.0.0.1") as first:
+        limit = 2 * (first.fileno() + 1)
+        monkeypatch.setattr("resource.getrlimit", lambda _: (limit, limit))
+        with pytest.raises(NoSpareFileError):
+            kernel.hold_port("udp", 0, "127.0.0.1")
+        with pytest.raises(OSError, match="Address already in use"):
+            kernel.hold_port("udp", first.getsockname()[1], "127.0.0.1")
+    kernel.hold_port("udp", 0, "127.0.0.1").close()
 
 
 def test_a_port_is_held_on_addresses_of_one_family() -> None:
