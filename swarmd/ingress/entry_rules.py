@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from swarmd.ingress.balance import IPV6, Family
 from swarmd.ingress.published import Port
-from swarmd.linux.firewall.ruleset import Chain, hook
+from swarmd.linux.firewall.ruleset import Chain, hook, port_list
 from swarmd.model.networking.port_addresses import Addresses, of_family
 
 
@@ -39,7 +39,7 @@ def unserved(ports: Mapping[int, Addresses], family: Family) -> Iterator[Chain]:
                 listed and f"{family.keyword} daddr {{ {listed} }} ", []
             ).append(number)
     rules = tuple(
-        f"fib daddr type local {match}udp dport {{ {', '.join(map(str, numbers))} }} notrack"
+        f"fib daddr type local {match}udp dport {{ {port_list(numbers)} }} notrack"
         for match, numbers in ports_by_match.items()
     )
     if rules:

@@ -164,7 +164,7 @@ class HostMesh:
         udp_backends = self._lingering_udp.ways(self.ports.datagrams, now) if plane.ingress else {}
         is_same_zone = self._rules.ways is not None and not has_lost(self._rules.ways, udp_backends)
         zone = self._rules.zone if is_same_zone else next_zone(self._rules.zone, now)
-        await self._pause()
+        await self.pause()
         self.taken = await self._reservations.take(self.ports)
         await self._update_removed_vnis(plane)
         guarded = frozenset(network.vni for network in plane.networks if network.is_guarded)
@@ -175,7 +175,7 @@ class HostMesh:
         rules = _Rules(
             self._tables.of(self.ports, self.taken, self._removed_vnis), udp_backends, zone, guarded
         )
-        await self._pause()
+        await self.pause()
         known, self._routed_plane = self._routed_plane, None
         if known is None:
             return await self._write_all(plane, rules)
@@ -248,22 +248,26 @@ class HostMesh:
         """Release all reserved ports; the rules stay."""
         self._reservations.release()
 
-    async def _pause(self) -> None:
+    async def pause(self) -> None:
+        """Let the other loops run, if the last plane has changed many ports."""
         await pause_after(self._changed_ports)
 
     async def _update_ports(self, plane: DataPlane) -> None:
         """Update the published ports, and note which service's counter each new backend has."""
-        before, self.ports = self.ports.ways, self.ports.following(plane)
-        changed = changed_keys(before, self.ports.ways)
+        before = self.ports.ways
+        derived = self.ports.derive(plane)
+        changed = changed_keys(before, derived.values)
         self._changed_ports = len(changed)
-        await self._pause()
+        await self.pause()
+        self.ports = self.ports.having(derived, changed)
+        await self.pause()
         for port in changed:
             if way := self.ports.ways.get(port):
                 old, added = before.get(port), way.targets.addresses
                 if old and old.service_id == way.service_id:
                     added -= old.targets.addresses
                 self._counters.update(dict.fromkeys(added, COUNTER_PREFIX + way.service_id))
-        await self._pause()
+        await self.pause()
 
     async def _update_removed_vnis(self, plane: DataPlane) -> None:
         """Track removed networks that still have a bridge: their containers still need guards."""
@@ -325,7 +329,7 @@ class HostMesh:
             flow_rules = moved_rules(before.ways, rules.ways, rules.zone, are_ports=True)
         else:
             flow_rules = await full_flow_rules()
-        await self._pause()
+        await self.pause()
         await self._write_ipv6_guards()
         try:
             await self._writer.write(rules.tables, flow_rules, full_flow_rules)

@@ -15,7 +15,6 @@ from swarmd.ingress.ipv6_relay.loop import RelayLoop
 from swarmd.ingress.listing import listed_tables
 from swarmd.ingress.marks import COUNTER_PREFIX, TABLE
 from swarmd.ingress.overlay_router import separate_unused_overlays
-from swarmd.ingress.published import sources
 from swarmd.legacy.hook import keep_old_names
 from swarmd.lib.bell import Bell
 from swarmd.lib.repairs import Pace, Repairs
@@ -204,6 +203,7 @@ class MeshLoop:
             rules = self._host.rules
             is_complete = await self._host.write(plane, asyncio.get_running_loop().time())
             self._settled.end(generation)
+            await self._host.pause()
             if is_touched:
                 self.relaying.forget_flows()
             self.relaying.follow(self._host.ports, self._host.taken, is_look=is_full_check)
@@ -239,8 +239,16 @@ class MeshLoop:
 
 def _has_same_mesh(old: DataPlane, new: DataPlane) -> bool:
     """Return whether two planes need the same mesh; unpublished services do not matter."""
-    removed, added = (list(sources(plane)) for plane in changed_services(old, new))
+    removed, added = map(_published_services, changed_services(old, new))
     return removed == added and _mesh_inputs(old) == _mesh_inputs(new)
+
+
+def _published_services(plane: DataPlane) -> list[tuple[object, ...]]:
+    """The id, the ports and the backends in the ingress network of each service with ports."""
+    if (ingress := plane.ingress) is None:
+        return []
+    parts = ((s, s.in_network(ingress.id)) for s in plane.services if s.ports)
+    return [(service.id, service.ports, part.backends if part else ()) for service, part in parts]
 
 
 def _mesh_inputs(plane: DataPlane) -> tuple[object, ...]:

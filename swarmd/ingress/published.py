@@ -1,6 +1,6 @@
 """The published ports of a data plane and their backends, updated from the services that changed."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 
 import msgspec
 
@@ -13,7 +13,10 @@ from swarmd.model.networking.port_addresses import Addresses
 
 #: ("tcp", 8080)
 Port = tuple[str, int]
-_Source = tuple[ServiceID, PlanePort, tuple[Backend, ...]]
+#: A port with its service, its backends, and whether the service has a wide range.
+_Source = tuple[ServiceID, PlanePort, tuple[Backend, ...], bool]
+#: From so many ports on, a service's ports share their rules where they can.
+_WIDE_RANGE = 100
 
 
 class Taken(msgspec.Struct, frozen=True):
@@ -34,6 +37,8 @@ class Way(msgspec.Struct, frozen=True):
     service_id: ServiceID
     port: PlanePort
     targets: Targets
+    #: it is one of a wide range, keeps its number, and answers on all addresses
+    is_shared: bool = False
 
     @property
     def is_served(self) -> bool:
@@ -66,8 +71,15 @@ class Published(msgspec.Struct, frozen=True):
 
     def following(self, plane: DataPlane) -> "Published":
         """Return the ports updated to `plane`.  Raises ValueError for an invalid address."""
-        derived = self.derived.following(plane, sources, _WayBuilder().build)
-        ports = changed_keys(self.ways, derived.values)
+        derived = self.derive(plane)
+        return self.having(derived, changed_keys(self.ways, derived.values))
+
+    def derive(self, plane: DataPlane) -> Derived[Port, Way]:
+        """The first step of `following`: the way of each port."""
+        return self.derived.following(plane, sources, _WayBuilder().build)
+
+    def having(self, derived: Derived[Port, Way], ports: Sequence[Port]) -> "Published":
+        """The second step of `following`.  `ports` are those whose ways have changed."""
         updated = {port: derived.values[port] for port in ports if port in derived.values}
         udp = [number for protocol, number in ports if protocol == "udp"]
         new_udp = {number: way for (protocol, number), way in updated.items() if protocol == "udp"}
@@ -111,8 +123,9 @@ def sources(plane: DataPlane) -> Iterator[tuple[Port, _Source]]:
         return
     for service in plane.services:
         part = service.in_network(ingress.id) if service.ports else None
+        is_wide = len(service.ports) >= _WIDE_RANGE
         for port in service.ports:
-            source = service.id, port, part.backends if part else ()
+            source = service.id, port, part.backends if part else (), is_wide
             yield (port.protocol, port.published_port), source
 
 
@@ -127,10 +140,11 @@ class _WayBuilder:
 
     def build(self, _: Port, source: _Source, before: Way | None) -> Way:
         """Build a port's `Way`, updating the targets of its previous one."""
-        service_id, port, backends = source
+        service_id, port, backends, is_wide = source
         earlier = before.targets if before else NO_TARGETS
         if earlier is not self._earlier or backends is not self._backends:
             self._earlier = earlier
             self._backends = backends
             self._targets = earlier.following(backends, IPV4)
-        return Way(service_id, port, self._targets)
+        is_shared = is_wide and port.published_port == port.target_port and not port.addresses
+        return Way(service_id, port, self._targets, is_shared)

@@ -18,6 +18,7 @@ A port without backends is not in the map: the host itself refuses the connectio
 scales to zero, first packets are counted and dropped instead, so that the client retries.
 """
 
+import collections
 import ipaddress
 from collections.abc import Collection, Iterable, Iterator, Mapping
 
@@ -58,6 +59,14 @@ from swarmd.model.networking.devices import (
 from swarmd.model.networking.port_addresses import of_family
 
 
+class _SharedChain(msgspec.Struct, frozen=True):
+    """The chain of a wide range of ports.  Thousands of chains would take the kernel many seconds."""
+
+    parts: tuple[Chain | Set, ...] = ()
+    #: how many served ports lead to it
+    users: int = 0
+
+
 class _PortTable(msgspec.Struct, frozen=True):
     """The IPv4 table, and the published ports that it was built for."""
 
@@ -67,6 +76,7 @@ class _PortTable(msgspec.Struct, frozen=True):
     jumps: Members[str] = Members()
     #: how many ports each service publishes; it keeps its counter while it has one, served or not
     services: Mapping[ServiceID, int] = {}
+    shared: Mapping[str, _SharedChain] = {}
 
     def following(self, ports: Published, taken: Taken) -> "_PortTable":
         """Return the table updated to these ports, rebuilding only those that changed."""
@@ -74,14 +84,39 @@ class _PortTable(msgspec.Struct, frozen=True):
         jumps = self.jumps.edited(map(_verdict_element, old), map(_verdict_element, new))
         counts = self._changed_port_counts(ports)
         remaining = {service_id: count for service_id, count in counts.items() if count}
-        removed: list[Part] = [*_port_chains(old), *map(_counter, counts)]
-        added: list[Part] = [*_port_chains(new), *map(_counter, remaining)]
+        removed: list[Part] = [*_own_chains(old), *map(_counter, counts)]
+        added: list[Part] = [*_own_chains(new), *map(_counter, remaining)]
+        changed = self._changed_shared_chains(old, new)
+        used = {name: chain for name, chain in changed.items() if chain.users}
+        removed += (part for name in changed for part in self._shared_chain(name).parts)
+        added += (part for chain in used.values() for part in chain.parts)
         added.append(Set("ports", "type inet_proto . inet_service : verdict", jumps))
         if ports.refused != self.ports.refused:
             removed += unserved(self.ports.refused, IPV4)
             added += unserved(ports.refused, IPV4)
         table = self.table.having(added, instead_of=removed)
-        return _PortTable(table, ports, taken, jumps, edited(self.services, counts, remaining))
+        services = edited(self.services, counts, remaining)
+        return _PortTable(table, ports, taken, jumps, services, edited(self.shared, changed, used))
+
+    def _shared_chain(self, name: str) -> _SharedChain:
+        return self.shared.get(name, _SharedChain())
+
+    def _changed_shared_chains(
+        self, old: Iterable[Way], new: Iterable[Way]
+    ) -> dict[str, _SharedChain]:
+        """The new state of each shared chain that a changed port led to, or leads to."""
+        left = collections.Counter(_chain_name(way) for way in old if way.is_shared)
+        joined: dict[str, list[Way]] = {}
+        for way in new:
+            if way.is_shared:
+                joined.setdefault(_chain_name(way), []).append(way)
+        changed = {}
+        for name in (*left, *joined):
+            before = self._shared_chain(name)
+            ways = joined.get(name, [])
+            parts = tuple(_chain_parts(ways[0])) if ways else before.parts
+            changed[name] = _SharedChain(parts, before.users - left[name] + len(ways))
+        return changed
 
     def _changed_port_counts(self, ports: Published) -> dict[ServiceID, int]:
         """The new number of ports of each service that has a changed one."""
@@ -177,34 +212,37 @@ def _counter(service_id: ServiceID) -> Counter:
     return Counter(COUNTER_PREFIX + service_id)
 
 
-def _chain_name(port: PlanePort) -> str:
-    return f"{port.protocol}_{port.published_port}"
+def _chain_name(way: Way) -> str:
+    suffix = f"range_{way.service_id}" if way.is_shared else way.port.published_port
+    return f"{way.port.protocol}_{suffix}"
 
 
 def _verdict_element(way: Way) -> str:
     """Return the element of the `ports` map that sends a port to its chain."""
-    return f"{way.port.protocol} . {way.port.published_port} : goto {_chain_name(way.port)}"
+    return f"{way.port.protocol} . {way.port.published_port} : goto {_chain_name(way)}"
 
 
-def _port_chains(ways: Iterable[Way]) -> Iterator[Chain | Set]:
-    """The chain of each served port, and the map of its slots."""
+def _own_chains(ways: Iterable[Way]) -> Iterator[Chain | Set]:
+    """The chains and maps of the served ports that share none."""
     for way in ways:
-        port, addresses, slots = way.port, way.targets.addresses, way.targets.slots
-        # Only the first packet of a connection passes a NAT chain.
-        name, count = _chain_name(port), f'counter name "{_counter(way.service_id).name}"'
-        if addresses:
-            rules = to_ports(
-                name,
-                port.protocol,
-                addresses,
-                port.target_port,
-                slots,
-                canaries=way.targets.canaries,
-            ).rules
-            yield Chain(name, (*_address_filter(port), count, *rules))
-            yield from slots.maps(name)
-        else:
-            yield Chain(name, (*_address_filter(port), count, "drop"))
+        if not way.is_shared:
+            yield from _chain_parts(way)
+
+
+def _chain_parts(way: Way) -> Iterator[Chain | Set]:
+    """The chain of a served port, and the map of its slots."""
+    port, addresses, slots = way.port, way.targets.addresses, way.targets.slots
+    name = _chain_name(way)
+    # Only the first packet of a connection passes a NAT chain.
+    count = f'counter name "{_counter(way.service_id).name}"'
+    if addresses:
+        target = 0 if way.is_shared else port.target_port
+        canaries = way.targets.canaries
+        rules = to_ports(name, port.protocol, addresses, target, slots, canaries=canaries).rules
+        yield Chain(name, (*_address_filter(port), count, *rules))
+        yield from slots.maps(name)
+    else:
+        yield Chain(name, (*_address_filter(port), count, "drop"))
 
 
 def _address_filter(port: PlanePort) -> Iterator[str]:

@@ -11,12 +11,12 @@ Open TCP connections are left alone: they may finish while their task drains.
 """
 
 import re
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 from swarmd.ingress.balance import IPV4, Family, family_of
 from swarmd.ingress.marks import FROM_OUTSIDE, LED_ON, TABLE
 from swarmd.lib.layered import Members, changed_keys
-from swarmd.linux.firewall.ruleset import element_lines, hook, removal
+from swarmd.linux.firewall.ruleset import element_lines, hook, port_list, removal
 from swarmd.linux.firewall.table_writer import list_set
 from swarmd.ports import Kernel, Seconds
 
@@ -55,11 +55,22 @@ _ZONES_OPTIONS = f"flags dynamic,timeout; timeout {_ZONE_TIMEOUT}; size 1000000;
 
 def has_lost(before: Reachability, now: Reachability) -> bool:
     """Return whether any frontend has lost a backend since `before`."""
-    frontends = changed_keys(before, now)
-    return any(
-        before.get(frontend, _NO_BACKENDS) - now.get(frontend, _NO_BACKENDS)
-        for frontend in frontends
-    )
+    return bool(_subtract(before, now, changed_keys(before, now)))
+
+
+def _subtract(first: Reachability, second: Reachability, frontends: Iterable[str]) -> Reachability:
+    """The backends that these frontends have only in `first`.  The ports of a range share theirs."""
+    differences: dict[tuple[int, int], Members[str]] = {}
+    found = {}
+    for frontend in frontends:
+        kept = first.get(frontend, _NO_BACKENDS)
+        other = second.get(frontend, _NO_BACKENDS)
+        pair = id(kept), id(other)
+        if pair not in differences:
+            differences[pair] = kept - other
+        if differences[pair]:
+            found[frontend] = differences[pair]
+    return found
 
 
 def has_same_goals(before: Reachability, now: Reachability) -> bool:
@@ -144,15 +155,11 @@ def moved_rules(
 ) -> str:
     """Like `leading_rules`, but only the differences from `before`, which the kernel has."""
     changed = changed_keys(before, ways)
-    added, removed = (
-        _served_elements(
-            {key: side[key] - other.get(key, _NO_BACKENDS) for key in changed if key in side}
-        )
-        for side, other in ((ways, before), (before, ways))
-    )
+    added = _served_elements(_subtract(ways, before, changed))
+    removed = _served_elements(_subtract(before, ways, changed))
     frontend = "udp dport" if are_ports else f"{family.keyword} daddr"
     lines = [*_served_set_lines(added, removed, family), *_move_chain_lines(zone, family)]
-    if not has_same_goals(before, ways):
+    if not all(key in before and key in ways for key in changed):
         lines += _base_chain_lines(frontend, ways, family, are_ports=are_ports)
     return "\n".join(lines) + "\n"
 
@@ -180,7 +187,8 @@ def _base_chain_lines(
     table = flows_table(family)
     is_udp = "ip protocol udp" if family is IPV4 else "meta l4proto udp"
     set_zone = f"ct original zone set {_flow_key(family)} map @zones"
-    is_balanced = f"{frontend} {{ {', '.join(ways)} }}"
+    listed = port_list(map(int, ways)) if are_ports else ", ".join(ways)
+    is_balanced = f"{frontend} {{ {listed} }}"
     if family is not IPV4:  # The key has no addresses, and other flows must keep their zone.
         set_zone = f"{is_balanced} {set_zone}"
     sent = f"ct direction original ct status dnat {is_balanced} jump judge"

@@ -43,6 +43,7 @@ from swarmd.model.service import Service
 from swarmd.model.settings import (
     EARLY_NAMES,
     NAMED_PORTS,
+    PUBLISH_ON,
     has_ipv6_vip,
     home_label,
     is_stateful,
@@ -368,21 +369,7 @@ def service_parts(view: View, service: Service) -> Iterator[ServicePart]:
     if not network_ids:
         return
     policy = policy_of(spec)
-    bindings = port_addresses(spec, is_ingress=True)
-    ports = tuple(
-        PlanePort(
-            protocol=port.protocol,
-            published_port=port.published_port,
-            target_port=port.target_port,
-            wakes=policy is not None and policy.wakes,
-            addresses=addresses,
-        )
-        for port in service.ports
-        if port.is_ingress
-        and port.published_port
-        # A port that the spec has dropped is listed until the next allocation, without its addresses.
-        and (addresses := addresses_of(bindings, port)) is not None
-    )
+    ports = _list_plane_ports(service, spec, wakes=policy is not None and policy.wakes)
     routed = list_routed_ports(view, service)
     for position, network_id in enumerate(network_ids):
         if (network := view.network(network_id)) is None:
@@ -410,6 +397,26 @@ def service_parts(view: View, service: Service) -> Iterator[ServicePart]:
             limited_ports=tuple(port for port in ports if port.addresses),
             position=position,
         )
+
+
+def _list_plane_ports(service: Service, spec: ServiceSpec, *, wakes: bool) -> list[PlanePort]:
+    """The ports that a service has in the mesh.  There may be thousands."""
+    is_plain = PUBLISH_ON not in spec.labels and service.ports == spec.ports
+    bindings = {} if is_plain else port_addresses(spec, is_ingress=True)
+    return [
+        PlanePort(
+            protocol=port.protocol,
+            published_port=port.published_port,
+            target_port=port.target_port,
+            wakes=wakes,
+            addresses=addresses,
+        )
+        for port in service.ports
+        if port.is_ingress
+        and port.published_port
+        # A port that the spec has dropped is listed until the next allocation, without its addresses.
+        and (addresses := () if is_plain else addresses_of(bindings, port)) is not None
+    ]
 
 
 def _list_named_ports(spec: ServiceSpec) -> tuple[tuple[str, str, int], ...]:

@@ -6,6 +6,7 @@ never waits for a process to start: other nodes wait for that mesh when a task s
 
 import logging
 
+from swarmd.ingress._pauses import pause_after
 from swarmd.ingress.balance import IPV6
 from swarmd.ingress.ipv6_relay import rules
 from swarmd.ingress.marks import RELAY_PORT
@@ -108,7 +109,9 @@ class RelayLoop:
         others = await self._reservations.take(ports, excluding=taken.everywhere)
         everywhere = taken.everywhere | others.everywhere
         taken = Taken(everywhere=everywhere, inside=others.inside)
-        await self._writer.write([self._rules.of(ports, taken)])
+        table = self._rules.of(ports, taken)
+        await pause_after(len(ports.ways))
+        await self._writer.write([table])
         self._is_up = True
         await self._stale_flows.delete(ports, taken)
 

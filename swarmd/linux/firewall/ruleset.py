@@ -9,6 +9,7 @@ of a chain are replaced: a packet sees all old ones or all new ones.
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from collections.abc import Set as AbstractSet
+from itertools import groupby
 from typing import TypeVar
 
 import msgspec
@@ -18,6 +19,8 @@ from swarmd.lib.layered import Members, changed_keys, edited
 _BLOCK = re.compile(r"^\t(chain|set|map) (\S+) \{\n(.*?)^\t\}$", re.MULTILINE | re.DOTALL)
 _COUNTER = re.compile(r"^\tcounter (\S+) \{$", re.MULTILINE)
 _ELEMENTS = re.compile(r"elements = \{(.*)\}", re.DOTALL)
+#: A range turns a set into a slower kind, so fewer ports are listed one by one.
+_SHORTEST_RANGE = 16
 
 
 class Chain(msgspec.Struct, frozen=True):
@@ -190,6 +193,15 @@ def element_lines(verb: str, place: str, elements: Iterable[str]) -> Iterator[st
     """
     if text := ", ".join(elements):
         yield f"{verb} element {place} {{ {text} }}"
+
+
+def port_list(numbers: Iterable[int]) -> str:
+    """Ports as the elements of a set within a rule.  nft takes seconds for thousands of single ones."""
+    texts: list[str] = []
+    for _, pairs in groupby(enumerate(sorted(numbers)), key=lambda pair: pair[1] - pair[0]):
+        run = [number for _, number in pairs]
+        texts += [f"{run[0]}-{run[-1]}"] if len(run) >= _SHORTEST_RANGE else map(str, run)
+    return ", ".join(texts)
 
 
 def read_table(name: str, listed: str) -> Table | None:

@@ -1,15 +1,19 @@
 """Pre-pulls, who may copy an image, and which images are needed."""
 
+import asyncio
+from types import SimpleNamespace
+
 import msgspec
 import pytest
 
 from swarmd.dispatcher.images import credentials, needed, pre_pull_ended, references
-from swarmd.errors import InvalidArgumentError, NotPermittedError
-from swarmd.images.pre_pull import planned_nodes
+from swarmd.errors import InvalidArgumentError, NoLeaderError, NotPermittedError
+from swarmd.images.pre_pull import PrePulls, planned_nodes
 from swarmd.images.sources import permitted_spec
 from swarmd.model.service import Service, UpdateState
 from swarmd.model.settings import PRE_PULL, PRUNE_IMAGES, SHARE_IMAGE, check_settings
 from swarmd.model.spec import FailureAction
+from tests.beside import beside
 from tests.unit.dispatcher.cluster import Cluster
 from tests.unit.dispatcher.control.helpers.update import (
     config,
@@ -18,6 +22,7 @@ from tests.unit.dispatcher.control.helpers.update import (
     status_of,
     version,
 )
+from tests.virtual import in_virtual_time
 
 
 def updated(cluster: Cluster, image: str = "v2", share: str = "yes", **parts: object) -> Service:
@@ -36,6 +41,29 @@ async def test_the_old_task_runs_until_the_planned_node_has_pulled() -> None:
     cluster.settle()
     assert images(cluster) == ["v2"]
     assert planned == {task.node_id for task in cluster.running()}
+
+
+@in_virtual_time
+async def test_a_pre_pull_outlasts_a_moment_without_a_leader() -> None:
+    cluster = deployed(replicas=1)
+    updated(cluster)
+    refusals = [NoLeaderError()]
+
+    async def write(write):
+        if refusals:
+            raise refusals.pop()
+        cluster.commit(*write.decide(cluster.tables, cluster.now))
+
+    async def pull_on(_node, _pull):
+        return ""
+
+    store = SimpleNamespace(
+        watch=lambda _: lambda: None, view=cluster.tables.view, now=lambda: cluster.now, write=write
+    )
+    async with beside(PrePulls(store, pull_on, None).run()):
+        await asyncio.sleep(5)
+    cluster.settle()
+    assert images(cluster) == ["v2"]
 
 
 def test_the_update_starts_at_the_timeout() -> None:
