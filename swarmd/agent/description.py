@@ -7,6 +7,7 @@ so that it is listed under its name.
 import msgspec
 
 from swarmd.defaults import TUNNEL_PORT
+from swarmd.model.containers.docker_socket import HeldSocket
 from swarmd.model.features import FIRST_LEVEL
 from swarmd.model.node import (
     EngineDescription,
@@ -50,6 +51,8 @@ class NodeFacts(msgspec.Struct, frozen=True, kw_only=True):
     pool: PoolState = PoolState.NONE
     pool_failure: int = 0
     is_disk_filling: bool = False
+    held_socket: HeldSocket | None = None
+    is_front: bool = False
 
 
 def describe(info: EngineInfo | None, facts: NodeFacts) -> NodeDescription:
@@ -70,6 +73,8 @@ def describe(info: EngineInfo | None, facts: NodeFacts) -> NodeDescription:
             swarmd_version=facts.swarmd_version,
             pool=facts.pool,
             pool_failure=facts.pool_failure,
+            holds_socket=facts.held_socket is not None,
+            is_front=facts.is_front,
         )
     plugins = {Plugin(type=kind, name=name) for kind, name in info.plugins} | {_OVERLAY}
     return NodeDescription(
@@ -98,6 +103,8 @@ def describe(info: EngineInfo | None, facts: NodeFacts) -> NodeDescription:
         pool=facts.pool,
         pool_failure=facts.pool_failure,
         is_disk_filling=facts.is_disk_filling,
+        holds_socket=facts.held_socket is not None,
+        is_front=facts.is_front,
     )
 
 

@@ -448,6 +448,7 @@ class Agent:
             api_version=version,
             api_folder=self._config.api_folder,
             rotates_logs=self._rotates_logs and info.has_endless_logs,
+            held_socket=self._hooks.facts().held_socket,
         )
 
 

@@ -11,11 +11,13 @@ import json
 import os
 import socket
 from collections.abc import Iterable, Mapping, MutableMapping
+from pathlib import Path
 from typing import NamedTuple
 
 from swarmd.api import listen
-from swarmd.defaults import ERROR_CODE_HEADER
+from swarmd.defaults import API_HOST, ERROR_CODE_HEADER
 from swarmd.errors import ErrorCode, StateError
+from swarmd.model.containers.docker_socket import HeldSocket
 
 #: Name of the socket that answers in place of the engine's (`swarmd front`).
 FRONT = "front"
@@ -81,6 +83,20 @@ def _host_of(listener: socket.socket, name: str) -> str:
             "ListenStream= and Accept=no"
         )
     return listen.host_of(listener)
+
+
+def find_held_socket(held: Iterable[Inherited]) -> HeldSocket | None:
+    """The socket that tasks can mount: the usual one, or else another file.
+
+    That of the front comes last, because `swarmd front off` ends it.
+    """
+    files = [inherited for inherited in held if inherited.host.startswith("unix:///")]
+    files.sort(key=lambda inherited: (inherited.host != API_HOST, inherited.name == FRONT))
+    for inherited in files:
+        path = inherited.host.removeprefix("unix://")
+        with contextlib.suppress(OSError):  # somebody has removed the file
+            return HeldSocket(path, Path(path).stat().st_ino)
+    return None
 
 
 def turn_away(held: Iterable[Inherited], reason: str) -> None:

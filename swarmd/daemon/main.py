@@ -38,7 +38,7 @@ from swarmd.api.proxy.system import Merged
 from swarmd.api.proxy.upstream import Upstream
 from swarmd.api.remote import RemoteApi
 from swarmd.api.server import Guards, Server
-from swarmd.api.socket_activation import FRONT, Inherited, take, turn_away
+from swarmd.api.socket_activation import FRONT, Inherited, find_held_socket, take, turn_away
 from swarmd.ca.crypto import X509Crypto
 from swarmd.config import AgentConfig, DaemonConfig
 from swarmd.daemon import footprint, systemd
@@ -211,6 +211,8 @@ async def _run(
             generic_resources=generic_resources(config.node_generic_resources),
             tunnel_port=config.encrypted_port,
             grants=config.grants,
+            held_socket=find_held_socket(held),
+            is_front=any(listener.name == FRONT for listener in held),
         ),
         state_dir=config.state_dir,
         api_socket=_own_socket([*config.hosts, *(listener.host for listener in held)]),

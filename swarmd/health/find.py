@@ -6,6 +6,7 @@ import msgspec
 from msgspec.structs import replace
 
 from swarmd.health import deployments, hosts, jobs, upkeep
+from swarmd.health._docker_socket import find_socket_problems
 from swarmd.health._handovers import find_stalled_handovers
 from swarmd.health.answers import find_failed_answers
 from swarmd.health.branches import find_branch_problems
@@ -129,6 +130,7 @@ def _findings(view: View, facts: Facts, crypto: Crypto, now: Timestamp) -> Itera
             *deployments.of_update(service, judge),
             *_find_image_problems(view, service),
             *find_guard_gaps(view, service),
+            *find_socket_problems(view, service, reported),
             *find_foreign_writers(view, service, facts),
         ):
             yield of_service(view, service, finding) if isinstance(finding, Problem) else finding

@@ -56,6 +56,7 @@ class Topic(StrEnum):
     NETWORK = "network"
     DAEMON = "daemon"
     MEMORY = "memory"
+    SOCKET = "socket"
     EXPIRY = "expiry"
     TOKEN = "token"  # noqa: S105
 

@@ -52,6 +52,8 @@ class FaultKind(StrEnum):
     UNRECORDED = "unrecorded-images"
     #: none; the count is 1 if a scrub has found damage, and 0 if it has failed
     POOL_SCRUB = "pool-scrub"
+    #: the id of a task that lacks swarmd's present socket
+    SOCKET = "socket"
 
 
 class Fault(Record, frozen=True, kw_only=True):

@@ -233,6 +233,8 @@ ANCESTRY_LEVEL = 11
 #: Adds the records of where other slots than sticky ones have their volumes, and to a node when
 #: it lost its engine.
 SLOT_VOLUMES_LEVEL = 11
+#: Adds to a spec what its mount of Docker's socket shows.  A node mounts swarmd's in its place.
+DOCKER_SOCKET_LEVEL = 11
 
 
 keep_old_names(__name__)

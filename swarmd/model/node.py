@@ -136,6 +136,10 @@ class NodeDescription(Record, frozen=True, kw_only=True):
     pool_failure: int = 0
     #: a new image may not fit, so updates pull first; from `DISK_LEVEL` on
     is_disk_filling: bool = False
+    #: systemd holds swarmd's socket, so a task can keep it; from `DOCKER_SOCKET_LEVEL` on
+    holds_socket: bool = False
+    #: swarmd answers on Docker's socket for the whole host; from the same level on
+    is_front: bool = False
 
 
 class NodeStatus(Record, frozen=True, kw_only=True):

@@ -27,7 +27,7 @@ T = TypeVar("T")
 
 def is_equivalent(old: ServiceSpec, new: ServiceSpec) -> bool:
     """Whether both specs make the same tasks: they may differ in replicas, labels and policies."""
-    if is_in_mesh(old) != is_in_mesh(new):
+    if is_in_mesh(old) != is_in_mesh(new) or old.docker_socket != new.docker_socket:
         return False
     if (old.task_template, old.endpoint_spec) == (new.task_template, new.endpoint_spec):
         return True
@@ -37,6 +37,8 @@ def is_equivalent(old: ServiceSpec, new: ServiceSpec) -> bool:
 
 def is_same_work(old: ServiceSpec, new: ServiceSpec) -> bool:
     """Whether the task templates are equal, ignoring revisions of secrets and configs."""
+    if old.docker_socket != new.docker_socket:
+        return False
     if old.task_template == new.task_template:
         return True
     return _without_revisions(old).task_template == _without_revisions(new).task_template

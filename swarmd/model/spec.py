@@ -388,6 +388,9 @@ class ServiceSpec(Record, frozen=True, kw_only=True, weakref=True):
     #: of a stored spec: Traefik's labels give it its routes.  Clients never see it; from
     #: `features.ROUTES_LEVEL` on
     reads_traefik: bool = False
+    #: of a stored spec: a value of `containers.docker_socket`, or empty if nobody has decided.
+    #: Clients never see it; from `features.DOCKER_SOCKET_LEVEL` on
+    docker_socket: str = ""
 
     @property
     def replicas(self) -> int:

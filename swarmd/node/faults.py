@@ -13,6 +13,7 @@ from swarmd.dataplane.loop import DataPlanes
 from swarmd.errors import EngineError, SwarmError
 from swarmd.health.writer_faults import list_writer_faults
 from swarmd.lib.golang import size_text
+from swarmd.model.containers.docker_socket import INODE_LABEL, SWARM, HeldSocket
 from swarmd.model.faults import Fault, FaultKind
 from swarmd.model.storage.writers import needs_guard
 from swarmd.ports import DiskSpace, Seconds
@@ -128,6 +129,16 @@ class NodeFaults:
             with contextlib.suppress(EngineError):  # no answer is no all-clear
                 writers = await self._ports.engine.list_writers(self._cluster_id) if guarded else ()
                 self._of_writers = tuple(list_writer_faults(guarded, writers))
+
+
+def list_socket_faults(tasks: Iterable[Local], held: HeldSocket | None) -> Iterator[Fault]:
+    """A fault for each container that has the engine's socket or a dead one, instead of `held`."""
+    present = str(held.inode) if held else None
+    for local in tasks:
+        container = local.sighting.container if local.sighting else None
+        is_meant = local.spec.docker_socket == SWARM and local.is_wanted
+        if is_meant and container and container.labels.get(INODE_LABEL) != present:
+            yield Fault(kind=FaultKind.SOCKET, subject=local.task.id)
 
 
 def _is_filling(space: DiskSpace, *, was_filling: bool) -> bool:

@@ -44,7 +44,7 @@ from swarmd.node.address_watch import follow_address
 from swarmd.node.certificate_renewal import CertificateRenewal
 from swarmd.node.container_inventory import InventoryCache, InventorySource
 from swarmd.node.facts import current_facts
-from swarmd.node.faults import NodeFaults
+from swarmd.node.faults import NodeFaults, list_socket_faults
 from swarmd.node.gossip_setup import is_live, list_dead, new_gossip, seeds
 from swarmd.node.gossip_verdicts import Liveness
 from swarmd.node.identity_writer import IdentityWriter, apply_session
@@ -164,7 +164,11 @@ class Node:
                 on_engine=self._on_engine,
                 on_standalone=self._on_standalone,
                 before_removal=self._before_removal,
-                list_faults=lambda: (*self._faults.list_faults(), *self.entrance.list_faults()),
+                list_faults=lambda: (
+                    *self._faults.list_faults(),
+                    *self.entrance.list_faults(),
+                    *list_socket_faults(self._tasks(), self._settings.facts.held_socket),
+                ),
                 guard_start=TaskStarts(self._ports, self._mirrors, self._tasks).guard,
                 restore_folder=self._artifacts.restore_folder,
                 admit=self._runner.admit,

@@ -14,6 +14,7 @@ from swarmd.daemon.daemon import Daemon
 from swarmd.errors import StateError
 from swarmd.lib.tasks import leaves
 from swarmd.manager.manager import Manager
+from swarmd.model.containers.docker_socket import SWARMD_PATH, HeldSocket
 from swarmd.node.settings import NodeSettings
 from swarmd.ports import Container
 from swarmd.ports.bundle import Ports
@@ -64,6 +65,8 @@ class Machine:
         self.is_up = False
         #: it was asked to leave the swarm: its containers go
         self.is_leaving = False
+        #: what systemd hands to the next daemon
+        self.held_socket: HeldSocket | None = HeldSocket(SWARMD_PATH, inode=1)
 
     @property
     def name(self) -> str:
@@ -183,7 +186,8 @@ class World:
             probe=self.probe_from(host),
             echo=Probes(self.fabric, host),
         )
-        settings = NodeSettings(facts=NodeFacts(hostname=host.name, grants=self.grants), raft=RAFT)
+        facts = NodeFacts(hostname=host.name, grants=self.grants, held_socket=machine.held_socket)
+        settings = NodeSettings(facts=facts, raft=RAFT)
         machine.daemon = Daemon(ports, settings)
         machine.is_up = machine.is_leaving = False
         machine.undisturbed_since = machine.started_at = self.loop.now

@@ -12,6 +12,7 @@ branches   the git branches that stacks follow, and what suspends that
 sources    where a stack comes from: files, a branch or an app
 files      which revision has the files that it runs now
 manual_settings  which settings a deployment keeps although its files lack them
+docker_socket  whether a mount of Docker's socket shows the swarm
 protection  finds a project's protection
 former_images  warns of a deployment that takes data back to an image which it has left
 commits    what came of a followed commit

@@ -103,7 +103,8 @@ def find_bystanders(view: View, stack: str, number: int) -> Container[ServiceID]
 
 
 def _has_same_tasks(old: ServiceSpec, new: ServiceSpec) -> bool:
-    return in_one_order(old).task_template == in_one_order(new).task_template
+    is_same = in_one_order(old).task_template == in_one_order(new).task_template
+    return is_same and old.docker_socket == new.docker_socket
 
 
 def _problem(view: View, service: Service) -> str:

@@ -66,7 +66,7 @@ _ALWAYS: Mapping[type[msgspec.Struct], frozenset[str]] = {
 #: Fields that are the cluster's own: no client writes or reads them.
 _OURS: Mapping[type[msgspec.Struct], frozenset[str]] = {
     NetworkAttachmentConfig: frozenset({"node_local", "is_encrypted"}),
-    ServiceSpec: frozenset({"reads_traefik"}),
+    ServiceSpec: frozenset({"reads_traefik", "docker_socket"}),
 }
 #: Types that `to_docker` leaves as they are.
 _PLAIN = frozenset({str, int, bool, dict})

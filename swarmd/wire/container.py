@@ -20,6 +20,7 @@ from swarmd.lib.gotemplate.literals import quoted
 from swarmd.lib.gotemplate.values import Struct
 from swarmd.model.base import Labels, Record
 from swarmd.model.containers.container_options import options_of
+from swarmd.model.containers.docker_socket import SWARM, HeldSocket
 from swarmd.model.ids import ClusterID, NodeID, ServiceID, TaskID, Version
 from swarmd.model.labels import (
     NODE_ID_LABEL,
@@ -52,7 +53,7 @@ from swarmd.wire.container_body import (
     PortBinding,
     RestartPolicy,
 )
-from swarmd.wire.container_names import add_own_names, default_hostname
+from swarmd.wire.container_names import add_own_names, choose_hostname, default_hostname
 from swarmd.wire.container_networks import (
     _ALONE,
     ALL_NETWORKS_AT_CREATE,
@@ -62,7 +63,7 @@ from swarmd.wire.container_networks import (
     with_engine_networks,
     with_loose_filter,
 )
-from swarmd.wire.container_options import with_options, with_task_api
+from swarmd.wire.container_options import with_options, with_swarm_socket, with_task_api
 from swarmd.wire.mounts import check_known
 from swarmd.wire.node_local import NodeLocal, node_local
 from swarmd.wire.payload_files import payload_mounts
@@ -99,6 +100,8 @@ class ContainerHost(Record, frozen=True, kw_only=True):
     api_folder: str = ""
     #: a container for which nobody has chosen a log driver gets `ROTATED`
     rotates_logs: bool = False
+    #: without one, a task keeps the engine's socket
+    held_socket: HeldSocket | None = None
 
 
 class ContainerRequest(Record, frozen=True, kw_only=True):
@@ -161,7 +164,7 @@ def container_request(  # noqa: PLR0913 - all that a container depends on
     host_config = _capped(_host_config(task, spec, networks, fields, files_at), place)
     if place.rotates_logs and host_config.log_config is None:
         host_config = msgspec.structs.replace(host_config, log_config=ROTATED)
-    hostname = _hostname(container, fields) or default_hostname(task, spec)
+    hostname = _hostname(container, fields) or choose_hostname(task, spec, MOST_HOSTNAME_BYTES)
     extra_hosts = add_own_names(host_config.extra_hosts, task, spec, hostname)
     host_config = msgspec.structs.replace(host_config, extra_hosts=extra_hosts)
     body = CreateBody(
@@ -187,6 +190,8 @@ def container_request(  # noqa: PLR0913 - all that a container depends on
         stop_timeout=_stop_timeout(container),
         exposed_ports={key: {} for key in host_config.port_bindings},
     )
+    if spec.docker_socket == SWARM and place.held_socket:
+        body = with_swarm_socket(body, spec, place.held_socket)
     if options_of(spec).api:
         body = with_task_api(body, place.api_folder)
     return ContainerRequest(
@@ -298,7 +303,7 @@ def _hostname(container: ContainerSpec, fields: Expander) -> str:
 
 
 def hostname_of(task: Task, spec: ServiceSpec, node: Node) -> str:
-    """The hostname that a task's container is given on a node; empty if the engine chooses."""
+    """The hostname that a task's container is given on a node; empty if it lasts no longer."""
     container = spec.task_template.container_spec
     if not (container and container.hostname):
         return default_hostname(task, spec)

@@ -7,7 +7,7 @@ from swarmd.model.containers.container_options import options_of
 from swarmd.model.deployment.project import container_name, is_compose, main_address, short_name
 from swarmd.model.settings import is_autoscaled, port_map
 from swarmd.model.spec import ServiceSpec
-from swarmd.model.task import Task
+from swarmd.model.task import Task, task_name
 
 #: As in the engine's default, the beginning of the container's id.
 _HOSTNAME_DIGITS = 12
@@ -15,16 +15,32 @@ _HOSTS_NAME = re.compile(r"[\w.-]+", re.ASCII)
 
 
 def default_hostname(task: Task, spec: ServiceSpec) -> str:
-    """A host name that all tasks of a slot share; empty if the engine is to choose.
+    """A host name that all tasks of a slot share; empty if they share none.
 
     Programs file data under it, so the formula must never change.  It is not `container_name`,
     which the engine would then resolve by itself, to an address in the ingress network.
     """
-    is_on_host = any(network.target == "host" for network in spec.task_template.networks)
-    if not is_compose(spec) or is_on_host or options_of(spec).network_of:
+    if spec.docker_socket or not _needs_hostname(spec):
         return ""
     slot = task.id if spec.mode.kind.is_job else task.slot or task.node_id
     return hashlib.sha256(f"{spec.name}.{slot}".encode()).hexdigest()[:_HOSTNAME_DIGITS]
+
+
+def choose_hostname(task: Task, spec: ServiceSpec, max_length: int) -> str:
+    """The host name of a container whose spec has none; empty if the engine is to choose.
+
+    A tool asks the engine's socket for its own container by that name.  The engine knows the
+    container's name and its id, but only the name can get an entry from `add_own_names`.
+    """
+    if not (spec.docker_socket and _needs_hostname(spec)):
+        return default_hostname(task, spec)
+    name = task_name(task, spec.name)
+    return name if len(name) <= max_length else ""
+
+
+def _needs_hostname(spec: ServiceSpec) -> bool:
+    is_on_host = any(network.target == "host" for network in spec.task_template.networks)
+    return is_compose(spec) and not (is_on_host or options_of(spec).network_of)
 
 
 def add_own_names(

@@ -7,7 +7,9 @@ import msgspec
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.containers import task_api
 from swarmd.model.containers.container_options import ContainerOptions, Hook
+from swarmd.model.containers.docker_socket import INODE_LABEL, HeldSocket, is_docker_socket
 from swarmd.model.containers.grants import allow_flags, missing_grants
+from swarmd.model.spec import ServiceSpec
 from swarmd.model.task import Task
 from swarmd.wire.container_body import CreateBody, HostConfig
 
@@ -72,6 +74,20 @@ def with_task_api(body: CreateBody, folder: str) -> CreateBody:
     is_set = any(variable.partition("=")[0] == task_api.HOST_VARIABLE for variable in body.env)
     added = () if is_set else (f"{task_api.HOST_VARIABLE}={task_api.HOST}",)
     return msgspec.structs.replace(body, host_config=config, env=(*body.env, *added))
+
+
+def with_swarm_socket(body: CreateBody, spec: ServiceSpec, held: HeldSocket) -> CreateBody:
+    """The request with swarmd's socket wherever the spec mounts Docker's."""
+    sources = {mount.source for mount in spec.mounts if is_docker_socket(mount)}
+    mounts = tuple(
+        {**mount, "Source": held.path} if mount.get("Source") in sources else mount
+        for mount in body.host_config.mounts
+    )
+    return msgspec.structs.replace(
+        body,
+        host_config=msgspec.structs.replace(body.host_config, mounts=mounts),
+        labels={**body.labels, INODE_LABEL: str(held.inode)},
+    )
 
 
 def _device_requests(options: ContainerOptions) -> Iterator[Mapping[str, object]]:

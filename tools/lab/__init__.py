@@ -14,6 +14,7 @@ engine      a host's dockerd, from outside
 stores      the engine's two image stores
 waits       one factor for all waits, for slow machines
 swarmd      a host's swarmd, from outside
+held_socket a socket that outlasts swarmd, as systemd's does
 machine     a virtual machine in the place of a host
 clock       a wall clock for one process
 processes   how they are found and ended

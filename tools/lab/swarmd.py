@@ -43,6 +43,8 @@ class HostSwarmd:
         self.clock: WallClock | None = None
         #: more flags of `swarmd daemon`, for the next start
         self.flags: tuple[str, ...] = ()
+        #: its socket outlasts it, as under systemd, from the next start on
+        self.holds_socket = False
 
     def start(self) -> None:
         """Start it, detached; no error if it runs.  Ready when `await_answer` returns."""
@@ -56,6 +58,9 @@ class HostSwarmd:
             *("--state-dir", str(self._folder / "swarmd")),
             *self.flags,
         ]
+        if self.holds_socket:
+            holder = Path(__file__).with_name("held_socket.py")
+            argv = [sys.executable, "-P", str(holder), "/run/swarmd.sock", *argv]
         # setsid forks: the daemon is re-parented to the host's init, and survives this program.
         code = 'exec "$@" >>"$0" 2>&1 </dev/null'
         self._lab.run(self.host, ["setsid", "--fork", "sh", "-c", code, str(self.log_path), *argv])

@@ -17,6 +17,7 @@ from swarmd.lib.memo import Memo
 from swarmd.model import settings
 from swarmd.model.containers import container_options as options
 from swarmd.model.containers.capabilities import capabilities
+from swarmd.model.containers.docker_socket import SWARM
 from swarmd.model.deployment.project import container_name
 from swarmd.model.names import (
     BUILT,
@@ -44,6 +45,7 @@ from swarmd.model.spec import (
 from swarmd.model.storage.volumes import OLD_COPY, SHARED_HOME
 from swarmd.model.user import Rights
 from swarmd.routes.secrets import find_secret, named_secrets
+from swarmd.stacks import docker_socket
 from swarmd.stacks.content import everything, live
 from swarmd.store.entry import Kind
 from swarmd.store.usage import reservations
@@ -77,7 +79,8 @@ _NODE_LABEL = re.compile(r"node\.labels\.([\w.-]+)", re.IGNORECASE)
 _JUDGED_OPTIONS = frozenset(
     f"swarmd.{name}"
     for name in """
-        api cpuset devices gpu-capabilities gpu-driver gpus ipc pid post-start pre-stop privileged
+        api cpuset devices docker-socket gpu-capabilities gpu-driver gpus ipc pid post-start pre-stop
+        privileged
     """.split()  # noqa: SIM905
 )
 #: Each allows its field in place of `privileged`.  A pattern such as `label=*` does not: whoever grants
@@ -150,6 +153,8 @@ def service_needs(view: View, rights: Rights, spec: ServiceSpec) -> Iterator[Nee
             yield Need(f"{_CONTAINER}.Mounts[{index}].Source", f"volume={mount.source}")
     if grant := image_grant(view, container.image):
         yield Need(f"{_CONTAINER}.Image", grant)
+    if not docker_socket.may_mount_swarmd(rights):
+        yield from _find_socket_needs(view, spec)
     yield from _references(view, rights, spec)
     yield from _routes(view, rights, spec)
     for index, config in enumerate(spec.task_template.networks):
@@ -159,6 +164,19 @@ def service_needs(view: View, rights: Rights, spec: ServiceSpec) -> Iterator[Nee
             yield Need(field, f"network={network.spec.name if network else config.target}", is_gone)
         if config.driver_opts:
             yield Need(f"{field}.DriverOpts", "network-options")
+
+
+def _find_socket_needs(view: View, spec: ServiceSpec) -> Iterator[Need]:
+    """What would give a task swarmd's socket: its own mount of Docker's, or that of a partner."""
+    found = options.options_of(spec)
+    if SWARM in (spec.docker_socket, found.docker_socket):
+        yield Need(f"{_CONTAINER}.Mounts (Docker's socket shows the swarm)", docker_socket.GRANT)
+    for name in (found.pid_of, *(source.service for source in found.volumes_from)):
+        partner = view.service_named(name) if name else None
+        if partner and view.spec(partner).docker_socket == SWARM:
+            yield Need(
+                f"{_CONTAINER}.Labels (they share the mounts of {name})", docker_socket.GRANT
+            )
 
 
 @Memo

@@ -13,7 +13,8 @@ from swarmd.model.payload import PayloadSpec
 
 KNOWN: Mapping[type, str] = {
     model.ServiceSpec: (
-        "name labels task_template mode update_config rollback_config endpoint_spec reads_traefik"
+        "name labels task_template mode update_config rollback_config endpoint_spec reads_traefik "
+        "docker_socket"
     ),
     model.TaskSpec: (
         "container_spec resources restart_policy placement networks log_driver force_update runtime"

@@ -58,6 +58,7 @@ from swarmd.model.validation.spec_size import body_problem, size_problem
 from swarmd.model.validation.validate import check_service, normalised
 from swarmd.routes.auth_services import describe_auth_problem
 from swarmd.stacks.convergence import judge_convergence
+from swarmd.stacks.docker_socket import list_socket_warnings, with_docker_socket
 from swarmd.stacks.former_images import ImageReturn, judge_image_return
 from swarmd.stacks.sources import describe_bypass
 from swarmd.store.find import find_service
@@ -113,6 +114,10 @@ async def create(call: Call) -> Response:
 
 
 def _as_written(call: Call, spec: ServiceSpec) -> ServiceSpec:
+    if spec.mounts:
+        service = call.view.service_named(spec.name)
+        stored = call.view.spec(service) if service else None
+        spec = with_docker_socket(call.view, stored, spec, call.rights)
     caller = call.request.caller
     if caller is None or caller.rights.is_root:
         return spec
@@ -126,7 +131,7 @@ def _as_written(call: Call, spec: ServiceSpec) -> ServiceSpec:
 
 
 def _sockets(call: Call, old: ServiceSpec | None, new: ServiceSpec) -> list[str]:
-    """Warnings about new mounts of a whole API.  `swarmd stack deploy` has its own, with lines."""
+    """Warnings about mounts of a whole API.  `swarmd stack deploy` names new ones itself, by line."""
     if not (new.task_template.container_spec and new.task_template.container_spec.mounts):
         return []
 
@@ -135,7 +140,8 @@ def _sockets(call: Call, old: ServiceSpec | None, new: ServiceSpec) -> list[str]
         mounts = container.mounts if container else ()
         return {socket_warning(mount.source) for mount in mounts if mount.type == "bind"}
 
-    return [] if call.author.deployment else sorted(warnings(new) - warnings(old) - {""})
+    added = [] if call.author.deployment else sorted(warnings(new) - warnings(old) - {""})
+    return [*added, *list_socket_warnings(call.view, old, new, call.rights)]
 
 
 def _describe_forward_auth(call: Call, spec: ServiceSpec) -> Iterator[str]:

@@ -38,10 +38,12 @@ from swarmd.errors import (
     UnsupportedError,
 )
 from swarmd.model.containers.container_options import NO_OPTIONS, ContainerOptions, options_of
+from swarmd.model.containers.docker_socket import SWARM
 from swarmd.model.features import (
     CANARY_LEVEL,
     CONTAINER_OPTIONS_LEVEL,
     DISK_LEVEL,
+    DOCKER_SOCKET_LEVEL,
     GENERATED_SECRETS_LEVEL,
     HOOKS_LEVEL,
     IMAGE_VOLUMES_LEVEL,
@@ -384,6 +386,8 @@ def _check_option_levels(view: View, options: ContainerOptions) -> None:
         check_level(view, HOOKS_LEVEL, "hooks")
     if options.api:
         check_level(view, TASK_API_LEVEL, "--api discover")
+    if options.docker_socket == SWARM:
+        check_level(view, DOCKER_SOCKET_LEVEL, "--docker-socket swarm")
     if options.ready or options.live:
         check_level(view, PROBES_LEVEL, "probes")
     if options.command_secrets:

@@ -66,7 +66,7 @@ _SERVICE = {
     "Autoscaling": "autoscale min max timetable scale-* prometheus",
     "Images": "with-registry-auth no-resolve-image pull-policy pre-pull share-image prune-images follow-image follow-image-action",
     "Container": "entrypoint workdir hostname init tty container-label* log-*",
-    "Privileges": "user group* read-only cap-* sysctl* api",
+    "Privileges": "user group* read-only cap-* sysctl* api docker-socket",
     "Networking": "endpoint-mode port-map named-ports ipv6 early-names host* dns*",
 }
 _SWARM = {

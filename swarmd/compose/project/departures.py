@@ -10,6 +10,7 @@ from swarmd.compose.dialects.relations import name_in
 from swarmd.compose.load import Loaded
 from swarmd.compose.notes import Remark, Risk
 from swarmd.compose.project.mounts import DATA_DIRECTORY, UNNAMED
+from swarmd.model.containers.docker_socket import DOCKER_PATH, normalize_path
 from swarmd.model.containers.task_api import is_engine_socket
 from swarmd.model.deployment.project import COMPOSE
 from swarmd.model.routing.routes import ROUTE, option
@@ -70,7 +71,8 @@ def _check_service(stack: str, written: model.Service, spec: api.ServiceSpec) ->
         "an unhealthy task is replaced, if its image has a HEALTHCHECK": not check,
         "published ports answer on every node": has_ingress_port,
         "the host name never changes": spec["Labels"].get(COMPOSE) == "yes"
-        and not written.keys() & {"hostname", "network_mode"},
+        and not written.keys() & {"hostname", "network_mode"}
+        and DOCKER_PATH not in map(normalize_path, sources),
         "the host name has several addresses": has_ingress_port
         or bool(option(spec["Labels"], ROUTE)),
         "the engine's socket shows no labels of Compose": any(map(is_engine_socket, sources)),

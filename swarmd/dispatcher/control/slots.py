@@ -296,7 +296,7 @@ def current_tasks(view: View, service: Service) -> list[Task]:
 
 def _compare_specs(old: ServiceSpec, new: ServiceSpec) -> tuple[bool, bool]:
     """Return whether the specs make equal tasks, and whether they do apart from placement."""
-    if is_in_mesh(old) != is_in_mesh(new):
+    if is_in_mesh(old) != is_in_mesh(new) or old.docker_socket != new.docker_socket:
         return False, False
     old, new = in_one_order(old), in_one_order(new)
     if old.endpoint_spec != new.endpoint_spec or host_bindings(old) != host_bindings(new):

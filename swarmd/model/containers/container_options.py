@@ -168,6 +168,8 @@ class ContainerOptions:
     pre_stop: tuple[Hook, ...] = ()
     #: a word of its commands that calls `secret` is a template
     command_secrets: bool = False
+    #: the user's wish; `ServiceSpec.docker_socket` has what the leader made of it
+    docker_socket: str = ""
 
     @property
     def level(self) -> int:

@@ -104,6 +104,12 @@ _ROWS = (
         has_flag=True,
     ),
     _row(
+        "docker-socket",
+        _pattern_type("swarm|engine", "swarm or engine"),
+        'What a mount of /var/run/docker.sock shows ("swarm", "engine")',
+        has_flag=True,
+    ),
+    _row(
         "ready",
         TEXT,
         'Send a task traffic only while this probe passes ("http://:8000/up", "tcp://:5432", "none")',

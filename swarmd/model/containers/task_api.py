@@ -1,6 +1,6 @@
 """The read-only socket in a task: where it is, and the warning for those who mount a whole API."""
 
-import posixpath
+from swarmd.model.containers.docker_socket import DOCKER_PATH, SWARMD_PATH, normalize_path
 
 #: In the container.  A folder is mounted, because a new daemon makes a new socket file.
 FOLDER = "/run/swarmd"
@@ -21,13 +21,13 @@ def is_engine_socket(source: str) -> bool:
 
 def socket_warning(source: str) -> str:
     """The warning for a bind mount of Docker's or swarmd's socket; empty for any other source."""
-    path = posixpath.normpath(source).removeprefix("/var")
-    if path == "/run/docker.sock":
+    path = normalize_path(source)
+    if path == DOCKER_PATH:
         return (
-            f"{source} makes the task root on its node, even if it is mounted read-only. It shows "
-            f"the swarm only after `swarmd front on`. {_REMEDY}"
+            f"{source} makes the task root on its node, even if it is mounted read-only. Where it "
+            f"shows the swarm, a task on a manager is root on every node. {_REMEDY}"
         )
-    if path == "/run/swarmd.sock":
+    if path == SWARMD_PATH:
         return (
             f"{source} makes a task on a manager root on every node, even if it is mounted "
             f"read-only. {_REMEDY}"

@@ -6,19 +6,17 @@ Prometheus is here too: like Traefik, it asks the socket for tasks.
 import re
 import signal
 import subprocess
-import tarfile
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor, wait
 from pathlib import Path
 
 import pytest
 
-from tests.real.api.helpers.swarmd_command import EXAMPLES, ROOT, swarmd
+from tests.real.api.helpers.swarmd_command import EXAMPLES, swarmd
+from tests.real.stacks.helpers.traefik import TRAEFIK_IMAGE, import_traefik
 from tests.real.swarm import SLEEP, RealSwarm
 
 pytestmark = [pytest.mark.real, pytest.mark.shares_swarm(managers=1)]
-
-_TRAEFIK = ROOT / ".traefik" / "bin" / "traefik"
 
 
 def test_the_patterns_run_side_by_side(swarm: RealSwarm) -> None:
@@ -57,22 +55,11 @@ def test_the_patterns_run_side_by_side(swarm: RealSwarm) -> None:
 
 @pytest.fixture
 def traefik(swarm: RealSwarm, tmp_path: Path) -> Iterator[None]:
-    """Each node has the example's image, with nothing in it but the program and its loader."""
-    if not _TRAEFIK.exists():
-        pytest.fail("no Traefik: install micromamba, and run `tools/get-traefik .traefik`")
-    image, archive = "traefik:v3.7", tmp_path / "traefik.tar"
-    with _TRAEFIK.open("rb") as program:
-        (loader,) = re.findall(r"/lib[\w/]*/ld-[\w.-]+", program.read(4096).decode("latin-1"))
-    with tarfile.open(archive, "w", dereference=True) as tar:
-        tar.add(_TRAEFIK, "traefik")
-        tar.add(loader)
-    for number in swarm.numbers:
-        swarm.engine_docker(number, "import", '-cENTRYPOINT ["/traefik"]', str(archive), image)
-    archive.unlink()
+    import_traefik(swarm, tmp_path, swarm.numbers)
     yield
     swarm.empty()
     for number in swarm.numbers:
-        swarm.engine_docker(number, "rmi", "--force", image)
+        swarm.engine_docker(number, "rmi", "--force", TRAEFIK_IMAGE)
 
 
 @pytest.mark.usefixtures("traefik")

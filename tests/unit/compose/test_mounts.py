@@ -165,4 +165,4 @@ def test_who_mounts_the_engines_socket_hears_of_a_safer_one() -> None:
     (note,) = loaded(service("volumes: ['/var/run/docker.sock:/var/run/docker.sock:ro']")).notes
     assert (note.line, note.key) == (4, "volumes.0")
     assert "swarmd.api=discover" in note.text
-    assert "swarmd front on" in note.text
+    assert "root on every node" in note.text

@@ -8,8 +8,9 @@ from msgspec.structs import replace
 
 from swarmd.api.writes.route_options import _FOR_ALL_NODES
 from swarmd.cli.commands.explain import told
+from swarmd.model.node import NodeDescription
 from swarmd.model.settings import SETTINGS, is_autoscaled
-from swarmd.store.entry import PutCluster, PutSpec
+from swarmd.store.entry import PutCluster, PutNode, PutSpec
 from tests.unit.api.fake_cluster import Api, service
 
 AUTOSCALED = {"swarmd.autoscale": "cpu=0.5", "swarmd.min": "3", "swarmd.max": "9"}
@@ -152,6 +153,9 @@ def test_a_setting_names_a_level_only_where_that_is_checked() -> None:
 async def test_a_new_mount_of_a_whole_api_gets_a_warning_with_the_remedy(
     api: Api, source: str
 ) -> None:
+    for node in api.cluster.view().nodes().values():
+        description = NodeDescription(hostname=node.hostname, holds_socket=True)
+        await api.cluster.commit(PutNode(record=replace(node, description=description)))
     mounts = [{"Type": "bind", "Source": source, "Target": "/s", "ReadOnly": True}]
     body = service(TaskTemplate={"ContainerSpec": {"Image": "a", "Mounts": mounts}})
     (text,) = msgspec.json.decode((await api.ask("service_create", body=body)).body)["Warnings"]

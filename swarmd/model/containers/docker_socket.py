@@ -1,0 +1,58 @@
+"""What a task gets for a bind mount of Docker's socket.
+
+The leader records that in the spec, where clients do not see it.  So the mount stays as it was
+written, and no client can drop the decision or forge it.
+"""
+
+import posixpath
+from typing import TYPE_CHECKING, NamedTuple
+
+if TYPE_CHECKING:  # the command line imports this module, and specs are slow to import
+    from swarmd.model.spec import Mount, ServiceSpec
+
+#: The container label by which a user chooses.
+LABEL = "swarmd.docker-socket"
+#: The values of that label and of `ServiceSpec.docker_socket`.  With the first, the node mounts
+#: swarmd's socket instead.  With the second, the mount is left as it is on purpose.
+SWARM = "swarm"
+ENGINE = "engine"
+#: The label of a container that has swarmd's socket.  Its value is the inode of the socket's file.
+INODE_LABEL = "swarmd.socket-inode"
+
+DOCKER_PATH = "/run/docker.sock"
+SWARMD_PATH = "/run/swarmd.sock"
+
+
+class HeldSocket(NamedTuple):
+    """The file of swarmd's socket, if systemd keeps it while swarmd restarts."""
+
+    path: str
+    #: a mount keeps its file in use, so no later socket gets the same number meanwhile
+    inode: int
+
+
+def normalize_path(source: str) -> str:
+    """The path with /run in place of /var/run.  Git Bash makes its users double the first slash."""
+    return posixpath.normpath(source).replace("//", "/").removeprefix("/var")
+
+
+def is_docker_socket(mount: "Mount") -> bool:
+    """Whether the mount binds Docker's socket at its usual path."""
+    return mount.type == "bind" and normalize_path(mount.source) == DOCKER_PATH
+
+
+def mounts_docker_socket(spec: "ServiceSpec") -> bool:
+    """Whether any of the spec's mounts does."""
+    return any(map(is_docker_socket, spec.mounts))
+
+
+def read_label(spec: "ServiceSpec") -> str:
+    """SWARM or ENGINE if the spec's label chooses one, and otherwise an empty string."""
+    container = spec.task_template.container_spec
+    text = container.labels.get(LABEL, "") if container else ""
+    return text if text in (SWARM, ENGINE) else ""
+
+
+def build_command(service: str, choice: str) -> str:
+    """The command that makes the choice for a service."""
+    return f"swarmd service update --docker-socket {choice} {service}"

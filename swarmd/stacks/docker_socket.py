@@ -1,0 +1,140 @@
+"""Decides whether a mount of Docker's socket shows the swarm, and explains where it does not.  Pure.
+
+The decision is made when a service gets the mount, and lasts until a label changes it.  So neither
+an upgrade nor somebody else's update gives a task more power than it had.
+"""
+
+from collections.abc import Iterable, Iterator
+
+from msgspec.structs import replace
+
+from swarmd.dispatcher.scheduler.constraints import matches
+from swarmd.model.containers.docker_socket import (
+    DOCKER_PATH,
+    ENGINE,
+    LABEL,
+    SWARM,
+    SWARMD_PATH,
+    build_command,
+    mounts_docker_socket,
+    normalize_path,
+    read_label,
+)
+from swarmd.model.deployment.project import is_compose
+from swarmd.model.features import DOCKER_SOCKET_LEVEL
+from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.node import Node
+from swarmd.model.spec import ServiceSpec
+from swarmd.model.user import Rights, UserRole
+from swarmd.store.entry import level_of
+from swarmd.store.view import View
+
+#: What a limited caller needs for a task that has swarmd's socket.
+GRANT = f"bind={SWARMD_PATH}"
+_MAX_NAMED_NODES = 5
+
+
+def with_docker_socket(
+    view: View, old: ServiceSpec | None, new: ServiceSpec, rights: Rights
+) -> ServiceSpec:
+    """A client's spec with the decision on its mount.  `old` is the spec that it replaces."""
+    choice = _choose(view, old, new, rights) if mounts_docker_socket(new) else ""
+    return new if choice == new.docker_socket else replace(new, docker_socket=choice)
+
+
+def _choose(view: View, old: ServiceSpec | None, new: ServiceSpec, rights: Rights) -> str:
+    if level_of(view.cluster) < DOCKER_SOCKET_LEVEL:
+        return ""
+    label = read_label(new)
+    if old is None or not mounts_docker_socket(old):
+        default = SWARM if may_mount_swarmd(rights) else ""
+    elif is_compose(old) == is_compose(new) and label in ("", read_label(old)):
+        return old.docker_socket
+    else:
+        default = ""
+    return label or (ENGINE if is_compose(new) else default)
+
+
+def may_mount_swarmd(rights: Rights) -> bool:
+    """Whether the caller's tasks may have swarmd's socket."""
+    return rights.is_root or _may_bind(rights, SWARMD_PATH)
+
+
+def _may_bind(rights: Rights, socket_path: str) -> bool:
+    """A socket that is mounted read-only takes every request, so such a grant counts too."""
+    binds = (grant.removeprefix("bind=") for grant in rights.grants if grant.startswith("bind="))
+    paths = (path.removesuffix(":ro") for path in binds if ".." not in path)
+    return socket_path in map(normalize_path, paths)
+
+
+def list_limited_deployers(view: View, spec: ServiceSpec) -> list[str]:
+    """Those who may deploy the spec's stack with the engine's socket, but not with swarmd's."""
+    if view.cluster is None:
+        return []
+    stack = spec.labels.get(NAMESPACE_LABEL, "")
+    everybody = [
+        *((user.name, user.rights) for user in view.cluster.users),
+        *((token.name, token.rights) for token in view.cluster.tokens),
+    ]
+    return [
+        name
+        for name, rights in everybody
+        if rights and rights.role is UserRole.DEPLOY and rights.owns(stack)
+        if _may_bind(rights, DOCKER_PATH) and not may_mount_swarmd(rights)
+    ]
+
+
+def describe_unable_nodes(nodes: Iterable[Node]) -> str:
+    """Why some of the nodes cannot give a task swarmd's socket, and the remedy; empty if all can."""
+    unable = [node for node in nodes if node.description and not node.description.holds_socket]
+    old = [node for node in unable if node.feature_level < DOCKER_SOCKET_LEVEL]
+    unheld = [node for node in unable if node.feature_level >= DOCKER_SOCKET_LEVEL]
+    reasons = []
+    if old:
+        reasons.append(f"swarmd is too old on {_name_nodes(old)}: upgrade it there")
+    if unheld:
+        reasons.append(
+            f"systemd does not hold swarmd's socket on {_name_nodes(unheld)}, so a task would lose "
+            "it when swarmd restarts: run swarmd there with its unit swarmd.socket"
+        )
+    return "; ".join(reasons)
+
+
+def _name_nodes(nodes: Iterable[Node]) -> str:
+    names = sorted(node.hostname or node.id for node in nodes)
+    more = f" and {len(names) - _MAX_NAMED_NODES} more" if names[_MAX_NAMED_NODES:] else ""
+    return ", ".join(names[:_MAX_NAMED_NODES]) + more
+
+
+def list_socket_warnings(
+    view: View, old: ServiceSpec | None, new: ServiceSpec, rights: Rights
+) -> Iterator[str]:
+    """Warn a client whose service gets another socket than its spec suggests."""
+    if not mounts_docker_socket(new):
+        return
+    is_new_mount = old is None or not mounts_docker_socket(old)
+    if new.docker_socket == SWARM:
+        nodes = (node for node in view.nodes().values() if matches(new.constraints, node))
+        if reason := describe_unable_nodes(nodes):
+            yield f"Docker's socket will not show {new.name} the swarm on every node, because {reason}"
+        is_news = old is None or old.docker_socket != SWARM
+        if is_news and (names := ", ".join(list_limited_deployers(view, new))):
+            yield (
+                f"{new.name} gets swarmd's socket, so {names} can no longer deploy its stack "
+                f"without the grant {GRANT}. To keep the engine's: {build_command(new.name, ENGINE)}"
+            )
+    elif is_new_mount and not (new.docker_socket or read_label(new) or is_compose(new)):
+        reason = (
+            "a manager is too old" if may_mount_swarmd(rights) else f"you lack the grant {GRANT}"
+        )
+        yield (
+            f"{new.name} gets the engine's socket, which does not show the swarm, because {reason}. "
+            f"Once that has changed: {build_command(new.name, SWARM)}"
+        )
+    if old and read_label(old) and not read_label(new) and new.docker_socket == read_label(old):
+        default = ENGINE if is_compose(new) else SWARM
+        if new.docker_socket != default:
+            yield (
+                f"{new.name} keeps {LABEL}={new.docker_socket}, although that label is gone. To "
+                f"change it: {build_command(new.name, default)}"
+            )
