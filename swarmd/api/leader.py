@@ -37,13 +37,14 @@ from swarmd.errors import (
     WireError,
 )
 from swarmd.lib.timeouts import Timeouts
-from swarmd.model.features import RIGHTS_LEVEL, ROUTES_LEVEL
+from swarmd.model.features import RIGHTS_LEVEL, ROUTES_LEVEL, SWAP_LEVEL
 from swarmd.model.ids import RequestID, Version, id_from, id_of
 from swarmd.model.labels import TRAFFIC_LABELS
 from swarmd.model.settings import API_LABELS, PUBLISH_ON
 from swarmd.model.user import Caller
 from swarmd.ports import Seconds
 from swarmd.raft.interface import Witness
+from swarmd.store.entry import level_of
 from swarmd.store.sequencer import Write, nothing
 from swarmd.wire.codec import parse
 from swarmd.wire.packed import pack, unpack
@@ -253,7 +254,8 @@ class Forwarder:
             )
         if any(mark in request.body for mark in TRAFFIC_LABELS):
             check_level(self._cluster.view(), ROUTES_LEVEL, "routes, probes and canaries")
-        if name.startswith("service_") and b"swap" in request.body.lower():
+        may_have_swap = name.startswith("service_") and b"swap" in request.body.lower()
+        if may_have_swap and level_of(self._cluster.view().cluster) < SWAP_LEVEL:
             refuse_swap(read_json(request, parse, None))
 
     async def _ask(self, name: str, request: Request, request_id: RequestID) -> Answered:

@@ -206,10 +206,15 @@ class Server:
         if match.name in TASK_STREAMS or match.name == "container_forward":
             return await self._enter_task(request, match, call)
         if match.kind is routes.Kind.OURS or not (call.rights.is_root or _is_of_engine(match)):
-            return await self._answer(request, match.name, _for(match, asked, call))
+            return await self._answer(request, match.name, self._for(match, asked, call))
         if not call.rights.is_root:
             return await self._in_task(request, match, call)
         return await self._as_root(_without_credentials(request, call.caller), match, asked, call)
+
+    def _for(self, match: routes.Match, asked: ApiVersion | None, call: Request) -> Request:
+        """The request with the version that its handler is to speak."""
+        version = for_handler(match.name, asked, call.version, self._upstream.facts.offered)
+        return call if version == call.version else replace(call, version=version)
 
     async def _refusal(self, route: str, call: Request) -> Response | None:
         try:
@@ -282,7 +287,7 @@ class Server:
             mark, query = "?", await self._guards.copies.checked(container, query)
         if match.kind is routes.Kind.MERGED:
             call = replace(call, target=path + mark + query, params=match.params)
-            return await self._answer(request, match.name, _for(match, asked, call))
+            return await self._answer(request, match.name, self._for(match, asked, call))
         target = f"/v{version}{path}{mark}{query}"
         return await self._pass(request, match.kind, target, self._upstream)
 
@@ -417,12 +422,6 @@ def _principal(client: Client, caller: Caller | None) -> str:
         return client.principal
     has_token = client.remote or client.token_digest
     return caller.name if has_token else f"{caller.name} via {client.principal}"
-
-
-def _for(match: routes.Match, asked: ApiVersion | None, call: Request) -> Request:
-    """The request with the version that its handler is to speak."""
-    version = for_handler(match.name, asked, call.version)
-    return call if version == call.version else replace(call, version=version)
 
 
 def _is_of_engine(match: routes.Match) -> bool:

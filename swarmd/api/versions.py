@@ -7,7 +7,7 @@ engine has answered once, no version is too new.
 
 import msgspec
 
-from swarmd.engine.version import NEWEST_API, ApiVersion, parse_version
+from swarmd.engine.version import NEWEST_API, NEWEST_OFFERED_API, ApiVersion, parse_version
 from swarmd.errors import BadRequestError
 
 #: The oldest API that any supported engine still serves (Docker 1.12).
@@ -38,7 +38,12 @@ class EngineFacts(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def offered(self) -> ApiVersion:
-        """The version for clients that ask, or that name none."""
+        """The version for clients that ask."""
+        return min(self.newest, NEWEST_OFFERED_API)
+
+    @property
+    def default(self) -> ApiVersion:
+        """The version for clients that name none.  Later ones lack fields that those may read."""
         return min(self.newest, NEWEST_API)
 
     def accepts(self, version: ApiVersion) -> bool:
@@ -72,7 +77,7 @@ def split_version(raw_path: str) -> tuple[ApiVersion | None, str]:
 def agreed(asked: ApiVersion | None, facts: EngineFacts) -> ApiVersion:
     """The version to answer in, of those accepted.  Raises BadRequestError for another, in Docker's words."""
     if asked is None:
-        return facts.offered
+        return facts.default
     if asked > facts.newest and facts.server:
         raise BadRequestError(
             f"client version {asked} is too new. Maximum supported API version is {facts.newest}"
@@ -85,10 +90,17 @@ def agreed(asked: ApiVersion | None, facts: EngineFacts) -> ApiVersion:
     return asked
 
 
-def for_handler(name: str, asked: ApiVersion | None, version: ApiVersion) -> ApiVersion:
+def for_handler(
+    name: str, asked: ApiVersion | None, version: ApiVersion, offered: ApiVersion | None = None
+) -> ApiVersion:
     """The version in which the handler `name` reads a request.
 
     A spec loses the fields that its version lacks.  A client that names no version, such as swarmd's
     own, must not lose any because this manager's engine is old: the tasks may run on other nodes.
+    It also gets a network in the `offered` version, which only adds to it.
     """
-    return NEWEST_API if asked is None and name in _WITH_SPECS else version
+    if asked is not None:
+        return version
+    if name == "network_inspect":
+        return offered or version
+    return NEWEST_OFFERED_API if name in _WITH_SPECS else version

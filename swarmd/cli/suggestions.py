@@ -43,6 +43,7 @@ _FLAGS: Mapping[str, Sequence[str]] = {
     "file": ("compose-file",),
     "l": ("label", "label-add"),
     "m": ("limit-memory",),
+    "memory": ("limit-memory",),
     "net": ("network", "network-add"),
     "p": ("publish", "publish-add"),
     "port": ("publish", "publish-add"),

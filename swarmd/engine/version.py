@@ -15,8 +15,10 @@ class ApiVersion(NamedTuple):
 
 #: Docker 20.10.
 OLDEST_API = ApiVersion(1, 41)
-#: Docker 28.3 to 28.5: the newest whose changes swarmd knows.
+#: Docker 28.3 to 28.5: the newest in which swarmd asks an engine, or a client that names none.
 NEWEST_API = ApiVersion(1, 51)
+#: Docker 29.7: the newest that clients are offered.
+NEWEST_OFFERED_API = ApiVersion(1, 55)
 
 
 #: Characters.  Longer numbers would not fit into a forwarded request, or even into `int`.

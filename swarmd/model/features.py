@@ -235,6 +235,8 @@ ANCESTRY_LEVEL = 11
 SLOT_VOLUMES_LEVEL = 11
 #: Adds to a spec what its mount of Docker's socket shows.  A node mounts swarmd's in its place.
 DOCKER_SOCKET_LEVEL = 11
+#: Adds the swap limit and the swappiness of services.
+SWAP_LEVEL = 11
 
 
 keep_old_names(__name__)

@@ -1,4 +1,4 @@
-"""What users ask for: the specs of services and tasks, in Docker's shape (Engine API 1.51).
+"""What users ask for: the specs of services and tasks, in Docker's shape (Engine API 1.55).
 
 Durations are nanoseconds, memory is bytes, CPU is billionths of a core.  `None` means that the user
 left a part out; an empty struct, that they sent it empty.  Both come back as they were sent.
@@ -253,6 +253,10 @@ class ResourceRequirements(Record, frozen=True, kw_only=True):
 
     limits: Limits | None = None
     reservations: Reservations | None = None
+    #: beside the memory limit, or -1 for no limit; from `features.SWAP_LEVEL` on
+    swap_bytes: int | None = None
+    #: a percentage, or -1 for the host's; from the same level on
+    memory_swappiness: int | None = None
 
 
 class RestartCondition(StrEnum):
@@ -430,6 +434,14 @@ class ServiceSpec(Record, frozen=True, kw_only=True, weakref=True):
         """Those of its container."""
         container = self.task_template.container_spec
         return container.mounts if container else ()
+
+    @property
+    def swap_settings(self) -> tuple[int | None, int | None] | None:
+        """Its swap limit and its swappiness; None if it has neither."""
+        given = self.task_template.resources
+        if given is None or (given.swap_bytes is None and given.memory_swappiness is None):
+            return None
+        return given.swap_bytes, given.memory_swappiness
 
     @property
     def constraints(self) -> tuple[str, ...]:

@@ -386,6 +386,7 @@ def _host_config(
     resources = spec.task_template.resources
     limits = (resources and resources.limits) or Limits()
     dns = container.dns_config
+    swap_bytes, swappiness = spec.swap_settings or (None, None)
     return HostConfig(
         network_mode=networks.endpoints[0].network if networks.endpoints else "default",
         restart_policy=RestartPolicy(),
@@ -398,6 +399,8 @@ def _host_config(
             )
         ),
         memory=limits.memory_bytes,
+        memory_swap=_add_swap(limits.memory_bytes, swap_bytes),
+        memory_swappiness=None if swappiness == -1 else swappiness,
         nano_cpus=limits.nano_cpus,
         pids_limit=limits.pids,
         ulimits=tuple({"Name": u.name, "Soft": u.soft, "Hard": u.hard} for u in container.ulimits),
@@ -417,6 +420,13 @@ def _host_config(
         port_bindings=_port_bindings(spec, networks.host_addresses),
         isolation="" if container.isolation == "default" else container.isolation,
     )
+
+
+def _add_swap(memory_bytes: int, swap_bytes: int | None) -> int:
+    """The engine's limit of memory and swap together: 0 for its default, and -1 for none."""
+    if swap_bytes is None:
+        return 0
+    return -1 if swap_bytes == -1 else memory_bytes + swap_bytes
 
 
 def _mount(mount: Mount, fields: Expander) -> Mount:

@@ -69,6 +69,7 @@ class HostConfig(msgspec.Struct, frozen=True, omit_defaults=True, rename="pascal
     ipc_mode: str = ""
     shm_size: int = 0
     runtime: str = ""
+    memory_swappiness: int | None = None
 
 
 class EndpointIPAMConfig(msgspec.Struct, frozen=True, omit_defaults=True):

@@ -46,7 +46,7 @@ def with_options(
         ),
         cpu_shares=options.cpu_shares,
         cpuset_cpus=options.cpuset,
-        memory_swap=options.memory_swap,
+        memory_swap=options.memory_swap or config.memory_swap,
         pid_mode=joining(options.pid_of, options.pid),
         ipc_mode=joining(options.ipc_of, options.ipc),
         shm_size=options.shm_size,

@@ -56,15 +56,17 @@ _UNKNOWN = (
 )
 _OTHER_RUNTIMES = ("PluginSpec", "NetworkAttachmentSpec")
 _OTHER_RUNTIME_KEYS = frozenset(map(str.lower, _OTHER_RUNTIMES))
-#: Docker's since API 1.52.  Their zero is a value.
+#: The version that has the settings of swap.  Their zero is a value.
+SWAP_SINCE = (1, 52)
+_SWAP_NEEDS = "needs API 1.52, and swarmd 0.6 on all managers"
 _SWAP = {
     "SwapBytes": (
-        "a service's swap limit (--memory-swap, SwapBytes) is not supported: set the "
+        f"a service's swap limit (--memory-swap, SwapBytes) {_SWAP_NEEDS}: upgrade, or set the "
         f"container label {MEMORY_SWAP} to the bytes of memory and swap together, or to -1"
     ),
     "MemorySwappiness": (
-        "a service's swappiness (--memory-swappiness, MemorySwappiness) is not supported: "
-        "leave it out"
+        f"a service's swappiness (--memory-swappiness, MemorySwappiness) {_SWAP_NEEDS}: upgrade, "
+        "or leave it out"
     ),
 }
 #: The endpoint spec that Docker shows of a service without one.
@@ -96,7 +98,7 @@ def _may_have_unknown(value: Any) -> bool:
             continue
         for key, part in template.items():
             name = key.lower()
-            if name in _OTHER_RUNTIME_KEYS or (name == "resources" and part):
+            if name in _OTHER_RUNTIME_KEYS:
                 return True
             if name == "containerspec" and at_path(part, "Mounts"):
                 return True
@@ -112,7 +114,6 @@ def _refuse_unknown(value: Any) -> None:
     for path, what in _UNKNOWN:
         if any(holder[key] for holder, key in at_path(value, path)):
             raise UnsupportedError(f"{what} is not supported yet")
-    refuse_swap(value)
 
 
 def refuse_swap(spec: Any) -> None:

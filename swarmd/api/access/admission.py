@@ -38,6 +38,7 @@ from swarmd.model.spec import (
     ContainerSpec,
     Mount,
     Privileges,
+    ResourceRequirements,
     SELinuxContext,
     ServiceSpec,
     VolumeOptions,
@@ -201,6 +202,8 @@ def _of_host(spec: ServiceSpec) -> Iterator[Need]:
         yield Need("TaskTemplate.LogDriver", f"log-driver={template.log_driver.name}")
     if template.log_driver and not template.log_driver.name and template.log_driver.options:
         yield Need("TaskTemplate.LogDriver.Options (name the driver)", "")
+    if template.resources and _has_extra_swap(template.resources):
+        yield Need("TaskTemplate.Resources.SwapBytes", f"label={options.MEMORY_SWAP}")
     if reservations(spec).generic_resources:
         yield Need("TaskTemplate.Resources.Reservations.GenericResources", "gpus")
     for index, port in enumerate(spec.ports):
@@ -208,6 +211,12 @@ def _of_host(spec: ServiceSpec) -> Iterator[Need]:
             yield Need(f"EndpointSpec.Ports[{index}]", f"port={port.published_port}")
     for index, mount in enumerate(container.mounts):
         yield from _mount(spec, mount, f"{_CONTAINER}.Mounts[{index}]")
+
+
+def _has_extra_swap(resources: ResourceRequirements) -> bool:
+    """No quota counts swap, so it is free only up to the engine's default: the memory limit."""
+    memory_bytes = resources.limits.memory_bytes if resources.limits else 0
+    return not 0 <= (resources.swap_bytes or 0) <= memory_bytes
 
 
 def _image(spec: ServiceSpec) -> Iterator[Need]:

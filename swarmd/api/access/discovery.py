@@ -191,7 +191,7 @@ class Discovery:
             question = msgspec.structs.replace(
                 question,
                 query={**question.query, "filters": filters_text(filters)},
-                version=self._upstream.facts.offered,
+                version=self._upstream.facts.default,
             )
         elif question.route not in _OF_CLUSTER:
             raise NotPermittedError(f"a node may not ask a manager for {question.route}")

@@ -42,7 +42,7 @@ KNOWN: Mapping[type, str] = {
     model.ConfigReference: "file config_id config_name",
     model.FileTarget: "name uid gid mode",
     model.Ulimit: "name hard soft",
-    model.ResourceRequirements: "limits reservations",
+    model.ResourceRequirements: "limits reservations swap_bytes memory_swappiness",
     model.Limits: "nano_cpus memory_bytes pids",
     model.Reservations: "nano_cpus memory_bytes generic_resources",
     model.GenericResource: "named_resource_spec discrete_resource_spec",

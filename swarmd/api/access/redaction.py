@@ -82,7 +82,7 @@ _ATTACHED_NETWORK = _define_subset(
 )
 _NETWORK = _define_subset(
     "Name Id Created Scope Driver EnableIPv4 EnableIPv6 Internal Attachable Ingress ConfigFrom "
-    "ConfigOnly Containers Peers",
+    "ConfigOnly Containers Peers Status",
     IPAM=_define_subset("Driver Config"),
     Labels=_Labels,
 )

@@ -6,7 +6,9 @@ manager knows them for all networks.  Source: moby daemon/libnetwork/agent.go (P
 
 from typing import Any
 
+from swarmd.dispatcher.control.addresses import count_addresses
 from swarmd.model.ids import NetworkID
+from swarmd.model.network import Network
 from swarmd.model.node import Node
 from swarmd.model.service import Service
 from swarmd.model.settings import has_ipv6_vip
@@ -44,6 +46,27 @@ def members(view: View, network_id: NetworkID, *, is_verbose: bool) -> dict[str,
     peers = [{"Name": node.id[:_NAME_CHARS], "IP": node.status.addr} for node in nodes]
     shown = {"Peers": peers, "Services": services if is_verbose else None}
     return {name: part for name, part in shown.items() if part}
+
+
+def build_status(view: View, network: Network) -> dict[str, Any]:
+    """A network's `Status`: the counts of addresses in each subnet that the swarm manages.
+
+    An IPv6 address is derived from an IPv4 address, so just as many are left.
+    """
+    taken = view.holders(network.id)
+    ipv4 = [config for config in network.subnets if ":" not in config.subnet]
+    counts = {config.subnet: count_addresses(network, config, taken) for config in ipv4}
+    available = sum(left for _, left in counts.values())
+    for config in network.subnets:
+        if config not in ipv4:
+            reserved = 1 + bool(config.gateway) + len(config.auxiliary)  # with its first address
+            is_used = network.spec.enable_ipv6 and config.subnet in network.bridge_subnets
+            counts[config.subnet] = (reserved + len(taken), available) if is_used else (reserved, 0)
+    subnets = {
+        subnet: {"IPsInUse": in_use, "DynamicIPsAvailable": left}
+        for subnet, (in_use, left) in counts.items()
+    }
+    return {"IPAM": {"Subnets": subnets} if subnets else {}}
 
 
 def _service(view: View, service: Service, network_id: NetworkID) -> dict[str, Any] | None:

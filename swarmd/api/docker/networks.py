@@ -8,7 +8,7 @@ import msgspec
 from swarmd.api import respond
 from swarmd.api.access.ownership import sees, stack_of
 from swarmd.api.cluster import Call, CallHandler
-from swarmd.api.docker.network_members import members
+from swarmd.api.docker.network_members import build_status, members
 from swarmd.api.leader import Forwarder
 from swarmd.api.listing import encoded_list
 from swarmd.api.message import Request, Response
@@ -19,6 +19,8 @@ from swarmd.errors import NotManagerError
 from swarmd.model.network import ENCRYPTED, IPAMConfig, Network, NetworkSpec
 from swarmd.model.networking.dataplane import PlaneNetwork
 from swarmd.wire.network import decode_create, encode, encode_predefined
+
+_STATUS_SINCE = (1, 52)
 
 
 async def list_(call: Call) -> Response:
@@ -49,9 +51,11 @@ def _members(call: Call, network: Network) -> Mapping[str, Any]:
         return {}
     if not call.rights.sees(stack_of(network.spec)):  # it is shared with other stacks
         return {}
-    return members(
-        call.view, network.id, is_verbose=call.request.flag("verbose") and not call.rights.stacks
-    )
+    is_verbose = call.request.flag("verbose") and not call.rights.stacks
+    shown = members(call.view, network.id, is_verbose=is_verbose)
+    if call.request.version >= _STATUS_SINCE:
+        shown["Status"] = build_status(call.view, network)
+    return shown
 
 
 async def create(call: Call) -> Response:

@@ -67,9 +67,11 @@ from swarmd.wire.codec import parse, unknown_keys
 from swarmd.wire.container import check_templates
 from swarmd.wire.filters import SERVICE_KEYS, service_matches
 from swarmd.wire.service import (
+    SWAP_SINCE,
     ServiceCounts,
     ShownService,
     decode_spec,
+    refuse_swap,
     shown,
     with_defaults,
 )
@@ -114,9 +116,12 @@ async def create(call: Call) -> Response:
 
 
 def _as_written(call: Call, spec: ServiceSpec) -> ServiceSpec:
-    if spec.mounts:
+    template = spec.task_template
+    has_mounts = template.container_spec and template.container_spec.mounts
+    if has_mounts or (template.resources and spec.swap_settings):
         service = call.view.service_named(spec.name)
         stored = call.view.spec(service) if service else None
+        _check_swap_version(call.request, stored, spec)
         spec = with_docker_socket(call.view, stored, spec, call.rights)
     caller = call.request.caller
     if caller is None or caller.rights.is_root:
@@ -128,6 +133,13 @@ def _as_written(call: Call, spec: ServiceSpec) -> ServiceSpec:
     if not _registry_auth(call.request):
         check_kept_login(call.view, spec, caller)
     return as_written(call.view, spec, caller)
+
+
+def _check_swap_version(request: Request, stored: ServiceSpec | None, spec: ServiceSpec) -> None:
+    """A client of an older API may only send back the settings that it has read."""
+    known = (None, stored.swap_settings if stored else None)
+    if request.version < SWAP_SINCE and spec.swap_settings not in known:
+        refuse_swap(parse(request.body))
 
 
 def _sockets(call: Call, old: ServiceSpec | None, new: ServiceSpec) -> list[str]:

@@ -56,6 +56,7 @@ from swarmd.model.features import (
     RUNS_LEVEL,
     SCALING_LEVEL,
     SECRET_VARIABLES_LEVEL,
+    SWAP_LEVEL,
     TASK_API_LEVEL,
     VIP_COUNTS_LEVEL,
 )
@@ -343,6 +344,8 @@ def _resolved(view: View, spec: ServiceSpec) -> ServiceSpec:
     _check_placement_level(view, spec)
     if any(resource.named_resource_spec for resource in reservations(spec).generic_resources):
         check_level(view, NAMED_UNITS_LEVEL, "reservations of a named resource")
+    if template.resources and spec.swap_settings:
+        check_level(view, SWAP_LEVEL, "settings of swap")
     _check_relations(view, spec)
     _check_mounts(view, spec)
     if not (template.networks or is_in_mesh(spec)):

@@ -52,7 +52,7 @@ _SERVICE = {
         "constraint* label* force rollback detach quiet dry-run json"
     ),
     "Health checks": "ready live health-* no-healthcheck port-wait start-deadline",
-    "Resources": "limit-* reserve-* generic-resource* ulimit* oom-score-adj",
+    "Resources": "limit-* memory-swap* reserve-* generic-resource* ulimit* oom-score-adj",
     "HTTP routes": "route-*",
     "Updates": "update-* min-running progress-deadline answer-check canary*",
     "Rollbacks": "rollback-*",

@@ -39,6 +39,19 @@ def free_addresses(network: Network, taken: Mapping[str, str]) -> Iterator[str]:
             yield address
 
 
+def count_addresses(network: Network, config: IPAMConfig, taken: Iterable[str]) -> tuple[int, int]:
+    """How many addresses of an IPv4 subnet are in use or reserved, and how many are left to give."""
+    subnet = ipaddress.IPv4Network(config.subnet)
+    named = filter(None, (*taken, config.gateway, *config.auxiliary.values()))
+    in_use = {int(address) for address in map(ipaddress.ip_address, named) if address in subnet}
+    in_use |= {int(subnet.network_address), int(subnet.broadcast_address)}
+    if config not in network.used:
+        return len(in_use), 0
+    first, last = _allocatable_range(config)
+    span = range(first, last + 1)
+    return len(in_use), len(span) - sum(number in span for number in in_use)
+
+
 def _allocatable_range(config: IPAMConfig) -> tuple[int, int]:
     """The first and last allocatable address: of the user's range, or from the second host on."""
     subnet = ipaddress.ip_network(config.subnet)

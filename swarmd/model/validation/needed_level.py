@@ -15,6 +15,7 @@ from swarmd.model.features import (
     PORT_ADDRESSES_LEVEL,
     SECRET_VARIABLES_LEVEL,
     STATEFUL_LEVEL,
+    SWAP_LEVEL,
 )
 from swarmd.model.names import BUILT
 from swarmd.model.networking.port_addresses import host_bindings
@@ -44,6 +45,7 @@ def feature_level_needed(spec: ServiceSpec) -> int:
         BUILT_IMAGES_LEVEL if spec.image.startswith(BUILT) else FIRST_LEVEL,
         ONE_OFF_LEVEL if is_one_off(spec.labels) else FIRST_LEVEL,
         ENCRYPTION_LEVEL if spec.is_encrypted else FIRST_LEVEL,
+        SWAP_LEVEL if spec.swap_settings else FIRST_LEVEL,
     )
 
 

@@ -13,7 +13,7 @@ from collections.abc import Iterable
 import msgspec
 
 from swarmd.errors import BadRequestError, InvalidArgumentError, UnsupportedError
-from swarmd.model.containers.container_options import check_options
+from swarmd.model.containers.container_options import MEMORY_SWAP, check_options
 from swarmd.model.names import PROTOCOLS, dns_name_problem, is_image
 from swarmd.model.networking.port_addresses import check_addresses
 from swarmd.model.scheduling.autoscale import read_policy
@@ -47,6 +47,7 @@ from swarmd.model.spec import (
     Replicated,
     ReplicatedJob,
     Reservations,
+    ResourceRequirements,
     RestartPolicy,
     ServiceMode,
     ServiceSpec,
@@ -64,6 +65,9 @@ from swarmd.model.validation.spec_size import size_problem
 #: The design size of a whole swarm.  A typo must not fill every manager's memory.
 MAX_REPLICAS = 100_000
 _MIN_NANO_CPUS = 10**6
+_MAX_SWAPPINESS = 100
+#: The engine reads a limit as an int64.
+_MAX_BYTES = 2**63 - 1
 MIN_MEMORY = 4 << 20
 _MIN_HEALTH = 10**6
 _MAX_PORT = 65535
@@ -371,6 +375,7 @@ def _check_task(template: TaskSpec) -> None:
         for amounts in (resources.limits, resources.reservations):
             if amounts is not None:
                 _check_resources(amounts)
+        _check_swap(template, resources)
     policy = template.restart_policy
     if policy is not None:
         if (policy.delay or 0) < 0:
@@ -383,6 +388,27 @@ def _check_task(template: TaskSpec) -> None:
         )
     assert template.container_spec is not None
     _check_container(template.container_spec)
+
+
+def _check_swap(template: TaskSpec, resources: ResourceRequirements) -> None:
+    """Docker leaves the ranges to each node's engine, where every task would fail."""
+    if not -1 <= (resources.memory_swappiness or 0) <= _MAX_SWAPPINESS:
+        raise InvalidArgumentError(
+            f"invalid memory swappiness {resources.memory_swappiness}: give 0 to {_MAX_SWAPPINESS}, "
+            "or -1 for the host's"
+        )
+    if resources.swap_bytes is None:
+        return
+    if not (resources.limits and resources.limits.memory_bytes):
+        raise InvalidArgumentError("memory swap provided, but no memory-limit was set")
+    if not -1 <= resources.swap_bytes <= _MAX_BYTES - resources.limits.memory_bytes:
+        raise InvalidArgumentError(
+            f"invalid memory swap {resources.swap_bytes}: give a number of bytes, or -1 for no limit"
+        )
+    if template.container_spec and template.container_spec.labels.get(MEMORY_SWAP):
+        raise InvalidArgumentError(
+            f"--memory-swap and the container label {MEMORY_SWAP} exclude each other: remove one"
+        )
 
 
 def _check_resources(amounts: Limits | Reservations) -> None:

@@ -319,3 +319,17 @@ def test_containers_are_in_the_networks_that_users_made(swarm: RealSwarm) -> Non
     swarm.docker(1, "service", "rm", "web")
     swarm.eventually("its containers are gone", lambda: not swarm.task_containers())
     swarm.docker(1, "network", "rm", "shop")
+
+
+def test_the_swap_of_a_service_is_added_to_its_memory(swarm: RealSwarm) -> None:
+    flags = ("--limit-memory=64m", "--memory-swap=16m", "--memory-swappiness=0")
+    swarmd(swarm, "service", "create", "-d", "--no-resolve-image", "--name=swaps", *flags, *SLEEP)
+
+    def read_limit() -> int:
+        (task,) = swarm.settled("swaps", 1)
+        template = "--format={{.HostConfig.MemorySwap}}"
+        return int(swarm.engine_docker(task.place, "inspect", template, task.container_id))
+
+    assert read_limit() == 80 << 20
+    swarmd(swarm, "service", "update", "--memory-swap=-1", "swaps")
+    assert read_limit() == -1

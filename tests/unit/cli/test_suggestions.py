@@ -28,7 +28,7 @@ from tests.unit.cli.conftest import Cli
         ("service update --env A=1 web", 125, "'--env-rm' or '--env-add'"),
         ("service create --replica=3 nginx", 125, "'--replicas'"),
         ("service create --label-add a=b nginx", 125, "'--label'"),
-        ("service create --memory 64m nginx", 125, "'--limit-memory' or '--reserve-memory'"),
+        ("service create --memory 64m nginx", 125, "'--limit-memory'"),
         ("service create -v /data:/data nginx", 125, "'--mount'"),
         ("stack deploy -f x.yml shop", 125, "'--compose-file'"),
         ("service frob", 1, None),

@@ -13,8 +13,6 @@ from swarmd.wire.swarm import decode_init, decode_update
 @pytest.mark.parametrize(
     "template",
     [
-        {"Resources": {"SwapBytes": 0}},
-        {"Resources": {"MemorySwappiness": 0}},
         {"PluginSpec": {}},
         {"NetworkAttachmentSpec": {}},
         {"ContainerSpec": {"Mounts": [{"ImageOptions": {"Subpath": "a"}}]}},
@@ -27,7 +25,7 @@ def test_unsupported_fields_are_refused(template, spell):
 
 
 def test_one_spelling_does_not_hide_another():
-    body = b'{"TaskTemplate": {}, "tasktemplate": {"Resources": {"SwapBytes": 1}}}'
+    body = b'{"TaskTemplate": {}, "tasktemplate": {"PluginSpec": {}}}'
     with pytest.raises(UnsupportedError):
         decode_spec(body, (1, 52))
 

@@ -27,6 +27,7 @@ _DURATION: Kind = ("duration", parse.duration)
 _POSITIVE: Kind = ("duration", parse.positive_duration)
 _CPUS: Kind = ("decimal", parse.nano_cpus)
 _BYTES: Kind = ("bytes", parse.memory)
+_SWAP: Kind = ("bytes", lambda text: -1 if text == "-1" else parse.memory(text))
 _WORDS: Kind = ("command", parse.words)
 _LABEL: Kind = ("list", parse.label)
 _ENV: Kind = ("list", lambda text: parse.env(text, os.environ))
@@ -74,6 +75,8 @@ _COMMON_VALUES: tuple[tuple[str, Kind, str], ...] = (
     ("--limit-cpu", _CPUS, "Limit CPUs"),
     ("--limit-memory", _BYTES, "Limit memory"),
     ("--limit-pids", _INT, "Limit maximum number of processes (default 0 = unlimited)"),
+    ("--memory-swap", _SWAP, "Swap beside --limit-memory (-1 for unlimited)"),
+    ("--memory-swappiness", _INT, "Tune memory swappiness (0-100, or -1 for the host's)"),
     ("--reserve-cpu", _CPUS, "Reserve CPUs"),
     ("--reserve-memory", _BYTES, "Reserve memory"),
     (

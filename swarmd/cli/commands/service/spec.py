@@ -46,6 +46,7 @@ RESTART_FLAGS = {
     "MaxAttempts": "restart_max_attempts",
     "Window": "restart_window",
 }
+SWAP_FLAGS = {"SwapBytes": "memory_swap", "MemorySwappiness": "memory_swappiness"}
 HEALTH_FLAGS = {
     "Interval": "health_interval",
     "Timeout": "health_timeout",
@@ -174,6 +175,7 @@ def _task_template(image: str, args: Sequence[str], flags: Flags, env: Sequence[
                 MemoryBytes=flags.get("reserve_memory"),
                 GenericResources=list(flags["generic_resource"]),
             ),
+            **asked(flags, SWAP_FLAGS),
         },
         **given(RestartPolicy={**RESTART_DEFAULTS, **restart} if restart else None),
         "Placement": given(

@@ -12,6 +12,7 @@ from swarmd.cli.commands.service.spec import (
     HEALTH_FLAGS,
     RESTART_DEFAULTS,
     RESTART_FLAGS,
+    SWAP_FLAGS,
     UPDATE_DEFAULTS,
     UPDATE_FLAGS,
     Flags,
@@ -211,9 +212,12 @@ def _update_resources(template: Json, flags: Flags) -> None:
         flags, {"NanoCPUs": "limit_cpu", "MemoryBytes": "limit_memory", "Pids": "limit_pids"}
     )
     reserved = asked(flags, {"NanoCPUs": "reserve_cpu", "MemoryBytes": "reserve_memory"})
-    if not (limits or reserved or _changes(flags, "generic_resource")):
+    swap = asked(flags, SWAP_FLAGS)
+    if not (limits or reserved or swap or _changes(flags, "generic_resource")):
         return
-    resources = {**(template.get("Resources") or {})}
+    resources = {**(template.get("Resources") or {}), **swap}
+    if limits.get("MemoryBytes") == 0 and "SwapBytes" not in swap:
+        resources.pop("SwapBytes", None)  # it cannot be without the limit
     resources["Limits"] = {**(resources.get("Limits") or {}), **limits}
     reservations = {**(resources.get("Reservations") or {}), **reserved}
     if _changes(flags, "generic_resource"):

@@ -90,7 +90,7 @@ def _with_resources(**resources: object) -> dict[str, Any]:
     return spec
 
 
-@pytest.mark.parametrize("minor", [51, 52])
+@pytest.mark.parametrize(("minor", "level"), [(51, 11), (52, 10)])
 @pytest.mark.parametrize(
     ("field", "words"),
     [
@@ -100,14 +100,16 @@ def _with_resources(**resources: object) -> dict[str, Any]:
     ],
 )
 async def test_settings_of_swap_are_refused_and_not_dropped(
-    api: Api, field: str, words: str, minor: int
+    api: Api, field: str, words: str, minor: int, level: int
 ) -> None:
-    """Also by a follower, whose leader may be too old to know them."""
+    """By the leader for an older client, and by a follower whose leader may be too old."""
+    cluster = msgspec.structs.replace(_cluster(api), feature_level=level)
     follower = Api(FakeCluster())
+    await follower.cluster.commit(PutCluster(record=cluster))
     follower.cluster.said, follower.cluster.leads = api.cluster.said, False
     body, version = _with_resources(**{field: 0}), ApiVersion(1, minor)
-    for asked in (api, follower):
-        status, message = await asked.refused("service_create", body=body, version=version)
-        assert status == 501
-        assert words in message
+    asked = api if minor < 52 else follower
+    status, message = await asked.refused("service_create", body=body, version=version)
+    assert status == 501
+    assert words in message
     await api.create(_with_resources(**{field: None}))

@@ -33,10 +33,10 @@ async def test_a_request_arrives_as_it_was_sent(
 
 
 @pytest.mark.parametrize(("api", "asked"), [("1.41", "1.41"), ("1.60", "1.51")])
-async def test_a_path_without_a_version_is_asked_in_the_newest_that_is_offered(
+async def test_a_path_without_a_version_is_asked_in_1_51_at_most(
     api: str, asked: str, client: aiohttp.ClientSession, engine: FakeEngine
 ) -> None:
-    """The engine's own newest may be one whose changes swarmd does not know."""
+    """Later versions lack fields that such a client may read."""
     engine.api = api
     engine.on("GET /volumes", lambda: says("{}"))
     async with client.get("/volumes") as answer:
@@ -57,7 +57,7 @@ async def test_a_client_may_keep_any_version_of_an_engine_that_was_upgraded(
         )
     engine.api = "1.55"
     async with client.get(f"/v1.55{path}") as answer:
-        assert (answer.status, answer.headers["Api-Version"]) == (200, "1.51")
+        assert (answer.status, answer.headers["Api-Version"]) == (200, "1.55")
     assert engine.paths() == [f"GET /v1.55{path}"]
 
 

@@ -94,6 +94,16 @@ def test_a_flag_changes_its_member_of_the_spec(args: str, part: str, wanted: obj
             },
         ),
         (
+            "--limit-memory 64m --memory-swap -1 --memory-swappiness 0",
+            "Resources",
+            {
+                "Limits": {"MemoryBytes": 64 * 1024**2},
+                "Reservations": {},
+                "SwapBytes": -1,
+                "MemorySwappiness": 0,
+            },
+        ),
+        (
             "--restart-delay 0s",
             "RestartPolicy",
             {"Condition": "any", "Delay": 0, "MaxAttempts": 0},
