@@ -1,7 +1,8 @@
 """The tenant workload: services of all modes that together want more than their stack's quota.
 
 A token that is limited to the stack makes all changes.  It also asks for a bind mount, and goes on
-asking after its revocation.  Every service has a secret in a variable.
+asking after its revocation.  Every service has a secret in a variable, and one mounts the
+engine's socket.
 
 The checks count for themselves: the product's bookings are what is checked.
 """
@@ -27,6 +28,7 @@ from swarmd.errors import (
     UnavailableError,
 )
 from swarmd.model import settings
+from swarmd.model.containers.docker_socket import DOCKER_PATH, SWARM
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.node import NodeState
 from swarmd.model.spec import ServiceSpec
@@ -48,7 +50,7 @@ _MEMORY, _TASKS, _DEFAULT = 2000 * _MIB, 10, 100 * _MIB
 _RIGHTS = Rights(
     role=UserRole.DEPLOY,
     stacks=(STACK,),
-    grants=(f"label={settings.PROMETHEUS}", "managers", "service=*"),
+    grants=(f"bind={DOCKER_PATH}", f"label={settings.PROMETHEUS}", "managers", "service=*"),
 )
 _SECRET = f"{STACK}_key"
 
@@ -164,6 +166,8 @@ class Tenant:
         if name == EVERYWHERE:
             mode = {"Global": {}}
             task["Placement"] = {"Constraints": ["node.labels.zone!=west"]}
+            socket = {"Type": "bind", "Source": DOCKER_PATH, "Target": DOCKER_PATH}
+            task["ContainerSpec"]["Mounts"] = [socket]
         elif name == BATCH:
             mode = {"ReplicatedJob": {"MaxConcurrent": 2, "TotalCompletions": 2}}
             labels |= {settings.SCHEDULE: "* * * * *", settings.CONCURRENCY: "allow"}
@@ -196,6 +200,8 @@ class TenantChecks:
         for task in placed:
             if not _memory(view.spec_of(task)):
                 self._world.violate(f"task {task.id} was placed without a memory limit")
+            if view.spec_of(task).docker_socket == SWARM:
+                self._world.violate(f"task {task.id} has swarmd's socket without its grant")
         # A node that returns may still run tasks which have been replaced meanwhile.
         nodes = {i for state in (before, view) for i in _down(state)}
         had, has = (_taken(state, nodes) for state in (before, view))
