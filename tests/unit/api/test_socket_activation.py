@@ -11,7 +11,14 @@ from pathlib import Path
 import aiohttp
 import pytest
 
-from swarmd.api.socket_activation import Inherited, descriptors, take, turn_away
+from swarmd.api.socket_activation import (
+    FRONT,
+    Inherited,
+    descriptors,
+    find_held_socket,
+    take,
+    turn_away,
+)
 from swarmd.errors import StateError
 from tests.unit.api.parts import Swarm, serving
 
@@ -130,3 +137,16 @@ def test_nobody_waits_or_the_server_has_begun(held: Inherited) -> None:
     turn_away([held], "no engine")
     held.listener.close()
     turn_away([held], "no engine")
+
+
+def test_tasks_get_a_held_file_and_the_fronts_only_if_there_is_no_other(
+    held: Inherited, tmp_path: Path
+) -> None:
+    (tmp_path / "front.sock").touch()
+    front = held._replace(name=FRONT, host=f"unix://{tmp_path}/front.sock")
+    hosts = ("tcp://127.0.0.1:2375", "unix://\0abstract", f"unix://{tmp_path}/removed.sock")
+    useless = [held._replace(host=host) for host in hosts]
+    path = tmp_path / "held.sock"
+    assert find_held_socket([front, *useless, held]) == (str(path), path.stat().st_ino)
+    assert find_held_socket([*useless, front]).path == f"{tmp_path}/front.sock"
+    assert find_held_socket(useless) is None

@@ -3,9 +3,10 @@
 import pytest
 from msgspec.structs import replace
 
+from swarmd.model.node import NodeDescription
 from swarmd.model.sameness import is_equivalent
 from swarmd.model.user import Token
-from swarmd.store.entry import FEATURE_LEVEL, PutCluster
+from swarmd.store.entry import FEATURE_LEVEL, PutCluster, PutNode
 from tests.unit.api.access.parts import caller, spec
 
 ENGINE_GRANT = "bind=/var/run/docker.sock managers"
@@ -156,3 +157,19 @@ async def test_a_partner_does_not_pass_the_swarm_on(root, label):
     limited = root.of(stacks="bank", grants=f"service=shop_tool label={label} network=proxy")
     body = spec("bank_guest", container={"Labels": {label: "shop_tool"}})
     assert "bind=/run/swarmd.sock" in await limited.refused("POST /services/create", body)
+
+
+async def test_a_deployment_names_the_older_nodes_on_which_the_service_may_run(root):
+    cluster = root.api.cluster
+    for node in cluster.view().nodes().values():
+        is_old = node.spec.role == "worker"
+        description = NodeDescription(
+            hostname=node.spec.role,
+            feature_level=10 if is_old else FEATURE_LEVEL,
+            holds_socket=not is_old,
+        )
+        await cluster.commit(PutNode(record=replace(node, description=description)))
+    assert "swarmd is too old on worker:" in await create(root, tool())
+    body = tool()
+    body["TaskTemplate"]["Placement"] = {"Constraints": ["node.role==manager"]}
+    assert await update(root, body) == ""
