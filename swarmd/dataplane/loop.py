@@ -475,6 +475,8 @@ class DataPlanes:
             networks = await self._endpoints(task.id, [a.network_id for a in task.attachments])
             networks = await self._bridges.add_to(task, networks)
         plane = self._backends.told
+        if plane and networks.has_ingress and plane.is_confined(task.id):
+            await self._mesh.settled()
         inner = plane.own_addresses() if plane else ()
         own = set(self._ports.network.addresses()).difference(inner)
         return msgspec.structs.replace(networks, host_addresses=tuple(sorted(own)))

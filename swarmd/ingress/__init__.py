@@ -9,6 +9,7 @@ _pauses            interrupts the work on thousands of ports
 rules              the host's routing mesh as nftables tables (pure)
 node_sets          the sets of those tables that name the nodes (pure)
 guards             the rules that keep networks apart (pure)
+_confinement       keeps a published task of internal networks from connecting out (pure)
 routes             the route changes that the mesh needs (pure)
 overlay_routes     keeps the overlays' subnets out of the host's main routing table (pure)
 overlay_router     writes those routes and their rules

@@ -25,7 +25,8 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 import msgspec
 from msgspec.structs import replace
 
-from swarmd.ingress.balance import IPV4, ipv4, to_ports
+from swarmd.ingress._confinement import Confined, find_confined, list_host_parts
+from swarmd.ingress.balance import IPV4, IPV6, ipv4, to_ports
 from swarmd.ingress.entry_rules import entry_chains, unserved
 from swarmd.ingress.guards import from_nodes, ipv4_guards, ipv6_guards
 from swarmd.ingress.marks import (
@@ -157,11 +158,15 @@ class HostRules:
             self._plane, self._nodes, self._loopback_taken, self._removed_vnis
         )
         self._port_table = _PortTable(self._base.routed)
+        self._confined: Confined = {}
+        #: what confines these tasks in the last IPv4 table
+        self._confining: list[Chain | Set] = []
+        self._ipv6 = self._base.ipv6
 
     @property
     def ipv6(self) -> Table:
         """The IPv6 guards that go with the last tables."""
-        return self._base.ipv6
+        return self._ipv6
 
     def of(
         self, ports: Published, taken: Taken = NONE_TAKEN, left: frozenset[int] = frozenset()
@@ -183,6 +188,7 @@ class HostRules:
         )
         if plane.ingress is None or not bridged.sets:  # the node is not in the ingress network
             self._port_table = _PortTable(routed)
+            self._ipv6 = base.ipv6
         else:
             if base is not self._base or local_tasks is not self._local_tasks:
                 local = _ipv4_addresses(local_tasks[plane.ingress.id])
@@ -191,6 +197,11 @@ class HostRules:
                 table = table.having(
                     Set(name, "type ipv4_addr", addresses) for name, addresses in tasks
                 )
+                self._confined = find_confined(self._confined, local_tasks)
+                confining = list_host_parts(plane, self._confined, IPV4)
+                table = table.having(confining, instead_of=self._confining)
+                self._confining = confining
+                self._ipv6 = base.ipv6.having(list_host_parts(plane, self._confined, IPV6))
             self._port_table = replace(self._port_table, table=table).following(ports, taken)
         self._plane, self._local_tasks, self._base = plane, local_tasks, base
         self._loopback_taken, self._removed_vnis = taken.inside, left

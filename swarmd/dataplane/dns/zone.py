@@ -116,7 +116,7 @@ def _askers(plane: DataPlane, here: TasksHere) -> dict[str, Asker]:
             scope = scopes.setdefault(endpoint.task_id, [])
             if not network.is_ingress:
                 scope.append(network.id)
-            if not network.is_internal:
+            if not (network.is_internal or endpoint.is_confined):
                 outward.add(endpoint.task_id)
             addresses.update(dict.fromkeys(endpoint.addresses, endpoint.task_id))
             stacks[endpoint.task_id] = endpoint.stack

@@ -127,11 +127,14 @@ def _rule_number(chain: str, listed: str) -> int:
 
 
 class _DefaultRoute(NamedTuple):
-    """A container's IPv4 default route."""
+    """A container's IPv4 default route through the ingress network."""
 
-    line: str
-    #: the gateways that the engine may have chosen instead
+    gateway: str
+    source: str
+    #: the gateways that the engine may have chosen instead, and that are to be replaced
     replaces: frozenset[str]
+    #: the smallest that the task's own networks ask for; 0 = none does
+    mtu: int
 
 
 class _Routes(NamedTuple):
@@ -166,34 +169,44 @@ def _segment_lines(plane: DataPlane, task: LocalTask) -> Iterator[str]:
 
 
 def _default_route(plane: DataPlane, task: LocalTask) -> _DefaultRoute | None:
+    """The default route of a task in the ingress network; None if the engine's is always right."""
+    ingress = plane.ingress
+    if ingress is None or ingress.is_internal or not (own := task.addresses.get(ingress.id)):
+        return None
+    networks = [n for n in plane.networks if n.id in task.addresses]
+    mtu = min((n.mtu for n in networks if n.mtu and not n.is_ingress), default=0)
+    others = _list_wrong_gateways(plane, task, networks)
+    node = ingress.node_addresses(plane.node_id)
+    if not (node and (others or mtu)):
+        return None
+    return _DefaultRoute(node[0], own[0], frozenset(others) - {node[0]}, mtu)
+
+
+def _list_wrong_gateways(
+    plane: DataPlane, task: LocalTask, networks: Sequence[PlaneNetwork]
+) -> list[str]:
     """Engines prefer a dual-stack network for the default route, whatever its priority.
 
     A UDP server would answer clients of the mesh from its address there, which they never asked.
     A UDP port of mode host needs the engine's route for the same reason.
     """
-    ingress = plane.ingress
-    if ingress is None or ingress.is_internal or not (own := task.addresses.get(ingress.id)):
-        return None
-    dual_stack = [n for n in plane.networks if n.has_ipv6 and n.id in task.addresses]
-    if not dual_stack:
-        return None
+    dual_stack = [network for network in networks if network.has_ipv6]
+    if not dual_stack or "udp" in dict(task.host_ports):
+        return []
     ports = (
         port
         for service in plane.services
         if service.id == task.service_id
         for port in service.ports
     )
-    if any(port.protocol == "udp" for port in ports) and "udp" not in dict(task.host_ports):
-        for gateway in ingress.node_addresses(plane.node_id)[:1]:
-            others = frozenset(
-                address
-                for network in dual_stack
-                for addresses in gateways(network, plane.node_id)
-                for address in addresses
-                if address != gateway
-            )
-            return _DefaultRoute(f"route replace default via {gateway} src {own[0]}\n", others)
-    return None
+    if not any(port.protocol == "udp" for port in ports):
+        return []
+    return [
+        address
+        for network in dual_stack
+        for addresses in gateways(network, plane.node_id)
+        for address in addresses
+    ]
 
 
 class RouteLoop:
@@ -217,7 +230,7 @@ class RouteLoop:
     def follow_tasks(self, tasks: Sequence[LocalTask]) -> None:
         """Set all running containers of this node that are in cluster networks."""
         self._tasks = tasks
-        is_needed = any(network.segments or network.has_ipv6 for network in self._plane.networks)
+        is_needed = any(n.segments or n.has_ipv6 or n.mtu for n in self._plane.networks)
         routed_tasks = tasks if is_needed else ()
         self._wanted = {
             task.task_id: routes for task in routed_tasks if (routes := _routes(self._plane, task))
@@ -253,10 +266,22 @@ class RouteLoop:
                 await self._kernel.feed(routes.lines, *ip, "-batch", "-")
         if routes.default:
             with _logging_failure(task_id):
-                # A route that the container set stays: a VPN's traffic would leave in clear text.
-                found = await self._kernel.list_routes(pid=routes.pid)
-                if _default_gateway(found) in routes.default.replaces:
-                    await self._kernel.feed(routes.default.line, *ip, "-batch", "-")
+                if line := await self._correct_default(routes.default, routes.pid):
+                    await self._kernel.feed(line, *ip, "-batch", "-")
+
+    async def _correct_default(self, wanted: _DefaultRoute, pid: int) -> str:
+        """The `ip` line that corrects a container's default route; empty if it needs none.
+
+        A route that the container set stays: a VPN's traffic would leave in clear text.
+        """
+        gateway = _default_gateway(await self._kernel.list_routes(pid=pid))
+        if gateway != wanted.gateway and gateway not in wanted.replaces:
+            return ""
+        line = f"route replace default via {wanted.gateway} src {wanted.source}"
+        links = await self._kernel.list_links(pid=pid) if wanted.mtu else ()
+        if any(wanted.source in link.addresses and wanted.mtu < link.mtu for link in links):
+            return f"{line} mtu {wanted.mtu}\n"
+        return "" if gateway == wanted.gateway else f"{line}\n"
 
 
 def _default_gateway(routes: Sequence[Route]) -> str:

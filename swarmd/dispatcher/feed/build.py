@@ -240,6 +240,18 @@ def is_abandoned(view: View, task: Task) -> bool:
     return home_label(*home_slot(labels, service.name, task.slot)) not in node.spec.labels
 
 
+def is_confined(view: View, task: Task) -> bool:
+    """Whether the task is in the ingress network, and otherwise only in internal networks."""
+    configs = view.spec_of(task).task_template.networks
+    for config in configs:
+        network = view.network(config.target)
+        spec = network.spec if network else config.node_local
+        if spec is None or not spec.internal:
+            return False
+    attached = (view.network(attachment.network_id) for attachment in task.attachments)
+    return bool(configs) and any(network and network.is_ingress for network in attached)
+
+
 def _backend_parts(view: View, service: Service, network_id: NetworkID) -> Iterator[BackendPart]:
     for task in view.tasks_of(service.id).values():
         if is_serving(view, task) and _find_attachment(task, network_id):
@@ -330,6 +342,7 @@ def endpoint_part(
             task_id=task.id,
             stack=stack_of(view, task),
             is_abandoned=is_abandoned(view, task),
+            is_confined=is_confined(view, task),
         )
     return EndpointPart(network_id=network_id, task_id=task_id, endpoint=endpoint)
 

@@ -22,6 +22,7 @@ from swarmd.dispatcher.feed.build import (
     has_early_names,
     has_endpoint,
     is_abandoned,
+    is_confined,
     is_serving,
     network_part,
     node_part,
@@ -77,6 +78,7 @@ class _TaskEntry(msgspec.Struct, frozen=True, gc=False):
     canary_share: int | None = None
     is_fallback: bool = False
     is_abandoned: bool = False
+    is_confined: bool = False
 
 
 _ABSENT = _TaskEntry(ServiceID(""))
@@ -208,6 +210,9 @@ class PlaneLog:
         if network is None:
             del self._networks[network_id]
             self._snapshots.pop(network_id, None)
+            # A network can be removed while its tasks stop.
+            for task_id in [i for i, entry in self._tasks.items() if entry.is_confined]:
+                self._sync_task(view, task_id)
         if is_new or network is None:
             for service_id in view.services():
                 self._sync_service(view, service_id)
@@ -284,6 +289,7 @@ class PlaneLog:
         assert known is not None
         old, new = before or _ABSENT, entry or _ABSENT
         is_alike = (old.stack, old.is_abandoned) == (new.stack, new.is_abandoned)
+        is_alike = is_alike and old.is_confined == new.is_confined
         kept = old.endpoints if is_alike or entry is None else ()
         for network_id in _symmetric_difference(kept, new.endpoints):
             self._append(endpoint_part(view, task_id, network_id, task if entry else None))
@@ -337,6 +343,7 @@ class PlaneLog:
             share,
             is_fallback,
             is_abandoned(view, task),
+            is_confined(view, task),
         )
 
     # ---- reading

@@ -16,6 +16,7 @@ from itertools import islice, takewhile
 
 import msgspec
 
+from swarmd.ingress._confinement import build_container_chain
 from swarmd.ingress.balance import IPV4, IPV6, Family
 from swarmd.ingress.marks import UDP_COUNTER
 from swarmd.ingress.udp_flows import PortMap, Reachability, has_lost, has_same_goals
@@ -118,6 +119,7 @@ class _TaskRules(msgspec.Struct, frozen=True):
     is_guarded: bool
     #: the addresses that may reach the ports of its routes; None without routes
     proxies: Members[str] | None = None
+    is_confined: bool = False
 
 
 class _PlaneDiff(msgspec.Struct, frozen=True):
@@ -170,6 +172,8 @@ class ContainerRules:
         is_stale = diff is None or task.service_id in diff.republished or task.resolver
         if diff and task.main_address and task.service_id in diff.services:
             is_stale = True  # it may have become a backend
+        if known and known.is_confined != self.plane.is_confined(task.task_id):
+            is_stale = True  # an older leader did not say so
         has_other_nodes = (
             known and known.proxies is not None and known.proxies != self._proxy_addresses()
         )
@@ -243,7 +247,7 @@ def _build_task_rules(
     guard = tuple(_ingress_guard(plane, task, IPV6))
     ipv6 = *guard, _output_nat_chain(_udp_counter_rule(IPV6), _TO_VIPS6)
     tables = no_table(IPV4).having(ipv4), no_table(IPV6).having(ipv6)
-    return _TaskRules(task, *tables, bool(guard), proxies)
+    return _TaskRules(task, *tables, bool(guard), proxies, plane.is_confined(task.task_id))
 
 
 def _routed_ports(plane: DataPlane, task: LocalTask) -> tuple[int, ...]:
@@ -288,6 +292,8 @@ def _ingress_guard(plane: DataPlane, task: LocalTask, family: Family) -> Iterato
         allowed += (f"{to_us} ip saddr @proxies tcp dport {port}" for port in routed)
     rules = (f"{match} accept" for match in allowed)
     yield Chain("guard_ingress", (*rules, f"{to_us} drop"), hook("filter", "input", 0))
+    if plane.is_confined(task.task_id):
+        yield build_container_chain(plane, own[0], family)
     if moved:
         hosts = {"tcp": task.main_address}  # as below
         translations = tuple(

@@ -63,6 +63,8 @@ class Endpoint(Record, frozen=True, kw_only=True, gc=False):
     stack: str = ""
     #: of a task that may never close its connections: its host is silent, or its slot has moved
     is_abandoned: bool = False
+    #: of a task in the ingress network whose own networks are all internal
+    is_confined: bool = False
 
 
 class PlaneNetwork(Record, frozen=True, kw_only=True, weakref=True):
@@ -248,6 +250,12 @@ class DataPlane(Record, frozen=True, kw_only=True, weakref=True):
     def node(self, node_id: NodeID) -> PlaneNode | None:
         """A node, if its address is known."""
         return _find(self.nodes, attrgetter("id"), node_id)
+
+    def is_confined(self, task_id: TaskID) -> bool:
+        """Whether a task of this node may use the ingress network only to answer its clients."""
+        endpoints = self.ingress.endpoints if self.ingress else ()
+        endpoint = _find(endpoints, attrgetter("task_id", "node_id"), (task_id, self.node_id))
+        return endpoint is not None and endpoint.is_confined
 
     def takes_clients(self, service_ids: Container[ServiceID]) -> bool:
         """Whether any of these services has a task that serves, or is started by its clients."""

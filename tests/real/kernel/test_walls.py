@@ -10,10 +10,12 @@ import sys
 import pytest
 from msgspec.structs import replace
 
-from swarmd.ingress.guards import ipv6_guards
+from swarmd.ingress.published import NO_PORTS
+from swarmd.ingress.rules import HostRules
 from swarmd.linux.firewall.ruleset import changes
 from swarmd.model.ids import NetworkID
-from tests.planes import HostTables, plane
+from swarmd.model.networking.dataplane import Endpoint
+from tests.planes import plane
 from tests.real.kernel.helpers.guards import PRELUDE
 
 pytestmark = pytest.mark.real
@@ -47,6 +49,7 @@ sockets = {
     "forger": attached("forger", "swb4097", 103, port=(at("lan", 3), 9000)),
     "remote task": attached("swx4097", "swb4097", 102),
     "published task": attached("published", "swb4096", 101),
+    "confined task": attached("confined", "swb4096", 103),
     "internal task": attached("internal", "swb4098", 101),
 }
 for port in (4789, 7953, 9000):
@@ -75,6 +78,7 @@ OPEN = {
     "a task to its own host": ("task", "swb4097", 1, 9000, 0),
     "a task to its own host's address": ("task", "lan", 1, 9000, 0),
     "a task to the outside": ("task", "lan", 9, 9000, 0),
+    "a published task to its host": ("published task", "swb4096", 1, 9000, 0),
     "a task to one of its network": ("remote task", "swb4097", 101, 9000, 0),
     "the host to an internal task": (7953, "swb4098", 101, 9000, 0),
     "an internal task to the resolver": ("internal task", "swb4098", 1, 7953, 0),
@@ -94,6 +98,8 @@ CLOSED = {
     "an internal task to a published one": ("internal task", "swb4096", 101, 9000, 0),
     "a task to an internal one": ("task", "swb4098", 101, 9000, 0),
     "a task to one of another network": ("task", "swb4096", 101, 9000, 0),
+    "a confined task to its host": ("confined task", "swb4096", 1, 9000, 0),
+    "a confined task to the outside": ("confined task", "lan", 9, 9000, 0),
     "a stranger to a task": ("stranger", "swb4096", 101, 9000, 0),
 }
 
@@ -110,8 +116,13 @@ def rules(*, is_ipv6: bool) -> str:
     )
     paths = "fd00:192:0:2::{}" if is_ipv6 else "192.0.2.{}"
     nodes = (replace(node, data_path=paths.format(i)) for i, node in enumerate(known.nodes, 1))
-    known = replace(known, nodes=tuple(nodes), networks=(*known.networks, internal))
-    tables = (*HostTables().of(known), ipv6_guards(known, ()))
+    ingress, stack = known.networks
+    addresses = ("10.0.0.103", "fd00:10::103")
+    confined = Endpoint(addresses=addresses, node_id=known.node_id, task_id="t", is_confined=True)
+    ingress = replace(ingress, endpoints=(*ingress.endpoints, confined))
+    known = replace(known, nodes=tuple(nodes), networks=(ingress, stack, internal))
+    host = HostRules()
+    tables = (*host.of(NO_PORTS.following(known)), host.ipv6)
     return "".join(changes(None, table) for table in tables)
 
 

@@ -12,7 +12,7 @@ from swarmd.model.networking.dataplane import (
     PlanePort,
     PlaneService,
 )
-from swarmd.ports import Route
+from swarmd.ports import Link, Route
 from tests.beside import beside
 
 MOVED = "route replace default via 10.0.0.2 src 10.0.0.9"
@@ -34,6 +34,10 @@ class Container:
         assert pid
         return [Route("default", "eth1", "10.1.0.2", table=7), self.default]
 
+    async def list_links(self, *, pid: int) -> list[Link]:
+        assert pid
+        return [Link(name="lo", mtu=65536), Link(name="eth0", mtu=1450, subnets=("10.0.0.9/24",))]
+
     async def feed(self, text: str, *_argv: str) -> str:
         for line in text.splitlines():
             if self.refused in line:
@@ -42,7 +46,13 @@ class Container:
         return ""
 
 
-async def write(kernel: Container, segments: tuple[Segment, ...] = (), pid: int = 7) -> None:
+async def write(
+    kernel: Container,
+    segments: tuple[Segment, ...] = (),
+    pid: int = 7,
+    mtu: int = 0,
+    protocol: str = "udp",
+) -> None:
     ingress = PlaneNetwork(
         id="in",
         name="ingress",
@@ -57,9 +67,10 @@ async def write(kernel: Container, segments: tuple[Segment, ...] = (), pid: int 
         vni=5001,
         subnets=SEGMENTS[0].subnets,
         segments=segments,
+        mtu=mtu,
         endpoints=(Endpoint(node_id="n", addresses=("10.1.0.2", "fd01::2")),),
     )
-    port = PlanePort(protocol="udp", published_port=53, target_port=53)
+    port = PlanePort(protocol=protocol, published_port=53, target_port=53)
     service = PlaneService(id="s", name="dns", ports=(port,))
     addresses = {"in": ("10.0.0.9",), "dual": ("10.1.0.9", "fd01::9")}
     loop = RouteLoop(kernel)
@@ -93,3 +104,22 @@ async def test_a_refused_route_leaves_no_segment_to_the_default_route(refused: s
     await write(container, SEGMENTS)
     assert {"10.3.0.0/24", "10.5.0.0/24"} <= {line.split()[2] for line in container.written}
     assert (MOVED in container.written) == (refused != "default")
+
+
+@pytest.mark.parametrize(
+    ("default", "protocol", "mtu", "written"),
+    [
+        (Route("default", "eth0", "10.0.0.2"), "tcp", 1300, [f"{MOVED} mtu 1300"]),
+        (Route("default", "eth0", "10.0.0.2"), "tcp", 9000, []),
+        (ENGINES, "udp", 1300, [f"{MOVED} mtu 1300"]),
+        (ENGINES, "udp", 9000, [MOVED]),
+        (ENGINES, "tcp", 1300, []),
+        (Route("default", "tun0"), "tcp", 1300, []),
+    ],
+)
+async def test_a_default_route_through_the_ingress_network_has_the_mtu_of_the_tasks_own(
+    default, protocol, mtu, written
+):
+    container = Container(default)
+    await write(container, mtu=mtu, protocol=protocol)
+    assert container.written == written

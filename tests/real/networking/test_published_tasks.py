@@ -1,0 +1,107 @@
+"""A published port changes neither where a task may connect to, nor the size of its packets."""
+
+import subprocess
+from functools import partial
+
+import pytest
+
+from tests.real.swarm import DockerError
+
+pytestmark = [pytest.mark.real, pytest.mark.shares_swarm]
+
+OUTSIDE = 4
+#: Answers with the address of its client, and has a large file.
+WEB = (
+    "mkdir -p /www/cgi-bin; dd if=/dev/zero of=/www/big bs=1024 count=512; cd /www/cgi-bin; "
+    "printf '#!/bin/sh\\necho; echo $REMOTE_ADDR\\n' >index.cgi; chmod +x index.cgi; "
+    "exec httpd -f -h /www -p 0.0.0.0:80"
+)
+
+
+@pytest.fixture
+def outside(swarm, tmp_path):
+    """The address of a web server on a machine outside the swarm."""
+    (tmp_path / "index.html").write_text("outside")
+    (tmp_path / "big").write_bytes(bytes(100_000))
+    argv = ["busybox", "httpd", "-f", "-p", "8999", "-h", str(tmp_path)]
+    server = swarm.lab.popen(swarm.host(OUTSIDE), argv, output=subprocess.DEVNULL)
+    swarm.eventually("it answers", partial(swarm.answers, 1, swarm.ip(OUTSIDE), 8999))
+    yield f"{swarm.ip(OUTSIDE)}:8999"
+    server.kill()
+    server.wait()
+
+
+def create(swarm, name, *flags, script=WEB):
+    place = ("--constraint", f"node.hostname=={swarm.host(3)}")
+    command = ("service", "create", "-d", "--no-resolve-image", "--init", "--name", name)
+    swarm.docker(1, *command, *place, *flags, "busybox", "sh", "-c", script)
+    (task,) = swarm.settled(name, 1)
+    return task.container_id
+
+
+def inside(swarm, container, script):
+    return swarm.engine_docker(3, "exec", container, "sh", "-c", script).strip()
+
+
+def reaches(swarm, container, target):
+    try:
+        inside(swarm, container, f"timeout 4 wget -qO- {target}")
+    except DockerError:
+        return False
+    return True
+
+
+def check_clients(swarm, port):
+    """An outside client is seen and gets a long answer through each node, as do the nodes."""
+    for number in swarm.numbers:
+        ask = partial(swarm.asked, OUTSIDE, swarm.ip(number), port)
+        swarm.eventually("the task sees its client", lambda ask=ask: ask() == swarm.ip(OUTSIDE))
+        for client in (OUTSIDE, number):
+            fetch = f"curl -s -m 20 http://{swarm.ip(number)}:{port}/big | wc -c"
+            assert int(swarm.lab.run(swarm.host(client), ["sh", "-c", fetch])) == 512 * 1024
+
+
+def test_a_task_of_an_internal_network_answers_its_clients_and_connects_to_nobody_else(
+    swarm, outside
+):
+    swarm.docker(1, "network", "create", "-d", "overlay", "--internal", "back")
+    swarm.docker(1, "network", "create", "-d", "overlay", "front")
+    at_once = f"timeout 2 wget -qO /leaked {outside}; {WEB}"
+    closed = create(swarm, "closed", "--network=back", "-p", "8080:80", script=at_once)
+    other = create(swarm, "other", "--network=back", "--network=front", "-p", "8081:80")
+    check_clients(swarm, 8080)
+    check_clients(swarm, 8081)
+    assert inside(swarm, closed, "cat /leaked; true") == ""
+    assert reaches(swarm, closed, "other")
+
+    form = "{{.NetworkSettings.Networks.ingress.IPAddress}}"
+    neighbour = swarm.docker(3, "inspect", "-f", form, other).strip()
+    for target in (outside, neighbour, f"{swarm.ip(3)}:8081", f"{swarm.ip(1)}:8081"):
+        assert reaches(swarm, other, target), target
+        assert not reaches(swarm, closed, target), target
+
+
+def test_a_published_task_has_the_mtu_of_its_network(swarm, outside):
+    mtu = ("--opt", "com.docker.network.driver.mtu=1200", "--subnet", "10.88.0.0/24")
+    swarm.docker(1, "network", "create", "-d", "overlay", *mtu, "narrow")
+    by_tcp = create(swarm, "tcp", "--network=narrow", "-p", "8080:80")
+    by_udp = create(swarm, "udp", "--network=narrow", "-p", "8081:80", "-p", "8081:80/udp")
+    default = partial(inside, swarm, script="ip route | grep default")
+    assert default(by_tcp).startswith("default via 10.88.0.")
+    assert not default(by_udp).startswith("default via 10.88.0.")
+    check_clients(swarm, 8080)
+    check_clients(swarm, 8081)
+
+    # Like some VPNs, the way from the server drops long packets without a word.
+    nft = partial(swarm.lab.run, swarm.host(OUTSIDE))
+    chain = (
+        "chain out { type filter hook output priority 0; tcp sport 8999 ip length > 1200 drop; }"
+    )
+    nft(["ip", "link", "set", "eth0", "gso_max_segs", "1"])
+    nft(["nft", f"table ip narrow {{ {chain}; }}"])
+    try:
+        for container in (by_tcp, by_udp):
+            assert reaches(swarm, container, f"{outside}/big")
+    finally:
+        nft(["nft", "delete table ip narrow"])
+        nft(["ip", "link", "set", "eth0", "gso_max_segs", "65535"])
