@@ -7,10 +7,13 @@ import msgspec
 
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.base import Labels
+from swarmd.model.containers.capabilities import capabilities
+from swarmd.model.containers.container_options import options_of
 from swarmd.model.ids import NetworkID
 from swarmd.model.names import PREDEFINED_NETWORKS
 from swarmd.model.networking.devices import engine_name
 from swarmd.model.spec import (
+    ContainerSpec,
     NetworkAttachmentConfig,
     ServiceSpec,
 )
@@ -34,6 +37,9 @@ _ALONE = ("host", "none")
 #: those of published ports leave by the ingress network.
 _LOCAL_PRIORITY = 500
 
+#: Above that of the ingress network.
+_OWN_GATEWAY_PRIORITY = 2000
+
 #: The resolver's default.  With no option at all, the engine would use the host's.
 _HARMLESS = ("attempts:2",)
 
@@ -56,7 +62,15 @@ def with_engine_networks(task: Task, spec: ServiceSpec, networks: TaskNetworks) 
         for config in spec.task_template.networks
         if config.node_local or config.target in PREDEFINED_NETWORKS
     )
-    endpoints = (*named, *networks.endpoints)
+    overlays = networks.endpoints
+    if networks.own_gateway and not named and _can_answer_by_any_network(spec):
+        overlays = tuple(
+            msgspec.structs.replace(endpoint, gateway_priority=_OWN_GATEWAY_PRIORITY)
+            if endpoint.network == networks.own_gateway
+            else endpoint
+            for endpoint in overlays
+        )
+    endpoints = (*named, *overlays)
     alone = next((endpoint.network for endpoint in named if endpoint.network in _ALONE), None)
     if alone is not None and len(endpoints) > 1:
         raise InvalidArgumentError(
@@ -64,6 +78,23 @@ def with_engine_networks(task: Task, spec: ServiceSpec, networks: TaskNetworks) 
             "leave the other networks out, and publish ports with mode=host"
         )
     return msgspec.structs.replace(networks, endpoints=endpoints)
+
+
+def _can_answer_by_any_network(spec: ServiceSpec) -> bool:
+    """Whether a task serves the mesh's clients although its default route leads elsewhere.
+
+    A UDP server would answer from the wrong address.  A container that filters or routes by itself,
+    as a VPN client does, expects its clients on the default route, and so may another runtime.
+    """
+    if any(port.is_ingress and port.protocol not in ("", "tcp") for port in spec.ports):
+        return False
+    container = spec.task_template.container_spec or ContainerSpec()
+    options = options_of(spec)
+    if options.privileged or options.runtime:
+        return False
+    if {"ALL", "CAP_NET_ADMIN"}.intersection(capabilities(container.capability_add)):
+        return False
+    return not any(name.endswith("rp_filter") for name in container.sysctls)
 
 
 def _local_endpoint(task: Task, spec: ServiceSpec, config: NetworkAttachmentConfig) -> TaskEndpoint:

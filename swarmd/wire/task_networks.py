@@ -37,3 +37,5 @@ class TaskNetworks(Record, frozen=True, kw_only=True):
     host_addresses: tuple[str, ...] = ()
     #: one of the endpoints is in the ingress network
     has_ingress: bool = False
+    #: the overlay that may have the default route instead of the ingress network; empty = none
+    own_gateway: str = ""

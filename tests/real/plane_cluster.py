@@ -13,7 +13,14 @@ import msgspec
 from swarmd.engine.client import DockerEngine
 from swarmd.model.ids import ClusterID, NetworkID, NodeID, ServiceID, TaskID, Version
 from swarmd.model.networking.dataplane import DataPlane, LocalTask, PlanePort
-from swarmd.model.spec import ContainerSpec, ServiceMode, ServiceSpec, TaskSpec
+from swarmd.model.spec import (
+    ContainerSpec,
+    EndpointSpec,
+    PortConfig,
+    ServiceMode,
+    ServiceSpec,
+    TaskSpec,
+)
 from swarmd.model.task import Task
 from swarmd.ports import Container
 from swarmd.wire.container import ContainerHost, container_request
@@ -325,6 +332,7 @@ async def _run(engine_path: str, task: Task, command: str, done: Done) -> Contai
         labels={},
         task_template=TaskSpec(container_spec=container, force_update=0),
         mode=ServiceMode(),
+        endpoint_spec=EndpointSpec(ports=(PortConfig(protocol="udp", target_port=53),)),
     )
     async with DockerEngine(engine_path) as engine:
         version = await engine.api_version()

@@ -1,6 +1,6 @@
 """The network settings that a task's container is created with."""
 
-from collections.abc import Container
+from collections.abc import Container, Sequence
 from itertools import islice
 
 from swarmd.model.ids import NetworkID, TaskID
@@ -9,7 +9,8 @@ from swarmd.model.networking.devices import engine_name, mac_of
 from swarmd.model.networking.segments import without_segment
 from swarmd.wire.task_networks import TaskEndpoint, TaskNetworks
 
-#: Answers to clients of a published port leave by the default route: best by the way they came.
+#: Answers to clients of a published port leave by the default route.  It leads back the way they
+#: came, unless they can take the task's own (`wire.container_networks`).
 _INGRESS_PRIORITY = 1000
 #: Names that a container is created with: each makes the request longer.
 _MOST_NAMES = 1000
@@ -36,6 +37,7 @@ def task_networks(plane: DataPlane, task_id: TaskID) -> TaskNetworks:
             for rank, (network, endpoint) in enumerate(places)
         ),
         has_ingress=any(network.is_ingress for network, _ in places),
+        own_gateway=_find_own_gateway([network for network, _ in places]),
         resolver=places[0][0].node_addresses(plane.node_id)[0],
         names=_service_names(
             plane,
@@ -46,6 +48,18 @@ def task_networks(plane: DataPlane, task_id: TaskID) -> TaskNetworks:
             },
         ),
     )
+
+
+def _find_own_gateway(networks: Sequence[PlaneNetwork]) -> str:
+    """The network that would have a published task's default route if it published nothing.
+
+    It is of no use if the ingress network takes shorter packets, since the answers must fit there.
+    """
+    ingress = next((network for network in networks if network.is_ingress), None)
+    if ingress is None or ingress.mtu or ingress.is_encrypted:
+        return ""
+    outward = (n for n in networks if not (n.is_ingress or n.is_internal))
+    return next((engine_name(network.id) for network in outward), "")
 
 
 def _service_names(plane: DataPlane, network_ids: Container[NetworkID]) -> tuple[str, ...]:

@@ -281,7 +281,7 @@ def _ingress_guard(plane: DataPlane, task: LocalTask, family: Family) -> Iterato
         if service.id == task.service_id
         for port in service.ports
     ]
-    # The engine forwards host-mode ports to the network of the default route, which is this one.
+    # The engine forwards host-mode ports to the network of the default route, which may be this one.
     ports += [f"{protocol} . {number}" for protocol, number in task.host_ports]
     moved = _find_moved_ports(plane, task) if family is IPV4 else {}
     ports += [f"{protocol} . {number}" for (protocol, _), number in moved.items()]

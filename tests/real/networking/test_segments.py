@@ -24,7 +24,7 @@ def test_all_subnets_are_one_network(swarm: RealSwarm, options: str) -> None:
     swarm.docker(1, *overlay, *_SUBNETS, *options.split(), "wide")
     swarm.docker(3, "run", "-d", "--name", "plain", *_SERVE)
     swarm.docker(3, "network", "connect", "--ip", "192.168.81.6", "wide", "plain")
-    # With a published port, the tasks' default route leads to another network.
+    # With a published port, the default route of an internal network's task leads to another one.
     create = ("service", "create", "-d", "--no-resolve-image", "--init", "-p", "8080:80")
     create += ("--label=swarmd.ipv6=yes",)
     swarm.docker(1, *create, "--name", "web", "--replicas", "5", "--network", "wide", *_SERVE)

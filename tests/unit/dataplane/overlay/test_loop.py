@@ -300,11 +300,6 @@ def test_a_task_is_given_its_addresses_and_their_mac_addresses() -> None:
     ]
 
 
-def test_the_default_route_of_a_published_task_is_the_way_that_its_clients_came() -> None:
-    ingress, stack = task_networks(plane(), WEB_1).endpoints
-    assert ingress.gateway_priority > stack.gateway_priority
-
-
 def test_a_task_that_publishes_nothing_is_not_in_the_ingress_network() -> None:
     networks = task_networks(plane(3), CLIENT_3)
     assert [e.network for e in networks.endpoints] == ["swarmd-stacknet"]
