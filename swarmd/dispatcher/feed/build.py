@@ -13,7 +13,7 @@ from swarmd.dispatcher.assignments import is_assigned
 from swarmd.dispatcher.control.spared import is_serving_unattended
 from swarmd.dispatcher.control.versions import canary_shares
 from swarmd.dispatcher.feed.targets import list_routed_ports
-from swarmd.model.deployment.project import container_name
+from swarmd.model.deployment.project import container_name, is_compose
 from swarmd.model.ids import NetworkID, NodeID, ServiceID, TaskID
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.network import MTU_OPTION, Network
@@ -381,6 +381,8 @@ def service_parts(view: View, service: Service) -> Iterator[ServicePart]:
         network_ids += [network.id for network in view.networks().values() if network.is_ingress]
     if not network_ids:
         return
+    if replica_names := _list_only_replicas_names(spec):
+        aliases = {i: tuple(dict.fromkeys((*own, *replica_names))) for i, own in aliases.items()}
     policy = policy_of(spec)
     ports = _list_plane_ports(service, spec, wakes=policy is not None and policy.wakes)
     routed = list_routed_ports(view, service)
@@ -410,6 +412,22 @@ def service_parts(view: View, service: Service) -> Iterator[ServicePart]:
             limited_ports=tuple(port for port in ports if port.addresses),
             position=position,
         )
+
+
+def _list_only_replicas_names(spec: ServiceSpec) -> tuple[str, ...]:
+    """The names of a project's single replica that lead to its service's virtual address.
+
+    Under Compose a container keeps its address through a crash, and proxies such as nginx resolve a
+    name only once.  Early names and a map of ports need the task's own address.
+    """
+    replicated = spec.mode.replicated
+    if not (is_compose(spec) and spec.uses_vip and replicated and replicated.replicas == 1):
+        return ()
+    if policy_of(spec) or port_map(spec.labels) or spec.labels.get(EARLY_NAMES) == "yes":
+        return ()
+    container = spec.task_template.container_spec
+    hostname = container.hostname if container and "{{" not in container.hostname else ""
+    return tuple(name for name in dict.fromkeys((container_name(spec, 1), hostname)) if name)
 
 
 def _list_plane_ports(service: Service, spec: ServiceSpec, *, wakes: bool) -> list[PlanePort]:
