@@ -6,6 +6,7 @@ import os
 import re
 import socket
 import ssl
+import subprocess
 import time
 from collections.abc import Callable, Iterator
 
@@ -338,6 +339,28 @@ def test_all_options_together_serve_parallel_and_large_requests(serve, received,
         assert (refusal.status, refusal.headers["x-a"]) == (302, "b")
         assert list_failures(folder) == []
         assert curl("/", version, "-dx", "-HAnswer: drop").status == 502
+
+
+@pytest.mark.parametrize(
+    ("build", "header"),
+    [("debian-13", "X-A: b"), *((b, "Cache-Control: no-transform") for b in BUILDS)],
+)
+def test_a_part_of_a_streamed_page_arrives_whole_on_a_compressing_route(build, header):
+    part = b"<p>the first part of a page</p><script>show(1)</script>"
+    head = f"HTTP/1.1 200 OK\r\nContent-Type: text/html\r\n{header}\r\nTransfer-Encoding: chunked"
+    route = replace(WEB, port=8123, compressed_types=COMPRESSED_TYPES)
+    ask = "curl -qskN -m60 --noproxy * --connect-to ::127.0.0.1: --compressed https://a.test/"
+    with (
+        socket.create_server(("127.0.0.1", route.port)) as server,
+        loopback.run_haproxy(ProxyTable(routes=(route,)), {"web": {"127.0.0.1": None}}, build),
+        subprocess.Popen(ask.split(), stdout=subprocess.PIPE) as client,
+    ):
+        server.settimeout(60)
+        while not (task := server.accept()[0]).recv(9999):
+            task.close()  # a health check
+        with task:
+            task.sendall(b"%s\r\n\r\n%x\r\n%s\r\n" % (head.encode(), len(part), part))
+            assert client.stdout.read(len(part)) == part
 
 
 def test_each_client_has_one_bucket_for_all_routes_of_a_service(serve):
