@@ -14,6 +14,7 @@ routes             the route changes that the mesh needs (pure)
 overlay_routes     keeps the overlays' subnets out of the host's main routing table (pure)
 overlay_router     writes those routes and their rules
 hairpin            lets a task reach itself through a published port (pure)
+_half_closed       lets half-closed connections wait for a late answer
 udp_flows          moves UDP flows off a removed backend
 stale_flows        deletes UDP flows that began before their port was served, or outlast it
 recent_clients     tracks for which services clients connected through this node (pure)

@@ -11,6 +11,7 @@ from collections.abc import Collection, Iterable
 import msgspec
 
 from swarmd.ingress import firewall
+from swarmd.ingress._half_closed import keep_half_closed
 from swarmd.ingress._pauses import pause_after
 from swarmd.ingress.balance import IPV4, IPV6
 from swarmd.ingress.hairpin import BridgePorts, read_ports
@@ -94,6 +95,7 @@ class HostMesh:
         #: containers that the host's programs reach, and those of them that have no routes yet
         self._direct: set[TaskID] = set()
         self._unrouted: set[TaskID] = set()
+        self._keeps_half_closed = False
         #: why the IPv6 guards are missing; empty if they are not
         self._ipv6_problem = ""
         #: VXLAN ids of the last plane's networks; None = there was none yet
@@ -337,6 +339,10 @@ class HostMesh:
             self.guarded = frozenset()
             raise
         self._rules, self.guarded = rules, rules.guarded
+        if self.ports.plane.networks and not self._keeps_half_closed:
+            # The setting exists only once rules have loaded connection tracking.
+            self._keeps_half_closed = True
+            await keep_half_closed(self._kernel)
 
     async def _write_ipv6_guards(self) -> None:
         """Write the IPv6 guards; a failure becomes a warning, so that IPv4 still works."""

@@ -275,6 +275,13 @@ class Kernel(Protocol):
         """Write /proc/sys/`name` (slashes); no error if the file does not exist."""
         ...
 
+    async def keep_half_closed(self, *, pid: int = 0) -> None:
+        """Track half-closed TCP connections for an hour, here or in the namespace of `pid`.
+
+        Only the kernel's default of a minute is changed, so another setting stays.
+        """
+        ...
+
     def hold_port(self, protocol: str, port: int, address: str) -> HeldPort:
         """Bind a port without serving it; the host may lack the address.
 

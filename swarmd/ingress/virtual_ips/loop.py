@@ -19,6 +19,7 @@ from functools import partial
 
 import msgspec
 
+from swarmd.ingress._half_closed import keep_half_closed
 from swarmd.ingress.balance import IPV4, IPV6, Family
 from swarmd.ingress.listing import listed_tables
 from swarmd.ingress.marks import TABLE, UDP_COUNTER
@@ -375,6 +376,8 @@ class VipLoop:
         before, self._written[task_id] = self._written.get(task_id), wanted
         self._stale_flows.note([task_id], before, wanted)
         await self._move_remapped(task_id, wanted, flows_from or before)
+        if before is None or not before.is_where(wanted):
+            await keep_half_closed(self._kernel, wanted.pid)
         return True
 
     async def _move_remapped(

@@ -17,6 +17,7 @@ import socket
 import struct
 from _socket import inet_ntop  # pysyncobj replaces the one in `socket` with a function for Windows
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from pathlib import Path
 from typing import NamedTuple
 
 from swarmd.linux.networking.netlink import (
@@ -47,6 +48,11 @@ _TRANSLATED = 1 << 5
 #: nf_conntrack_tcp.h: TIME_WAIT and CLOSE.
 _CLOSED = (b"\7", b"\10")
 _SYN_SENT, _ESTABLISHED = b"\1", b"\3"
+_CLOSE_WAIT = b"\5"
+#: How many seconds an idle connection is tracked after one side has closed it.
+_CLOSE_WAIT_TIMEOUT = Path("/proc/sys/net/netfilter/nf_conntrack_tcp_timeout_close_wait")
+_DEFAULT_CLOSE_WAIT_S = 60
+_LONG_CLOSE_WAIT_S = 3600
 #: Of a new entry: its time-out's attribute and seconds, and IPS_SEEN_REPLY with IPS_CONFIRMED.
 _TIMEOUT, _ENTRY_S, _ANSWERED = 7, 10, 1 << 1 | 1 << 3
 #: The attributes of each direction's flags, and IP_CT_TCP_FLAG_BE_LIBERAL with its mask.
@@ -92,14 +98,21 @@ def find_backend(kernel: socket.socket, flow: TcpFlow) -> bytes:
     return attribute(attribute(attribute(body[len(head) :], _REPLY), _ADDRESSES), source)
 
 
+def keep_half_closed() -> None:
+    """As `Kernel.keep_half_closed`, in this thread's network namespace.  Raises OSError."""
+    if int(_CLOSE_WAIT_TIMEOUT.read_text()) == _DEFAULT_CLOSE_WAIT_S:
+        _CLOSE_WAIT_TIMEOUT.write_text(str(_LONG_CLOSE_WAIT_S))
+
+
 def take_over(backends: Collection[str]) -> list[TcpFlow]:
     """Take the open connections away from these IPv4 addresses.  Blocks.  Raises OSError.
 
     Returns the established ones, which lead to the host itself for some seconds.  Its firewall still
-    takes them for established.  The clients of the others repeat their SYN, and get another backend.
+    takes them for established.  Clients that are still connecting repeat their SYN, and get another
+    backend.  Half-closed connections are forgotten, so that their ports can be used again.
     """
     with nft_socket() as kernel:
-        entries = _list_entries(kernel, backends, (_SYN_SENT, _ESTABLISHED))
+        entries = _list_entries(kernel, backends, (_SYN_SENT, _ESTABLISHED, _CLOSE_WAIT))
         _delete(kernel, _HEAD, (attribute(entry, _REPLY) for entry in entries))
         flows = [_read_tcp_flow(entry) for entry in entries if _read_state(entry) == _ESTABLISHED]
         # If a client has sent something meanwhile, it has an entry, and has been reset.

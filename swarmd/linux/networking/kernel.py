@@ -24,7 +24,7 @@ from swarmd.linux.firewall.nft_sockets import NftSockets, check_elsewhere, insid
 from swarmd.linux.firewall.nftables import CrowdedError, Nftables
 from swarmd.linux.networking import listings
 from swarmd.linux.networking._resets import destroy_sockets, reset_clients
-from swarmd.linux.networking.conntrack import forget_closed, forget_udp_flows
+from swarmd.linux.networking.conntrack import forget_closed, forget_udp_flows, keep_half_closed
 from swarmd.linux.networking.netlink import (
     ChainName,
     hairpin_modes,
@@ -239,6 +239,10 @@ class LinuxKernel:
     async def sysctl(self, name: str, value: str) -> None:
         """Write a setting such as `net/ipv4/conf/swb4096/rp_filter`, if this kernel has it."""
         await self._by_rtnetlink(partial(_write_setting, Path("/proc/sys", name), value))
+
+    async def keep_half_closed(self, *, pid: int = 0) -> None:
+        """As `Kernel.keep_half_closed`."""
+        await self._nft_thread.run(partial(_call_in, pid, keep_half_closed))
 
     def hold_port(self, protocol: str, port: int, address: str) -> socket.socket:
         """Reserve a port by binding it.  A TCP socket does not listen, so connections are refused.

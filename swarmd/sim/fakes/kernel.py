@@ -367,6 +367,10 @@ class SimKernel:
         """As `Kernel.sysctl`: nobody reads it back."""
         assert name, value
 
+    async def keep_half_closed(self, *, pid: int = 0) -> None:
+        """As `Kernel.keep_half_closed`: connections are not tracked here."""
+        assert pid >= 0
+
     def hold_port(self, protocol: str, port: int, address: str) -> _Bound:
         """As `Kernel.hold_port`: no other program runs here."""
         assert protocol, (port, address)

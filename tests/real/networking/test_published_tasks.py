@@ -1,4 +1,4 @@
-"""A published port changes neither where a task may connect to, nor the size of its packets."""
+"""A published port changes neither where a task may connect to, nor how its connections behave."""
 
 import subprocess
 from functools import partial
@@ -105,3 +105,15 @@ def test_a_published_task_has_the_mtu_of_its_network(swarm, outside):
     finally:
         nft(["nft", "delete table ip narrow"])
         nft(["ip", "link", "set", "eth0", "gso_max_segs", "65535"])
+
+
+def test_half_closed_connections_are_tracked_for_an_hour_unless_a_service_says_otherwise(swarm):
+    setting = "net.netfilter.nf_conntrack_tcp_timeout_close_wait"
+    swarm.docker(1, "network", "create", "-d", "overlay", "back")
+    usual = create(swarm, "usual", "--network=back", "-p", "8080:80")
+    own = create(swarm, "own", "--network=back", f"--sysctl={setting}=90")
+    read = f"sysctl -n {setting}"
+    swarm.eventually("it is raised", lambda: inside(swarm, usual, read) == "3600")
+    assert inside(swarm, own, f"wget -qO /dev/null usual; {read}") == "90"
+    for number in swarm.numbers:
+        assert swarm.lab.run(swarm.host(number), read.split()).strip() == "3600"

@@ -93,6 +93,9 @@ class Recorder:
     async def forget_udp_flows(self, *_, **__):
         """It tracks none."""
 
+    async def keep_half_closed(self, *, pid=0):
+        """It tracks no connections."""
+
     async def list_links(self):
         return [Link(name=name, kind="bridge") for name in self.bridges]
 
