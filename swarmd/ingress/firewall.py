@@ -140,6 +140,8 @@ def _forward_rules(plane: DataPlane) -> tuple[str, ...]:
         f"-i {BRIDGE_PREFIX}+ -o {BRIDGE_PREFIX}+ -m conntrack --ctstate ESTABLISHED -j ACCEPT",
         f"-o {bridge} -m conntrack --ctstate DNAT -j ACCEPT",
         f"-i {bridge} -m conntrack --ctstate DNAT -j ACCEPT",
+        # A task may answer through its own network.
+        f"-i {BRIDGE_PREFIX}+ -m conntrack --ctstate DNAT --ctdir REPLY -j ACCEPT",
         _ACCEPT_MARKED,
         # Traffic from another node to a local task.  Engines accept it themselves, unless they
         # filter with nftables; ufw's FORWARD chain is then still closed.

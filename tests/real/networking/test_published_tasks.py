@@ -107,6 +107,29 @@ def test_a_published_task_has_the_mtu_of_its_network(swarm, outside):
         nft(["ip", "link", "set", "eth0", "gso_max_segs", "65535"])
 
 
+def test_answers_by_a_tasks_own_network_reach_every_kind_of_client(swarm):
+    swarm.docker(1, "network", "create", "-d", "overlay", "back")
+    web = create(swarm, "web", "--network=back", "-p", "8080:80")
+    setting = "net.bridge.bridge-nf-call-iptables"
+    hosts = [partial(swarm.lab.run, swarm.host(number)) for number in swarm.numbers]
+    before = hosts[0](["sysctl", "-n", setting]).strip()
+    policy = hosts[2](["iptables", "-S", "FORWARD"]).split()[2]
+    hosts[2](["iptables", "-P", "FORWARD", "DROP"])
+    try:
+        for value in "01":
+            for host in hosts:
+                host(["sysctl", f"{setting}={value}"])
+            check_clients(swarm, 8080)
+            for target in (f"{swarm.ip(1)}:8080", f"{swarm.ip(3)}:8080"):
+                assert reaches(swarm, web, target)
+                plain = ("run", "--rm", "busybox", "timeout", "5", "wget", "-qO-", target)
+                assert swarm.engine_docker(3, *plain).strip()
+    finally:
+        hosts[2](["iptables", "-P", "FORWARD", policy])
+        for host in hosts:
+            host(["sysctl", f"{setting}={before}"])
+
+
 def test_half_closed_connections_are_tracked_for_an_hour_unless_a_service_says_otherwise(swarm):
     setting = "net.netfilter.nf_conntrack_tcp_timeout_close_wait"
     swarm.docker(1, "network", "create", "-d", "overlay", "back")

@@ -17,6 +17,7 @@ OURS = """-N SWARMD-FORWARD
 -A SWARMD-FORWARD -i swb+ -o swb+ -m conntrack --ctstate ESTABLISHED -j ACCEPT
 -A SWARMD-FORWARD -o swb4096 -m conntrack --ctstate DNAT -j ACCEPT
 -A SWARMD-FORWARD -i swb4096 -m conntrack --ctstate DNAT -j ACCEPT
+-A SWARMD-FORWARD -i swb+ -m conntrack --ctstate DNAT --ctdir REPLY -j ACCEPT
 -A SWARMD-FORWARD -m connmark --mark 0x5d000000/0xff000000 -j ACCEPT
 -A SWARMD-FORWARD -i swb4096 -o swb4096 -j ACCEPT
 -A INPUT -i swb+ -p udp -m udp --dport 7953 -j ACCEPT
@@ -141,7 +142,7 @@ def test_another_ingress_network_has_its_own_rules() -> None:
     listed = f"{ENGINE}\n{OURS}".replace("swb4096", "swb4099")
     table = after(plane(), listed)
     assert "4099" not in table.listed()
-    assert len(table.chains["SWARMD-FORWARD"]) == 5
+    assert len(table.chains["SWARMD-FORWARD"]) == 6
 
 
 @pytest.mark.parametrize("rules", [OURS, OLD, ""])
