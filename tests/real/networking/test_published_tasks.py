@@ -86,6 +86,7 @@ def test_a_published_task_has_the_mtu_of_its_network(swarm, outside):
     swarm.docker(1, "network", "create", "-d", "overlay", *mtu, "narrow")
     by_tcp = create(swarm, "tcp", "--network=narrow", "-p", "8080:80")
     by_udp = create(swarm, "udp", "--network=narrow", "-p", "8081:80", "-p", "8081:80/udp")
+    usual = create(swarm, "usual", "-p", "8082:80")
     default = partial(inside, swarm, script="ip route | grep default")
     assert default(by_tcp).startswith("default via 10.88.0.")
     assert not default(by_udp).startswith("default via 10.88.0.")
@@ -100,6 +101,7 @@ def test_a_published_task_has_the_mtu_of_its_network(swarm, outside):
     nft(["ip", "link", "set", "eth0", "gso_max_segs", "1"])
     nft(["nft", f"table ip narrow {{ {chain}; }}"])
     try:
+        assert not reaches(swarm, usual, f"{outside}/big")
         for container in (by_tcp, by_udp):
             assert reaches(swarm, container, f"{outside}/big")
     finally:
@@ -128,6 +130,18 @@ def test_answers_by_a_tasks_own_network_reach_every_kind_of_client(swarm):
         hosts[2](["iptables", "-P", "FORWARD", policy])
         for host in hosts:
             host(["sysctl", f"{setting}={before}"])
+
+
+def test_each_port_of_a_wide_range_leads_to_the_same_port_of_the_task(swarm):
+    last = "mkdir /last; echo last >/last/index.html; httpd -h /last -p 9150"
+    script = f"{last}; {WEB.replace(':80', ':9000')}"
+    create(swarm, "wide", "-p", "9000-9150:9000-9150", script=script)
+    check_clients(swarm, 9000)
+    assert swarm.asked(OUTSIDE, swarm.ip(1), 9150) == "last"
+    swarm.docker(1, "service", "scale", "--detach", "wide=2")
+    swarm.settled("wide", 2)
+    check_clients(swarm, 9000)
+    assert {swarm.asked(OUTSIDE, swarm.ip(1), 9150) for _ in range(4)} == {"last"}
 
 
 def test_half_closed_connections_are_tracked_for_an_hour_unless_a_service_says_otherwise(swarm):
