@@ -39,7 +39,7 @@ def find_left_data(view: View) -> Iterator[Problem]:
 def _advise(view: View, service: Service, record: SlotVolumes) -> Iterator[str]:
     """Name the first copy, because it has what the slot wrote before it ever moved."""
     first = record.left[0]
-    yield f"{first.hostname} has that data in {', '.join(first.names)}"
+    yield f"It wrote that data to {', '.join(first.names)} on {first.hostname}"
     node = view.node(first.node_id)
     if node is None:
         yield "That node was removed"

@@ -20,10 +20,11 @@ from swarmd.model.containers.docker_socket import (
     normalize_path,
     read_label,
 )
-from swarmd.model.deployment.project import is_compose
+from swarmd.model.deployment.project import ONE_OFF_OF_LABEL, is_compose
 from swarmd.model.features import DOCKER_SOCKET_LEVEL
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.node import Node
+from swarmd.model.settings import is_one_off
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.user import Rights, UserRole
 from swarmd.store.entry import level_of
@@ -47,12 +48,21 @@ def _choose(view: View, old: ServiceSpec | None, new: ServiceSpec, rights: Right
         return ""
     label = read_label(new)
     if old is None or not mounts_docker_socket(old):
-        default = SWARM if may_mount_swarmd(rights) else ""
+        default = _choose_default(view, new) if may_mount_swarmd(rights) else ""
     elif is_compose(old) == is_compose(new) and label in ("", read_label(old)):
         return old.docker_socket
     else:
         default = ""
     return label or (ENGINE if is_compose(new) else default)
+
+
+def _choose_default(view: View, spec: ServiceSpec) -> str:
+    """A one-off task of `swarmd run` gets no more than the service that it is made from."""
+    if not is_one_off(spec.labels):
+        return SWARM
+    name = f"{spec.labels.get(NAMESPACE_LABEL)}_{spec.labels.get(ONE_OFF_OF_LABEL)}"
+    origin = view.service_named(name)
+    return SWARM if origin and view.spec(origin).docker_socket == SWARM else ENGINE
 
 
 def may_mount_swarmd(rights: Rights) -> bool:

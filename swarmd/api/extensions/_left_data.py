@@ -4,17 +4,20 @@ from collections.abc import Mapping, Sequence
 
 from swarmd.api import respond
 from swarmd.api.access.slots import check_slot
-from swarmd.api.cluster import Call, CallHandler
+from swarmd.api.cluster import Call
+from swarmd.api.extensions.volumes import VolumeHandlers
 from swarmd.api.message import Response
 from swarmd.dispatcher.control.slots import new_task
 from swarmd.dispatcher.scheduler.filters import Needs, candidate, first_no, own_counts, pipeline
 from swarmd.dispatcher.scheduler.local_volumes import follows_volumes
-from swarmd.errors import InvalidArgumentError, NotFoundError, PreconditionError
+from swarmd.errors import InvalidArgumentError, NotFoundError, PreconditionError, UnavailableError
+from swarmd.model.ids import NodeID
 from swarmd.model.node import Node
 from swarmd.model.service import Service
 from swarmd.model.settings import home_label, is_sticky
 from swarmd.model.storage.slot_volumes import LeftCopy, SlotVolumes
 from swarmd.ports import Timestamp
+from swarmd.ports.engine import Volume
 from swarmd.store.entry import Change, PutSlotVolumes
 from swarmd.store.find import find_node
 from swarmd.store.view import View
@@ -49,7 +52,7 @@ def is_with_its_volumes(view: View, reference: str) -> bool:
     return bool(record and record.node_id and not record.left and label not in view.losses())
 
 
-async def return_to_data(call: Call) -> Response:
+async def return_to_data(volumes: VolumeHandlers | None, call: Call) -> Response:
     """Send a slot back to data that it has left, and respond with the nodes that it goes between."""
     reference = call.request.params["id"]
     node_reference = call.request.query.get("node", "")
@@ -57,10 +60,12 @@ async def return_to_data(call: Call) -> Response:
 
     def decide(view: View, now: Timestamp) -> Sequence[Change]:
         record, copy = _choose_copy(view, reference, node_reference, now)
+        _check_volumes(record, copy, inventory)
         return [PutSlotVolumes(record=record.return_to(copy, now))]
 
     now = await call.time()
     record, copy = _choose_copy(call.view, reference, node_reference, now)
+    inventory = await volumes.collect() if volumes else {}
     await call.write(decide)
     return respond.json(
         {
@@ -122,4 +127,15 @@ def _check_node(
     )
 
 
-HANDLERS: Mapping[str, CallHandler] = {"loss_return": return_to_data}
+def _check_volumes(
+    record: SlotVolumes, copy: LeftCopy, inventory: Mapping[NodeID, Sequence[Volume]]
+) -> None:
+    """Raise SwarmError unless the node still has the copy: a prune may have removed it."""
+    if copy.node_id not in inventory:
+        raise UnavailableError(f"{copy.hostname} has not listed its volumes: try again")
+    present = {volume.name for volume in inventory[copy.node_id]}
+    if missing := [name for name in copy.names if name not in present]:
+        raise PreconditionError(
+            f"{copy.hostname} no longer has the volume {missing[0]}, so {record.subject} would "
+            f"start empty there. To stay where it is, run `swarmd volume accept-loss {record.subject}`"
+        )

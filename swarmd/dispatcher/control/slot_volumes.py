@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from swarmd.dispatcher.control.homes import replace_task
 from swarmd.dispatcher.control.step import CHANGE_TASKS, NOTHING, Portion, Step, Wake, earliest
 from swarmd.dispatcher.scheduler.local_volumes import (
+    find_record,
     find_volume_node,
     find_wait_end,
     follows_volumes,
@@ -40,6 +41,7 @@ def track_volumes(view: View, service: Service, now: Timestamp) -> Step:
     for task in view.tasks_of(service.id).values():
         if task.is_wanted:
             slots.setdefault(task.slot, []).append(task)
+    is_single = len(slots) == 1 and view.scaled_spec(service).replicas == 1
     portion = Portion()
     wake: Wake = None
     for slot, wanted in sorted(slots.items()):
@@ -51,7 +53,7 @@ def track_volumes(view: View, service: Service, now: Timestamp) -> Step:
             changes = list(_return_to_node(view, service, record, wanted, now))
             reason = Reason(Cause.DATA_FOLLOWED, service.name)
         else:
-            changes = list(_update_record(view, service, record, wanted, now))
+            changes = list(_update_record(view, service, wanted, now, is_single=is_single))
             reason = Reason(Cause.HOME_BOUND, service.name)
         if changes and not portion.takes(changes, reason):
             break
@@ -76,31 +78,36 @@ def _return_to_node(
 
 
 def _update_record(
-    view: View, service: Service, old: SlotVolumes | None, wanted: Sequence[Task], now: Timestamp
+    view: View, service: Service, wanted: Sequence[Task], now: Timestamp, *, is_single: bool
 ) -> Iterator[Change]:
-    """Follow the slot's newest task that has run."""
-    has_home = is_sticky(view.spec(service).labels)
-    if has_home and not (old and old.node_id):
-        return
+    """Follow the newest of a slot's wanted tasks that has run."""
     started = (task for task in wanted if task.running_at)
     task = max(started, key=lambda task: (task.created_at, task.id), default=None)
     node = view.node(task.node_id) if task else None
     if task is None or node is None:
         return
+    stored = view.slot_volumes().get(home_label(service.name, task.slot))
+    has_home = is_sticky(view.spec(service).labels)
+    if has_home and stored is None:
+        return
+    record = stored or SlotVolumes(service=service.name, slot=task.slot)
+    source = find_record(view, service, task.slot) if is_single else None
+    if source and source is not stored:
+        record = record.inherit(source)
+        if source.id != record.id:
+            yield Delete(kind=Kind.SLOT_VOLUMES, id=source.id)
     spec = view.spec_of(task)
-    is_single = view.scaled_spec(service).replicas == 1
-    names = [
-        expand_source(mount.source, spec, service.id, task.slot, node)
+    names = {
+        mount.source: expand_source(mount.source, spec, service.id, task.slot, node)
         for mount in list_kept_mounts(spec)
-        if is_single or is_per_slot(mount.source)
-    ]
-    record = old or SlotVolumes(service=service.name, slot=task.slot)
-    record = record.record_run(node, names, now)
+    }
+    own = [name for template, name in names.items() if is_single or is_per_slot(template)]
+    record = record.record_run(node, list(names.values()), own, now)
+    if has_home:
+        record = record.forget_node()
     if has_home and not record.left:
         yield Delete(kind=Kind.SLOT_VOLUMES, id=record.id)
-    elif has_home:
-        yield PutSlotVolumes(record=record.forget_node())
-    elif record != old:
+    elif record != stored:
         yield PutSlotVolumes(record=record)
 
 

@@ -7,22 +7,31 @@ That node is only preferred.  If it cannot take the task, another node does, as 
     while a single replica's node restarts, or has only just fallen silent
 """
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 
 from swarmd.dispatcher.control.restart import may_run
 from swarmd.dispatcher.scheduler.constraints import matches
 from swarmd.model.ids import TaskID
 from swarmd.model.node import Availability, Node, NodeState
 from swarmd.model.service import Service
-from swarmd.model.settings import AWAIT_RESTART, STICKY, home_label, is_one_off, is_sticky, value
-from swarmd.model.spec import SECOND, ModeKind, ServiceSpec
+from swarmd.model.settings import (
+    AWAIT_RESTART,
+    STICKY,
+    home_label,
+    home_service,
+    is_one_off,
+    is_sticky,
+    value,
+)
+from swarmd.model.spec import SECOND, ModeKind, Placement, ServiceSpec
 from swarmd.model.storage.databases import find_database_volumes
+from swarmd.model.storage.slot_volumes import SlotVolumes
 from swarmd.model.storage.volumes import home_slot
 from swarmd.model.task import Task
 from swarmd.ports import Timestamp
 from swarmd.store.homes import homes_of
 from swarmd.store.view import View
-from swarmd.store.volume_records import list_kept_mounts
+from swarmd.store.volume_records import list_kept_mounts, list_kept_names
 
 #: How long a single replica waits for a node whose engine, host or swarmd restarts.
 RESTART_WAIT = 300 * SECOND
@@ -51,11 +60,59 @@ def has_own_data(view: View, service: Service) -> bool:
     return spec.replicas == 1 or any(is_per_slot(mount.source) for mount in list_kept_mounts(spec))
 
 
+def find_record(view: View, service: Service, slot: int) -> SlotVolumes | None:
+    """The record that says where the slot's data is.
+
+    A single replica that has not run yet inherits the data of whoever wrote to its volumes last,
+    as after a rename: a slot that is gone, or one that was sticky.
+    """
+    record = view.slot_volumes().get(home_label(service.name, slot))
+    spec = view.scaled_spec(service)
+    if (record and record.names) or spec.replicas != 1 or is_sticky(spec.labels):
+        return record
+    names = list_kept_names(view, spec, slot, None).keys()
+    former = (
+        other
+        for other in view.slot_volumes().values()
+        if not names.isdisjoint(other.names) and _is_gone(view, service, other)
+    )
+    newest = max(former, key=lambda other: (other.since, other.id), default=None)
+    return newest or _find_former_home(view, service, slot, names) or record
+
+
+def _is_gone(view: View, heir: Service, record: SlotVolumes) -> bool:
+    """Whether the record's service was removed, or is the heir and no longer has that slot."""
+    if record.service != heir.name:
+        return view.service_named(record.service) is None
+    tasks = view.tasks_of(heir.id).values()
+    return not any(task.slot == record.slot and task.is_wanted for task in tasks)
+
+
+def _find_former_home(
+    view: View, service: Service, slot: int, names: Collection[str]
+) -> SlotVolumes | None:
+    """A record for the node that has one of these volumes as a kept one, which no slot uses now."""
+    for kept in (kept for name in names for kept in view.volumes_named(name)):
+        owners = [home_service(label) for label in kept.homes]
+        users = [*filter(None, map(view.service_named, owners))]
+        users += [sharer for owner in owners for sharer in view.sharers(owner)]
+        node = view.node(kept.node_id)
+        if node and not any(is_sticky(view.spec(user).labels) for user in users):
+            return SlotVolumes(
+                service=service.name,
+                slot=slot,
+                node_id=node.id,
+                hostname=node.hostname,
+                names=(kept.name,),
+            )
+    return None
+
+
 def find_volume_node(view: View, service: Service, slot: int) -> Node | None:
     """The node with the slot's volumes; None if it has none that it should return to."""
     spec = view.spec(service)
-    record = view.slot_volumes().get(home_label(service.name, slot))
-    if record is None or not follows_volumes(spec):
+    record = find_record(view, service, slot) if follows_volumes(spec) else None
+    if record is None:
         return None
     home = home_label(*home_slot(spec.labels, service.name, slot))
     if is_sticky(spec.labels) and homes_of(view, home):
@@ -111,16 +168,29 @@ def _explain_wait(view: View, service: Service, task: Task, now: Timestamp) -> s
 
 
 def _has_other_writer(view: View, service: Service, task: Task, node: Node) -> bool:
-    """Whether a task of the slot stops on that node, or runs a database's server there.
+    """Whether a task on that node still stops on the slot's volumes, or has to stop first.
 
-    A start-first update then stops that server first, as it does for lack of room.
+    A start-first update then stops the old task first, as it does for lack of room.
     """
-    is_database = bool(find_database_volumes(view.spec_of(task)))
-    # By name, because the previous task may belong to a service that was removed and created again.
-    return any(
-        other.slot == task.slot
-        and (is_database or not other.is_wanted)
-        and may_run(view, other)
-        and view.spec_of(other).name == service.name
-        for other in view.tasks_on(node.id).values()
-    )
+    spec = view.spec_of(task)
+    sources = {mount.source for mount in list_kept_mounts(spec)}
+    is_exclusive = has_own_data(view, service) and _cannot_run_twice(spec)
+    for other in view.tasks_on(node.id).values():
+        if not may_run(view, other):
+            continue
+        if other.is_wanted:
+            if is_exclusive and (other.service_id, other.slot) == (service.id, task.slot):
+                return True
+        elif any(
+            mount.source in sources and (other.slot == task.slot or not is_per_slot(mount.source))
+            for mount in list_kept_mounts(view.spec_of(other))
+        ):
+            return True
+    return False
+
+
+def _cannot_run_twice(spec: ServiceSpec) -> bool:
+    """Whether one node cannot run two such tasks: of a database, or by a port or a limit."""
+    placement = spec.task_template.placement or Placement()
+    has_host_port = any(port.published_port and not port.is_ingress for port in spec.ports)
+    return bool(find_database_volumes(spec)) or has_host_port or placement.max_replicas == 1

@@ -35,7 +35,7 @@ class SlotVolumes(SlotRecord, frozen=True, kw_only=True):
     #: empty once the slot is sticky, because its home decides then
     node_id: NodeID = NO_NODE
     hostname: str = ""
-    #: the volumes that no other replica mounts, so that their data is missed
+    #: the volumes that it has had to itself there, so that their data would be missed
     names: tuple[str, ...] = ()
     #: when the slot came to that node
     since: Timestamp = 0
@@ -44,25 +44,37 @@ class SlotVolumes(SlotRecord, frozen=True, kw_only=True):
     #: a user has chosen that node, and the leader has yet to stop the tasks on others
     is_returning: bool = False
 
-    def record_run(self, node: Node, names: Sequence[str], now: Timestamp) -> "SlotVolumes":
-        """Return the record after a task has run on that node, with these volumes of its own."""
-        if node.id == self.node_id:
-            return replace(self, hostname=node.hostname, names=tuple(names))
+    def record_run(
+        self, node: Node, mounted: Sequence[str], own: Sequence[str], now: Timestamp
+    ) -> "SlotVolumes":
+        """Return the record after a task has run on that node.
+
+        Of the volumes that it has `mounted`, no other replica mounts the `own` ones.
+        """
+        with_data = tuple(name for name in self.names if name in mounted)
         left = [copy for copy in self.left if copy.node_id != node.id]
-        if missed := tuple(name for name in self.names if name in names):
+        if node.id == self.node_id:
+            names = tuple(name for name in mounted if name in own or name in with_data)
+            return replace(self, hostname=node.hostname, names=names, left=tuple(left))
+        if with_data:
             left.append(
-                LeftCopy(node_id=self.node_id, hostname=self.hostname, names=missed, left_at=now)
+                LeftCopy(node_id=self.node_id, hostname=self.hostname, names=with_data, left_at=now)
             )
-        if len(left) > MAX_LEFT_COPIES:
+        while len(left) > MAX_LEFT_COPIES:
             del left[1]
         return replace(
             self,
             node_id=node.id,
             hostname=node.hostname,
-            names=tuple(names),
+            names=tuple(own),
             since=now,
             left=tuple(left),
         )
+
+    def inherit(self, former: "SlotVolumes") -> "SlotVolumes":
+        """Return the record of a slot that takes over the volumes of a former one."""
+        left = {copy.node_id: copy for copy in (*former.left, *self.left)}
+        return replace(former, service=self.service, slot=self.slot, left=tuple(left.values()))
 
     def return_to(self, copy: LeftCopy, now: Timestamp) -> "SlotVolumes":
         """Return the record after a user has chosen one copy, and thereby given up the others."""

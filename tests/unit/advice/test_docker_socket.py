@@ -174,3 +174,15 @@ def test_an_older_project_keeps_its_host_name(site, host, hostnames):
     assert hostnames[second.name] == hostnames[first.name]
     assert re.fullmatch("[0-9a-f]{12}", hostnames[first.name])
     assert FINE in site.user.ok(host, "swarmd status")
+
+
+@pytest.mark.parametrize("choice", ["engine", "swarm"])
+def test_a_one_off_task_gets_no_more_than_its_service(site, host, choice):
+    site.user.ok(host, "swarmd -p edge up")
+    site.user.ok(host, f"swarmd service update --docker-socket {choice} edge_tool")
+    site.user.ok(host, "swarmd service update --container-label-rm swarmd.docker-socket edge_tool")
+    site.user.ok(host, "swarmd -p edge run --detach --no-deps tool true")
+    view = host.daemon.view()
+    assert [view.spec(service).docker_socket for service in view.services().values()] == [
+        choice
+    ] * 2

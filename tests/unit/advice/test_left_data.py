@@ -112,3 +112,36 @@ def test_the_problem_outlasts_the_service_and_the_leader(site):
     site.user.wait(20)
     run(site, "swarmd service create --name db --mount src=data,dst=/d busybox")
     wait_for_problem(site)
+
+
+def test_it_does_not_return_to_a_volume_that_is_gone(site):
+    run(site, DRAIN)
+    go_back, _ = find_commands(wait_for_problem(site))
+    run(site, ACTIVATE)
+    del site.swarm.second.engine.volumes["data"]
+    refusal = site.user.refused(site.swarm.first, go_back)
+    assert "h2 no longer has the volume data" in refusal
+    site.user.follow(site.swarm.first, refusal)
+    assert "Nothing is wrong" in run(site, "swarmd status")
+
+
+def test_a_sticky_slot_returns_by_the_labels_of_its_home(site):
+    run(site, DRAIN)
+    wait_for_problem(site)
+    run(site, ACTIVATE)
+    run(site, "swarmd service update --sticky db")
+    assert "Choose a copy" in wait_for_problem(site)
+    (host,) = site.find_hosts()
+    run(site, "swarmd node update --label-add swarmd.home.db.1=yes h2")
+    run(site, f"swarmd node update --label-rm swarmd.home.db.1 {host.name}")
+    run(site, "swarmd service update --force db")
+    assert has_row(site)
+    assert list_problems(site) == []
+
+
+def test_a_service_finds_the_volume_that_a_sticky_one_has_left(site):
+    run(site, "swarmd service update --sticky db")
+    site.user.wait(10)
+    run(site, "swarmd service rm db")
+    run(site, "swarmd service create --name plain --mount src=data,dst=/d busybox")
+    site.check(site.swarm.first, 1)

@@ -118,7 +118,9 @@ def stranded(
     }
     for slot in forecast.get("LeftData", ()):
         found[slot.rpartition(".")[0]] = (
-            f"{slot} has its data on {name}, and would stop until that is back: {_ACCEPT}"
+            f"{slot} has its data on {name}. It would stop, and may start empty elsewhere unless "
+            f"that is back in time: {_ACCEPT}, or first run "
+            f"`swarmd service update --sticky {slot.rpartition('.')[0]}`"
         )
     for home in homes:
         if home["NodeID"] == node["ID"] and home["IsWanted"]:

@@ -13,7 +13,15 @@ from swarmd.model.features import SLOT_VOLUMES_LEVEL
 from swarmd.model.node import Availability, NodeState
 from swarmd.model.service import UpdateState
 from swarmd.model.settings import AWAIT_RESTART, STICKY, home_label
-from swarmd.model.spec import ContainerSpec, Driver, Mount, UpdateConfig, UpdateOrder, VolumeOptions
+from swarmd.model.spec import (
+    ContainerSpec,
+    Driver,
+    Mount,
+    Placement,
+    UpdateConfig,
+    UpdateOrder,
+    VolumeOptions,
+)
 from swarmd.model.task import TaskState
 from swarmd.store.entry import Delete, Kind, PutCluster, PutSlotVolumes
 from tests.unit.dispatcher.cluster import Cluster, constraints, no_delay, spec
@@ -119,14 +127,15 @@ def test_other_services_are_placed_as_in_docker(wanted):
     assert not cluster.tables.slot_volumes()
 
 
-def test_a_database_never_runs_twice_on_its_volume():
-    cluster = start(with_volume(image="postgres:16"))
+@pytest.mark.parametrize("parts", [{"image": "postgres"}, {"placement": Placement(max_replicas=1)}])
+def test_a_task_that_cannot_run_twice_on_its_node_stops_first(parts):
+    cluster = start(with_volume(**parts))
 
     def check(_touched):
         assert sum(task.takes_room for task in cluster.tasks()) <= 1
 
     cluster.watchers.append(check)
-    service = cluster.deploy(with_volume(image="postgres:16.1", update_config=START_FIRST))
+    service = cluster.deploy(with_volume(**parts, force_update=1, update_config=START_FIRST))
     cluster.pass_time(60)
     assert cluster.tables.service(service.id).update_status.state is UpdateState.COMPLETED
     assert cluster.nodes_of() == ["n1"]
@@ -247,6 +256,40 @@ def test_a_slot_stays_with_its_newer_data_until_a_user_sends_it_back():
     assert not get_record(cluster).is_returning
 
 
+def test_a_renamed_service_inherits_the_volume_and_what_was_left_behind():
+    cluster = start()
+    leave_first_node(cluster)
+    cluster.deploy(spec(5, name="busy", placement=constraints("node.id==n2")))
+    cluster.remove("web")
+    cluster.deploy(with_volume(name="renamed"))
+    cluster.think()
+    assert cluster.tasks("renamed")[0].status.err.startswith("waiting for the previous task")
+    cluster.settle()
+    assert cluster.nodes_of("renamed") == ["n2"]
+    (record,) = cluster.tables.slot_volumes().values()
+    assert (record.service, record.left[0].node_id) == ("renamed", "n1")
+
+
+def test_data_that_stays_behind_among_several_replicas_is_recorded():
+    cluster = start()
+    cluster.deploy(with_volume(2))
+    cluster.settle()
+    leave_first_node(cluster)
+
+
+def test_the_replica_that_survives_a_scale_down_inherits_the_record():
+    cluster = start()
+    cluster.deploy(with_volume(2))
+    cluster.settle()
+    cluster.set_status(cluster.running()[0], TaskState.FAILED)
+    for node_id in ("n1", "n2", "n3"):
+        cluster.change_node(node_id, availability=Availability.PAUSE)
+    cluster.deploy(with_volume(1))
+    cluster.settle()
+    assert [task.slot for task in cluster.running()] == [2]
+    assert list_left(cluster, slot=2) == [("n1", "data")]
+
+
 def test_a_slot_that_becomes_sticky_keeps_only_what_it_has_left():
     cluster = start()
     leave_first_node(cluster)
@@ -259,7 +302,7 @@ def test_the_records_of_removed_services_are_bounded(monkeypatch):
     monkeypatch.setattr(slot_volumes, "MAX_REMOVED_SLOTS", 2)
     cluster = start()
     for name in "abcde":
-        cluster.deploy(with_volume(name=name))
+        cluster.deploy(with_volume(name=name, mount=replace(DATA, source=f"data-{name}")))
         cluster.pass_time(1)
         cluster.remove(name)
     names = sorted(record.service for record in cluster.tables.slot_volumes().values())
