@@ -178,6 +178,7 @@ _OURS = """
     GET    /swarmd/stacks/{id}/protection          protection_inspect   administer  swarm
     POST   /swarmd/stacks/{id}/protection          protection_update    administer  swarm
     POST   /swarmd/stacks/{id}/protection/plan     protection_plan      administer  swarm
+    POST   /swarmd/stacks/{id}/protection/homes    protection_homes     administer  swarm
     POST   /swarmd/stacks/{id}/protection/repository protection_repository administer swarm
     POST   /swarmd/pools                           pool_create          administer  swarm
     GET    /swarmd/stacks/{id}/hand-back           hand_back_plan       administer  swarm

@@ -37,7 +37,10 @@ _GROUPS = {
     "token": ("swarmd.cli.main:token", "Manage tokens of the remote API"),
     "up": ("swarmd.cli.commands.project:up", "Deploy a Compose project, with its files and data"),
     "pull": ("swarmd.cli.commands.project:pull", "Pull the images of a Compose project"),
-    "protect": ("swarmd.cli.commands.volume.protect:protect", "Mirror and back up a project"),
+    "protect": (
+        "swarmd.cli.commands.volume.protect:protect",
+        "Mirror and back up a stack or a service",
+    ),
     "down": ("swarmd.cli.commands.project:down", "Remove a Compose project"),
     "ps": ("swarmd.cli.commands.daily.ps:ps", "List the tasks of a Compose project"),
     "logs": ("swarmd.cli.commands.daily.logs:logs", "Show the output of a Compose project"),

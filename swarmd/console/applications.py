@@ -21,7 +21,7 @@ log = logging.getLogger(__name__)
 #: Of the actions that need another role than deploy.
 _ROLES = {
     **dict.fromkeys(("stop", "start"), UserRole.OPERATE),
-    **dict.fromkeys(("protect", "unprotect"), UserRole.ADMINISTER),
+    **dict.fromkeys(("protect", "unprotect", "trial"), UserRole.ADMINISTER),
 }
 _REPOSITORY = re.compile(
     r"(?:(\w+)://)?(?:[^/@]*@)?([\w.-]+)(:\d+(?=/))?[:/](?!//)([\w./~-]+?)(?:\.git)?/?"
@@ -29,9 +29,9 @@ _REPOSITORY = re.compile(
 
 
 class Chore(StackChange, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """A change of a whole stack."""
+    """A change of a whole stack.  A protection may also name a service."""
 
-    action: Literal["stop", "start", "remove", "pull", "edit", "protect", "unprotect"]
+    action: Literal["stop", "start", "remove", "pull", "edit", "protect", "unprotect", "trial"]
     #: see `stored.Edit`
     texts: dict[str, str] = {}
     variables: str | None = None

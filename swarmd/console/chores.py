@@ -18,7 +18,7 @@ from swarmd.console.projects import compute_version
 from swarmd.defaults import STOP_GRACE
 from swarmd.deploy.down import external_objects
 from swarmd.deploy.messages import SILENT
-from swarmd.deploy.protect import apply_protection, end_protection, plan_protection
+from swarmd.deploy.protect import apply_protection, end_protection, plan_protection, try_copies
 from swarmd.deploy.remove import name_of, remove_all
 from swarmd.deploy.request import PULL_IF_ALLOWED, Request
 from swarmd.deploy.revision import DeploymentClient, terms_of
@@ -211,7 +211,7 @@ def _plan_protection(client: Client, chore: Chore) -> _Plan:
     has_repository = (client.get("/swarm")["Spec"].get("Labels") or {}).get(BACKUP_TO)
     first = (
         "This makes no backups, because the swarm has no repository. Its password has to be kept "
-        f"outside the swarm, so run `swarmd protect -p {chore.stack} --backup-to LOCATION` once."
+        f"outside the swarm, so run `swarmd protect {chore.stack} --backup-to LOCATION` once."
     )
 
     def apply() -> list[str]:
@@ -219,9 +219,27 @@ def _plan_protection(client: Client, chore: Chore) -> _Plan:
         return [*status.outcomes, *status.exposures]
 
     # A pool's size follows the free space, which changes all the time.
-    terms = [[pool.node for pool in plan.pools], plan.moves, plan.settings]
-    risks = plan.costs if has_repository else [first, *plan.costs]
+    terms = [[pool.node for pool in plan.pools], plan.new_homes, plan.moves, plan.settings]
+    risks = [*plan.costs, *(f"Without a copy: {gap}" for gap in plan.gaps)]
+    if not has_repository:
+        risks.insert(0, first)
     return _Plan(risks=risks, lines=plan.lines, terms=terms, apply=apply)
+
+
+def _plan_trial(client: Client, chore: Chore) -> _Plan:
+    def apply() -> list[str]:
+        lines, failures = list[str](), list[str]()
+        for title, trial in try_copies(client, chore.stack, SILENT.progress):
+            if trial["Phase"] != "done":
+                failures.append(f"The trial of the {title} {trial['Text']}.")
+            lines.append(f"The {title} works.")
+            lines += (f" Warning: {warning}" for warning in trial.get("Warnings", ()))
+        if failures:
+            raise PreconditionError(" ".join(failures))
+        return lines
+
+    line = "Start the services on a clone of each copy, apart from the real data and the internet."
+    return _Plan(lines=[line], terms=(), apply=apply)
 
 
 def _plan_protection_end(client: Client, chore: Chore) -> _Plan:
@@ -239,6 +257,7 @@ _PLANNERS: Mapping[str, Callable[[Client, Chore], _Plan]] = {
     "remove": _plan_removal,
     "protect": _plan_protection,
     "unprotect": _plan_protection_end,
+    "trial": _plan_trial,
     "pull": _plan_deployment,
     "edit": _plan_deployment,
 }

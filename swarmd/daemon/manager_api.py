@@ -63,6 +63,7 @@ class ManagerApi:
             lambda node, request: ask_host(
                 ports, managing().identity, managing().peers, node, request
             ),
+            self.volumes.collect,
         )
         self.images = ImageHandlers(daemon.view, lambda: managing().images)
         self.routes = RouteHandlers(

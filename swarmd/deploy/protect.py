@@ -1,8 +1,8 @@
-"""Carries out the plan that protects a project.  Each step can be repeated after an interruption."""
+"""Carries out the plan that protects a stack or a service.  Each step can be repeated after an interruption."""
 
 import base64
 import hashlib
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from typing import cast
 
 import msgspec
@@ -12,13 +12,14 @@ from swarmd.client.operations import OPERATIONS, followed
 from swarmd.client.polling import Deadline, poll, retry
 from swarmd.errors import PreconditionError
 from swarmd.model.settings import BACKUP_SECRET, BACKUP_TO
-from swarmd.model.storage.protection import HomeStatus, Options, Plan, Settings, Status
+from swarmd.model.storage.protection import HomeStatus, NewHome, Options, Plan, Settings, Status
 
 _Progress = Callable[[str], None]
 #: The longest wait while no node works on a copy.
 _STALL_TIMEOUT_S = 300.0
+_DEPLOYMENT_WAIT_S = 120.0
 _POLL_INTERVAL_S = 1.0
-_GOES_ON = "The settings stay: see `swarmd status`, and then run `swarmd protect` again"
+_GOES_ON = "The settings stay: see `swarmd status`, and then run `swarmd protect {}` again"
 
 
 def _locate(stack: str, *parts: str) -> str:
@@ -26,13 +27,31 @@ def _locate(stack: str, *parts: str) -> str:
 
 
 def fetch_status(client: Client, stack: str) -> Status:
-    """How well the project is protected now."""
+    """How well the stack or service is protected now."""
     return msgspec.convert(client.get(_locate(stack)), Status)
 
 
 def plan_protection(client: Client, stack: str, options: Options) -> Plan:
     """Check the nodes and the repository, and change nothing.  Raises SwarmError with the remedy."""
-    return msgspec.convert(client.post(_locate(stack, "plan"), msgspec.to_builtins(options)), Plan)
+    return msgspec.convert(client.post(_locate(stack, "plan"), _encode(options)), Plan)
+
+
+def _encode(options: Options) -> object:
+    return msgspec.to_builtins(msgspec.structs.replace(options, makes_homes=True))
+
+
+def await_deployment(client: Client, stack: str, progress: _Progress) -> None:
+    """Give a deployment some time to end before a first plan, which refuses if it still matters."""
+    statuses = poll(
+        lambda: fetch_status(client, stack),
+        interval_s=_POLL_INTERVAL_S,
+        timeout_s=_DEPLOYMENT_WAIT_S,
+    )
+    for attempt, status in enumerate(statuses):
+        if status.is_protected or not status.is_deploying:
+            return
+        if attempt == 0:
+            progress(f"Waiting for the deployment of {stack}")
 
 
 def apply_protection(
@@ -42,6 +61,8 @@ def apply_protection(
     if plan.creates_repository:
         progress("Creating the repository")
         _create_repository(client, stack, options)
+    if plan.new_homes:
+        _give_homes(client, stack, plan.new_homes)
     for pool in plan.pools:
         progress(f"Making the pool of {pool.hostname}")
         client.post("/swarmd/pools", msgspec.to_builtins(pool))
@@ -63,8 +84,15 @@ def end_protection(client: Client, stack: str) -> Status:
     return msgspec.convert(client.post(_locate(stack), msgspec.to_builtins(Settings())), Status)
 
 
+def _give_homes(client: Client, stack: str, homes: Sequence[NewHome]) -> None:
+    for volume in (volume for home in homes for volume in home.named_volumes if volume.task):
+        naming = {"Volume": volume.anonymous_name, "Name": volume.name}
+        client.post(path("swarmd", "tasks", volume.task, "volumes"), naming)
+    client.post(_locate(stack, "homes"), msgspec.to_builtins(homes))
+
+
 def _create_repository(client: Client, stack: str, options: Options) -> None:
-    client.post(_locate(stack, "repository"), msgspec.to_builtins(options))
+    client.post(_locate(stack, "repository"), _encode(options))
     data = options.credentials.encode()
     name = f"swarmd-backups-{hashlib.sha256(data).hexdigest()[:12]}"
     if client.find(path("secrets", name)) is None:
@@ -83,7 +111,9 @@ def _await_copies(
     """Each operation is requested once, and added to `requested` by its slot and action."""
     deadline, shown = Deadline(_STALL_TIMEOUT_S), set[str]()
     statuses = poll(
-        lambda: fetch_status(client, stack), interval_s=_POLL_INTERVAL_S, advice=_GOES_ON
+        lambda: fetch_status(client, stack),
+        interval_s=_POLL_INTERVAL_S,
+        advice=_GOES_ON.format(stack),
     )
     while True:
         status = next(statuses)
@@ -103,7 +133,7 @@ def _await_copies(
         if deadline.has_passed:
             raise PreconditionError(
                 f"the protection of {waiting[0].title} is not complete ({waiting[0].waits_for}). "
-                + _GOES_ON
+                + _GOES_ON.format(stack)
             )
 
 
@@ -133,7 +163,7 @@ def try_copies(client: Client, stack: str, progress: _Progress) -> Iterator[tupl
     bare = [home.title for home in homes if not (home.has_mirror or home.has_backup)]
     if bare or not homes:
         raise PreconditionError(
-            f"there is no current copy of {', '.join(bare) or stack}: run `swarmd protect`"
+            f"there is no current copy of {', '.join(bare) or stack}: run `swarmd protect {stack}`"
         )
     for home in homes:
         for kind, exists in (("mirror", home.has_mirror), ("backup", home.has_backup)):

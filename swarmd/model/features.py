@@ -237,6 +237,8 @@ SLOT_VOLUMES_LEVEL = 11
 DOCKER_SOCKET_LEVEL = 11
 #: Adds the swap limit and the swappiness of services.
 SWAP_LEVEL = 11
+#: Any stack or service can be protected, and the leader keeps that in a spec which lacks it.
+STACK_PROTECTION_LEVEL = 11
 
 
 keep_old_names(__name__)

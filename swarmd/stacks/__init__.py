@@ -13,7 +13,8 @@ sources    where a stack comes from: files, a branch or an app
 files      which revision has the files that it runs now
 manual_settings  which settings a deployment keeps although its files lack them
 docker_socket  whether a mount of Docker's socket shows the swarm
-protection  finds a project's protection
+protection  finds a stack's protection
+kept_protection  what a client's spec keeps of it
 former_images  warns of a deployment that takes data back to an image which it has left
 commits    what came of a followed commit
 compare    the differences between two revisions

@@ -12,6 +12,7 @@ from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.routing import routes
 from swarmd.model.service import Service
 from swarmd.model.spec import ServiceSpec
+from swarmd.model.storage.protection import strip_protection
 from swarmd.stacks.content import changed_in, revisions
 from swarmd.store.entry import level_of
 from swarmd.store.view import View
@@ -43,7 +44,7 @@ def _list_file_settings(view: View, service: Service) -> set[str]:
 
 def list_manual_settings(view: View, service: Service) -> list[str]:
     """The service's labels that a deployment keeps; none while a manager could not remember them."""
-    labels = _list_covered(view.spec(service).labels)
+    labels = _list_covered(strip_protection(view.spec(service).labels))
     if not labels or level_of(view.cluster) < PROJECTS_LEVEL:
         return []
     return sorted(labels - _list_file_settings(view, service))

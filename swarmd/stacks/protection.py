@@ -1,34 +1,62 @@
-"""Finds a project's protection.  Pure."""
+"""Finds a stack's protection.  Pure."""
 
 from swarmd.legacy.hook import keep_old_names
 from swarmd.model.settings import home_label, is_one_off
-from swarmd.model.spec import ServiceSpec
+from swarmd.model.spec import ModeKind, ServiceSpec
 from swarmd.model.storage.protection import Protection
 from swarmd.model.storage.volumes import PROTECTED
 from swarmd.stacks.content import REMOVE, content_at, revisions
 from swarmd.store.homes import homes_of
 from swarmd.store.view import View
+from swarmd.store.volume_records import can_stamp, list_kept_mounts, list_own_volumes
 
 
 def find_protection(view: View, stack: str) -> Protection:
     """That of the stack's services, or else the one that they had before their removal."""
-    specs = [
-        spec for spec in map(view.spec, view.services_in(stack)) if not is_one_off(spec.labels)
-    ]
+    specs = list(filter(_can_be_marked, map(view.spec, view.services_in(stack))))
     specs = specs or _list_removed_specs(view, stack)
     return {spec.name: spec.labels for spec in specs if spec.labels.get(PROTECTED)}
 
 
+def list_last_specs(view: View, stack: str) -> list[ServiceSpec]:
+    """The spec of each service of the stack, and then the last of each removed one."""
+    specs = map(view.spec, view.services_in(stack))
+    found = {spec.name: spec for spec in specs if not is_one_off(spec.labels)}
+    versions = view.stack_objects(stack).values()
+    for version in sorted(versions, key=lambda version: -version.number):
+        if version.service:
+            found.setdefault(version.name, version.service.spec)
+    return list(found.values())
+
+
+def _can_be_marked(spec: ServiceSpec) -> bool:
+    """A global service or a job does not tell whether its stack is protected."""
+    return spec.mode.kind is ModeKind.REPLICATED and not is_one_off(spec.labels)
+
+
 def _list_removed_specs(view: View, stack: str) -> list[ServiceSpec]:
     """The stack's last services, unless their data was deleted or handed back."""
-    handover, kept = view.handovers().get(stack), revisions(view, stack)
-    last = next((revision for revision in reversed(kept) if revision.action != REMOVE), None)
-    if last is None or (handover and handover.is_returned):
+    handover = view.handovers().get(stack)
+    if handover and handover.is_returned:
         return []
-    content = content_at(view, stack, last.number).values()
-    specs = [member.service.spec for member in content if member.service]
-    labels = (home_label(spec.name, 1) for spec in specs)
-    return specs if any(homes_of(view, key) or key in view.losses() for key in labels) else []
+    for revision in reversed(revisions(view, stack)):
+        content = content_at(view, stack, revision.number).values()
+        specs = [member.service.spec for member in content if member.service]
+        specs = list(filter(_can_be_marked, specs))
+        if specs and revision.action != REMOVE:
+            return specs if _has_data(view, specs) else []
+    return []
+
+
+def _has_data(view: View, specs: list[ServiceSpec]) -> bool:
+    """The label of a home outlasts the removal of its volumes, which only their records show."""
+    if any(home_label(spec.name, 1) in view.losses() for spec in specs):
+        return True
+    homes = [node for spec in specs for node in homes_of(view, home_label(spec.name, 1))]
+    if not (any(map(list_kept_mounts, specs)) and all(can_stamp(view, node) for node in homes)):
+        return bool(homes)
+    volumes = (v for node in homes for s in specs for v in list_own_volumes(view, s, 1, node))
+    return any(volume.record and volume.record.node_id for volume in volumes)
 
 
 keep_old_names(__name__)

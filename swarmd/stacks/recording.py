@@ -1,7 +1,7 @@
 """Adds stack revisions to the writes of clients, in the same log entry.
 
 Writes with one deployment id form one revision.  Writes without an id, such as the docker CLI's,
-form one while they are less than ten seconds apart.
+form one while they are less than ten seconds apart, unless one has a message of its own.
 
 The leader also changes specs: it rolls back a failed update, and moves services to new secrets and
 configs.  Its passes know nothing of stacks.  `catch_up` records their changes before the next
@@ -156,7 +156,8 @@ def _revision(
     """The changes that precede a write, and the revision that the write belongs to."""
     action = REMOVE if is_removal else "deploy" if author.deployment else "change"
     for last in revisions(view, stack)[-1:]:
-        is_open = bool(last.deployment) or now - last.changed_at < WINDOW
+        is_recent = now - last.changed_at < WINDOW and not (last.message or author.message)
+        is_open = bool(last.deployment) or is_recent
         if is_open and last.principals and last.deployment == author.deployment:
             principals = tuple(dict.fromkeys((*last.principals, author.principal)))[:_PRINCIPALS]
             # With --prune, a deployment starts with removals.

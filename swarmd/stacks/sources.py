@@ -7,6 +7,7 @@ from swarmd.model.deployment.project import Source, is_compose
 from swarmd.model.deployment.stack import StackRevision
 from swarmd.model.names import APP_RECORD_LABEL, NAMESPACE_LABEL
 from swarmd.model.spec import ServiceSpec
+from swarmd.model.storage.protection import is_protected
 from swarmd.stacks.branches import list_followed
 from swarmd.stacks.content import ROLLBACK, content_at, revisions
 from swarmd.store.view import View
@@ -72,9 +73,10 @@ def describe_bypass(view: View, old: ServiceSpec, new: ServiceSpec, source: str)
         return
     stack = old.labels.get(NAMESPACE_LABEL, "")
     if not is_compose(new):
+        example = "its uploaded files" if is_protected(new.labels) else "the volumes of its image"
         yield (
             f"{new.name} was deployed by `swarmd up`, and now loses what that had added, such as "
-            f"the volumes of its image. To undo this, run `swarmd stack rollback {stack}`"
+            f"{example}. To undo this, run `swarmd stack rollback {stack}`"
         )
     branch = find_branch(view, stack)
     is_changed = old.image != new.image or old.task_template.container_spec != (

@@ -15,6 +15,7 @@ from swarmd.model.node import Node
 from swarmd.model.settings import home_service
 from swarmd.model.storage.homes import NO_CHANGES, HomeChange, HomeChanges, merged, newer
 from swarmd.model.storage.stamps import Condition
+from swarmd.model.storage.volumes import SHARED_HOME
 from swarmd.ports import Timestamp
 from swarmd.store.entry import level_of
 from swarmd.store.marks import REMEMBERING
@@ -137,6 +138,12 @@ def is_down_since_restore(view: View, node: Node) -> bool:
 def homes_of(view: View, label: str) -> list[Node]:
     """The nodes that have this `home_label`; several only if the operator added one."""
     return [node for node in view.nodes_marked(label) if label in node.spec.labels]
+
+
+def is_owner(view: View, name: str) -> bool:
+    """Whether a service of this name exists, and owns a shared home."""
+    service = view.service_named(name)
+    return service is not None and view.spec(service).labels.get(SHARED_HOME) == name
 
 
 def _latest_binding_time(view: View, label: str) -> Timestamp:

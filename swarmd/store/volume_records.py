@@ -22,6 +22,7 @@ from swarmd.model.storage.folders import is_store
 from swarmd.model.storage.stamps import Condition, KeptMount
 from swarmd.model.storage.volume_record import VolumeRecord
 from swarmd.model.storage.volumes import (
+    PROTECTED,
     REPLICA_SUFFIX,
     SHARED_HOME,
     VOLUME_NAME,
@@ -153,8 +154,9 @@ def list_own_volumes(
 ) -> list[KeptVolume]:
     """The kept volumes that the spec mounts in this slot, with their records."""
     label = make_home_label(spec, slot)
-    # A project has each volume once, also while its services are being given one home.
-    is_shared = is_compose(spec) and bool(spec.labels.get(SHARED_HOME))
+    # A project or a protected stack has each volume once, also while its services get one home.
+    has_one_copy = is_compose(spec) or PROTECTED in spec.labels
+    is_shared = has_one_copy and bool(spec.labels.get(SHARED_HOME))
     return [
         KeptVolume(name, stack, _find_record(view, name, stack, label, home, is_shared=is_shared))
         for name, stack in list_kept_names(view, spec, slot, home).items()

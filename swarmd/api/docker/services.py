@@ -60,6 +60,7 @@ from swarmd.routes.auth_services import describe_auth_problem
 from swarmd.stacks.convergence import judge_convergence
 from swarmd.stacks.docker_socket import list_socket_warnings, with_docker_socket
 from swarmd.stacks.former_images import ImageReturn, judge_image_return
+from swarmd.stacks.kept_protection import KEPT_LABELS, Kept, find_protected_stack, keep_protection
 from swarmd.stacks.sources import describe_bypass
 from swarmd.store.find import find_service
 from swarmd.store.view import View
@@ -91,14 +92,14 @@ async def create(call: Call) -> Response:
     """Create a service (201).  Its id derives from the request id, so a retry is safe."""
     request = call.request
     sent = with_default_limits(call.view, _read_spec(request))
-    spec = _as_written(call, sent)
+    spec, kept_warnings = _keep_protection(call, None, _as_written(call, sent))
     # Checked with a name, though the one that it gets is chosen where the others are known.
     invented = invented_name(call.request_id, 0)
     _check(msgspec.structs.replace(spec, name=spec.name or invented))
     image_return = judge_image_return(call.view, None, spec)
     await call.write(decide_service.create(call.request_id, spec, _registry_auth(request)))
     identity = decide_service.service_id(call.request_id)
-    warnings = [*pitfalls(spec), *_first_run(call, identity)]
+    warnings = [*pitfalls(spec), *_first_run(call, identity), *kept_warnings]
     warnings += describe_copies(call.view, None, spec)
     warnings += _sockets(call, None, spec)
     warnings += _list_limitations(call.view, None, spec)
@@ -140,6 +141,14 @@ def _check_swap_version(request: Request, stored: ServiceSpec | None, spec: Serv
     known = (None, stored.swap_settings if stored else None)
     if request.version < SWAP_SINCE and spec.swap_settings not in known:
         refuse_swap(parse(request.body))
+
+
+def _keep_protection(call: Call, stored: ServiceSpec | None, sent: ServiceSpec) -> Kept:
+    """A caller who does not see the stack learns nothing of it: the write refuses the spec."""
+    stack = find_protected_stack(call.view, stored, sent)
+    if not (stack and call.rights.sees(stack)):
+        return Kept(sent)
+    return keep_protection(call.view, stack, stored, sent)
 
 
 def _sockets(call: Call, old: ServiceSpec | None, new: ServiceSpec) -> list[str]:
@@ -259,6 +268,8 @@ async def update(call: Call) -> Response:
     if service and not sees(call.rights, "service", view.spec(service)):
         service = None  # the write refuses the other name
     stored = view.spec(service) if service else None
+    may_drop = stored and not stored.labels.keys().isdisjoint(KEPT_LABELS)
+    spec, kept_warnings = _keep_protection(call, stored, spec) if may_drop else (spec, ())
     replaces_tasks = not is_rollback and stored and stored.task_template != spec.task_template
     if stored and replaces_tasks:
         spec = keep_project_home(stored, spec)
@@ -269,7 +280,7 @@ async def update(call: Call) -> Response:
     warnings = (
         _untried_previous(view, service)
         if is_rollback
-        else [*pitfalls(spec), *_ignored_replicas(view, service, spec)]
+        else [*pitfalls(spec), *_ignored_replicas(view, service, spec), *kept_warnings]
     )
     before = previous(view, service) if service and is_rollback else None
     new = with_traefik(spec, view.cluster)

@@ -10,23 +10,39 @@ from swarmd.api import respond
 from swarmd.api.cluster import Call, CallHandler
 from swarmd.api.message import Handler, Request, Response
 from swarmd.api.read import read_json
-from swarmd.api.writes._protection import set_protection
-from swarmd.api.writes.levels import check_level
+from swarmd.api.writes._protection import (
+    check_not_deploying,
+    check_protectable,
+    give_homes,
+    is_of_project,
+    set_protection,
+)
+from swarmd.api.writes.policies import check_refusals
 from swarmd.errors import BadRequestError, PreconditionError, SwarmError
-from swarmd.model.features import PROTECTION_LEVEL
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Node
 from swarmd.model.setting_types import LOCATION
-from swarmd.model.storage.protection import NewPool, Options, Settings
+from swarmd.model.storage.protection import NewHome, NewPool, Options, Plan, Settings
+from swarmd.model.user import UserRole
 from swarmd.peers.fan_out import for_ready_nodes
+from swarmd.ports import Volume
 from swarmd.ports.bundle import Ports
 from swarmd.ports.volumes import Repository
+from swarmd.stacks.content import forked, open_deployment
 from swarmd.store.find import find_node
 from swarmd.store.marks import MANAGING
 from swarmd.store.view import View
 from swarmd.volumes.hosts import CALL_TIMEOUT_S, HostFacts, HostRequest, count_backups
 from swarmd.volumes.lookups import absence, name_of
-from swarmd.volumes.protection.homes import Home, list_homes, name_homes
+from swarmd.volumes.protection.homes import (
+    Home,
+    find_stack,
+    join_words,
+    list_homes,
+    list_services,
+    name_homes,
+)
+from swarmd.volumes.protection.new_homes import HomeFinder
 from swarmd.volumes.protection.plan import Planner, Survey
 from swarmd.volumes.protection.status import assess
 from swarmd.volumes.repository import location_of, make_repository, read_credentials, repository_of
@@ -48,8 +64,10 @@ class ProtectionHandlers:
         ports: Ports,
         view: Callable[[], View],
         ask: Callable[[Node, HostRequest], Awaitable[HostFacts]],
+        collect: Callable[[], Awaitable[Mapping[NodeID, Sequence[Volume]]]],
     ) -> None:
         self._ports, self._view, self._ask = ports, view, ask
+        self._collect = collect
 
     def handlers(self) -> Mapping[str, Handler]:
         """The handlers by route name."""
@@ -60,28 +78,78 @@ class ProtectionHandlers:
         }
 
     async def _plan(self, request: Request) -> Response:
-        view, stack = self._view(), request.params["id"]
-        check_level(view, PROTECTION_LEVEL, "`swarmd protect`")
-        options, homes = _read_options(view, request), list_homes(view, stack)
+        name = request.params["id"]
+        options = _read_options(self._view(), request)
+        view, first = await self._plan_homes(name, options)
+        homes = list_homes(view, name)
         probe = None
         if location_of(view):
             await self._count_states(repository_of(view, self._ports.crypto, ""), location_of(view))
             probe = repository_of(view, self._ports.crypto, _PROBE)
         elif options.location:
             await self._check_unused(options)
-        hosts = await self._survey(view, homes, options, probe)
-        sizes = {
-            home.subject: sum(hosts[home.node.id].sizes.get(name, 0) for name in home.volumes)
+        named = (volume for home in first.new_homes for volume in home.named_volumes)
+        present_names = {volume.name: volume.anonymous_name for volume in named if volume.task}
+        measured = [
+            home._replace(volumes=[present_names.get(volume, volume) for volume in home.volumes])
             for home in homes
+        ]
+        hosts = await self._survey(view, measured, options, probe)
+        sizes = {
+            home.subject: sum(hosts[home.node.id].sizes.get(volume, 0) for volume in home.volumes)
+            for home in measured
         }
-        return respond.json(Planner(view, stack, options, Survey(hosts, sizes)).plan(homes))
+        plan = Planner(view, name, options, Survey(hosts, sizes)).plan(homes)
+        if plan.lines:
+            check_not_deploying(view, name)
+        plan = replace(
+            plan,
+            lines=[*first.lines, *plan.lines],
+            costs=[*first.costs, *plan.costs],
+            gaps=first.gaps,
+            new_homes=first.new_homes,
+        )
+        return respond.json(plan)
+
+    async def _plan_homes(self, name: str, options: Options) -> tuple[View, Plan]:
+        """The part of the plan that a project does not need, and the swarm as it is after that."""
+        view = self._view()
+        check_protectable(view, name)
+        is_project = is_of_project(view, name)
+        if not (is_project or options.makes_homes):
+            raise PreconditionError(
+                f"this client protects only projects of `swarmd up`: upgrade it to protect {name}"
+            )
+        if is_project and find_stack(view, name) == name:
+            return view, Plan()
+        found = await self._collect()
+        view = self._view()
+        found = {key: volumes for key, volumes in found.items() if view.node(key)}
+        finder = HomeFinder(view, name, found)
+        changes = give_homes(name, finder.homes)(view, view.time) if finder.homes else ()
+        check_refusals(view, changes, view.time)
+        after = forked(view, changes, view.time)
+        if not list_homes(after, name):
+            gaps = f" This cannot be protected: {' '.join(finder.gaps)}" if finder.gaps else ""
+            raise PreconditionError(f"{name} has no data in named local volumes to copy.{gaps}")
+        if not view.services_in(stack := find_stack(view, name)):
+            finder.lines.insert(
+                0, f"Make {stack} a stack of its own, so that a release can be undone."
+            )
+            finder.costs += _describe_access(view, stack)
+        plan = Plan(
+            lines=finder.lines, costs=finder.costs, gaps=finder.gaps, new_homes=finder.homes
+        )
+        return after, plan
 
     async def _create_repository(self, request: Request) -> Response:
         """The nodes get new keys only now that the user has agreed."""
-        view = self._view()
-        options, homes = _read_options(view, request), list_homes(view, request.params["id"])
+        name = request.params["id"]
+        options = _read_options(self._view(), request)
         if not options.location:
             raise BadRequestError("name a Location")
+        view, _ = await self._plan_homes(name, options)
+        homes = list_homes(view, name)
         await self._check_unused(options)
         await self._survey(view, homes, options, _locate(options, _PROBE, is_new=True))
         await self._ports.archive.open(_locate(options, "", is_new=True), creates=True)
@@ -137,6 +205,19 @@ class ProtectionHandlers:
         return hosts
 
 
+def _describe_access(view: View, stack: str) -> Iterator[str]:
+    """Name those whose rights do not reach a service outside the stacks, but will reach this one."""
+    users, tokens = (view.cluster.users, view.cluster.tokens) if view.cluster else ((), ())
+    everybody = [*((u.name, u.rights) for u in users), *((t.name, t.rights) for t in tokens)]
+    names = [
+        name
+        for name, rights in everybody
+        if rights and rights.owns(stack) and (rights.stacks or rights.role is UserRole.DEPLOY)
+    ]
+    if names:
+        yield f"The rights of {join_words(names)} to the stack {stack} then cover this service."
+
+
 def _check_host(name: str, facts: HostFacts, *, has_device: bool) -> None:
     if facts.repository_problem:
         raise PreconditionError(f"{name} cannot reach the backups: {facts.repository_problem}")
@@ -177,9 +258,20 @@ def _locate(options: Options, service: str, *, is_new: bool) -> Repository:
     return replace(repository, landmark=options.location) if is_new_directory else repository
 
 
+def _is_deploying(view: View, name: str) -> bool:
+    """A service whose tasks keep failing is not waited for."""
+    for service in list_services(view, name):
+        tasks = view.tasks_of(service.id).values()
+        is_starting = any(task.is_active and task.node_id and not task.is_running for task in tasks)
+        if is_starting and not any(task.has_failed for task in tasks):
+            return True
+    return open_deployment(view, find_stack(view, name)) is not None
+
+
 async def _inspect(call: Call) -> Response:
     now = await call.time()
-    return respond.json(assess(call.view, call.request.params["id"], now))
+    view, name = call.view, call.request.params["id"]
+    return respond.json(replace(assess(view, name, now), is_deploying=_is_deploying(view, name)))
 
 
 async def _update(call: Call) -> Response:
@@ -190,4 +282,15 @@ async def _update(call: Call) -> Response:
     return await _inspect(call)
 
 
-HANDLERS: Mapping[str, CallHandler] = {"protection_inspect": _inspect, "protection_update": _update}
+async def _give_homes(call: Call) -> Response:
+    homes = read_json(call.request, msgspec.json.Decoder(list[NewHome]).decode, list[NewHome]())
+    call.author = call.author._replace(message="protect")
+    await call.write(give_homes(call.request.params["id"], homes))
+    return respond.empty()
+
+
+HANDLERS: Mapping[str, CallHandler] = {
+    "protection_inspect": _inspect,
+    "protection_update": _update,
+    "protection_homes": _give_homes,
+}

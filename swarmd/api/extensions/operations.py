@@ -35,7 +35,12 @@ from swarmd.errors import (
 )
 from swarmd.health.protection import list_protections
 from swarmd.model.deployment.project import is_compose
-from swarmd.model.features import ARCHIVES_LEVEL, DRAINS_LEVEL, OPERATIONS_LEVEL
+from swarmd.model.features import (
+    ARCHIVES_LEVEL,
+    DRAINS_LEVEL,
+    OPERATIONS_LEVEL,
+    STACK_PROTECTION_LEVEL,
+)
 from swarmd.model.ids import id_from
 from swarmd.model.settings import home_label
 from swarmd.model.storage.loss import Loss
@@ -99,6 +104,7 @@ async def list_operations(call: Call) -> Response:
             "Service": service.name,
             "Stack": stack_of(view.spec(service)),
             "IsProject": is_compose(view.spec(service)),
+            "IsProtectable": level_of(view.cluster) >= STACK_PROTECTION_LEVEL,
         }
         for service in unsaved_services
         if is_seen(service.name) and stack_of(view.spec(service)) not in view.expiries()

@@ -165,7 +165,8 @@ class VolumeHandlers:
         if request.caller and not request.rights.is_root:
             check_exec(view, task, request.caller)
         asked = read_json(request, msgspec.json.Decoder(_Naming).decode, _Naming())
-        stack, node = stack_of(view.spec_of(task)), find_node(view, task.node_id)
+        spec, node = view.spec_of(task), find_node(view, task.node_id)
+        stack = stack_of(spec) or spec.name  # as `swarmd protect` names the stack of a lone service
         is_own = asked.name.startswith(f"{stack}_{UNNAMED}") and VOLUME_NAME.fullmatch(asked.name)
         if not (is_own and sees_volume(view, request.rights, asked.name)):
             raise BadRequestError(f"give a volume's name that begins with {stack}_{UNNAMED}")

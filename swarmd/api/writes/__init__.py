@@ -5,7 +5,7 @@ payload                     those of secrets and configs
 payload_refs                checks a spec's references to them
 generated                   makes the data of generated secrets
 swarm_secrets               finds the secrets that the swarm's settings name
-backups                     lets backups follow a renamed service
+backups                     lets a home and its backups follow a renamed service
 _data_guards                refuses another stack's volume, and a database's second server
 subnet_checks               checks the subnets of a new network
 quota                       sets a stack's quota, and holds writes to it
@@ -15,7 +15,7 @@ steering                    pauses, resumes, promotes and aborts an update
 following                   refuses to follow an image that cannot change; warns of one that was taken back
 route_options               refuses options of routes that lack another, or that a node is too old for
 _stored_files               whose files the console may deploy again
-_protection                 begins, changes or ends a project's protection
+_protection                 begins, changes or ends a stack's protection, and gives its data homes
 _deployments                what differs when an update comes from a stack's files
 route_guards                refuses what would leave a route open by mistake
 traefik                     updates services when the swarm begins or ceases to read Traefik's labels

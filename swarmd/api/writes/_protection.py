@@ -1,55 +1,186 @@
-"""The write that begins, changes or ends a project's protection.  It replaces no task.  Pure."""
+"""The writes that give a stack's data homes, and that begin, change or end its protection.  Pure.
 
-from collections.abc import Iterator, Sequence
+They replace no task, unless a database's anonymous volume gets a name.
+"""
+
+from collections.abc import Iterator, Mapping, Sequence
 
 from msgspec.structs import replace
 
 from swarmd.api.cluster import Decide
+from swarmd.api.writes import node as node_writes
 from swarmd.api.writes import service as service_writes
 from swarmd.api.writes.levels import check_level
 from swarmd.api.writes.transaction import Transaction
-from swarmd.errors import ConflictError
-from swarmd.model.features import PROTECTION_LEVEL
+from swarmd.dispatcher.control.kept_settings import add_labels, add_named_volumes, put_at_home
+from swarmd.errors import ConflictError, PreconditionError
+from swarmd.model.deployment.project import is_compose
+from swarmd.model.features import PROTECTION_LEVEL, STACK_PROTECTION_LEVEL
+from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.node import Node
 from swarmd.model.service import Service
-from swarmd.model.spec import ServiceSpec
-from swarmd.model.storage.homes import check_copies, check_shared_home
-from swarmd.model.storage.protection import Settings, protect_specs
-from swarmd.model.storage.volumes import PROTECTED, SHARED_HOME
+from swarmd.model.settings import home_label
+from swarmd.model.spec import Mount, ServiceSpec, VolumeOptions
+from swarmd.model.storage.homes import check_copies, check_shared_home, explain_obstacle
+from swarmd.model.storage.protection import (
+    NO_POLICY,
+    NamedVolume,
+    NewHome,
+    Protection,
+    Settings,
+    is_protected,
+    protect_specs,
+)
+from swarmd.model.storage.volumes import PROTECTED, REPLICA_SUFFIX, SHARED_HOME
 from swarmd.ports import Timestamp
 from swarmd.stacks.content import open_deployment
+from swarmd.stacks.protection import list_last_specs
 from swarmd.store.entry import Change, PutService
+from swarmd.store.find import find_node
 from swarmd.store.view import View
 from swarmd.volumes.lookups import homes_of
-from swarmd.volumes.protection.homes import list_services
+from swarmd.volumes.protection.homes import (
+    find_stack,
+    list_placed_tasks,
+    list_services,
+    list_stack_services,
+)
 
 
-def set_protection(stack: str, settings: Settings) -> Decide:
-    """Homes can become one only when they are on the same node."""
+def is_of_project(view: View, name: str) -> bool:
+    """Whether `swarmd up` has deployed the stack or service of this name."""
+    return any(is_compose(view.spec(service)) for service in list_services(view, name))
+
+
+def check_protectable(view: View, name: str) -> None:
+    """Raises PreconditionError if a manager is too old, or a service cannot become a stack."""
+    check_level(view, PROTECTION_LEVEL, "`swarmd protect`")
+    stack = find_stack(view, name)
+    if not (stack == name and is_of_project(view, name)):
+        check_level(view, STACK_PROTECTION_LEVEL, "protecting anything but a whole project")
+    is_new_stack = not view.services_in(stack)
+    if is_new_stack and any(spec.name != stack for spec in list_last_specs(view, stack)):
+        raise PreconditionError(
+            f"{name} would become a stack of its own, but a removed stack has had that name. To "
+            f"delete its history, run `swarmd stack rm --purge {stack}`"
+        )
+
+
+def check_not_deploying(view: View, name: str) -> None:
+    """Raises ConflictError while a deployment may yet be taken back, and these writes with it."""
+    if open_deployment(view, stack := find_stack(view, name)):
+        raise ConflictError(f"a deployment of {stack} is under way: try again when it has ended")
+
+
+def give_homes(name: str, homes: Sequence[NewHome]) -> Decide:
+    """The write that binds services to the nodes on which a plan has found their data."""
 
     def decide(view: View, now: Timestamp) -> Sequence[Change]:
-        check_level(view, PROTECTION_LEVEL, "`swarmd protect`")
-        services = list_services(view, stack)
-        specs = {service.name: view.spec(service) for service in services}
-        protection = {
-            name: {**spec.labels, PROTECTED: settings.policies[name]}
-            for name, spec in specs.items()
-            if name in settings.policies
-        }
-        for name, owner in settings.owners.items():
-            if name not in protection or homes_of(view, name, 1) != homes_of(view, owner, 1):
-                raise ConflictError(f"{stack} has changed since it was planned: try again")
-            protection[name][SHARED_HOME] = owner
-        write, wanted = Transaction(view, now), protect_specs(specs, protection)
-        for service in services:
-            if wanted[service.name] != specs[service.name]:
-                write.add(list(_relabel(write.view, service, wanted[service.name], now)))
-        if write.changes and open_deployment(view, stack):
-            raise ConflictError(
-                f"a deployment of {stack} is under way: try again when it has ended"
-            )
+        check_level(view, STACK_PROTECTION_LEVEL, "protecting a stack")
+        check_protectable(view, name)
+        check_not_deploying(view, name)
+        stack = find_stack(view, name)
+        services = {service.name: service for service in list_services(view, name)}
+        write = Transaction(view, now)
+        for home in homes:
+            if not _is_current(view, services, home):
+                raise _describe_change(name)
+            owner = home.services[0]
+            for service in (services[member] for member in home.services):
+                named = [v for v in home.named_volumes if v.service == service.name]
+                spec = add_labels(view.spec(service), {NAMESPACE_LABEL: stack})
+                spec = add_named_volumes(spec, [_make_mount(stack, volume) for volume in named])
+                spec = put_at_home(spec, owner if home.is_shared else "")
+                write.add(list(_relabel(write.view, service, spec, now)))
+            for slot, node_id in enumerate(home.nodes, 1):
+                _bind(write, owner, slot, find_node(write.view, node_id))
         return write.changes
 
     return decide
+
+
+def _describe_change(name: str) -> ConflictError:
+    return ConflictError(f"{name} has changed since it was planned: try again")
+
+
+def _is_current(view: View, services: Mapping[str, Service], home: NewHome) -> bool:
+    """Whether the services can still have a home, and no task has gone to another node."""
+    if not (home.services and home.nodes and services.keys() >= set(home.services)):
+        return False
+    nodes = dict(enumerate(home.nodes, 1))
+    for service in (services[name] for name in home.services):
+        if explain_obstacle(view.spec(service)):
+            return False
+        for task in list_placed_tasks(view, service):
+            if task.node_id != nodes.get(1 if home.is_shared else task.slot):
+                return False
+    return True
+
+
+def _make_mount(stack: str, volume: NamedVolume) -> Mount:
+    """As in a project, a second replica would get a volume of its own."""
+    return Mount(
+        type="volume",
+        source=volume.name + REPLICA_SUFFIX,
+        target=volume.path,
+        volume_options=VolumeOptions(labels={NAMESPACE_LABEL: stack}),
+    )
+
+
+def _bind(write: Transaction, owner: str, slot: int, home: Node) -> None:
+    """Make the node the slot's only home, as a user would who chooses its copy."""
+    label = home_label(owner, slot)
+    if label not in home.spec.labels:
+        _label_node(write, home, {**home.spec.labels, label: "yes"})
+    for node in homes_of(write.view, owner, slot):
+        if node.id != home.id:
+            labels = {key: text for key, text in node.spec.labels.items() if key != label}
+            _label_node(write, node, labels)
+
+
+def _label_node(write: Transaction, node: Node, labels: Mapping[str, str]) -> None:
+    write.add(node_writes.put_spec(write.view, node, replace(node.spec, labels=labels), write.now))
+
+
+def set_protection(name: str, settings: Settings) -> Decide:
+    """Homes can become one only when they are on the same node."""
+
+    def decide(view: View, now: Timestamp) -> Sequence[Change]:
+        check_protectable(view, name)
+        services = list_stack_services(view, find_stack(view, name))
+        if settings.policies and not services:
+            raise _describe_change(name)
+        specs = {service.name: view.spec(service) for service in services}
+        wanted = protect_specs(specs, _choose_protection(view, name, specs, settings))
+        write = Transaction(view, now)
+        for service in services:
+            if wanted[service.name] != specs[service.name]:
+                write.add(list(_relabel(write.view, service, wanted[service.name], now)))
+        if write.changes:
+            check_not_deploying(view, name)
+        return write.changes
+
+    return decide
+
+
+def _choose_protection(
+    view: View, name: str, specs: Mapping[str, ServiceSpec], settings: Settings
+) -> Protection:
+    """The services of the stack that the name does not stand for stay as they are."""
+    chosen = {service.name for service in list_services(view, name)}
+    protection = {}
+    for member, spec in specs.items():
+        if member not in chosen:
+            protection[member] = {PROTECTED: NO_POLICY, **spec.labels}
+        elif member in settings.policies or not settings.policies:
+            policy = settings.policies.get(member, NO_POLICY)
+            protection[member] = {**spec.labels, PROTECTED: policy}
+    for member, owner in settings.owners.items():
+        if member not in protection or homes_of(view, member, 1) != homes_of(view, owner, 1):
+            raise _describe_change(name)
+        protection[member][SHARED_HOME] = owner
+    is_ended = not (settings.policies or any(map(is_protected, protection.values())))
+    return {} if is_ended else protection
 
 
 def _relabel(view: View, service: Service, spec: ServiceSpec, now: Timestamp) -> Iterator[Change]:

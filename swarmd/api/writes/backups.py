@@ -1,4 +1,4 @@
-"""Adds to a write that gives a shared home another owner the backups of its volumes.  Pure.
+"""Adds to a write that gives a shared home another owner its node and its backups.  Pure.
 
 This follows the check of the caller's rights.  It stays within the stack that the caller has changed.
 """
@@ -7,12 +7,16 @@ from collections.abc import Iterator, Sequence
 
 from swarmd.api.access.ownership import stack_of, stack_of_name
 from swarmd.api.writes.transaction import Transaction
+from swarmd.dispatcher.control.homes import move_home
 from swarmd.model.features import FORMER_NAMES_LEVEL
+from swarmd.model.settings import home_label
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.storage.volumes import SHARED_HOME
 from swarmd.ports import Timestamp
 from swarmd.stacks.content import forked
+from swarmd.stacks.kept_protection import find_inherited_home
 from swarmd.store.entry import Change, PutSpec, level_of
+from swarmd.store.homes import homes_of
 from swarmd.store.view import View
 from swarmd.volumes.former_names import inherit_backups
 
@@ -20,11 +24,16 @@ from swarmd.volumes.former_names import inherit_backups
 def add_inherited_backups(
     view: View, changes: Sequence[Change], now: Timestamp
 ) -> Sequence[Change]:
-    """The changes, and then those that let backups follow a renamed service."""
+    """The changes, and then those that let a home and its backups follow a renamed service."""
     specs = list(_list_new_sharers(view, changes))
-    if not (specs and view.operations()) or level_of(view.cluster) < FORMER_NAMES_LEVEL:
+    if not specs or level_of(view.cluster) < FORMER_NAMES_LEVEL:
         return changes
     write = Transaction(forked(view, changes, now), now)
+    for spec in specs:  # `swarmd up` does this itself for a project
+        label = home_label(spec.name, 1)
+        node_id = find_inherited_home(view, spec)
+        if node_id and all(node.id != node_id for node in homes_of(write.view, label)):
+            write.add(move_home(write.view, label, write.view.nodes()[node_id], now))
     for name, stack in sorted({(spec.labels[SHARED_HOME], stack_of(spec)) for spec in specs}):
         write.add(_inherit(write.view, name, stack, now))
     return [*changes, *write.changes]

@@ -60,14 +60,18 @@ def update(reference: str, version: int, spec: NodeSpec, managers: Managers) -> 
         if node.spec.role is Role.MANAGER and spec.role is Role.WORKER:
             _check_demotion(view, node, managers)
             labels.pop(STANDBY, None)
-        wanted = msgspec.structs.replace(spec, labels=labels)
-        losses = list(record_relabelling(view, node, wanted.labels, now))
-        tasks = list(evict_slots(view, node, list_switched_homes(view, node, wanted.labels), now))
-        volumes = list(record_requests(view, node, wanted.labels))
-        node = msgspec.structs.replace(relabelled(view, node, wanted.labels, now), spec=wanted)
-        return [PutNode(record=node), *losses, *volumes, *tasks]
+        return put_spec(view, node, msgspec.structs.replace(spec, labels=labels), now)
 
     return decide
+
+
+def put_spec(view: View, node: Node, spec: NodeSpec, now: Timestamp) -> list[Change]:
+    """The changes that give a node a user's spec, with what its labels mean for homes."""
+    losses = list(record_relabelling(view, node, spec.labels, now))
+    tasks = list(evict_slots(view, node, list_switched_homes(view, node, spec.labels), now))
+    volumes = list(record_requests(view, node, spec.labels))
+    node = msgspec.structs.replace(relabelled(view, node, spec.labels, now), spec=spec)
+    return [PutNode(record=node), *losses, *volumes, *tasks]
 
 
 def lacks_managers(view: View, reference: str, spec: NodeSpec, managers: Managers) -> bool:

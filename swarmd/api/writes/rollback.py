@@ -45,7 +45,7 @@ from swarmd.model.sameness import is_same_work
 from swarmd.model.scheduling.autoscale import policy_of
 from swarmd.model.scheduling.schedule import is_scheduled
 from swarmd.model.service import Order, Service, StoredSpec
-from swarmd.model.settings import CANARY, describe_kept_settings, is_one_off, is_sticky
+from swarmd.model.settings import CANARY, describe_kept_settings, is_sticky
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.storage.homes import describe_lost_protection
 from swarmd.model.storage.migration import explain_empty_start
@@ -55,7 +55,7 @@ from swarmd.ports import Timestamp
 from swarmd.stacks.content import Key, content_at, live, members, written_since
 from swarmd.stacks.guard import find_risks
 from swarmd.stacks.manual_settings import find_kept_settings
-from swarmd.stacks.protection import find_protection
+from swarmd.stacks.protection import find_protection, list_last_specs
 from swarmd.stacks.uploads import find_mounted, is_upload
 from swarmd.store.entry import Change, Delete, Kind, PutService, PutSpec, level_of
 from swarmd.store.find import find_newest
@@ -246,22 +246,12 @@ class RollbackDecision:
         """The former specs, with the homes and the protection that their data has now."""
         former = [member for member in self._wanted.values() if member.service]
         specs = {member.name: self._spec(member) for member in former}
-        restored = keep_data_settings(specs, self._list_replaced(), self._find_protection())
+        replaced = list_last_specs(self._before, self._target.stack)
+        restored = keep_data_settings(specs, replaced, self._find_protection())
         for name, spec in restored.items():
             if is_sticky(spec.labels) and not is_sticky(specs[name].labels):
                 self.warnings.append(describe_kept_home(spec))
         return [(member, restored[member.name]) for member in former]
-
-    def _list_replaced(self) -> list[ServiceSpec]:
-        """The spec of each service of the stack, and then the last of each removed one."""
-        view = self._before
-        specs = map(view.spec, view.services_in(self._target.stack))
-        found = {spec.name: spec for spec in specs if not is_one_off(spec.labels)}
-        versions = view.stack_objects(self._target.stack).values()
-        for version in sorted(versions, key=lambda version: -version.number):
-            if version.service:
-                found.setdefault(version.name, version.service.spec)
-        return list(found.values())
 
     def _find_protection(self) -> Protection | None:
         """A user's rollback neither ends a project's protection, nor brings it back.

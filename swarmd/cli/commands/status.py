@@ -97,10 +97,11 @@ def describe_missing_backups(client: Client, stack: str = "") -> str:
         return ""
     more = f" and {len(names) - _MAX_UNSAVED} more" if len(names) > _MAX_UNSAVED else ""
     advice = "See swarmd volume backup --help."
-    if projects := {entry["Stack"] for entry in unsaved if entry.get("IsProject")}:
-        name = projects.pop() if len(projects) == 1 else "PROJECT"
+    protectable = (e for e in unsaved if e.get("IsProject") or e.get("IsProtectable"))
+    if subjects := {entry["Stack"] or entry["Service"] for entry in protectable}:
+        name = subjects.pop() if len(subjects) == 1 else "NAME"
         location = "" if listed["HasRepository"] else " --backup-to LOCATION"
-        advice = f"To protect it: swarmd protect -p {name}{location}"
+        advice = f"To protect it: swarmd protect {name}{location}"
     return one_line(f"The data of {', '.join(names[:_MAX_UNSAVED])}{more} has no backup. {advice}")
 
 

@@ -35,7 +35,8 @@ EXAMPLES: Mapping[str, tuple[str, ...]] = {
     "history": ("swarmd history --since 3h shop_web",),
     "protect": (
         "swarmd protect --backup-to s3:https://s3.example.com/bucket",
-        "swarmd protect --trial",
+        "swarmd protect shop",
+        "swarmd protect --trial shop",
     ),
     "whatif": ("swarmd whatif --any-down", "swarmd whatif --down node2 --scale shop_web=10"),
     "console": (

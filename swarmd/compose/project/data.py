@@ -213,10 +213,10 @@ def groups(specs: StackSpecs, swarm: Swarm, chosen: Collection[str]) -> list[Gro
     links = [(a.service, b.service) for a in filled for b in stores if _overlap(a, b)]
     links += [(name, other) for name, spec in services.items() for other in list_partners(spec)]
     if swarm.protection:
-        sets = [names for names in _connected(links) if any(s.service in names for s in stores)]
+        sets = [names for names in find_connected(links) if any(s.service in names for s in stores)]
         links += link_protected(services, sets, swarm.protection, swarm.may_join)
     found = []
-    for members in _connected(links):
+    for members in find_connected(links):
         own = [store for store in stores if store.service in members]
         is_global = all("Global" in services[name]["Mode"] for name in members)
         if own and not is_global and not members.isdisjoint(chosen):
@@ -308,7 +308,8 @@ def list_partners(spec: api.ServiceSpec, kinds: Collection[str] = PARTNER_LABELS
     return [entry.partition(":")[0] for entry in entries if entry]
 
 
-def _connected(links: Sequence[tuple[str, str]]) -> list[frozenset[str]]:
+def find_connected(links: Sequence[tuple[str, str]]) -> list[frozenset[str]]:
+    """The sets of names that these pairs link, directly or not."""
     sets: dict[str, frozenset[str]] = {}
     for pair in links:
         both = frozenset(pair).union(*(sets.get(name, ()) for name in pair))

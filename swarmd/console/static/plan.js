@@ -115,6 +115,10 @@ export const Lines = ({ lines }) => html`<ul>${lines.map((line) => html`<li clas
 export const Chore = ({ stack, action, request, ...rest }) => html`<${ChangeButton} title="${rest.verb} ${stack}" ...${rest}
   endpoint="/api/chores" build=${(values) => ({ stack, action, ...request, ...values })} describe=${Lines} />`;
 
+/** A button that protects a stack or a service. */
+export const Protect = ({ name, ...rest }) => html`<${Chore} stack=${name} action="protect" verb="Protect" ...${rest}
+  effect="The first copies take some minutes, and go on if you close this. If they need over half an hour, press Protect again." />`;
+
 /** A button that changes a service or node. `request` is an object, or a function of the form's values. */
 export function Action({ title, target, request, ...rest }) {
   const build = (values) => ({ id: target.id, ...(rest.children ? request(values) : request) });

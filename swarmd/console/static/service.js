@@ -1,11 +1,12 @@
 // A service: its actions, why it does not run, and tabs for tasks, logs, spec, history and terminal.
 import { useLoaded } from "./api.js";
+import { useProtections } from "./applications.js";
 import { Usage } from "./charts.js";
 import { History } from "./history.js";
 import { modeText, stackLink } from "./lists.js";
 import { Logs } from "./logs.js";
 import { usagePeriodMs } from "./node.js";
-import { Action } from "./plan.js";
+import { Action, Lines, Protect } from "./plan.js";
 import { EXPLAINED, Problems } from "./problems.js";
 import { Routes } from "./routes.js";
 import { Runs } from "./runs.js";
@@ -13,7 +14,7 @@ import { Slots, useSlots } from "./slots.js";
 import { taskName } from "./swarm.js";
 import { Terminal } from "./terminal.js";
 import { Timeline } from "./timeline.js";
-import { Alert, byName, Heading, href, html, Loading, Missing, Replicas, useFirst, useRef } from "./ui.js";
+import { Alert, byName, Heading, href, html, Loading, Missing, Replicas, useFirst, useRef, useState } from "./ui.js";
 
 /** One line for all nodes with the same reason. */
 function refusals(nodes) {
@@ -117,6 +118,14 @@ function linkTask(swarm, service, task) {
   return { ...task, node, name, isCanary, ...(isLost && { state: "lost", ended: true, since: task.updated }) };
 }
 
+/** The hidden button keeps its dialog, which is still at work when the first copies exist. */
+function Protection({ swarm, service }) {
+  const [result, setResult] = useState();
+  const found = useProtections(swarm).data?.find((row) => row.Service === service.name);
+  return found && html`${result?.lines.length > 0 && html`<section class="card" role="status"><${Lines} lines=${result.lines} /></section>`}
+    <div class="row"><${Protect} name=${service.name} isHidden=${found.Level === "protected"} onApplied=${setResult} /></div>`;
+}
+
 function Tasks(props) {
   const { swarm, may, service } = props;
   const routes = useLoaded(`/services/${service.id}/routes`, { stamp: service.stamp, everyMs: 3 * usagePeriodMs(swarm) });
@@ -126,6 +135,7 @@ function Tasks(props) {
   return html`<${Routes} swarm=${swarm} ...${routes} />
     <${Usage} ...${props} routes=${routes.data} past=${past} />
     <${Slots} ...${{ swarm, may, ...data }} />
+    ${may("administer") && html`<${Protection} swarm=${swarm} service=${service} />`}
     <${Alert} text=${error && `Deployments and earlier tasks cannot be loaded. ${error} Retrying…`} />
     <${Timeline} ...${props} pastTasks=${pastTasks} knownSince=${past?.since} />`;
 }

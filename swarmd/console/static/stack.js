@@ -5,7 +5,7 @@ import { Files } from "./files.js";
 import { Revisions } from "./history.js";
 import { networkColumns, payloadColumns, serviceColumns, useStacks } from "./lists.js";
 import { LogView } from "./logs.js";
-import { Chore, Lines } from "./plan.js";
+import { Chore, Lines, Protect } from "./plan.js";
 import { Problems } from "./problems.js";
 import { Slots, useSlots } from "./slots.js";
 import { Alert, Badge, Empty, Heading, href, html, Loading, Missing, Table, useState } from "./ui.js";
@@ -37,9 +37,10 @@ function Data({ swarm, may, stack, source, protections: { data, error } }) {
       Status: (row) => html`<p class="sentence">${row.Reason || "it has a backup, and goes on elsewhere if its host dies"}.</p>`,
     }} />
     ${result?.lines.length > 0 && html`<section class="card" role="status"><${Lines} lines=${result.lines} /></section>`}
-    ${may("administer") && source?.isCompose && rows.length > 0 && html`<div class="row">
-      <${Chore} stack=${stack} action="protect" verb="Protect" kind="primary" isHidden=${findWorst(rows) === "protected"} onApplied=${setResult}
-        effect="The first copies take some minutes, and go on if you close this. If they need over half an hour, press Protect again." />
+    ${may("administer") && rows.length > 0 && html`<div class="row">
+      <${Protect} name=${stack} kind="primary" isHidden=${findWorst(rows) === "protected"} onApplied=${setResult} />
+      <${Chore} stack=${stack} action="trial" verb="Try the copies" title="Try the copies of ${stack}" isHidden=${!source?.hasProtection}
+        onApplied=${setResult} effect="It takes some minutes, in which your services keep running." />
       <${Chore} stack=${stack} action="unprotect" verb="End protection" title="End the protection of ${stack}" isDangerous
         isHidden=${!source?.hasProtection} onApplied=${setResult} />
     </div>`}

@@ -1,31 +1,41 @@
-"""Decides what a rollback keeps: a service's home, and its project's protection.
+"""Decides what a rollback keeps: a service's home, its named volumes, and its stack's protection.
 
-Both describe the data, which does not go back with the spec.  So every rollback, of a service or of
+They describe the data, which does not go back with the spec.  So every rollback, of a service or of
 a stack, by hand or automatic, passes the former specs through `keep_data_settings`.
+`stacks.kept_protection` applies the same to the specs that clients send.
 """
 
+import posixpath
 from collections.abc import Iterator, Mapping, Sequence
 
 from msgspec.structs import replace
 
 from swarmd.dispatcher.control.versions import next_version
-from swarmd.model.deployment.project import is_compose
+from swarmd.model.deployment.project import ADOPTED_LABEL, is_compose, read_adopted_paths
+from swarmd.model.features import STACK_PROTECTION_LEVEL
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.service import Service, StoredSpec
-from swarmd.model.settings import BACKUP, CANARY, STICKY, is_one_off, is_sticky
-from swarmd.model.spec import ModeKind, ServiceSpec, UpdateConfig, UpdateOrder
+from swarmd.model.settings import BACKUP, CANARY, STICKY, is_one_off, is_sticky, move_after
+from swarmd.model.spec import ModeKind, Mount, ServiceSpec, UpdateConfig, UpdateOrder
 from swarmd.model.storage.folders import is_store
 from swarmd.model.storage.homes import volumes_of
-from swarmd.model.storage.protection import Protection, has_own_settings, protect_specs
+from swarmd.model.storage.protection import (
+    Protection,
+    has_own_settings,
+    is_protected,
+    protect_specs,
+)
 from swarmd.model.storage.volumes import (
     FAILOVER_MAX_LOSS,
     MIRROR,
     PROTECTED,
     REPLICA_SUFFIX,
     SHARED_HOME,
+    UNNAMED,
     replicas_share_data,
 )
 from swarmd.model.storage.writers import is_system_path
+from swarmd.store.entry import level_of
 from swarmd.store.view import View
 
 
@@ -40,7 +50,10 @@ def keep_data_settings(
     None, the former specs keep the one that they have.
     """
     specs = dict(former)
-    for name, spec in former.items():
+    for spec in replaced:
+        if spec.name in specs and not is_compose(spec):
+            specs[spec.name] = keep_named_volumes(spec, specs[spec.name])
+    for name, spec in specs.items():
         if keeper := _find_keeper(spec, former, replaced):
             specs[name] = _at_home_of(keeper, spec)
     # The owner of a home has its backups and its mirror, even if it mounts nothing itself.
@@ -65,8 +78,11 @@ def restore_version(view: View, service: Service, to: StoredSpec, *, is_manual: 
     specs = {spec.name: spec for spec in members if not is_one_off(spec.labels)}
     protection = {name: spec.labels for name, spec in specs.items() if spec.labels.get(PROTECTED)}
     specs[service.name] = _stay_in_home(view, current, to.spec)
-    # A deployment that is not a project's ends the protection, but only if it succeeds.
-    is_failed_stack = not (is_manual or is_compose(current))
+    if stack and service.name in protection and NAMESPACE_LABEL not in to.spec.labels:
+        specs[service.name] = add_labels(specs[service.name], {NAMESPACE_LABEL: stack})
+    # Beside an older manager, a stack's deployment ends the protection, but only if it succeeds.
+    may_have_ended = level_of(view.cluster) < STACK_PROTECTION_LEVEL and not is_compose(current)
+    is_failed_stack = may_have_ended and not is_manual
     restored = keep_data_settings(specs, [current], None if is_failed_stack else protection)
     if restored[service.name] == to.spec:
         return to
@@ -83,18 +99,59 @@ def keep_project_home(current: ServiceSpec, spec: ServiceSpec) -> ServiceSpec:
     return keep_data_settings({spec.name: spec}, [current], None)[spec.name]
 
 
+def keep_named_volumes(current: ServiceSpec, spec: ServiceSpec) -> ServiceSpec:
+    """The spec with the volumes that swarmd has named for `current`, unless it mounts others there."""
+    if is_compose(spec):
+        return spec
+    covered = {_get_path(mount) for mount in spec.mounts if mount.source or mount.type != "volume"}
+    prefix = f"{current.labels.get(NAMESPACE_LABEL)}_{UNNAMED}"
+    named = [mount for mount in current.mounts if mount.source.startswith(prefix)]
+    if not is_compose(current):
+        adopted = read_adopted_paths(current.labels)
+        named = [mount for mount in named if _get_path(mount) in adopted]
+    return add_named_volumes(spec, [mount for mount in named if _get_path(mount) not in covered])
+
+
+def add_named_volumes(spec: ServiceSpec, named: Sequence[Mount]) -> ServiceSpec:
+    """The spec with these mounts in place of its anonymous volumes, and with a record of that."""
+    container = spec.task_template.container_spec
+    if not named or container is None:
+        return spec
+    paths = set(map(_get_path, named))
+    others = (mount for mount in container.mounts if _get_path(mount) not in paths)
+    container = replace(container, mounts=(*others, *named))
+    spec = replace(spec, task_template=replace(spec.task_template, container_spec=container))
+    record = ":".join(sorted(paths | read_adopted_paths(spec.labels)))
+    return add_labels(spec, {ADOPTED_LABEL: record})
+
+
+def _get_path(mount: Mount) -> str:
+    return posixpath.normpath(mount.target)
+
+
+def add_labels(spec: ServiceSpec, labels: Mapping[str, str]) -> ServiceSpec:
+    """The spec with these labels too."""
+    return replace(spec, labels={**spec.labels, **labels})
+
+
 def describe_kept_data_settings(former: ServiceSpec, restored: ServiceSpec) -> Iterator[str]:
     """Say how a rollback departs from the former spec, and how to get that after all."""
     name = restored.name
-    stack = restored.labels.get(NAMESPACE_LABEL)
-    if restored.labels.get(PROTECTED):
-        if not former.labels.get(PROTECTED):
-            yield f"{name} stays protected. To end that, run `swarmd -p {stack} protect --off`"
+    stack = restored.labels.get(NAMESPACE_LABEL, name)
+    if is_protected(restored.labels):
+        if not is_protected(former.labels):
+            yield describe_kept_protection(restored)
         return
-    if former.labels.get(PROTECTED):
-        yield f"{name} does not get its protection back. For that, run `swarmd -p {stack} protect`"
+    if is_protected(former.labels):
+        yield f"{name} does not get its protection back. For that, run `swarmd protect {stack}`"
     if is_sticky(restored.labels) and not is_sticky(former.labels):
         yield describe_kept_home(restored)
+
+
+def describe_kept_protection(spec: ServiceSpec) -> str:
+    """Say that a service keeps a protection which the spec that was asked for did not have."""
+    stack = spec.labels.get(NAMESPACE_LABEL)
+    return f"{spec.name} stays protected. To end that, run `swarmd protect --off {stack}`"
 
 
 def describe_kept_home(restored: ServiceSpec) -> str:
@@ -104,7 +161,7 @@ def describe_kept_home(restored: ServiceSpec) -> str:
 
 def _describe_data_settings(spec: ServiceSpec) -> tuple[object, ...]:
     """What has to differ for anything to be kept.  A mere interval or schedule goes back."""
-    values = (spec.labels.get(label) for label in (STICKY, SHARED_HOME, PROTECTED))
+    values = (spec.labels.get(label) for label in (STICKY, SHARED_HOME, PROTECTED, ADOPTED_LABEL))
     copies = (bool(spec.labels.get(label)) for label in (BACKUP, MIRROR, FAILOVER_MAX_LOSS))
     return (*values, *copies)
 
@@ -131,20 +188,22 @@ def _find_keeper(
 
     It has the same name, or else one that the rollback removes, as after a rename.
     """
-    if not _lacks_home(spec):
+    if spec.mode.kind is not ModeKind.REPLICATED or spec.labels.get(SHARED_HOME):
         return None
-    data = _list_local_data(spec)
+    data = list_local_data(spec)
     candidates = (
         other for other in replaced if other.name == spec.name or other.name not in former
     )
-    keeper = next((other for other in candidates if data & _list_local_data(other)), None)
+    keeper = next((other for other in candidates if data & list_local_data(other)), None)
     if keeper is None or not is_sticky(keeper.labels):
         return None
+    if is_sticky(spec.labels):  # only a protection has made its own home a shared one
+        return keeper if is_protected(keeper.labels) and not move_after(spec.labels) else None
     has_opted_out = spec.labels.get(STICKY) == "no" and not keeper.labels.get(PROTECTED)
     return None if has_opted_out else keeper
 
 
-def _list_local_data(spec: ServiceSpec) -> set[str]:
+def list_local_data(spec: ServiceSpec) -> set[str]:
     """The mounted volumes and directories that have other content on another node."""
     volumes = (volume.name for volume in volumes_of(spec) if volume.is_local and volume.name)
     paths = (mount.source for mount in spec.mounts if mount.type == "bind")
@@ -155,10 +214,17 @@ def _list_local_data(spec: ServiceSpec) -> set[str]:
 
 
 def _at_home_of(keeper: ServiceSpec, spec: ServiceSpec) -> ServiceSpec:
-    """The spec with that home, and without what would start a second task on its data."""
+    return put_at_home(spec, keeper.labels.get(SHARED_HOME, ""))
+
+
+def put_at_home(spec: ServiceSpec, owner: str) -> ServiceSpec:
+    """The spec with a home, and without what would start a second task on its data.
+
+    Without an `owner`, each replica has a home of its own.
+    """
     labels = {label: text for label, text in spec.labels.items() if label != CANARY}
     labels[STICKY] = "yes"
-    if owner := keeper.labels.get(SHARED_HOME):
+    if owner:
         labels[SHARED_HOME] = owner
     if replicas_share_data(labels, spec.replicas):
         return replace(spec, labels=labels)

@@ -34,7 +34,7 @@ from swarmd.model.storage.databases import find_database_volumes
 from swarmd.model.storage.migration import find_written_data
 from swarmd.model.storage.operation import Action, operation_id
 from swarmd.model.storage.stamps import Condition
-from swarmd.model.storage.volumes import SHARED_HOME, home_slot
+from swarmd.model.storage.volumes import PROTECTED, SHARED_HOME, home_slot
 from swarmd.model.storage.writers import describe_source
 from swarmd.model.task import Task
 from swarmd.ports import Timestamp
@@ -70,7 +70,8 @@ def homes(view: View, task: Task) -> list[Node]:
 def find_project_homes(view: View, service: Service) -> set[NodeID]:
     """The nodes with the project's data, which a new home prefers: losing any stops it."""
     labels = view.spec(service).labels
-    if not (is_compose(view.spec(service)) and labels.get(SHARED_HOME)):
+    is_one_unit = is_compose(view.spec(service)) or PROTECTED in labels
+    if not (is_one_unit and labels.get(SHARED_HOME)):
         return set()
     others = view.services_in(labels.get(NAMESPACE_LABEL, ""))
     return {node.id for other in others for node in homes_of(view, label_of(view, other, 1))}

@@ -2,6 +2,7 @@
 
 import posixpath
 import re
+from collections.abc import Sequence
 
 from swarmd.lib.memo import Memo
 from swarmd.model.names import STACK_IMAGE_LABEL, image_basename
@@ -35,6 +36,12 @@ def find_database_volumes(spec: ServiceSpec) -> tuple[str, ...]:
     A source with a template is left out, since each replica may have its own.  So is every other
     use of the image, such as a client or a dump, whose command is not the server's.
     """
+    sources = (_find_source(spec, path) for path in list_database_directories(spec))
+    return tuple(source for source in sources if source and "{{" not in source)
+
+
+def list_database_directories(spec: ServiceSpec) -> Sequence[str]:
+    """Where the server that the spec starts may keep its files; empty if it is no known one."""
     container = spec.task_template.container_spec
     if container is None:
         return ()
@@ -45,9 +52,7 @@ def find_database_volumes(spec: ServiceSpec) -> tuple[str, ...]:
     for programs, (directories, images) in _DATABASES.items():
         program = _find_program(container)
         if program in programs or (not program and image in images):
-            paths = _list_variables(container, "PGDATA") or directories
-            sources = (_find_source(spec, path) for path in paths)
-            return tuple(source for source in sources if source and "{{" not in source)
+            return _list_variables(container, "PGDATA") or directories
     return ()
 
 

@@ -15,24 +15,28 @@ from swarmd.model.base import Record
 from swarmd.model.names import dns_name_problem
 from swarmd.model.settings import (
     BACKUP,
+    CANARY,
     FOLLOW_IMAGE,
     FOLLOW_IMAGE_ACTION,
     MOVE_AFTER,
     STICKY,
     failover_max_loss,
     home_label,
+    is_autoscaled,
+    is_ordered,
     is_sticky,
     mirror_interval,
     move_after,
     updates_image,
 )
-from swarmd.model.spec import SECOND, ServiceSpec
+from swarmd.model.spec import SECOND, ModeKind, ServiceSpec, UpdateOrder
 from swarmd.model.storage.volumes import (
     FAILOVER_MAX_LOSS,
     MIRROR,
     REPLICA_SUFFIX,
     SHARED_HOME,
     Volume,
+    replicas_share_data,
     volumes,
 )
 from swarmd.ports import Timestamp
@@ -152,6 +156,33 @@ def check_shared_home(spec: ServiceSpec) -> None:
         raise InvalidArgumentError(f"label {SHARED_HOME} {problem}")
 
 
+def can_share_home(spec: ServiceSpec) -> bool:
+    """Whether the service is meant to have one set of volumes, which can then be mirrored."""
+    has_replicas = spec.replicas > 1 or is_autoscaled(spec.labels) or is_ordered(spec.labels)
+    return not has_replicas and not any(".Task." in name for name in list_local_volumes(spec))
+
+
+def explain_obstacle(spec: ServiceSpec) -> str:
+    """Why a service cannot stay with its volumes, and the remedy if there is one; else empty."""
+    if spec.mode.kind is not ModeKind.REPLICATED:
+        kind = "a job" if spec.mode.kind.is_job else "global"
+        return f"it is {kind}, and only a replicated service can stay with its data"
+    if spec.labels.get(STICKY) == "no":
+        return f"it has the label {STICKY}=no"
+    if move_after(spec.labels):
+        return f"with the label {MOVE_AFTER}, it starts empty when its host dies"
+    orders = (config.order for config in (spec.update_config, spec.rollback_config) if config)
+    if UpdateOrder.START_FIRST in orders and not replicas_share_data(spec.labels, spec.replicas):
+        return (
+            "with the order start-first, two of its tasks write to the data at once. Run `swarmd "
+            f"service update --update-order stop-first --rollback-order stop-first {spec.name}`, "
+            "and change its file too"
+        )
+    if spec.labels.get(CANARY):
+        return f"a canary would write to the data beside its task. Remove the label {CANARY}"
+    return ""
+
+
 def check_copies(labels: Mapping[str, str]) -> None:
     """Raises InvalidArgumentError if a service's mirror or fail-over could not do what it says."""
     interval, limit = mirror_interval(labels), failover_max_loss(labels)
@@ -221,6 +252,12 @@ def _describe_lost_labels(
         if old.labels.get(label) and not new.labels.get(label):
             note = ". Its last copy stays as an old copy" if label == MIRROR else ""
             yield f"{new.name} {effect}: it has lost the label {label}{note}"
+
+
+def list_local_volumes(spec: ServiceSpec) -> set[str]:
+    """The named volumes on the engine's own disk that a spec mounts, also read-only."""
+    local = (volume for volume in volumes_of(spec) if volume.is_local and not volume.device)
+    return {volume.name.removesuffix(REPLICA_SUFFIX) for volume in local if volume.name}
 
 
 def volumes_of(spec: ServiceSpec) -> list[Volume]:

@@ -1,4 +1,4 @@
-"""The labels of a protected project, and the messages of `swarmd protect`.
+"""The labels of a protected stack, and the messages of `swarmd protect`.
 
 Each service names in `PROTECTED` the settings that its data is to have.  A deployment or a rollback
 passes that on, so the files need not know of it.
@@ -25,9 +25,11 @@ if TYPE_CHECKING:  # `swarmd up` starts sooner without it
     from swarmd.model.spec import ServiceSpec
 
 _Labels: TypeAlias = Mapping[str, str]
-#: The labels of a protected project's services, by their names.  Empty for any other project.
+#: The labels of a protected stack's services, by their names.  Empty for any other stack.
 Protection: TypeAlias = Mapping[str, _Labels]
 
+#: The value of `PROTECTED` for a service that the protection of its stack leaves out.
+NO_POLICY = "none"
 #: Names the settings of a service that come from the protection, and not from its file.
 _ADDED = "io.swarmd.protected.added"
 _DEFAULTS = {BACKUP: "@daily", MIRROR: "10s", FAILOVER_MAX_LOSS: "5m"}
@@ -38,7 +40,12 @@ _SLOW_INTERVAL_NS = 100 * 10**9
 
 def format_policy(settings: Collection[str]) -> str:
     """The value of `PROTECTED` that asks for these settings."""
-    return ",".join(sorted(settings)) or "none"
+    return ",".join(sorted(settings)) or NO_POLICY
+
+
+def is_protected(labels: _Labels) -> bool:
+    """Whether the protection of a service's stack asks for any copy of its data."""
+    return bool(_read_settings(labels, PROTECTED))
 
 
 def _read_settings(labels: _Labels, key: str) -> set[str]:
@@ -129,6 +136,8 @@ class Options(_Message, frozen=True, kw_only=True):
     pool_bytes: int | None = None
     #: by node: the empty device that is to become its pool
     devices: Mapping[str, str] = {}
+    #: the client carries out `Plan.new_homes`, which that of 0.5 does not know
+    makes_homes: bool = False
 
 
 class NewPool(_Message, frozen=True, kw_only=True):
@@ -138,6 +147,29 @@ class NewPool(_Message, frozen=True, kw_only=True):
     hostname: str = ""
     device: str = ""
     size_bytes: int = 0
+
+
+class NamedVolume(_Message, frozen=True, kw_only=True):
+    """The anonymous volume of a database, and the name that it gets."""
+
+    service: str
+    path: str
+    name: str
+    #: both are empty if an interrupted run has moved the files already
+    task: str = ""
+    anonymous_name: str = ""
+
+
+class NewHome(_Message, frozen=True, kw_only=True):
+    """Services that begin to stay with their volumes."""
+
+    #: the first is the owner
+    services: Sequence[str]
+    #: if not, each replica of the only service has a home of its own
+    is_shared: bool
+    #: the node with the data of each slot, beginning with the first
+    nodes: Sequence[str]
+    named_volumes: Sequence[NamedVolume] = ()
 
 
 class Settings(_Message, frozen=True, kw_only=True):
@@ -153,7 +185,10 @@ class Plan(_Message, frozen=True, kw_only=True):
     #: sentences for the user: the steps, and what they cost
     lines: Sequence[str] = ()
     costs: Sequence[str] = ()
+    #: sentences on the data that it leaves without a copy
+    gaps: Sequence[str] = ()
     creates_repository: bool = False
+    new_homes: Sequence[NewHome] = ()
     pools: Sequence[NewPool] = ()
     #: slot → node
     moves: Mapping[str, str] = {}
@@ -180,9 +215,11 @@ class HomeStatus(_Message, frozen=True, kw_only=True):
 
 
 class Status(_Message, frozen=True, kw_only=True):
-    """How well a project is protected now."""
+    """How well a stack or a service is protected now."""
 
     is_protected: bool = False
+    #: a deployment has yet to end, or to start its tasks
+    is_deploying: bool = False
     homes: Sequence[HomeStatus] = ()
     #: sentences for the user: what a dead host costs, and what is still exposed
     outcomes: Sequence[str] = ()

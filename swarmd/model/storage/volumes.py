@@ -21,7 +21,7 @@ DUMP_COVERS = "swarmd.dump-covers"
 FAILOVER_MAX_LOSS = "swarmd.failover-max-loss"
 MIRROR = "swarmd.mirror"
 OLD_COPY = "swarmd.old-copy."
-#: Marks the services of a project that `swarmd protect` covers; see `protection`.
+#: Marks the services of a stack that `swarmd protect` covers; see `protection`.
 PROTECTED = "io.swarmd.protected"
 #: Ends the source of a volume that each replica has for itself.  The first has the plain name.
 REPLICA_SUFFIX = '{{if ne .Task.Slot "1"}}..{{.Task.Slot}}{{end}}'

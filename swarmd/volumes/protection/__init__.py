@@ -1,6 +1,7 @@
 """`swarmd protect` on the managers.  All modules are pure.
 
-homes   a project's homes, and which of them can become one
+homes   the services and homes that a name stands for, and which homes can become one
+new_homes  finds the data of services that have no home yet
 plan    decides on pools, moves and settings
 status  what the first copies wait for, what a dead host costs, and what is exposed
 """

@@ -1,17 +1,25 @@
-"""A project's homes, and which of them can become one."""
+"""The services and homes that a name stands for, and which of the homes can become one."""
 
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
+from swarmd.compose.project.data import find_connected
+from swarmd.dispatcher.control.restart import may_run
 from swarmd.errors import PreconditionError
-from swarmd.model.deployment.project import is_compose, short_name
+from swarmd.model.deployment.project import short_name
+from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.node import Node
 from swarmd.model.service import Service
-from swarmd.model.settings import is_one_off
+from swarmd.model.settings import (
+    is_one_off,
+)
 from swarmd.model.storage.databases import find_database_volumes
+from swarmd.model.storage.homes import list_local_volumes
 from swarmd.model.storage.protection import has_own_settings
-from swarmd.model.storage.volumes import SHARED_HOME
+from swarmd.model.storage.volumes import REPLICA_SUFFIX, SHARED_HOME
+from swarmd.model.task import Task
 from swarmd.store.view import View
+from swarmd.store.volume_records import list_kept_mounts
 from swarmd.volumes.failover import list_spec_obstacles
 from swarmd.volumes.lookups import sharers
 from swarmd.volumes.mirrors.plan import list_mirrored_volumes
@@ -41,21 +49,58 @@ class Home(NamedTuple):
         return any(other.id == node.id for other in (self.node, *self.spares))
 
 
-def list_services(view: View, stack: str) -> list[Service]:
-    """The project's lasting services, by name.  Raises PreconditionError for any other stack."""
-    services = [item for item in view.services_in(stack) if not is_one_off(view.spec(item).labels)]
-    if not services:
-        raise PreconditionError(f"{stack} is not deployed: run `swarmd up` first")
-    if not any(is_compose(view.spec(service)) for service in services):
-        raise PreconditionError(
-            f"{stack} was not deployed by `swarmd up`: set --mirror, --failover-max-loss and "
-            "--backup on its services instead"
-        )
+def list_stack_services(view: View, stack: str) -> list[Service]:
+    """The stack's lasting services, by name."""
+    services = (item for item in view.services_in(stack) if not is_one_off(view.spec(item).labels))
     return sorted(services, key=lambda service: service.name)
 
 
+def list_services(view: View, stack: str) -> list[Service]:
+    """The lasting services that a name stands for, by name.  Raises PreconditionError.
+
+    The name is that of a stack, or else of a service.  That comes with the services of its stack that
+    share its home or its volumes.
+    """
+    if services := list_stack_services(view, stack):
+        return services
+    service = view.service_named(stack)
+    if service is None or is_one_off(view.spec(service).labels):
+        raise PreconditionError(
+            f"there is no stack or service {stack}: see `swarmd service ls`. For a project, run "
+            "`swarmd up` first"
+        )
+    own_stack = view.spec(service).labels.get(NAMESPACE_LABEL)
+    groups = group_by_data(view, list_stack_services(view, own_stack) if own_stack else [service])
+    return next(group for group in groups if service in group)
+
+
+def find_stack(view: View, name: str) -> str:
+    """The stack of `list_services`.  A service outside the stacks becomes one of its own name."""
+    spec = view.spec(list_services(view, name)[0])
+    return spec.labels.get(NAMESPACE_LABEL) or spec.name
+
+
+def group_by_data(view: View, services: Sequence[Service]) -> list[list[Service]]:
+    """Split the services into those that share a home, or a local volume to which one writes."""
+    specs = list(map(view.spec, services))
+    written = {m.source.removesuffix(REPLICA_SUFFIX) for s in specs for m in list_kept_mounts(s)}
+    links = [(spec.name, spec.name) for spec in specs]
+    for spec in specs:
+        names = (name for name in list_local_volumes(spec) & written if ".Service." not in name)
+        links += [(spec.name, f"volume {name}") for name in names]
+        if owner := spec.labels.get(SHARED_HOME):
+            links.append((spec.name, f"home {owner}"))
+    return [[item for item in services if item.name in names] for names in find_connected(links)]
+
+
+def list_placed_tasks(view: View, service: Service) -> list[Task]:
+    """The tasks that have their volumes now, or are about to."""
+    tasks = view.tasks_of(service.id).values()
+    return [task for task in tasks if task.is_wanted and may_run(view, task)]
+
+
 def list_homes(view: View, stack: str) -> list[Home]:
-    """The project's homes that have volumes.  Those that make the best owner of all come first."""
+    """The homes of `list_services` that have volumes.  Those that make the best owner of all come first."""
     own, homes = {service.id for service in list_services(view, stack)}, []
     for owner, slot, node in bound_slots(view):
         if owner.id not in own or not follows_schedule(view, owner, slot):

@@ -1,4 +1,4 @@
-"""What a project's first copies wait for, what a dead host costs it, and what is still exposed."""
+"""What a stack's first copies wait for, what a dead host costs it, and what is still exposed."""
 
 from collections.abc import Iterator, Sequence
 
@@ -13,8 +13,8 @@ from swarmd.model.spec import ServiceSpec
 from swarmd.model.storage.coverage import list_data_mounts, list_uncopied_mounts
 from swarmd.model.storage.mirror import Mirror
 from swarmd.model.storage.operation import Action, Operation, Phase, operation_id
-from swarmd.model.storage.protection import HomeStatus, Status
-from swarmd.model.storage.volumes import FAILOVER_MAX_LOSS, MIRROR, PROTECTED, SHARED_HOME
+from swarmd.model.storage.protection import HomeStatus, Status, is_protected
+from swarmd.model.storage.volumes import FAILOVER_MAX_LOSS, MIRROR, SHARED_HOME
 from swarmd.model.storage.writers import is_system_path
 from swarmd.ports import Timestamp
 from swarmd.store.view import View
@@ -38,7 +38,7 @@ def assess(view: View, stack: str, now: Timestamp) -> Status:
     exposures = [text for pair in pairs for text in _list_home_exposures(view, *pair)]
     exposures += _list_project_exposures(view, specs, homes)
     return Status(
-        is_protected=any(PROTECTED in spec.labels for spec in specs),
+        is_protected=any(is_protected(spec.labels) for spec in specs),
         homes=states,
         outcomes=[_describe_death(view, home, state, now) for home, state in pairs],
         exposures=list(dict.fromkeys(exposures)),

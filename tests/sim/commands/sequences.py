@@ -66,6 +66,10 @@ HANDOVERS = (
 PROTECTIONS = ("protect", "protect --trial", "protect --off")
 #: One of these follows each such step.
 WAYS_BACK = ("go_back db rollback", "go_back web rollback", "go_back db abort")
+#: Every seventh seed begins with this: the `docker` command deploys the stack, which is then protected.
+PLAIN = "plain"
+#: Such a sequence has these in place of `swarmd up`.  With the last, `up` takes the stack for once.
+DOCKER_STEPS = ("docker deploy", "docker rm;docker deploy", "undo", "protect blog", "swarmd {up}")
 LENGTH = 16
 _MAX_TRIES = 10
 #: The commands that `User` types for the other steps, and when it follows advice.
@@ -77,6 +81,8 @@ TYPED = (
 
 
 def draw(seed: int) -> list[str]:
+    if seed % 7 == 0:
+        return draw_plain(seed)
     steps, chance = draw_commands(seed), random.Random(-seed)
     if seed % 2:
         for way in chance.sample(WAYS, 3):
@@ -94,6 +100,16 @@ def draw(seed: int) -> list[str]:
             if steps[index].startswith("protect"):
                 steps.insert(index + 1, chance.choice(WAYS_BACK))
     return steps
+
+
+def draw_plain(seed: int) -> list[str]:
+    """The steps of a protected stack.  Removing its data would end that, and the promises with it."""
+    chance = random.Random(-seed)
+    steps = [step for step in draw_commands(seed) if "--volumes" not in step]
+    steps = [chance.choice(DOCKER_STEPS) if "{up}" in step else step for step in steps]
+    for step in chance.sample((*DOCKER_STEPS, *WAYS_BACK), 4):
+        steps.insert(chance.randrange(len(steps)), step)
+    return [PLAIN, *";".join(steps).split(";")]
 
 
 def draw_commands(seed: int) -> list[str]:
@@ -129,8 +145,8 @@ def _take_steps(user: User, steps: Sequence[str], only: str) -> str:
     def find_failure() -> str:
         return next((text for text in user.judge.failures if re.search(only, text)), "")
 
-    user.begin()
-    for step in steps:
+    user.begin(is_plain=PLAIN in steps)
+    for step in (step for step in steps if step != PLAIN):
         user.take(step)
         if failure := find_failure():
             return failure

@@ -41,6 +41,10 @@ FOUND = {
         30,
         f"protect;hand_back other;take_over;protect;undo;{_ROLLBACK}",
     ),
+    "what the protection has carried to a new owner passes for a setting made by hand": (
+        7,
+        "plain;rename remove;rename remove;layout plain",
+    ),
     "a waiting server starts in the other's move": (
         1,
         f"rename keep;swarmd {{up}};{_ROLLBACK};move db",

@@ -13,7 +13,7 @@ from swarmd.sim.workloads.client import Client
 from swarmd.sim.workloads.data import set_up_backups
 from swarmd.sim.world import Machine
 from tests.advice import Terminal, find_commands
-from tests.sim.commands import compose
+from tests.sim.commands import compose, docker
 from tests.sim.commands.judge import DATA, DATABASE, FILES, Judge
 
 #: This module also runs with the code of 0.4.0, which has no name for it.
@@ -55,6 +55,7 @@ class User:
         self._unnoticed_prunes: set[str] = set()
         self._steps_since_death = 0
         self._has_swarm_backup = self._is_external = self._was_protected = False
+        self._is_plain = False
         #: the step may delete the last copy of rows
         self._may_delete = False
         #: by which edits are deployed; empty before the first choice
@@ -62,7 +63,8 @@ class User:
         #: Compose's host, and the name and layout in its file
         self._compose: tuple[Machine, str, str] | None = None
 
-    def begin(self) -> None:
+    def begin(self, *, is_plain: bool = False) -> None:
+        """A plain stack comes from the `docker` command, and only its protection keeps its data."""
         for host in self._world.machines:
             host.engine.missed_events, host.engine.copy_s = 0, 0.3
         for host in self._world.machines[1:]:
@@ -71,7 +73,15 @@ class User:
         if self._has_mirror:
             self.judge.max_loss_s = dict.fromkeys((DATA, FILES), _MAX_LOSS_S)
         self._write_project()
-        assert self.type(UP).code == 0
+        if not is_plain:
+            assert self.type(UP).code == 0
+            return
+        self._way = "docker"
+        self._is_plain = True
+        self._deploy()
+        self._terminal.wait(_SETTLE_S)
+        self.do_protect("blog")
+        assert self._is_protected("blog_db")
 
     def take(self, step: str) -> None:
         """Carry out one step, and let the judge look."""
@@ -144,6 +154,8 @@ class User:
     def _write_project(self) -> None:
         placement = {"constraints": ["node.role==worker"]}
         copies = {"swarmd.mirror": "5s", "swarmd.failover-max-loss": f"{_MAX_LOSS_S}s"}
+        if self._is_plain:
+            copies["swarmd.sticky"] = "yes"
         database = {
             "image": DATABASE,
             "volumes": ["data:/var/lib/postgresql/data"],
@@ -174,6 +186,9 @@ class User:
 
     def _deploy(self) -> None:
         self._write_project()
+        if self._way == "docker":
+            self.do_docker("deploy")
+            return
         if self._way in ("", "up"):
             self.type(self._up)
             return
@@ -188,6 +203,21 @@ class User:
             ran = ways.upload("blog") if self._way == "console" else ways.push("blog")
             self._log(f"exit status {ran.code}\n{ran.err}")
         self._terminal.calls_left = None
+
+    def do_docker(self, verb: str) -> None:
+        """`docker stack deploy` or `docker stack rm`, which never end a protection."""
+        self._write_project()
+        self._log(f"$ docker stack {verb} blog")
+        was_protected = self._is_protected(f"blog_{self._find_name()}")
+        self._terminal.turn_to(self._manager)
+        self._terminal.calls_left = None
+        if verb == "rm":
+            docker.remove("blog")
+            return
+        ran = docker.deploy("blog", docker.reverse if self._edits % 2 else sorted)
+        self._log(f"exit status {ran.code}\n{ran.err}")
+        if was_protected and not (ran.code or self._is_protected(f"blog_{self._name}")):
+            self.judge.failures.append("a stack file has ended the protection")
 
     def do_protect(self, *flags: str) -> None:
         self._was_protected = True
@@ -295,7 +325,10 @@ class User:
                     self.judge.accept(DATA)
                 compose.create(host)
             command += " --replace"
+        handover = self._manager.daemon.view().handovers().get("blog")
         self.type(command)
+        if handover and handover.is_returned and self._is_protected(f"blog_{self._name}"):
+            self.judge.failures.append("a hand-back has not ended the protection")
 
     # ---- hosts
 

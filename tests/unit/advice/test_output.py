@@ -153,7 +153,7 @@ def test_a_release_and_its_rollback_are_told_in_the_words_of_the_file(screen: Sc
     assert "shop_web.1 " in screen.run("ps")
     assert "shop_web " in screen.run("service ls")
     for text in (first, screen.run("status")):
-        assert "has no backup. To protect it: swarmd protect -p shop --backup-to" in text
+        assert "has no backup. To protect it: swarmd protect shop --backup-to" in text
     assert "a.css" in screen.run("stack history shop")
     removal = screen.run("down --volumes")
     assert ("Removing service web\n" in removal, "..sent" in removal) == (True, False)

@@ -390,7 +390,9 @@ class Api:
             send=lambda *_: asyncio.sleep(0, take_over.Status(phase=take_over.Phase.NONE)),
         )
         handlers |= TakeOverHandlers(cluster.view, lambda: nodes).handlers()
-        handlers |= ProtectionHandlers(None, cluster.view, None).handlers()  # they can only refuse
+        handlers |= ProtectionHandlers(
+            None, cluster.view, None, None
+        ).handlers()  # they only refuse
 
         async def merged(request: Request) -> Response:
             raise AssertionError(request)

@@ -15,7 +15,11 @@ from tests.unit.console.parts import Daemon
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("role", "actions"),
-    [("read", "stop start"), ("operate", "edit pull remove"), ("deploy", "protect unprotect")],
+    [
+        ("read", "stop start"),
+        ("operate", "edit pull remove"),
+        ("deploy", "protect unprotect trial"),
+    ],
 )
 async def test_each_chore_needs_its_role(
     daemon: Daemon, shared: SimpleNamespace, role: str, actions: str

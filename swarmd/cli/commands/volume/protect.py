@@ -1,4 +1,4 @@
-"""`swarmd protect`: mirror, fail-over and backups for all of a project's data."""
+"""`swarmd protect`: mirror, fail-over and backups for the data of a stack or a service."""
 
 import os
 import re
@@ -16,6 +16,7 @@ from swarmd.cli.flags.project import OPTIONS, project_flags
 from swarmd.client import files, remembered
 from swarmd.client.http import Client
 from swarmd.deploy import protect as steps
+from swarmd.deploy.project import NoProjectError
 from swarmd.errors import InvalidArgumentError, PreconditionError
 from swarmd.lib.golang import size_bytes
 from swarmd.lib.printable import one_line
@@ -38,7 +39,7 @@ def _print_section(heading: str, lines: Sequence[str]) -> None:
         click.echo(f"  {one_line(line)}")
 
 
-@command("protect")
+@command("protect", "[STACK|SERVICE]", count=(0, 1))
 @project_flags(with_profile=False)
 @click.option(
     "--backup-to",
@@ -53,14 +54,15 @@ def _print_section(heading: str, lines: Sequence[str]) -> None:
 @click.option(
     "--pool-device", multiple=True, help='Format an empty device as a pool ("host1=/dev/sdb")'
 )
-@switch("--trial", text="Start the project on clones of its copies, and say whether they work")
+@switch("--trial", text="Start the services on clones of their copies, and say whether they work")
 @switch("--off", text="End the protection, and delete no data")
 @switch("-y", "--yes", text="Accept the plan without a question")
-def protect(session: Session, _args: list[str], /, **flags: Any) -> None:
-    """Let a Compose project survive a dead host, with a mirror, a fail-over and backups.
+def protect(session: Session, args: list[str], /, **flags: Any) -> None:
+    """Let a stack or a service survive a dead host, with a mirror, a fail-over and backups.
 
-    It shows its plan, asks once, and waits for the first copies.  Volumes that you add later are
-    covered too.  Run it again to see the state, or after you have added hosts.  For S3, it takes
+    Without a name, it takes the Compose project here.  It shows its plan, asks once, and waits for
+    the first copies.  The protection outlasts deployments, and covers the volumes that they add.
+    Run it again to see the state, or after you have added hosts.  For S3, it takes
     AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY from the environment.
     """
     has_options = any(flags[name] for name in ("backup_to", "pool_size", "pool_device"))
@@ -68,13 +70,17 @@ def protect(session: Session, _args: list[str], /, **flags: Any) -> None:
         raise InvalidArgumentError("--trial and --off each go alone: run one command for each")
     given = {name: flags[name] for option in OPTIONS if flags.get(name := str(option.name))}
     session.project_flags = {**session.project_flags, **given}
-    target = Target(session)
-    client, stack = target.client, target.project.name
+    if args and session.project_flags:
+        raise InvalidArgumentError(
+            "name a stack or a service, or choose a project by flags: not both"
+        )
+    stack = args[0] if args else _find_project(session)
+    client = session.client
     if (client.find("/swarmd/versions") or {}).get("FeatureLevel", 0) < PROTECTION_LEVEL:
         raise PreconditionError("this needs swarmd 0.5: run `swarmd node upgrade --all`")
     if client.is_limited():
         raise PreconditionError(
-            "protecting a project needs the role administer: ask an administrator to run this"
+            "protecting data needs the role administer: ask an administrator to run this"
         )
     if flags["trial"]:
         _try_copies(client, stack)
@@ -82,6 +88,13 @@ def protect(session: Session, _args: list[str], /, **flags: Any) -> None:
         _turn_off(client, stack, is_accepted=flags["yes"])
     else:
         _turn_on(client, stack, flags)
+
+
+def _find_project(session: Session) -> str:
+    try:
+        return Target(session).project.name
+    except NoProjectError as error:
+        raise NoProjectError(f"{error}, or name a stack or a service") from error
 
 
 def _turn_on(client: Client, stack: str, flags: Mapping[str, Any]) -> None:
@@ -96,9 +109,11 @@ def _turn_on(client: Client, stack: str, flags: Mapping[str, Any]) -> None:
         pool_bytes=flags["pool_size"],
         devices=dict(map(_parse_device, flags["pool_device"])),
     )
+    steps.await_deployment(client, stack, _say)
     plan = steps.plan_protection(client, stack, options)
     _print_section(f"To protect {stack}:", plan.lines)
     _print_section("What it costs:", plan.costs)
+    _print_section("What it leaves without a copy:", plan.gaps)
     if (plan.lines or plan.costs) and not flags["yes"]:
         confirm("nothing has changed yet", f"protect {stack}", "--yes")
     keep = f"Copy {file} to a safe place outside the swarm: no backup opens without its password."
@@ -162,11 +177,13 @@ def _print_status(status: Status) -> None:
 
 
 def _turn_off(client: Client, stack: str, *, is_accepted: bool) -> None:
-    if not steps.fetch_status(client, stack).is_protected:
+    status = steps.fetch_status(client, stack)
+    if not status.is_protected:
         _say(f"`swarmd protect` has set nothing for {stack}.")
         return
     if not is_accepted:
-        problem = f"this ends the mirrors, fail-overs and backups that it has set for {stack}"
+        titles = ", ".join(home.title for home in status.homes) or stack
+        problem = f"this ends the mirrors, fail-overs and backups that it has set for {titles}"
         confirm(problem, "end them", "--yes")
     steps.end_protection(client, stack)
     _say(f"{stack} is no longer protected. Its data, its backups and the pools stay.")

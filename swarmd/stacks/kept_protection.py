@@ -1,0 +1,213 @@
+"""Decides what a client's spec keeps of its stack's protection.  Pure.
+
+`docker stack deploy` sends each service alone, in any order, and with only the labels of its file.
+So a spec that lacks the label `PROTECTED` gets its home and its settings back.  One that has the label
+comes from a client that knows them, such as `swarmd up` or `service update`, and stays as it is.
+"""
+
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+import msgspec
+
+from swarmd.dispatcher.control.kept_settings import (
+    add_labels,
+    describe_kept_protection,
+    keep_data_settings,
+    keep_named_volumes,
+    list_local_data,
+    put_at_home,
+)
+from swarmd.model.deployment.project import ADOPTED_LABEL, is_compose, read_adopted_paths
+from swarmd.model.features import STACK_PROTECTION_LEVEL
+from swarmd.model.ids import NodeID
+from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.settings import STICKY, home_label, is_one_off, is_sticky, move_after
+from swarmd.model.spec import ModeKind, ServiceSpec
+from swarmd.model.storage.homes import can_share_home, explain_obstacle, list_local_volumes
+from swarmd.model.storage.protection import (
+    Protection,
+    add_protection,
+    has_own_settings,
+    is_protected,
+)
+from swarmd.model.storage.volumes import PROTECTED, SHARED_HOME
+from swarmd.stacks.protection import find_protection, list_last_specs
+from swarmd.store.entry import level_of
+from swarmd.store.homes import homes_of, is_owner
+from swarmd.store.view import View
+from swarmd.store.volume_records import (
+    find_current_node,
+    list_kept_mounts,
+    list_own_volumes,
+    make_home_label,
+)
+
+#: A service that has neither of these has nothing that its update could drop.
+KEPT_LABELS = (PROTECTED, ADOPTED_LABEL)
+
+
+class Kept(NamedTuple):
+    """The spec to store, and the warnings on how it differs from the one that was sent."""
+
+    spec: ServiceSpec
+    warnings: Sequence[str] = ()
+
+
+def find_protected_stack(view: View, stored: ServiceSpec | None, sent: ServiceSpec) -> str:
+    """The stack whose protection or volumes a spec may have dropped; empty if there is none."""
+    if level_of(view.cluster) < STACK_PROTECTION_LEVEL:
+        return ""
+    if sent.mode.kind is not ModeKind.REPLICATED or is_one_off(sent.labels):
+        return ""
+    if stored:
+        return stored.labels.get(NAMESPACE_LABEL, "")
+    if is_compose(sent):  # `up` has asked before its take-over or its plan gave the data a home
+        return ""
+    # A service outside the stacks has become a stack of its own name by its protection.
+    is_own_stack = sent.name in view.stacks() and sent.name in find_protection(view, sent.name)
+    return sent.labels.get(NAMESPACE_LABEL) or (sent.name if is_own_stack else "")
+
+
+def keep_protection(view: View, stack: str, stored: ServiceSpec | None, sent: ServiceSpec) -> Kept:
+    """Complete the spec of a new or an updated service, for the stack of `find_protected_stack`."""
+    protection = find_protection(view, stack)
+    if not protection:
+        return _keep_volumes(stored, sent)
+    spec = add_labels(sent, {NAMESPACE_LABEL: stack})
+    if PROTECTED in sent.labels:
+        return Kept(spec, [] if spec == sent else [describe_kept_protection(spec)])
+    last = [other for other in list_last_specs(view, stack) if PROTECTED in other.labels]
+    own = next((other for other in last if other.name == sent.name), None)
+    protection = {other.name: other.labels for other in last}
+    if own is None or is_protected(own.labels):
+        spec = _keep_home(view, own, keep_named_volumes(own, spec) if own else spec, last)
+    spec = _add_settings(view, spec, protection)
+    return Kept(spec, list(_describe(view, own, sent, spec)))
+
+
+def _keep_volumes(stored: ServiceSpec | None, sent: ServiceSpec) -> Kept:
+    """A database does not lose the volume that a protection has named, when that has ended."""
+    if stored is None or is_compose(stored) or ADOPTED_LABEL in sent.labels:
+        return Kept(sent)
+    if keep_named_volumes(stored, sent) is sent:
+        return Kept(sent)
+    spec = keep_data_settings({sent.name: sent}, [stored], None)[sent.name]
+    paths = ", ".join(sorted(read_adopted_paths(spec.labels)))
+    warning = (
+        f"{spec.name} keeps its volume at {paths}, and stays on the node with it. To start on other "
+        "data, mount another volume there"
+    )
+    return Kept(spec, [warning])
+
+
+def _keep_home(
+    view: View, own: ServiceSpec | None, spec: ServiceSpec, last: Sequence[ServiceSpec]
+) -> ServiceSpec:
+    """The spec with the home of its data, unless its own labels say where it runs."""
+    if spec.labels.get(STICKY) == "no" or spec.labels.get(SHARED_HOME) or move_after(spec.labels):
+        return spec
+    if keeper := _find_keeper(view, spec, last):
+        is_shared = keeper.labels.get(SHARED_HOME) and not _has_slot_volumes(spec)
+        return put_at_home(spec, _choose_owner(view, spec, keeper) if is_shared else "")
+    # Only the nodes know what an external volume is, or where a volume without a home has its data.
+    known = list_local_volumes(own) if own else set()
+    is_new = any(mount.stack and mount.source not in known for mount in list_kept_mounts(spec))
+    if not is_new or explain_obstacle(spec):
+        return spec
+    return put_at_home(spec, spec.name if can_share_home(spec) else "")
+
+
+def _has_slot_volumes(spec: ServiceSpec) -> bool:
+    return any(".Task.Slot" in name for name in list_local_volumes(spec))
+
+
+def _find_keeper(view: View, spec: ServiceSpec, last: Sequence[ServiceSpec]) -> ServiceSpec | None:
+    """The spec whose home has this one's data: its own former one, or one with the same volume."""
+    sticky = [other for other in last if is_sticky(other.labels) and is_protected(other.labels)]
+    for own in (other for other in sticky if other.name == spec.name):
+        has_sharers = any(service.name != spec.name for service in view.sharers(spec.name))
+        if has_sharers or list_kept_mounts(spec) or list_local_data(own) & list_local_data(spec):
+            return own
+    names = list_local_volumes(spec)
+    sharing = (other for other in sticky if names & list_local_volumes(other))
+    return next((other for other in sharing if other.labels.get(SHARED_HOME)), None)
+
+
+def _choose_owner(view: View, spec: ServiceSpec, keeper: ServiceSpec) -> str:
+    """The owner of the keeper's home, or else one that is deployed at the node of its data."""
+    former = keeper.labels[SHARED_HOME]
+    others = [view.spec(service) for service in view.sharers(former) if service.name != spec.name]
+    names = list_local_volumes(spec)
+    shares_volume = any(names & list_local_volumes(other) for other in others)
+    if former == spec.name or (has_own_settings(spec.labels) and not shares_volume):
+        return spec.name
+    is_deployed = view.service_named(spec.name) is not None
+    if is_deployed and is_owner(view, former):
+        return former
+    nodes = _locate_data(view, keeper)
+    # After `stack rm`, the owner may be the next to return.
+    is_awaited = keeper.name == spec.name and not is_deployed and not view.service_named(former)
+    if (is_awaited or is_owner(view, former)) and nodes <= _list_homes(view, former):
+        return former
+    for service in view.services_in(spec.labels[NAMESPACE_LABEL]):
+        is_heir = is_owner(view, service.name) and is_protected(view.spec(service).labels)
+        if is_heir and nodes and nodes == _list_homes(view, service.name):
+            return service.name
+    return spec.name
+
+
+def _list_homes(view: View, owner: str) -> set[NodeID]:
+    return {node.id for node in homes_of(view, home_label(owner, 1))}
+
+
+def _locate_data(view: View, keeper: ServiceSpec) -> set[NodeID]:
+    """The home of a removed service may have moved on without its volumes."""
+    homes = homes_of(view, make_home_label(keeper, 1))
+    volumes = list_own_volumes(view, keeper, 1, next(iter(homes), None))
+    current = (find_current_node(view, volume.record) for volume in volumes if volume.record)
+    return {node.id for node in current if node} or {node.id for node in homes}
+
+
+def find_inherited_home(view: View, spec: ServiceSpec) -> NodeID | None:
+    """The node with the data of a protected service that is about to own a home which it did not."""
+    is_new_owner = spec.labels.get(SHARED_HOME) == spec.name and not is_owner(view, spec.name)
+    if not (is_new_owner and is_protected(spec.labels)) or is_compose(spec):
+        return None
+    keeper = _find_keeper(view, spec, list_last_specs(view, spec.labels.get(NAMESPACE_LABEL, "")))
+    if keeper is None or keeper.labels.get(SHARED_HOME, spec.name) == spec.name:
+        return None
+    nodes = _locate_data(view, keeper)
+    return nodes.pop() if len(nodes) == 1 else None
+
+
+def _add_settings(view: View, spec: ServiceSpec, protection: Protection) -> ServiceSpec:
+    members = [*map(view.spec, view.sharers(spec.name)), spec]
+    labels = add_protection({m.name: msgspec.to_builtins(m) for m in members}, protection)
+    return msgspec.structs.replace(spec, labels=labels[spec.name])
+
+
+def _describe(
+    view: View, own: ServiceSpec | None, sent: ServiceSpec, spec: ServiceSpec
+) -> Iterator[str]:
+    name, stack = spec.name, spec.labels[NAMESPACE_LABEL]
+    if not is_protected(spec.labels):
+        return
+    if not is_sticky(spec.labels):
+        is_new = own is None or list_local_volumes(own) != list_local_volumes(spec)
+        if is_new and list_kept_mounts(spec) and spec.labels.get(STICKY) != "no":
+            remedy = explain_obstacle(spec) or f"run `swarmd protect {stack}` when it has started"
+            yield f"the protection of {stack} does not cover the volumes of {name}: {remedy}"
+        return
+    if own:
+        yield describe_kept_protection(spec)
+    else:
+        yield f"{name} is protected like its stack. To end that, run `swarmd protect --off {stack}`"
+    if (spec.update_config, spec.rollback_config) != (sent.update_config, sent.rollback_config):
+        yield f"{name} keeps the order stop-first, so that two tasks never write to its data"
+    owner = spec.labels.get(SHARED_HOME, name)
+    if owner != name and not is_owner(view, owner):
+        yield (
+            f"{owner} makes the copies of {name}. If this deployment does not create it, run "
+            f"`swarmd protect {stack}`"
+        )

@@ -1,0 +1,315 @@
+"""Finds the data of services that have no home yet, because `swarmd up` has not deployed them.
+
+Their tasks have had Docker's meaning, so any node may have a volume of the same name.  The one that a
+task has now counts, and without a task the only one.  The rest of the plan then treats them as it
+treats a project.
+"""
+
+import posixpath
+from collections.abc import Iterator, Mapping, Sequence
+
+from swarmd.compose.project.mounts import name_anonymous_volume
+from swarmd.errors import PreconditionError
+from swarmd.model.deployment.project import is_compose, short_name
+from swarmd.model.ids import NodeID, TaskID
+from swarmd.model.node import Node
+from swarmd.model.service import Service
+from swarmd.model.settings import STICKY, is_sticky, move_after
+from swarmd.model.spec import ModeKind, ServiceSpec
+from swarmd.model.storage.databases import find_database_volumes, list_database_directories
+from swarmd.model.storage.homes import can_share_home, explain_obstacle, list_local_volumes
+from swarmd.model.storage.protection import NamedVolume, NewHome, has_own_settings
+from swarmd.model.storage.volumes import SHARED_HOME, old_copy_label
+from swarmd.model.task import Task
+from swarmd.ports import Volume
+from swarmd.store.homes import homes_of, is_owner
+from swarmd.store.view import View
+from swarmd.store.volume_records import (
+    find_record_on,
+    list_kept_mounts,
+    list_kept_names,
+    make_home_label,
+)
+from swarmd.volumes.lookups import name_of
+from swarmd.volumes.protection.homes import (
+    find_stack,
+    group_by_data,
+    join_words,
+    list_placed_tasks,
+    list_services,
+)
+from swarmd.volumes.states import NodeVolume, State, node_volumes
+
+
+def _is_plain(volume: NodeVolume) -> bool:
+    return volume.driver == "local" and not volume.option_names
+
+
+def _is_left_out(spec: ServiceSpec) -> bool:
+    """Whether the service is meant to have other data on each node."""
+    has_opted_out = spec.labels.get(STICKY) == "no" or bool(move_after(spec.labels))
+    return has_opted_out or spec.mode.kind is not ModeKind.REPLICATED
+
+
+def _list_holders(directory: str) -> Iterator[str]:
+    """Yield the directory and those above it, at which a volume could hold it."""
+    while directory.strip("/"):
+        yield directory
+        directory = posixpath.dirname(directory)
+
+
+def _refuse(specs: Sequence[ServiceSpec], reason: str) -> PreconditionError:
+    names = join_words(spec.name for spec in specs)
+    return PreconditionError(f"{names} cannot be protected: {reason}")
+
+
+class HomeFinder:
+    """Plans the new homes of a stack or a service.  Raises PreconditionError, with the remedy.
+
+    Attributes:
+        homes: the new homes.
+        lines, costs, gaps: sentences for the `Plan`.
+    """
+
+    def __init__(self, view: View, name: str, found: Mapping[NodeID, Sequence[Volume]]) -> None:
+        self._view = view
+        self._stack = find_stack(view, name)
+        self._answered = found.keys()
+        self._volumes = list(node_volumes(view, found))
+        self.homes: list[NewHome] = []
+        self.lines: list[str] = []
+        self.costs: list[str] = []
+        self.gaps: list[str] = []
+        for group in group_by_data(view, list_services(view, name)):
+            if not any(is_compose(view.spec(service)) for service in group):
+                self._plan_group(group)
+
+    def _plan_group(self, group: Sequence[Service]) -> None:
+        specs = list(map(self._view.spec, group))
+        named = [volume for service in group for volume in self._name_volumes(service)]
+        self.gaps += [gap for service in group for gap in self._describe_anonymous(service, named)]
+        if not (named or self._has_local_data(specs)):
+            return
+        if all(map(_is_left_out, specs)):
+            self.gaps += [f"The volumes of {s.name}: {explain_obstacle(s)}." for s in specs]
+            return
+        if not any(spec.replicas for spec in specs):
+            self.gaps += [f"The volumes of {spec.name}, while it is scaled to 0." for spec in specs]
+        if self._has_home(specs) and not named:
+            return
+        for spec in specs:
+            if obstacle := explain_obstacle(spec):
+                sharing = f"{spec.name} shares a volume, but " if specs[1:] else ""
+                raise _refuse(specs, sharing + obstacle)
+        home = self._place(sorted(group, key=self._rank), named)
+        self.homes.append(home)
+        self._describe(home)
+
+    def _list_names(self, specs: Sequence[ServiceSpec], slot: int, node: Node | None) -> set[str]:
+        return {name for spec in specs for name in list_kept_names(self._view, spec, slot, node)}
+
+    def _has_local_data(self, specs: Sequence[ServiceSpec]) -> bool:
+        """A mount does not tell that its volume was made beforehand, on a file server for example."""
+        names = self._list_names(specs, 1, None)
+        remote = {v.name for v in self._volumes if v.name in names and not _is_plain(v)}
+        if remote and names - remote:
+            raise _refuse(
+                specs,
+                f"volume {min(remote)} has a driver or options that its mount does not name, so "
+                "swarmd would try to copy it. Name them in the mount too",
+            )
+        self.gaps += [f"Volume {name}, which has a driver or options." for name in sorted(remote)]
+        return not remote and any(map(list_kept_mounts, specs))
+
+    def _has_home(self, specs: Sequence[ServiceSpec]) -> bool:
+        owners = {spec.labels.get(SHARED_HOME, "") for spec in specs}
+        if owners == {""}:
+            return len(specs) == 1 and is_sticky(specs[0].labels) and not can_share_home(specs[0])
+        return len(owners) == 1 and is_owner(self._view, owners.pop())
+
+    def _rank(self, service: Service) -> tuple[bool, ...]:
+        spec = self._view.spec(service)
+        return (
+            not has_own_settings(spec.labels),
+            not is_owner(self._view, spec.name),
+            not find_database_volumes(spec),
+            not list_kept_mounts(spec),
+        )
+
+    def _list_anonymous(self, service: Service) -> Iterator[tuple[NodeVolume, str]]:
+        """Yield the anonymous volumes of the service's last tasks, each with the id of its task."""
+        tasks = self._view.tasks_of(service.id)
+        sources = {mount.source for mount in self._view.spec(service).mounts}
+        for volume in self._volumes:
+            if volume.target and volume.name not in sources:
+                yield from ((volume, key) for key in volume.tasks.values() if key in tasks)
+
+    def _name_volumes(self, service: Service) -> Iterator[NamedVolume]:
+        """Only a database's files are kept.  Other services may rely on a new volume for each task."""
+        spec = self._view.spec(service)
+        if explain_obstacle(spec) or not can_share_home(spec):
+            return
+        mounted = {
+            posixpath.normpath(m.target) for m in spec.mounts if m.source or m.type != "volume"
+        }
+        anonymous = {volume.target: (volume, key) for volume, key in self._list_anonymous(service)}
+        nodes = {task.node_id for task in list_placed_tasks(self._view, service)}
+        present = {volume.name for volume in self._volumes if volume.node_id in nodes}
+        found = {}
+        for directory in list_database_directories(spec):
+            for path in _list_holders(directory):
+                name = f"{self._stack}_{name_anonymous_volume(short_name(spec), path)}"
+                if path in mounted:
+                    break
+                if path in anonymous or name in present:
+                    volume, task_id = anonymous.get(path, (None, ""))
+                    found[path] = NamedVolume(
+                        service=spec.name,
+                        path=path,
+                        name=name,
+                        task=task_id,
+                        anonymous_name=volume.name if volume else "",
+                    )
+                    break
+        yield from found.values()
+
+    def _describe_anonymous(self, service: Service, named: Sequence[NamedVolume]) -> Iterator[str]:
+        kept = {volume.path for volume in named if volume.service == service.name}
+        for path in sorted({volume.target for volume, _ in self._list_anonymous(service)} - kept):
+            yield (
+                f"{path} of {service.name}, where each new task starts empty, also one that this "
+                "command starts. If it keeps data there, mount a named volume."
+            )
+
+    def _place(self, group: Sequence[Service], named: Sequence[NamedVolume]) -> NewHome:
+        specs = list(map(self._view.spec, group))
+        tasks = [task for service in group for task in list_placed_tasks(self._view, service)]
+        nodes = {task.node_id for task in tasks}
+        has_slot_volumes = self._list_names(specs, 1, None) != self._list_names(specs, 2, None)
+        is_shared = can_share_home(specs[0]) or (len(nodes) == 1 and not has_slot_volumes)
+        if group[1:] and any(".Task." in name for s in specs for name in list_local_volumes(s)):
+            raise _refuse(specs, "they share a volume, and have one for each replica too")
+        if group[1:] or is_shared:
+            # A task that is about to restart may be on its way to an empty volume.
+            if self._list_copies(specs, 1) and not any(task.has_process for task in tasks):
+                nodes.clear()
+            last = (self._view.task(TaskID(volume.task)) for volume in named)
+            nodes |= {task.node_id for task in last if task}
+            places = [self._locate(specs, 1, nodes)]
+        else:
+            places = self._place_replicas(specs[0], tasks)
+        for slot, node in enumerate(places, 1):
+            self._check_users(specs, slot, node)
+        return NewHome(
+            services=[spec.name for spec in specs],
+            is_shared=bool(group[1:]) or is_shared,
+            nodes=[node.id for node in places],
+            named_volumes=named,
+        )
+
+    def _place_replicas(self, spec: ServiceSpec, tasks: Sequence[Task]) -> list[Node]:
+        places, users = [], dict[tuple[NodeID, str], int]()
+        count = max(1, spec.replicas, *(task.slot for task in tasks))
+        for slot in range(1, count + 1):
+            node = self._locate([spec], slot, {task.node_id for task in tasks if task.slot == slot})
+            for name in self._list_names([spec], slot, node):
+                if (other := users.setdefault((node.id, name), slot)) != slot:
+                    raise _refuse(
+                        [spec],
+                        f"its replicas {other} and {slot} share volume {name} on {name_of(node)}, "
+                        "while others have their own. Run one replica on each node, or all on one",
+                    )
+            places.append(node)
+        return places
+
+    def _list_copies(self, specs: Sequence[ServiceSpec], slot: int) -> list[NodeVolume]:
+        nodes = self._view.nodes()
+        names = {key: self._list_names(specs, slot, nodes[key]) for key in self._answered}
+        copies = (volume for volume in self._volumes if volume.name in names[volume.node_id])
+        return [copy for copy in copies if not self._is_old(copy)]
+
+    def _is_old(self, volume: NodeVolume) -> bool:
+        """Its state does not tell that while a service without a home could mount it."""
+        record = find_record_on(self._view, volume.name, volume.node_id)
+        copy = record.find_copy(volume.node_id) if record else None
+        is_marked = old_copy_label(volume.name) in self._view.nodes()[volume.node_id].spec.labels
+        return is_marked or (copy is not None and not copy.is_rival)
+
+    def _locate(self, specs: Sequence[ServiceSpec], slot: int, in_use: set[NodeID]) -> Node:
+        """The node of the tasks, or else the one that has been the home, or has the only volumes."""
+        view = self._view
+        labels = (make_home_label(spec, slot) for spec in specs if is_sticky(spec.labels))
+        nodes = in_use | {node.id for label in labels for node in homes_of(view, label)}
+        if len(nodes) > 1:
+            raise _refuse(
+                specs,
+                f"their tasks have different volumes of one name, on {self._name_nodes(nodes)}. "
+                "Constrain them to the node with the right data",
+            )
+        node = view.nodes()[nodes.pop() if nodes else self._find_only_copy(specs, slot)]
+        if node.id not in self._answered:
+            raise _refuse(specs, f"{name_of(node)} has the data, and does not answer")
+        return node
+
+    def _find_only_copy(self, specs: Sequence[ServiceSpec], slot: int) -> NodeID:
+        for node in self._view.nodes().values():
+            if node.id not in self._answered and not node.status.has_left:
+                raise _refuse(
+                    specs,
+                    f"no task runs, and {name_of(node)} may have the data, but does not answer. "
+                    "See `swarmd status`",
+                )
+        copies = self._list_copies(specs, slot)
+        nodes = {copy.node_id for copy in copies}
+        if not nodes:
+            raise _refuse(specs, "no node has the volumes yet. Try again when a task has started")
+        if len(nodes) > 1:
+            marks = " ".join(sorted({f"--label-add {old_copy_label(c.name)}=yes" for c in copies}))
+            raise _refuse(
+                specs,
+                f"no task runs, and {self._name_nodes(nodes)} each have a volume. Mark each node "
+                f"with old data by `swarmd node update {marks} NODE`",
+            )
+        return nodes.pop()
+
+    def _check_users(self, specs: Sequence[ServiceSpec], slot: int, node: Node) -> None:
+        """A task with a home waits for such a container, and its volumes could not move."""
+        own = {spec.name for spec in specs}
+        for copy in self._list_copies(specs, slot):
+            others = [user for user in copy.used_by if user.partition(".")[0] not in own]
+            if copy.node_id == node.id and copy.state is State.IN_USE and others:
+                raise _refuse(
+                    specs,
+                    f"{others[0]} on {name_of(node)} uses volume {copy.name} too, and could not "
+                    "follow it. Stop that, or deploy it in the same stack",
+                )
+
+    def _name_nodes(self, node_ids: set[NodeID]) -> str:
+        return join_words(sorted(name_of(self._view.nodes()[key]) for key in node_ids))
+
+    def _describe(self, home: NewHome) -> None:
+        view = self._view
+        specs = [view.spec(item) for item in map(view.service_named, home.services) if item]
+        title = join_words(sorted(map(short_name, specs)))
+        places = set(map(NodeID, home.nodes))
+        if home.is_shared:
+            self.lines.append(f"Keep {title} with the data on {self._name_nodes(places)}.")
+        else:
+            self.lines.append(f"Keep each replica of {title} on the node with its data.")
+        present = {volume.name for volume in self._volumes if volume.node_id in places}
+        for volume in home.named_volumes:
+            what = f"the anonymous volume of {volume.service} at {volume.path}"
+            self.lines.append(f"Give {what} the name {volume.name}. That replaces its task.")
+            if volume.task and volume.name in present:
+                self.costs.append(
+                    f"If {volume.name} has files from an earlier time, those count, and {what} is "
+                    f"set aside as {volume.name}-before-TIME."
+                )
+        for slot in range(1, len(home.nodes) + 1):
+            for copy in self._list_copies(specs, slot):
+                line = (
+                    f"{copy.hostname} has a volume {copy.name} too, which may have other data. "
+                    "That is not protected."
+                )
+                if copy.node_id not in places and line not in self.costs:
+                    self.costs.append(line)

@@ -1,0 +1,421 @@
+"""Any stack or service can be protected, and the `docker` command's requests do not end that."""
+
+from functools import partial
+from pathlib import Path
+
+import pytest
+
+from swarmd.api.message import Request
+from swarmd.client.http import Client
+from swarmd.deploy import protect
+from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.settings import BACKUP, STICKY
+from swarmd.model.spec import UpdateOrder
+from swarmd.model.storage.volumes import FAILOVER_MAX_LOSS, MIRROR, PROTECTED, SHARED_HOME
+from swarmd.model.user import Caller, Rights, UserRole
+from swarmd.sim.workloads.client import Client as SimClient
+from swarmd.sim.workloads.data import set_up_backups
+from tests.advice import find_commands
+from tests.sim.commands import docker
+from tests.unit.advice.helpers.chores import do, judge
+from tests.unit.protection import conftest
+from tests.unit.protection.conftest import PROTECT, UP, Blog
+
+pytestmark = [pytest.mark.slow, pytest.mark.data]
+
+COPIES = {BACKUP, MIRROR, FAILOVER_MAX_LOSS}
+DB = {"image": "mariadb", "volumes": ["data:/var/lib/mysql"]}
+WEB = {"volumes": ["files:/files"]}
+UPDATE = "swarmd service update -d --no-resolve-image"
+CREATE = "swarmd service create -d --no-resolve-image"
+START_FIRST = {"deploy": {"update_config": {"order": "start-first"}}}
+
+
+def deploy(blog: Blog, order=sorted, **services: dict) -> str:
+    blog.write_file(**services)
+    blog.user.turn_to(blog.swarm.first)
+    ran = docker.deploy("blog", order)
+    assert ran.code == 0, ran.err
+    blog.user.wait(20)
+    return ran.err
+
+
+def list_specs(blog: Blog) -> dict[str, object]:
+    return {service.name: blog.view.spec(service) for service in blog.view.services().values()}
+
+
+def find_rows(blog: Blog, service: str, volume: str) -> tuple[object, tuple[str, ...]]:
+    """The host of the service's only container, and the rows in its volume."""
+    blog.user.wait(15)
+    (host,) = [
+        machine
+        for machine in blog.world.machines
+        for container in machine.engine.containers.values()
+        if machine.daemon and container.status == "running"
+        if container.name.startswith(f"{service}.")
+        if volume in machine.engine.volumes_of(container.id)
+    ]
+    return host, host.engine.directories[host.engine.locate(volume)]
+
+
+def add_row(blog: Blog, service: str, volume: str, row: str) -> None:
+    host, _ = find_rows(blog, service, volume)
+    host.engine.directories[host.engine.locate(volume)] += (row,)
+
+
+@pytest.fixture
+def hosts(one_host: Blog) -> Blog:
+    """Three managers.  The first, which takes the commands, runs no task."""
+    one_host.grow()
+    one_host.run("swarmd node update --availability pause h1")
+    return one_host
+
+
+@pytest.fixture
+def stack(hosts: Blog) -> Blog:
+    deploy(hosts, db=DB, web=WEB)
+    assert hosts.find_host("db") is not hosts.find_host("web")
+    hosts.write("db", "data", "a row")
+    hosts.write("web", "files", "an upload")
+    return hosts
+
+
+def test_a_stack_is_protected_from_any_folder_and_keeps_that(stack: Blog) -> None:
+    blog = stack
+    Path("compose.yaml").write_text("services: [")
+    said = blog.run(f"{PROTECT} blog")
+    assert "another host starts db and web" in said
+    assert blog.run("swarmd protect --trial blog").count("works.") == 2
+    assert blog.run("swarmd protect blog").startswith("If h")
+
+    specs, tasks = list_specs(blog), {task.id for task in blog.view.tasks() if task.is_wanted}
+    warnings = deploy(blog, db=DB, web=WEB)
+    assert list_specs(blog) == specs
+    assert {task.id for task in blog.view.tasks() if task.is_wanted} == tasks
+    assert "no longer" not in warnings
+    blog.run("swarmd stack deploy --detach=false --resolve-image never -c compose.yaml blog")
+    blog.run("swarmd service rollback blog_db")
+    blog.run("swarmd stack rollback --no-resolve-image blog 1")
+    assert "stays protected" in blog.run(f"{UPDATE} --label-rm {PROTECTED} blog_db")
+    blog.survive()
+
+    blog.run(f"{find_commands(warnings)[0]} --yes")
+    assert "protected" not in deploy(blog, db=DB, web=WEB)
+    blog.run("swarmd service rollback blog_db")
+    assert {*blog.labels("db"), *blog.labels("web")}.isdisjoint({PROTECTED, *COPIES})
+    assert "a row" in blog.read("db", "data")
+
+
+def test_a_release_of_the_docker_command_is_undone_with_its_data(stack: Blog) -> None:
+    blog = stack
+    blog.run(f"{PROTECT} blog")
+    deploy(blog, db=DB | {"image": "mariadb:2"}, web=WEB | {"image": "busybox:2"})
+    blog.user.wait(30)
+    blog.write("db", "data", "damage")
+    blog.run("swarmd stack rollback --with-data --yes --no-resolve-image blog")
+    assert {"a row", "damage"} & set(blog.read("db", "data")) == {"a row"}
+    assert list_specs(blog)["blog_db"].image == "mariadb"
+    blog.survive()
+
+
+@pytest.mark.parametrize("order", [sorted, docker.reverse])
+def test_the_protection_outlasts_the_removal_of_the_stack(stack: Blog, order) -> None:
+    blog = stack
+    blog.run(f"{PROTECT} blog")
+    before = blog.labels("db"), blog.labels("web")
+    docker.deploy("blog")
+    docker.remove("blog")
+    deploy(blog, order, agent={"deploy": {"mode": "global"}}, db=DB, web=WEB)
+    assert (blog.labels("db"), blog.labels("web")) == before
+    blog.survive()
+
+
+@pytest.mark.parametrize("end", ["protect --off -y blog", "down --volumes", "volume rm"])
+def test_an_ended_protection_does_not_return_with_the_stack(stack: Blog, end: str) -> None:
+    blog = stack
+    blog.run(f"{PROTECT} blog")
+    if end != "volume rm":
+        blog.run(f"swarmd {end}")
+    docker.remove("blog")
+    if end == "volume rm":
+        blog.user.wait(30)
+        blog.run("swarmd volume rm --old-copies --force")
+        blog.run("swarmd volume rm --force blog_data blog_files")
+        blog.user.wait(30)
+    deploy(blog, db=DB, web=WEB)
+    assert {*blog.labels("db"), *blog.labels("web")}.isdisjoint({PROTECTED, *COPIES})
+
+
+@pytest.mark.parametrize("order", [sorted, docker.reverse])
+def test_the_copies_go_on_when_the_owner_of_the_home_is_renamed(stack: Blog, order) -> None:
+    blog = stack
+    blog.run(f"{PROTECT} blog")
+    assert blog.labels("web")[SHARED_HOME] == "blog_db"
+    deploy(blog, order, sql=DB, web=WEB)
+    assert "snapshot" in blog.run("swarmd volume backups sql")
+    blog.survive("sql")
+
+
+def test_a_home_whose_owner_does_not_return_is_named_and_mended(stack: Blog) -> None:
+    blog = stack
+    blog.run(f"{PROTECT} blog")
+    docker.remove("blog")
+    warning = deploy(blog, web=WEB).partition("makes the copies")[2]
+    blog.run(f"{find_commands(warning)[0]} --yes")
+    blog.lose(blog.find_host("web"))
+    assert "an upload" in blog.read("web", "files")
+
+
+def test_a_deployment_covers_new_volumes_and_starts_no_second_writer(stack: Blog) -> None:
+    blog = stack
+    blog.run(f"{PROTECT} blog")
+    readers = {"reader": {"volumes": ["files:/files:ro"]}, "cache": {"volumes": ["more:/more"]}}
+    warnings = deploy(blog, db=DB | START_FIRST, web=WEB, idle=START_FIRST, **readers)
+    assert "blog_db keeps the order stop-first" in warnings
+    specs = list_specs(blog)
+    assert specs["blog_db"].update_config.order is UpdateOrder.STOP_FIRST
+    assert specs["blog_idle"].update_config.order is UpdateOrder.START_FIRST
+    assert STICKY not in blog.labels("idle")
+    assert blog.labels("cache").keys() >= COPIES
+    blog.survive()
+    assert blog.find_host("reader") is blog.find_host("web")
+
+
+def test_a_stack_file_over_a_project_keeps_its_protection_and_its_volumes(hosts: Blog) -> None:
+    blog = hosts
+    state = {"volumes": ["files:/files", "/state"]}
+    blog.deploy(web=conftest.WEB | state)
+    blog.write("web", "at.web.state", "a session")
+    blog.run(PROTECT)
+    assert "no longer" not in deploy(blog, db=DB, web=state)
+    assert "a session" in find_rows(blog, "blog_web", "blog_at.web.state")[1]
+    blog.up(db=conftest.DB, web=conftest.WEB | state)
+    blog.survive()
+    assert "a session" in find_rows(blog, "blog_web", "blog_at.web.state")[1]
+
+
+def test_one_service_of_a_stack_is_protected_alone(hosts: Blog) -> None:
+    blog = hosts
+    services = {"db": DB, "web": WEB | START_FIRST}
+    deploy(blog, **services)
+    blog.write("db", "data", "a row")
+    blog.run(f"{PROTECT} blog_db")
+    assert "blog_web" not in deploy(blog, **services).replace("volume blog_files", "")
+    assert blog.labels("web").keys().isdisjoint({STICKY, *COPIES})
+    blog.lose(blog.find_host("db"))
+    assert "a row" in blog.read("db", "data")
+    blog.run("swarmd protect --off -y blog_db")
+    assert {*blog.labels("db"), *blog.labels("web")}.isdisjoint({PROTECTED, *COPIES})
+
+
+def test_a_service_outside_the_stacks_has_trial_undo_and_fail_over(hosts: Blog) -> None:
+    blog = hosts
+    create = f"{CREATE} --name pg --mount src=rows,dst=/var/lib/postgresql/data postgres:16"
+    blog.run(create)
+    add_row(blog, "pg", "rows", "a row")
+    blog.run("swarmd token create --role deploy --stack 'p*' ci")
+    said = blog.run(f"{PROTECT} pg")
+    assert "Make pg a stack of its own" in said
+    assert "The rights of ci" in said
+    assert blog.run("swarmd protect --trial pg").count("works.") == 2
+
+    blog.run(f"{UPDATE} --image postgres:17 pg")
+    blog.user.wait(30)
+    add_row(blog, "pg", "rows", "damage")
+    blog.run("swarmd stack rollback --with-data --yes --no-resolve-image pg")
+    assert {"a row", "damage"} & set(find_rows(blog, "pg", "rows")[1]) == {"a row"}
+
+    assert "stays protected" in blog.run(f"{UPDATE} --label-rm {NAMESPACE_LABEL} pg")
+    blog.run("swarmd service rm pg")
+    assert "stays protected" in blog.run(create)
+    blog.user.wait(120)
+    blog.lose(find_rows(blog, "pg", "rows")[0])
+    blog.user.wait(60)
+    assert "a row" in find_rows(blog, "pg", "rows")[1]
+
+
+def test_the_anonymous_volume_of_a_database_gets_a_name(
+    hosts: Blog, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def interrupt(client, target, *args):
+        if target.endswith("/homes"):
+            raise KeyboardInterrupt
+        return post(client, target, *args)
+
+    blog, post, name = hosts, Client.post, "blog_at.db.var.lib.mysql"
+    services = {"db": {"image": "mariadb:1"}, "web": {"image": "app:1"}}
+    blog.world.registry.volumes["app:1"] = ("/cache",)
+    blog.world.registry.volumes["mariadb:1"] = ("/var/lib/mysql",)
+    deploy(blog, **services)
+    (anonymous,) = blog.find_host("db").engine.volumes
+    add_row(blog, "blog_db", anonymous, "a row")
+    with monkeypatch.context() as patch:
+        patch.setattr(Client, "post", interrupt)
+        blog.run(f"{PROTECT} blog", 130)
+    said = blog.run(f"{PROTECT} blog")
+    assert "/cache of blog_web, where each new task starts empty" in said
+    deploy(blog, **services)
+    blog.run("swarmd stack rollback --no-resolve-image blog 1")
+    blog.user.wait(60)
+    blog.lose(find_rows(blog, "blog_db", name)[0])
+    blog.user.wait(60)
+    assert "a row" in find_rows(blog, "blog_db", name)[1]
+    blog.run("swarmd protect --off -y blog")
+    assert "keeps its volume at /var/lib/mysql" in deploy(blog, **services)
+    assert "a row" in find_rows(blog, "blog_db", name)[1]
+
+
+def test_a_service_without_a_task_is_bound_to_its_only_volume(stack: Blog) -> None:
+    blog = stack
+    first = blog.find_host("web")
+    blog.run(f"swarmd node update --availability drain {first.name}")
+    blog.user.wait(20)
+    blog.run(f"swarmd node update --availability active {first.name}")
+    other = blog.find_host("web")
+    assert f"{first.name} has a volume blog_files too" in blog.run("swarmd protect blog", 1)
+    blog.run("swarmd service scale blog_web=0")
+    blog.user.wait(20)
+    refusal = blog.run(f"{PROTECT} blog", 1)
+    blog.user.follow(blog.swarm.first, refusal, NODE=other.name)
+    assert "while it is scaled to 0" in blog.run(f"{PROTECT} blog_web", 1)
+    assert "while it is scaled to 0" in blog.run(f"{PROTECT} blog")
+    deploy(blog, db=DB, web=WEB)
+    assert "an upload" in blog.read("web", "files")
+    assert blog.labels("web").keys() >= COPIES
+
+
+def test_a_service_that_keeps_restarting_is_bound_to_its_volume(hosts: Blog) -> None:
+    blog = hosts
+    blog.run(f"{CREATE} --name pg --restart-delay 30s --mount src=rows,dst=/rows busybox")
+    add_row(blog, "pg", "rows", "a row")
+    host, _ = find_rows(blog, "pg", "rows")
+    other = next(machine for machine in blog.world.machines[1:] if machine is not host)
+    blog.run(f"swarmd node update --availability pause {other.name}")
+    (container,) = host.engine.containers
+    blog.swarm.loop.call_soon(host.engine.exited, container, 1)
+    blog.user.wait(2)
+    blog.run(f"swarmd node update --availability active {other.name}")
+    assert f"Keep pg with the data on {host.name}" in blog.run(f"{PROTECT} pg")
+    assert "a row" in find_rows(blog, "pg", "rows")[1]
+
+
+def test_replicas_with_a_volume_each_get_backups(hosts: Blog) -> None:
+    blog = hosts
+    services = {"web": WEB | {"deploy": {"replicas": 2}}}
+    deploy(blog, **services)
+    for host in blog.world.machines[1:]:
+        host.engine.directories[host.engine.locate("blog_files")] += (f"of {host.name}",)
+    assert "Keep each replica of web" in blog.run(f"{PROTECT} blog")
+    deploy(blog, **services)
+    assert blog.labels("web").keys() & {SHARED_HOME, STICKY, *COPIES} == {STICKY, BACKUP}
+    assert all(f"of {name}" in str(blog.world.storage.contents) for name in ("h2", "h3"))
+
+
+def test_the_settings_of_the_file_win(hosts: Blog) -> None:
+    blog = hosts
+    db = DB | {"deploy": {"labels": {STICKY: "yes", BACKUP: "@weekly"}}}
+    deploy(blog, db=db, web=WEB)
+    blog.write("db", "data", "a row")
+    blog.write("web", "files", "an upload")
+    blog.run(f"{PROTECT} blog")
+    blog.run("swarmd stack rollback --no-resolve-image blog 1")
+    assert blog.labels("db").keys() >= COPIES
+    deploy(blog, db=db, web=WEB | {"deploy": {"labels": {STICKY: "yes", BACKUP: "@hourly"}}})
+    assert (blog.labels("db")[BACKUP], blog.labels("web")[BACKUP]) == ("@weekly", "@hourly")
+    blog.user.wait(120)
+    blog.lose(blog.find_host("db"))
+    assert "a row" in blog.read("db", "data")
+    assert "an upload" in blog.read("web", "files")
+
+
+def test_what_cannot_be_protected_is_refused_before_any_change(hosts: Blog) -> None:
+    blog = hosts
+    everywhere = {"deploy": {"mode": "global"}}
+    refusals = {
+        "start-first": {"db": DB | START_FIRST},
+        "shares a volume, but it is global": {"web": WEB, "agent": WEB | everywhere},
+        "blog_agent: it is global": {"agent": WEB | everywhere},
+        "different volumes of one name": {"web": WEB, "worker": WEB},
+        "share volume blog_files on": {"web": WEB | {"deploy": {"replicas": 3}}},
+        "no data in named local volumes": {"web": {"volumes": ["/srv:/srv"]}},
+    }
+    for words, services in refusals.items():
+        deploy(blog, **services)
+        specs = list_specs(blog)
+        assert words in blog.run(f"{PROTECT} blog", 1)
+        assert list_specs(blog) == specs
+        docker.remove("blog")
+        blog.user.wait(10)
+    assert "no stack or service shop" in blog.run(f"{PROTECT} shop", 1)
+    assert "not both" in blog.run(f"{PROTECT} -p blog blog", 1)
+    for name in ("blog", "other"):
+        blog.run(
+            f"{CREATE} --name {name} --constraint node.hostname==h2 --mount src=vol,dst=/v busybox"
+        )
+    assert "uses volume vol too" in blog.run(f"{PROTECT} other", 1)
+    blog.run("swarmd service rm other")
+    refusal = blog.run(f"{PROTECT} blog", 1)
+    assert not any(machine.engine.has_pool for machine in blog.world.machines)
+    assert not blog.view.secrets()
+    blog.user.follow(blog.swarm.first, refusal)
+    blog.user.wait(10)
+    blog.run(f"{PROTECT} blog")
+
+
+def test_the_advice_against_start_first_leads_to_a_protection(hosts: Blog) -> None:
+    deploy(hosts, db=DB | START_FIRST)
+    hosts.user.follow(hosts.swarm.first, hosts.run(f"{PROTECT} blog", 1))
+    assert "another host starts db" in hosts.run(f"{PROTECT} blog")
+
+
+def test_an_older_client_or_manager_is_refused(stack: Blog, monkeypatch) -> None:
+    blog, specs = stack, list_specs(stack)
+    with monkeypatch.context() as patch:
+        patch.setattr(protect, "_encode", protect.msgspec.to_builtins)
+        assert "upgrade it to protect blog" in blog.run(PROTECT, 1)
+    monkeypatch.setattr("swarmd.api.writes.levels.level_of", lambda _: 10)
+    assert "too old" in blog.run(f"{PROTECT} blog", 1)
+    assert list_specs(blog) == specs
+
+
+def test_a_limited_caller_keeps_the_protection_with_a_deployment(one_host: Blog) -> None:
+    blog = one_host
+    blog.grow("worker")
+    on_workers = {"deploy": {"placement": {"constraints": ["node.role==worker"]}}}
+    deploy(blog, db=DB | on_workers)
+    blog.write("db", "data", "a row")
+    blog.run(f"{PROTECT} blog")
+    caller = Caller(name="ci", rights=Rights(role=UserRole.DEPLOY, stacks=("blog",)))
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("tests.advice.Request", partial(Request, caller=caller))
+        assert "stays protected" in deploy(blog, db=DB | on_workers)
+        deploy(blog, sql=DB | on_workers)
+    assert blog.labels("sql").keys() >= {BACKUP, MIRROR}
+    assert "a row" in blog.read("sql", "data")
+
+
+@pytest.mark.parametrize("way", ["up", "docker"])
+def test_a_deployment_that_is_under_way_is_awaited(hosts: Blog, way: str) -> None:
+    blog = hosts
+    blog.write_file(db=conftest.DB | {"deploy": {"update_config": {"monitor": "40s"}}})
+    if way == "up":
+        docker.deploy("blog")
+        blog.user.wait(50)
+        blog.run(f"{UP} -d")
+    else:
+        docker.deploy("blog")
+        blog.user.wait(0.1)
+    said = blog.run(f"{PROTECT} blog")
+    assert "Waiting for the deployment of blog" in said
+    assert "another host starts db" in said
+
+
+def test_the_console_protects_and_tries_a_stack(stack: Blog) -> None:
+    blog = stack
+    blog.swarm.loop.run_until_complete(set_up_backups(SimClient(blog.world), blog.swarm.first))
+    assert any("Keep db with the data" in line for line in do(blog, "protect")["lines"])
+    assert judge() == ("protected", "")
+    do(blog, "trial")
+    assert sum(
+        op.action == "trial" and op.phase == "done" for op in blog.view.operations().values()
+    )
