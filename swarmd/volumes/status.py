@@ -9,16 +9,21 @@ from swarmd.errors import PreconditionError
 from swarmd.lib.golang import duration_text, size_text
 from swarmd.model.base import docker_name
 from swarmd.model.cluster import HOUR
+from swarmd.model.deployment.project import is_compose
 from swarmd.model.node import Node
 from swarmd.model.service import Service
 from swarmd.model.settings import BACKUP
 from swarmd.model.spec import SECOND
 from swarmd.model.storage.mirror import Mirror
 from swarmd.model.storage.operation import Action, Backup, Mode, Operation, Phase, operation_id
+from swarmd.model.storage.protection import is_protected
+from swarmd.model.storage.volumes import SHARED_HOME
 from swarmd.ports import Timestamp
 from swarmd.store.find import refer_to_node
+from swarmd.store.homes import is_owner
 from swarmd.store.losses import describe_unreachable_mirror, find_newest_copy
 from swarmd.store.view import View
+from swarmd.store.volume_records import list_kept_mounts
 from swarmd.volumes.repository import has_only_manual_backups, last_good, location_of
 from swarmd.volumes.slots import bound_slots, describe_unsaved_data, follows_schedule, slot_volumes
 from swarmd.wire.times import rfc3339
@@ -237,7 +242,10 @@ def problems(view: View, now: Timestamp) -> Iterator[tuple[Operation, str]]:
 
 
 def list_unsaved_services(view: View) -> list[Service]:
-    """The owners of homes with volumes of which no backup exists, and none is scheduled."""
+    """The owners of homes with volumes of which no backup exists, and none is scheduled.
+
+    The list also has the services of a protected home whose owner is gone.
+    """
     services: dict[str, Service] = {}
     for service, slot, node in bound_slots(view):
         last = view.operations().get(operation_id(service.name, slot, Action.BACKUP))
@@ -247,7 +255,17 @@ def list_unsaved_services(view: View) -> list[Service]:
         with contextlib.suppress(PreconditionError):  # no backup could save such a volume
             if slot_volumes(view, service, slot, node, writable_only=True, skip_binds=True):
                 services[service.name] = service
+    services |= {s.name: s for s in view.services().values() if _has_lost_owner(view, s)}
     return [services[name] for name in sorted(services)]
+
+
+def _has_lost_owner(view: View, service: Service) -> bool:
+    """Whether the service that made a protected one's copies is gone.  `up` mends that in a project."""
+    spec = view.spec(service)
+    owner = spec.labels.get(SHARED_HOME)
+    if not (owner and is_protected(spec.labels)) or is_compose(spec):
+        return False
+    return not is_owner(view, owner) and bool(list_kept_mounts(spec))
 
 
 def data_lines(view: View, service: str, now: Timestamp) -> tuple[str, ...]:

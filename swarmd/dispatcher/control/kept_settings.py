@@ -53,9 +53,16 @@ def keep_data_settings(
     for spec in replaced:
         if spec.name in specs and not is_compose(spec):
             specs[spec.name] = keep_named_volumes(spec, specs[spec.name])
+    heirs: dict[str, str] = {}
     for name, spec in specs.items():
         if keeper := _find_keeper(spec, former, replaced):
             specs[name] = _at_home_of(keeper, spec)
+            if keeper.name not in former and is_protected(keeper.labels):
+                heirs.setdefault(keeper.name, name)
+    # A home whose owner the rollback removes would get no more copies.
+    for name, spec in specs.items():
+        if heir := heirs.get(spec.labels.get(SHARED_HOME, "")):
+            specs[name] = add_labels(spec, {SHARED_HOME: heir})
     # The owner of a home has its backups and its mirror, even if it mounts nothing itself.
     owners = {spec.labels.get(SHARED_HOME) for spec in specs.values()}
     for spec in replaced:

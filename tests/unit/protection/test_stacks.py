@@ -20,6 +20,7 @@ from tests.sim.commands import docker
 from tests.unit.advice.helpers.chores import do, judge
 from tests.unit.protection import conftest
 from tests.unit.protection.conftest import PROTECT, UP, Blog
+from tests.unit.volumes.story import Story
 
 pytestmark = [pytest.mark.slow, pytest.mark.data]
 
@@ -161,7 +162,9 @@ def test_a_home_whose_owner_does_not_return_is_named_and_mended(stack: Blog) -> 
     blog.run(f"{PROTECT} blog")
     docker.remove("blog")
     warning = deploy(blog, web=WEB).partition("makes the copies")[2]
+    assert f"To protect it: {find_commands(warning)[0]}\n" in blog.run("swarmd status")
     blog.run(f"{find_commands(warning)[0]} --yes")
+    assert "To protect it" not in blog.run("swarmd status")
     blog.lose(blog.find_host("web"))
     assert "an upload" in blog.read("web", "files")
 
@@ -419,3 +422,37 @@ def test_the_console_protects_and_tries_a_stack(stack: Blog) -> None:
     assert sum(
         op.action == "trial" and op.phase == "done" for op in blog.view.operations().values()
     )
+
+
+def test_a_host_that_is_cut_off_stops_the_tasks_from_before_the_protection(stack: Blog) -> None:
+    blog = stack
+    blog.run(f"{PROTECT} blog")
+    host = blog.find_host("db")
+    blog.swarm.cut_off(host)
+    blog.user.wait(90)
+    assert all(container.status != "running" for container in host.engine.containers.values())
+    assert blog.find_host("db") not in (None, host)
+    assert "a row" in blog.read("db", "data")
+
+
+def test_a_fence_is_removed_if_the_protection_ends_while_swarmd_restarts(stack: Blog) -> None:
+    blog = stack
+    blog.run(f"{PROTECT} blog")
+    host = blog.find_host("db")
+    assert Story.has_fence(host)
+    blog.stop(host)
+    blog.run("swarmd protect --off -y blog")
+    blog.start(host)
+    blog.user.wait(20)
+    assert (blog.find_host("db"), Story.has_fence(host)) == (host, False)
+
+
+@pytest.mark.parametrize("order", [sorted, docker.reverse])
+def test_a_rollback_across_a_rename_to_before_the_protection_keeps_it(stack: Blog, order) -> None:
+    blog = stack
+    blog.run(f"{PROTECT} blog")
+    deploy(blog, order, sql=DB, web=WEB)
+    blog.user.wait(100)
+    blog.run("swarmd volume move blog_sql")
+    blog.run("swarmd stack rollback --no-resolve-image blog 1")
+    blog.survive()
