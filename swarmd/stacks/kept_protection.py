@@ -22,6 +22,7 @@ from swarmd.model.deployment.project import ADOPTED_LABEL, is_compose, read_adop
 from swarmd.model.features import STACK_PROTECTION_LEVEL
 from swarmd.model.ids import NodeID
 from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.node import NodeState
 from swarmd.model.settings import STICKY, home_label, is_one_off, is_sticky, move_after
 from swarmd.model.spec import ModeKind, ServiceSpec
 from swarmd.model.storage.homes import can_share_home, explain_obstacle, list_local_volumes
@@ -137,6 +138,8 @@ def _find_keeper(view: View, spec: ServiceSpec, last: Sequence[ServiceSpec]) -> 
 def _choose_owner(view: View, spec: ServiceSpec, keeper: ServiceSpec) -> str:
     """The owner of the keeper's home, or else one that is deployed at the node of its data."""
     former = keeper.labels[SHARED_HOME]
+    if _is_out_of_reach(view, former):
+        return former
     others = [view.spec(service) for service in view.sharers(former) if service.name != spec.name]
     names = list_local_volumes(spec)
     shares_volume = any(names & list_local_volumes(other) for other in others)
@@ -155,6 +158,15 @@ def _choose_owner(view: View, spec: ServiceSpec, keeper: ServiceSpec) -> str:
         if is_heir and nodes and nodes == _list_homes(view, service.name):
             return service.name
     return spec.name
+
+
+def _is_out_of_reach(view: View, owner: str) -> bool:
+    """Whether a home may need its restore.  Its mirror and its loss are known by the owner's name."""
+    label = home_label(owner, 1)
+    if homes := homes_of(view, label):
+        return all(node.status.state is NodeState.DOWN for node in homes)
+    loss = view.losses().get(label)
+    return loss is not None and not loss.is_accepted
 
 
 def _list_homes(view: View, owner: str) -> set[NodeID]:
@@ -206,7 +218,14 @@ def _describe(
     if (spec.update_config, spec.rollback_config) != (sent.update_config, sent.rollback_config):
         yield f"{name} keeps the order stop-first, so that two tasks never write to its data"
     owner = spec.labels.get(SHARED_HOME, name)
-    if owner != name and not is_owner(view, owner):
+    if owner == name or is_owner(view, owner):
+        return
+    if _is_out_of_reach(view, owner):
+        yield (
+            f"{name} waits for the data of {owner}, whose node is away. Only a stack that has "
+            f"{owner} can restore that: if this deployment has removed it, deploy the former file"
+        )
+    else:
         yield (
             f"{owner} makes the copies of {name}. If this deployment does not create it, run "
             f"`swarmd protect {stack}`"

@@ -238,7 +238,10 @@ class HomeFinder:
     def _locate(self, specs: Sequence[ServiceSpec], slot: int, in_use: set[NodeID]) -> Node:
         """The node of the tasks, or else the one that has been the home, or has the only volumes."""
         view = self._view
-        labels = (make_home_label(spec, slot) for spec in specs if is_sticky(spec.labels))
+        labels = [make_home_label(spec, slot) for spec in specs if is_sticky(spec.labels)]
+        for loss in filter(None, map(view.losses().get, labels)):
+            if not (loss.is_accepted or homes_of(view, loss.id)):
+                raise _refuse(specs, f"{loss.subject} has lost its data. See `swarmd status`")
         nodes = in_use | {node.id for label in labels for node in homes_of(view, label)}
         if len(nodes) > 1:
             raise _refuse(

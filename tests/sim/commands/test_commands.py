@@ -89,6 +89,7 @@ FOUND = {
         604,
         "save_swarm;swarmd stop;move db;replace home;restore_swarm;swarmd down;rename remove",
     ),
+    "a stack file prunes the owner of a lost home": (147, ";".join(draw(147))),
     "a service leaves a home during its move": (716, ";".join(draw_commands(716))),
     "a restored swarm repeats the id of a task": (1785, ";".join(draw_commands(1785))),
     "a volume that no service mounts is pruned after a second join": (

@@ -456,3 +456,23 @@ def test_a_rollback_across_a_rename_to_before_the_protection_keeps_it(stack: Blo
     blog.run("swarmd volume move blog_sql")
     blog.run("swarmd stack rollback --no-resolve-image blog 1")
     blog.survive()
+
+
+def test_a_rename_while_the_home_is_lost_starts_nothing_empty(one_host: Blog) -> None:
+    blog = one_host
+    blog.grow("worker")
+    blog.run("swarmd node update --availability pause h1")
+    deploy(blog, db=DB, web=WEB)
+    blog.write("db", "data", "a row")
+    blog.write("web", "files", "an upload")
+    blog.run(f"{PROTECT} blog")
+    node_id = blog.find_host("db").node_id
+    blog.lose(blog.find_host("db"))
+    blog.run(f"swarmd node rm --force {node_id}")
+    assert "deploy the former file" in deploy(blog, sql=DB, web=WEB)
+    assert (blog.find_host("sql"), blog.find_host("web")) == (None, None)
+    assert "has lost its data" in blog.run("swarmd protect -y blog", 1)
+    deploy(blog, db=DB, web=WEB)
+    blog.run("swarmd volume restore --lost")
+    assert "a row" in blog.read("db", "data")
+    assert "an upload" in blog.read("web", "files")
