@@ -49,6 +49,7 @@ from swarmd.model.user import Caller, UserRole
 from swarmd.ports import Timestamp
 from swarmd.routes.secrets import find_secret, named_secrets
 from swarmd.stacks.content import KINDS, by_id, forked, live, members
+from swarmd.stacks.kept_protection import find_inherited_home
 from swarmd.stacks.uploads import is_upload
 from swarmd.store import entry
 from swarmd.store.entry import Change, Kind
@@ -243,6 +244,9 @@ class _Check:
                 n for n in view.nodes().values() if spec.name in map(home_service, n.spec.labels)
             )
             needs += [need for node in homes for need in self._node_needs(node.id)]
+            # A renamed owner gets its home only after this check.
+            if inherited := find_inherited_home(self._before, spec):
+                needs += self._node_needs(inherited)
         specs = map(view.spec, view.services_in(stack_of(spec)) if spec.ports else ())
         if (
             sum(not port.published_port for spec in specs for port in spec.ports)

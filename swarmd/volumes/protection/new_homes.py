@@ -101,9 +101,27 @@ class HomeFinder:
             if obstacle := explain_obstacle(spec):
                 sharing = f"{spec.name} shares a volume, but " if specs[1:] else ""
                 raise _refuse(specs, sharing + obstacle)
+        for service in group:
+            self._check_left_data(service)
         home = self._place(sorted(group, key=self._rank), named)
         self.homes.append(home)
         self._describe(home)
+
+    def _check_left_data(self, service: Service) -> None:
+        """A fail-over or a move to that node would make an old copy of what may be the real data."""
+        view, spec = self._view, self._view.spec(service)
+        if is_sticky(spec.labels):
+            return
+        slots = {task.slot for task in view.tasks_of(service.id).values() if task.is_wanted}
+        for record in view.slot_volumes().values():
+            is_own = record.service == service.name and record.slot in slots
+            if is_own and (nodes := {c.node_id for c in record.left if view.node(c.node_id)}):
+                raise _refuse(
+                    [spec],
+                    f"{record.subject} runs without the data that it left on "
+                    f"{self._name_nodes(nodes)}. First return to that data or give it up: see "
+                    "`swarmd status`",
+                )
 
     def _list_names(self, specs: Sequence[ServiceSpec], slot: int, node: Node | None) -> set[str]:
         return {name for spec in specs for name in list_kept_names(self._view, spec, slot, node)}

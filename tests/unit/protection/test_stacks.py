@@ -275,6 +275,7 @@ def test_a_service_without_a_task_is_bound_to_its_only_volume(stack: Blog) -> No
     blog.user.wait(20)
     blog.run(f"swarmd node update --availability active {first.name}")
     other = blog.find_host("web")
+    blog.run("swarmd volume accept-loss blog_web.1")
     assert f"{first.name} has a volume blog_files too" in blog.run("swarmd protect blog", 1)
     blog.run("swarmd service scale blog_web=0")
     blog.user.wait(20)
@@ -285,6 +286,21 @@ def test_a_service_without_a_task_is_bound_to_its_only_volume(stack: Blog) -> No
     deploy(blog, db=DB, web=WEB)
     assert "an upload" in blog.read("web", "files")
     assert blog.labels("web").keys() >= COPIES
+
+
+def test_a_service_that_has_left_its_data_is_protected_only_after_a_choice(stack: Blog) -> None:
+    """Otherwise the empty volume gets the copies, and a fail-over sets the real one aside."""
+    blog = stack
+    first = blog.find_host("db")
+    blog.run(f"swarmd node update --availability drain {first.name}")
+    blog.user.wait(20)
+    blog.run(f"swarmd node update --availability active {first.name}")
+    assert f"the data that it left on {first.name}" in blog.run(f"{PROTECT} blog", 1)
+    assert STICKY not in blog.labels("db")
+    blog.run(find_commands(blog.run("swarmd status", 1))[0])
+    blog.user.wait(20)
+    blog.run(f"{PROTECT} blog")
+    blog.survive()
 
 
 def test_a_service_that_keeps_restarting_is_bound_to_its_volume(hosts: Blog) -> None:
@@ -395,6 +411,24 @@ def test_a_limited_caller_keeps_the_protection_with_a_deployment(one_host: Blog)
         deploy(blog, sql=DB | on_workers)
     assert blog.labels("sql").keys() >= {BACKUP, MIRROR}
     assert "a row" in blog.read("sql", "data")
+
+
+@pytest.mark.parametrize("name", ["db", "sql"])
+def test_a_limited_caller_gets_no_copies_of_a_managers_data(one_host: Blog, name: str) -> None:
+    """The grant `managers` is needed under the home's former name, and under a new one."""
+    blog = one_host
+    deploy(blog, db=DB)
+    blog.write("db", "data", "a row")
+    blog.grow("worker")
+    blog.run(f"{PROTECT} blog")
+    docker.remove("blog")
+    blog.user.wait(30)
+    blog.write_file(**{name: DB})
+    caller = Caller(name="ci", rights=Rights(role=UserRole.DEPLOY, stacks=("blog",)))
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("tests.advice.Request", partial(Request, caller=caller))
+        assert "node h1 needs the grant managers" in docker.deploy("blog").err
+    assert not blog.view.services()
 
 
 @pytest.mark.parametrize("way", ["up", "docker"])
