@@ -19,6 +19,7 @@ from swarmd.health.left_data import find_left_data
 from swarmd.health.losses import (
     find_doubts,
     find_losses,
+    find_lost_owners,
     find_mirror_conflicts,
     find_unusable_volumes,
 )
@@ -106,6 +107,7 @@ def _findings(view: View, facts: Facts, crypto: Crypto, now: Timestamp) -> Itera
     yield from hosts.findings(view, facts, now)
     yield from find_losses(view, now)
     yield from find_left_data(view)
+    yield from find_lost_owners(view)
     yield from find_failover_problems(view, now)
     yield from find_wrong_clocks(view, facts)
     yield from find_doubts(view)

@@ -1,4 +1,4 @@
-"""Slots that have lost their data, or may have old data.  Pure."""
+"""Slots that have lost their data or their copies, or may have old data.  Pure."""
 
 from collections.abc import Iterator
 
@@ -11,14 +11,18 @@ from swarmd.dispatcher.scheduler.misplaced_data import describe_unusable, list_u
 from swarmd.dispatcher.scheduler.reverted_data import describe_mirror_conflict
 from swarmd.dispatcher.scheduler.stateful import doubt, label_of
 from swarmd.health.problem import CERTAIN, Problem, Topic, of_service
+from swarmd.lib.printable import quote_word
 from swarmd.model.cluster import from_logical_time
+from swarmd.model.deployment.project import is_compose
+from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.receiver import Severity
 from swarmd.model.settings import is_sticky, move_after
 from swarmd.model.storage.volume_record import VolumeRecord
-from swarmd.model.storage.volumes import home_slot
+from swarmd.model.storage.volumes import SHARED_HOME, home_slot
 from swarmd.ports import Timestamp
 from swarmd.store.losses import find_newest_copy, find_returned_host, keeps_data, parse_slots
 from swarmd.store.view import View
+from swarmd.volumes.status import has_lost_owner
 
 
 def loss_key(label: str) -> str:
@@ -116,5 +120,24 @@ def find_losses(view: View, now: Timestamp) -> Iterator[Problem]:
             command=choose_restore_command(view, slot) if needs_restore else explain,
             since=from_logical_time(view.cluster, loss.lost_at),
             grace=CERTAIN,
+        )
+        yield of_service(view, service, problem)
+
+
+def find_lost_owners(view: View) -> Iterator[Problem]:
+    """Protected services that get no copies, because the owner of their home has made those."""
+    for service in view.services().values():
+        if not has_lost_owner(view, service):
+            continue
+        spec = view.spec(service)
+        stack = quote_word(spec.labels.get(NAMESPACE_LABEL, service.name))
+        problem = Problem(
+            key=f"owner/{service.id}",
+            topic=Topic.BACKUP,
+            title=f"{service.name} is no longer protected",
+            cause=f"{spec.labels[SHARED_HOME]} made its copies, but was removed or is not sticky",
+            command=f"swarmd up    # in the folder of {stack}"
+            if is_compose(spec)
+            else f"swarmd protect {stack}",
         )
         yield of_service(view, service, problem)

@@ -9,7 +9,6 @@ from swarmd.errors import PreconditionError
 from swarmd.lib.golang import duration_text, size_text
 from swarmd.model.base import docker_name
 from swarmd.model.cluster import HOUR
-from swarmd.model.deployment.project import is_compose
 from swarmd.model.node import Node
 from swarmd.model.service import Service
 from swarmd.model.settings import BACKUP
@@ -242,10 +241,7 @@ def problems(view: View, now: Timestamp) -> Iterator[tuple[Operation, str]]:
 
 
 def list_unsaved_services(view: View) -> list[Service]:
-    """The owners of homes with volumes of which no backup exists, and none is scheduled.
-
-    The list also has the services of a protected home whose owner is gone.
-    """
+    """The owners of homes with volumes of which no backup exists, and none is scheduled."""
     services: dict[str, Service] = {}
     for service, slot, node in bound_slots(view):
         last = view.operations().get(operation_id(service.name, slot, Action.BACKUP))
@@ -255,15 +251,14 @@ def list_unsaved_services(view: View) -> list[Service]:
         with contextlib.suppress(PreconditionError):  # no backup could save such a volume
             if slot_volumes(view, service, slot, node, writable_only=True, skip_binds=True):
                 services[service.name] = service
-    services |= {s.name: s for s in view.services().values() if _has_lost_owner(view, s)}
     return [services[name] for name in sorted(services)]
 
 
-def _has_lost_owner(view: View, service: Service) -> bool:
-    """Whether the service that made a protected one's copies is gone.  `up` mends that in a project."""
+def has_lost_owner(view: View, service: Service) -> bool:
+    """Whether the service that made a protected one's copies is gone, or has left their home."""
     spec = view.spec(service)
     owner = spec.labels.get(SHARED_HOME)
-    if not (owner and is_protected(spec.labels)) or is_compose(spec):
+    if not (owner and is_protected(spec.labels)):
         return False
     return not is_owner(view, owner) and bool(list_kept_mounts(spec))
 

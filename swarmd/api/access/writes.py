@@ -24,6 +24,7 @@ from swarmd.dispatcher.control.logins import login_for
 from swarmd.dispatcher.control.versions import last_good, list_failed_releases, previous, way_back
 from swarmd.dispatcher.swarm_logins import repository_of
 from swarmd.errors import BadRequestError, NotPermittedError
+from swarmd.model.ids import NodeID
 from swarmd.model.names import NAMESPACE_LABEL, registry_of
 from swarmd.model.network import Network
 from swarmd.model.node import Node, Role
@@ -55,6 +56,7 @@ from swarmd.store import entry
 from swarmd.store.entry import Change, Kind
 from swarmd.store.rows import ROW_OF_PUT
 from swarmd.store.view import View
+from swarmd.store.volume_records import list_kept_names
 from swarmd.volumes.lookups import homes_of
 from swarmd.volumes.scratch import scratch_id
 
@@ -240,13 +242,8 @@ class _Check:
         ]
         # The leader runs commands where the data is, or copies it from there.
         if spec.labels.get(BACKUP) or spec.labels.get(MIRROR):
-            homes = (
-                n for n in view.nodes().values() if spec.name in map(home_service, n.spec.labels)
-            )
-            needs += [need for node in homes for need in self._node_needs(node.id)]
-            # A renamed owner gets its home only after this check.
-            if inherited := find_inherited_home(self._before, spec):
-                needs += self._node_needs(inherited)
+            for node_id in self._list_data_nodes(spec):
+                needs += self._node_needs(node_id)
         specs = map(view.spec, view.services_in(stack_of(spec)) if spec.ports else ())
         if (
             sum(not port.published_port for spec in specs for port in spec.ports)
@@ -256,6 +253,24 @@ class _Check:
                 Need(f"EndpointSpec.Ports (over {MOST_CHOSEN_PORTS} without a number)", "")
             )
         self._require(f"service {spec.name}", needs)
+
+    def _list_data_nodes(self, spec: ServiceSpec) -> list[NodeID]:
+        """The service's homes.  Under a new name it gets them only after this check."""
+        view = self._after
+        node_ids = [
+            node.id
+            for node in view.nodes().values()
+            if spec.name in map(home_service, node.spec.labels)
+        ]
+        if inherited := find_inherited_home(self._before, spec):
+            node_ids.append(inherited)
+        for name in list_kept_names(view, spec, 1, None):
+            node_ids += [
+                record.node_id
+                for record in view.volumes_named(name)
+                if record.node_id and record.stack in ("", stack_of(spec))
+            ]
+        return list(dict.fromkeys(node_ids))
 
     def _is_restored(self, old: Service, stored: StoredSpec) -> bool:
         """Whether this is the new version that a service's rollback makes of an earlier one."""

@@ -325,7 +325,7 @@ def test_a_slow_backup_misses_no_deadline(blog: Blog) -> None:
 
 @given("backup")
 def test_an_app_is_saved_and_an_ordinary_project_is_not(blog: Blog) -> None:
-    blog.run(f"{UPDATE} --label-rm {PROTECTED} blog_db")
+    blog.run(f"{UPDATE} --label-add {PROTECTED}= blog_db")
     blog.run(f"{UPDATE} --image app:2 blog_web")
     blog.expect(2, "app:2")
     assert blog.data.saves == ()

@@ -162,9 +162,9 @@ def test_a_home_whose_owner_does_not_return_is_named_and_mended(stack: Blog) -> 
     blog.run(f"{PROTECT} blog")
     docker.remove("blog")
     warning = deploy(blog, web=WEB).partition("makes the copies")[2]
-    assert f"To protect it: {find_commands(warning)[0]}\n" in blog.run("swarmd status")
+    assert f"next: {find_commands(warning)[0]}\n" in blog.run("swarmd status")
     blog.run(f"{find_commands(warning)[0]} --yes")
-    assert "To protect it" not in blog.run("swarmd status")
+    assert "Nothing is wrong" in blog.run("swarmd status")
     blog.lose(blog.find_host("web"))
     assert "an upload" in blog.read("web", "files")
 
@@ -429,6 +429,42 @@ def test_a_limited_caller_gets_no_copies_of_a_managers_data(one_host: Blog, name
         patch.setattr("tests.advice.Request", partial(Request, caller=caller))
         assert "node h1 needs the grant managers" in docker.deploy("blog").err
     assert not blog.view.services()
+
+
+def test_a_limited_caller_gets_no_backup_of_a_managers_volume_by_a_rename(one_host: Blog) -> None:
+    blog = one_host
+    deploy(blog, db=DB | {"deploy": {"labels": {STICKY: "yes"}}})
+    blog.grow("worker")
+    blog.user.turn_to(blog.swarm.first)
+    docker.remove("blog")
+    blog.user.wait(30)
+    blog.write_file(sql=DB | {"deploy": {"labels": {STICKY: "yes", MIRROR: "10s"}}})
+    caller = Caller(name="ci", rights=Rights(role=UserRole.DEPLOY, stacks=("blog",)))
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("tests.advice.Request", partial(Request, caller=caller))
+        assert "node h1 needs the grant managers" in docker.deploy("blog").err
+
+
+@pytest.mark.parametrize("way", ["up", "docker"])
+def test_a_home_that_has_lost_its_owner_is_a_problem(one_host: Blog, way: str) -> None:
+    blog = one_host
+    blog.write_file(db=DB | {"volumes": [*DB["volumes"], *WEB["volumes"]]}, web=WEB)
+    if way == "up":
+        blog.run(UP)
+    else:
+        docker.deploy("blog")
+    blog.user.wait(20)
+    blog.run(f"{PROTECT} blog")
+    owner = blog.labels("web")[SHARED_HOME]
+    blog.run(f"swarmd service rm {owner}")
+    blog.user.wait(20)
+    status = blog.run("swarmd status")
+    assert "is no longer protected" in status
+    assert ("next: swarmd up" if way == "up" else "next: swarmd protect blog") in status
+    blog.run(UP if way == "up" else f"{PROTECT} blog")
+    blog.user.wait(30)
+    assert "is no longer protected" not in blog.run("swarmd status")
+    assert any(BACKUP in spec.labels for spec in list_specs(blog).values())
 
 
 @pytest.mark.parametrize("way", ["up", "docker"])
