@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 
+from swarmd.dispatcher.control.reap import list_needed_versions
 from swarmd.model.ids import ServiceID
 from swarmd.model.labels import TASK_ID_LABEL
 from swarmd.model.names import BUILT
@@ -45,8 +46,13 @@ def unwell(view: View, wishes: Wishes, machines: Sequence[Machine]) -> str:
 
 
 def _unkept(view: View, machines: Sequence[Machine]) -> str:
-    """Each built image that a spec names is on three nodes."""
-    for image in sorted({stored.spec.image for stored in view.all_specs()}):
+    """Each built image that a service runs, or may return to, is on three nodes."""
+    images = {view.spec_of(task).image for task in view.tasks() if task.is_wanted}
+    for service in view.services().values():
+        versions = list_needed_versions(view, service)
+        specs = view.specs_of(service.id).values()
+        images.update(stored.spec.image for stored in specs if stored.version in versions)
+    for image in sorted(images):
         copies = sum(image in machine.engine.images for machine in machines)
         if image.startswith(BUILT) and copies < min(3, len(machines)):
             return f"only {copies} nodes have {image}"
