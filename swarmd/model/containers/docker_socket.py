@@ -7,11 +7,13 @@ written, and no client can drop the decision or forge it.
 import posixpath
 from typing import TYPE_CHECKING, NamedTuple
 
+from swarmd.model.containers.container_options import DOCKER_SOCKET
+
 if TYPE_CHECKING:  # the command line imports this module, and specs are slow to import
     from swarmd.model.spec import Mount, ServiceSpec
 
 #: The container label by which a user chooses.
-LABEL = "swarmd.docker-socket"
+LABEL = DOCKER_SOCKET
 #: The values of that label and of `ServiceSpec.docker_socket`.  With the first, the node mounts
 #: swarmd's socket instead.  With the second, the mount is left as it is on purpose.
 SWARM = "swarm"
