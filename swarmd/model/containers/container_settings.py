@@ -104,12 +104,6 @@ _ROWS = (
         has_flag=True,
     ),
     _row(
-        "docker-socket",
-        _pattern_type("swarm|engine", "swarm or engine"),
-        'What a mount of /var/run/docker.sock shows ("swarm", "engine")',
-        has_flag=True,
-    ),
-    _row(
         "ready",
         TEXT,
         'Send a task traffic only while this probe passes ("http://:8000/up", "tcp://:5432", "none")',
@@ -140,6 +134,12 @@ _ROWS = (
         _YES_OR_NO,
         'Fill secrets into the entrypoint, command and health check ("yes", "no")',
         GENERATED_SECRETS_LEVEL,
+    ),
+    _row(
+        "docker-socket",
+        _pattern_type("swarm|engine", "swarm or engine"),
+        'What a mount of /var/run/docker.sock shows ("swarm", "engine")',
+        has_flag=True,
     ),
 )
 #: Rows of `settings.SETTINGS`.
