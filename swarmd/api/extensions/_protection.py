@@ -64,7 +64,7 @@ class ProtectionHandlers:
         ports: Ports,
         view: Callable[[], View],
         ask: Callable[[Node, HostRequest], Awaitable[HostFacts]],
-        collect: Callable[[], Awaitable[Mapping[NodeID, Sequence[Volume]]]],
+        collect: Callable[[], Awaitable[Mapping[NodeID, Sequence[Volume]]]] | None = None,
     ) -> None:
         self._ports, self._view, self._ask = ports, view, ask
         self._collect = collect
@@ -122,6 +122,8 @@ class ProtectionHandlers:
             )
         if is_project and find_stack(view, name) == name:
             return view, Plan()
+        if self._collect is None:
+            raise PreconditionError(f"this manager cannot list the volumes of {name}")
         found = await self._collect()
         view = self._view()
         found = {key: volumes for key, volumes in found.items() if view.node(key)}

@@ -142,22 +142,22 @@ def _label_node(write: Transaction, node: Node, labels: Mapping[str, str]) -> No
     write.add(node_writes.put_spec(write.view, node, replace(node.spec, labels=labels), write.now))
 
 
-def set_protection(name: str, settings: Settings) -> Decide:
-    """Homes can become one only when they are on the same node."""
+def set_protection(stack: str, settings: Settings) -> Decide:
+    """`stack` may also name one service.  Homes can become one only if they are on the same node."""
 
     def decide(view: View, now: Timestamp) -> Sequence[Change]:
-        check_protectable(view, name)
-        services = list_stack_services(view, find_stack(view, name))
+        check_protectable(view, stack)
+        services = list_stack_services(view, find_stack(view, stack))
         if settings.policies and not services:
-            raise _describe_change(name)
+            raise _describe_change(stack)
         specs = {service.name: view.spec(service) for service in services}
-        wanted = protect_specs(specs, _choose_protection(view, name, specs, settings))
+        wanted = protect_specs(specs, _choose_protection(view, stack, specs, settings))
         write = Transaction(view, now)
         for service in services:
             if wanted[service.name] != specs[service.name]:
                 write.add(list(_relabel(write.view, service, wanted[service.name], now)))
         if write.changes:
-            check_not_deploying(view, name)
+            check_not_deploying(view, stack)
         return write.changes
 
     return decide
