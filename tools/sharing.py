@@ -94,10 +94,13 @@ class _Sharing:
         try:
             yield
         except Exception:
-            for file, is_ours in self._is_ours.items():
-                if is_ours:
-                    self._memory.forget(file)
+            self._forget_own_files()
             raise
+
+    def _forget_own_files(self) -> None:
+        for file, is_ours in self._is_ours.items():
+            if is_ours:
+                self._memory.forget(file)
 
     def pytest_unconfigure(self) -> None:
         """The session's fixtures are gone by now."""
@@ -136,6 +139,9 @@ class _Sharing:
             self._print_failure(report)
         if report.when == "teardown":
             self._finish_test(item)
+            # The teardown of the very last test includes that of the session.
+            if report.failed and item is item.session.items[-1]:
+                self._forget_own_files()
         return report
 
     def _finish_test(self, item: pytest.Item) -> None:
