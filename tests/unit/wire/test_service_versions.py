@@ -7,7 +7,7 @@ import pytest
 
 from swarmd.errors import UnsupportedError
 from swarmd.model.spec import SECOND, ServiceSpec, UpdateConfig
-from swarmd.wire.service import _OTHER_RUNTIMES, _SWAP, _UNKNOWN, decode_spec, with_defaults
+from swarmd.wire.service import _OTHER_RUNTIMES, _UNKNOWN, decode_spec, with_defaults
 
 #: (first version that has it, where, a value): moby api/server/router/swarm/helpers.go.
 FIELDS: tuple[tuple[tuple[int, int], str, object], ...] = (
@@ -69,7 +69,6 @@ def test_only_a_monitor_that_is_missing_has_the_default(given: int | None, shown
     [
         *((path, "a") for path, _ in _UNKNOWN),
         *((f"TaskTemplate.{name}", {}) for name in _OTHER_RUNTIMES),
-        *((f"TaskTemplate.Resources.{name}", 0) for name in _SWAP),
     ],
     ids=str,
 )
