@@ -17,10 +17,17 @@ from collections.abc import Collection, Iterable, Iterator
 from swarmd.linux.networking.conntrack import TcpFlow, find_backend, take_over
 from swarmd.linux.networking.netlink import ask, nft_socket
 
-#: linux/netlink.h and linux/sock_diag.h: the protocol, and its requests.
-_SOCK_DIAG, _LIST, _DESTROY = 4, 20, 21
+#: linux/netlink.h: the protocol.
+_SOCK_DIAG = 4
+#: TCPDIAG_GETSOCK.  The kernel walks the sockets of all namespaces for each request, and unlike its
+#: successor, this one lists both families at once.
+_LIST = 18
+#: SOCK_DESTROY
+_DESTROY = 21
 #: ESTABLISHED, SYN_SENT, FIN_WAIT1 and FIN_WAIT2: those in which a socket waits for its peer.
 _WAITING = sum(1 << state for state in (1, 2, 4, 5))
+#: An inet_diag_req for all sockets in those states.
+_LIST_QUERY = struct.pack("=52xI4x", _WAITING)
 #: inet_diag_req_v2 up to the socket's id, and the place of that id in an inet_diag_msg.
 _REQUEST = struct.Struct("=BBxxI")
 _ID = slice(4, 52)
@@ -53,13 +60,13 @@ def _pack(addresses: Iterable[str]) -> set[bytes]:
 
 def _list_sockets(kernel: socket.socket) -> Iterator[tuple[bytes, TcpFlow]]:
     """Yield each socket that waits for its peer: a request that names it, and its ends."""
-    for family, size in ((socket.AF_INET, 4), (socket.AF_INET6, 16)):
-        head = _REQUEST.pack(family, socket.IPPROTO_TCP, _WAITING)
-        any_id = bytes(_ID.stop - _ID.start)
-        for body in ask(kernel, _LIST, head + any_id, "the TCP sockets", is_dump=True):
-            source_port, port, *ends = _ENDS.unpack_from(body, _ID.start)
-            source, destination = (end[:size].removeprefix(_IPV4_MAPPED) for end in ends)
-            yield head + body[_ID], TcpFlow(source, source_port, destination, port)
+    for body in ask(kernel, _LIST, _LIST_QUERY, "the TCP sockets", is_dump=True):
+        family = body[0]
+        size = 4 if family == socket.AF_INET else 16
+        source_port, port, *ends = _ENDS.unpack_from(body, _ID.start)
+        source, destination = (end[:size].removeprefix(_IPV4_MAPPED) for end in ends)
+        request = _REQUEST.pack(family, socket.IPPROTO_TCP, _WAITING) + body[_ID]
+        yield request, TcpFlow(source, source_port, destination, port)
 
 
 def _destroy(kernel: socket.socket, request: bytes) -> None:
