@@ -103,12 +103,12 @@ def build_table(bridges: Collection[Bridge], family: Family) -> Table:
     to_overlay = f"meta mark set {TO_OVERLAY:#x}"
     client = f"{ip} saddr {subnets} ct direction original iifname != {_OVERLAY}"
     arriving = [
+        # These are bridged, are for the host itself, or have a mark already.  They are the most.
+        f"iifname {_OVERLAY} ct status & dnat == 0 accept",
         f"{client} ct mark set ct mark or {FROM_OUTSIDE:#x}",
         f"{ip} daddr {subnets} jump choose",
     ]
     choose = (
-        # These are bridged, are for the host itself, or have a mark already.
-        f"iifname {_OVERLAY} ct status & dnat == 0 return",
         f"ct direction original ct status dnat {to_overlay} return",
         f"ct direction reply {outside} iifname {_OVERLAY} meta mark set {TO_OUTSIDE:#x}",
         f"{outside} return",
@@ -116,7 +116,7 @@ def build_table(bridges: Collection[Bridge], family: Family) -> Table:
     )
     if family is not IPV4:
         # firewalld checks the reverse path of IPv6 packets, with their marks.
-        arriving.append(f"{ip} saddr {subnets} meta mark 0 iifname {_OVERLAY} {to_overlay}")
+        arriving.insert(0, f"{ip} saddr {subnets} meta mark 0 iifname {_OVERLAY} {to_overlay}")
     # Both after NAT.
     chains = [
         Chain("arriving", tuple(arriving), hook("filter", "prerouting", -90)),
