@@ -112,10 +112,12 @@ def with_loose_filter(wished: Labels, networks: TaskNetworks) -> Labels:
     """The container's sysctls.  Its default route may lead through another network than ingress.
 
     It inherits the host's reverse-path filter, and a strict one would drop the requests of clients.
+    It must ask for its gateway from its address in that network, or a host with `arp_ignore=2` or
+    `arp_filter=1` would not reply.
     """
     if not networks.has_ingress or len(networks.endpoints) == 1:
         return wished
-    return {"net.ipv4.conf.all.rp_filter": "2", **wished}
+    return {"net.ipv4.conf.all.rp_filter": "2", "net.ipv4.conf.all.arp_announce": "2", **wished}
 
 
 def name_servers(wished: tuple[str, ...], networks: TaskNetworks) -> tuple[str, ...]:

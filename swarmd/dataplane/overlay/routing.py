@@ -185,28 +185,28 @@ def _default_route(plane: DataPlane, task: LocalTask) -> _DefaultRoute | None:
 def _list_wrong_gateways(
     plane: DataPlane, task: LocalTask, networks: Sequence[PlaneNetwork]
 ) -> list[str]:
-    """Engines prefer a dual-stack network for the default route, whatever its priority.
+    """The gateways that an engine may choose, although the task's answers would be lost there.
 
-    A UDP server would answer clients of the mesh from its address there, which they never asked.
-    A UDP port of mode host needs the engine's route for the same reason.
+    Engines prefer a dual-stack network whatever its priority, and before version 28 they choose by
+    name.  Some are not told that a network is internal (`quirks`).
     """
-    dual_stack = [network for network in networks if network.has_ipv6]
-    if not dual_stack or "udp" in dict(task.host_ports):
-        return []
-    ports = (
-        port
-        for service in plane.services
-        if service.id == task.service_id
-        for port in service.ports
-    )
-    if not any(port.protocol == "udp" for port in ports):
-        return []
+    needs_ingress = _needs_ingress_route(task)
     return [
         address
-        for network in dual_stack
+        for network in networks
+        if network.is_internal or (needs_ingress and not network.is_ingress)
         for addresses in gateways(network, plane.node_id)
         for address in addresses
     ]
+
+
+def _needs_ingress_route(task: LocalTask) -> bool:
+    """A UDP server answers from its address on the route, which the mesh's clients never asked.
+
+    A UDP port of mode host needs the engine's route for the same reason.
+    """
+    has_udp_port = any(port.protocol == "udp" for port in task.mesh_ports)
+    return has_udp_port and "udp" not in dict(task.host_ports)
 
 
 class RouteLoop:
@@ -230,8 +230,8 @@ class RouteLoop:
     def follow_tasks(self, tasks: Sequence[LocalTask]) -> None:
         """Set all running containers of this node that are in cluster networks."""
         self._tasks = tasks
-        is_needed = any(n.segments or n.has_ipv6 or n.mtu for n in self._plane.networks)
-        routed_tasks = tasks if is_needed else ()
+        concerns_all = any(n.segments or n.is_internal or n.mtu for n in self._plane.networks)
+        routed_tasks = tasks if concerns_all else filter(_needs_ingress_route, tasks)
         self._wanted = {
             task.task_id: routes for task in routed_tasks if (routes := _routes(self._plane, task))
         }

@@ -132,6 +132,32 @@ def test_answers_by_a_tasks_own_network_reach_every_kind_of_client(swarm):
             host(["sysctl", f"{setting}={before}"])
 
 
+def test_answers_by_a_tasks_own_network_pass_a_host_that_ignores_foreign_arp_requests(swarm):
+    host = partial(swarm.lab.run, swarm.host(3))
+    swarm.docker(1, "network", "create", "-d", "overlay", "back")
+    create(swarm, "web", "--network=back", "-p", "8080:80")
+    host(["sysctl", "net.ipv4.conf.all.arp_ignore=2"])
+    try:
+        check_clients(swarm, 8080)
+    finally:
+        host(["sysctl", "net.ipv4.conf.all.arp_ignore=0"])
+
+
+def test_a_udp_server_has_its_default_route_in_the_ingress_network(swarm):
+    """An engine before version 28 takes the network whose id is the first, so there are several."""
+    flags = ["-p", "8053:53/udp"]
+    for number in range(5):
+        swarm.docker(1, "network", "create", "-d", "overlay", f"back{number}")
+        flags.append(f"--network=back{number}")
+    server = create(swarm, "dns", *flags)
+    form = "{{.NetworkSettings.Networks.ingress.IPAddress}}"
+    address = swarm.docker(3, "inspect", "-f", form, server).strip()
+    route = f"ip route get {swarm.ip(OUTSIDE)}"
+    swarm.eventually(
+        "it answers from there", lambda: address in inside(swarm, server, route).split()
+    )
+
+
 def test_each_port_of_a_wide_range_leads_to_the_same_port_of_the_task(swarm):
     last = "mkdir /last; echo last >/last/index.html; httpd -h /last -p 9150"
     script = f"{last}; {WEB.replace(':80', ':9000')}"

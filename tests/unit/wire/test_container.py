@@ -278,7 +278,10 @@ def test_a_published_task_that_may_answer_by_another_network_filters_loosely(
     networks = TaskNetworks(endpoints=(BACK, FRONT), has_ingress=True)
     made = request(ContainerSpec(image="busybox", sysctls=own), networks)
     sysctls = msgspec.json.decode(made.body)["HostConfig"]["Sysctls"]
-    assert sysctls == {"net.ipv4.conf.all.rp_filter": expected}
+    assert sysctls == {
+        "net.ipv4.conf.all.rp_filter": expected,
+        "net.ipv4.conf.all.arp_announce": "2",
+    }
 
 
 def test_older_engines_get_one_network_at_create_and_the_rest_afterwards() -> None:

@@ -10,7 +10,6 @@ from swarmd.model.networking.dataplane import (
     LocalTask,
     PlaneNetwork,
     PlanePort,
-    PlaneService,
 )
 from swarmd.ports import Link, Route
 from tests.beside import beside
@@ -52,6 +51,8 @@ async def write(
     pid: int = 7,
     mtu: int = 0,
     protocol: str = "udp",
+    *,
+    is_internal: bool = False,
 ) -> None:
     ingress = PlaneNetwork(
         id="in",
@@ -61,23 +62,29 @@ async def write(
         is_ingress=True,
         endpoints=(Endpoint(node_id="n", addresses=("10.0.0.2",)),),
     )
-    dual = PlaneNetwork(
-        id="dual",
-        name="dual",
+    own = PlaneNetwork(
+        id="own",
+        name="own",
         vni=5001,
-        subnets=SEGMENTS[0].subnets,
+        subnets=SEGMENTS[0].subnets if segments else ("10.1.0.0/24",),
+        is_internal=is_internal,
         segments=segments,
         mtu=mtu,
         endpoints=(Endpoint(node_id="n", addresses=("10.1.0.2", "fd01::2")),),
     )
     port = PlanePort(protocol=protocol, published_port=53, target_port=53)
-    service = PlaneService(id="s", name="dns", ports=(port,))
-    addresses = {"in": ("10.0.0.9",), "dual": ("10.1.0.9", "fd01::9")}
-    loop = RouteLoop(kernel)
-    loop.follow(DataPlane(node_id="n", networks=(ingress, dual), services=(service,)))
-    loop.follow_tasks(
-        [LocalTask(task_id="t", service_id="s", container_id="c", pid=pid, addresses=addresses)]
+    addresses = {"in": ("10.0.0.9",), "own": ("10.1.0.9", "fd01::9")}
+    task = LocalTask(
+        task_id="t",
+        service_id="s",
+        container_id="c",
+        pid=pid,
+        addresses=addresses,
+        mesh_ports=(port,),
     )
+    loop = RouteLoop(kernel)
+    loop.follow(DataPlane(node_id="n", networks=(ingress, own)))
+    loop.follow_tasks([task])
     async with beside(loop.run()):
         await loop.written("t")
 
@@ -95,6 +102,13 @@ async def write(
 async def test_only_the_engines_default_route_is_moved(default: Route, written: list[str]) -> None:
     container = Container(default)
     await write(container)
+    assert container.written == written
+
+
+@pytest.mark.parametrize(("is_internal", "written"), [(True, [MOVED]), (False, [])])
+async def test_a_tcp_servers_default_route_leaves_only_an_internal_network(is_internal, written):
+    container = Container(ENGINES)
+    await write(container, protocol="tcp", is_internal=is_internal)
     assert container.written == written
 
 
