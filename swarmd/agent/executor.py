@@ -15,6 +15,7 @@ from typing import assert_never
 
 import msgspec
 
+from swarmd.agent._inspection import inspect_with_volumes
 from swarmd.agent.actions import (
     Action,
     AwaitNetworks,
@@ -245,7 +246,7 @@ class Executor:
         engine = self._engine
         match action:
             case Inspect(reference=reference):
-                return Inspected(container=await engine.inspect_container(reference))
+                return Inspected(container=await inspect_with_volumes(engine, reference))
             case Start(container_id=container_id):
                 if obstacle := await self._check_writers(action) or await self._check_stamps(
                     action

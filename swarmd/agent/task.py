@@ -239,7 +239,10 @@ def _run_hook(local: Local, phase: Phase) -> Step:
 def _mark_alive(local: Local, container: Container) -> Local:
     """Update a live task's status: it is RUNNING once its check and readiness probe pass."""
     process = ContainerStatus(
-        container_id=container.id, pid=container.pid, has_volumes=container.has_volumes
+        container_id=container.id,
+        pid=container.pid,
+        has_volumes=container.has_volumes,
+        remote_volumes=container.remote_volumes,
     )
     is_checked, unready = container.health == "starting", local.unreadiness
     if container.health == "unhealthy":

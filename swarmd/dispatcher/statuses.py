@@ -26,6 +26,7 @@ from swarmd.model.features import (
     ROLLOUT_LEVEL,
     RUN_TIMES_LEVEL,
     SCALING_LEVEL,
+    SLOT_VOLUMES_LEVEL,
 )
 from swarmd.model.ids import NetworkID, NodeID
 from swarmd.model.names import PROTOCOLS
@@ -44,6 +45,9 @@ MOST_TEXT_CHARS = 4096
 MOST_LOCAL_IMAGES = 32
 #: The length of a container id.
 _MAX_ID_CHARS = 64
+#: How many volumes a status may name, and how long a name may be.
+_MAX_VOLUMES = 64
+_MAX_VOLUME_CHARS = 255
 _STARTED = (TaskState.STARTING, TaskState.RUNNING, TaskState.COMPLETE)
 _PORTS = range(1 << 16)
 _DIGEST = re.compile(r"sha256:[0-9a-f]{64}")
@@ -140,6 +144,12 @@ def _with_valid_ports(status: TaskStatus, spec: ServiceSpec) -> TaskStatus:
     return msgspec.structs.replace(status, host_ports=tuple(islice(valid, 2 * len(spec.ports))))
 
 
+def _limit_volumes(names: tuple[str, ...] | None) -> tuple[str, ...] | None:
+    if names is None:
+        return None
+    return tuple(name[:_MAX_VOLUME_CHARS] for name in names[:_MAX_VOLUMES])
+
+
 def _sanitize_status(status: TaskStatus, level: int) -> TaskStatus:
     """Truncate texts, and drop invalid numbers and the fields that the feature level lacks."""
     container = status.container
@@ -152,6 +162,9 @@ def _sanitize_status(status: TaskStatus, level: int) -> TaskStatus:
             exit_code=int64_or_zero(container.exit_code),
             health_output=output,
             has_volumes=container.has_volumes if level >= SCALING_LEVEL else None,
+            remote_volumes=_limit_volumes(container.remote_volumes)
+            if level >= SLOT_VOLUMES_LEVEL
+            else None,
         )
     return msgspec.structs.replace(
         status,

@@ -101,6 +101,8 @@ class _NetworkSettings(msgspec.Struct, frozen=True, kw_only=True, rename="pascal
 
 class _Mount(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     type: str = ""
+    name: str = ""
+    driver: str = ""
 
 
 class _Inspected(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
@@ -243,7 +245,9 @@ def timestamp(text: str) -> Timestamp:
 def container(data: bytes) -> Container:
     """Parse the response of `GET /containers/{id}/json`."""
     seen = decoded(data, _Inspected)
-    state, networks = seen.state, seen.network_settings.networks or {}
+    state = seen.state
+    networks = seen.network_settings.networks or {}
+    volumes = [mount for mount in seen.mounts or () if mount.type == "volume"]
     return Container(
         id=seen.id,
         name=seen.name.removeprefix("/"),
@@ -256,7 +260,8 @@ def container(data: bytes) -> Container:
         # "none" is the engine's word for a check that is switched off.
         health="" if state.health is None or state.health.status == "none" else state.health.status,
         health_output=state.health.failure() if state.health else "",
-        has_volumes=any(mount.type == "volume" for mount in seen.mounts or ()),
+        has_volumes=bool(volumes),
+        volume_drivers={mount.name: mount.driver for mount in volumes},
         started_at=timestamp(state.started_at),
         finished_at=timestamp(state.finished_at),
         image=seen.config.image,

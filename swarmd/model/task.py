@@ -92,6 +92,9 @@ class ContainerStatus(Record, frozen=True, kw_only=True, gc=False):
     health_output: str = ""
     #: of a running container, including its image's; None = unknown, before `features.SCALING_LEVEL`
     has_volumes: bool | None = None
+    #: of a running container with volumes: those with a driver or options, as on NFS; None = unknown,
+    #: as before `features.SLOT_VOLUMES_LEVEL`
+    remote_volumes: tuple[str, ...] | None = None
 
 
 class HostPort(Record, frozen=True, kw_only=True, gc=False):

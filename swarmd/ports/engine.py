@@ -61,6 +61,10 @@ class Container(msgspec.Struct, frozen=True, kw_only=True):
     name_servers: tuple[str, ...] = ()
     #: ("tcp", target port, published port) as bound by the engine
     ports: tuple[tuple[str, int, int], ...] = ()
+    #: the driver of each of its volumes, by name
+    volume_drivers: Mapping[str, str] = {}
+    #: as `ContainerStatus.remote_volumes`; the agent adds it
+    remote_volumes: tuple[str, ...] | None = None
 
 
 class Exec(msgspec.Struct, frozen=True, kw_only=True):

@@ -46,7 +46,7 @@ def track_volumes(view: View, service: Service, now: Timestamp) -> Step:
     wake: Wake = None
     for slot, wanted in sorted(slots.items()):
         node = find_volume_node(view, service, slot)
-        if node and (wait_end := find_wait_end(view, service, node)) > now:
+        if node and (wait_end := find_wait_end(view, service, slot, node)) > now:
             wake = earliest(wake, wait_end)
         record = view.slot_volumes().get(home_label(service.name, slot))
         if record and record.is_returning:
@@ -102,7 +102,9 @@ def _update_record(
         for mount in list_kept_mounts(spec)
     }
     own = [name for template, name in names.items() if is_single or is_per_slot(template)]
-    record = record.record_run(node, list(names.values()), own, now)
+    container = task.status.container
+    remote = container.remote_volumes if container else None
+    record = record.record_run(node, list(names.values()), own, remote, now)
     if has_home:
         record = record.forget_node()
     if has_home and not record.left:

@@ -125,7 +125,7 @@ def find_volume_node(view: View, service: Service, slot: int) -> Node | None:
     return None if is_in_use else view.node(record.node_id)
 
 
-def find_wait_end(view: View, service: Service, node: Node) -> Timestamp:
+def find_wait_end(view: View, service: Service, slot: int, node: Node) -> Timestamp:
     """Until when a slot waits for the absent node with its volumes; 0 if it does not wait."""
     spec = view.scaled_spec(service)
     status = node.status
@@ -137,6 +137,9 @@ def find_wait_end(view: View, service: Service, node: Node) -> Timestamp:
     if node.is_ready or not may_return:
         return 0
     if spec.replicas != 1 or not value(spec.labels, AWAIT_RESTART):
+        return 0
+    record = find_record(view, service, slot)
+    if record and record.is_remote:
         return 0
     # Before this leader began, the whole swarm may have been off.
     since = max(status.engine_lost_at or status.since, view.contact.since)
@@ -160,7 +163,7 @@ def _explain_wait(view: View, service: Service, task: Task, now: Timestamp) -> s
     if node is None:
         return ""
     name = node.hostname or node.id
-    if now < find_wait_end(view, service, node):
+    if now < find_wait_end(view, service, task.slot, node):
         return f"waiting for {name} to return, for five minutes at most: it has the task's volume"
     if node.is_ready and _has_other_writer(view, service, task, node):
         return f"waiting for the previous task on {name} to stop"

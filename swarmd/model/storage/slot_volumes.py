@@ -43,22 +43,36 @@ class SlotVolumes(SlotRecord, frozen=True, kw_only=True):
     left: tuple[LeftCopy, ...] = ()
     #: a user has chosen that node, and the leader has yet to stop the tasks on others
     is_returning: bool = False
+    #: that node has reported a driver or options for all of the slot's volumes
+    is_remote: bool = False
 
     def record_run(
-        self, node: Node, mounted: Sequence[str], own: Sequence[str], now: Timestamp
+        self,
+        node: Node,
+        mounted: Sequence[str],
+        own: Sequence[str],
+        remote: Sequence[str] | None,
+        now: Timestamp,
     ) -> "SlotVolumes":
         """Return the record after a task has run on that node.
 
-        Of the volumes that it has `mounted`, no other replica mounts the `own` ones.
+        Of the volumes that it has `mounted`, no other replica mounts the `own` ones.  Nothing stays
+        behind of those that are `remote` on that node, which is None if the node has not told.
         """
+        if remote is None:
+            is_remote = self.is_remote and node.id == self.node_id
+        else:
+            is_remote = set(mounted).issubset(remote)
         with_data = tuple(name for name in self.names if name in mounted)
         left = [copy for copy in self.left if copy.node_id != node.id]
         if node.id == self.node_id:
             names = tuple(name for name in mounted if name in own or name in with_data)
-            return replace(self, hostname=node.hostname, names=names, left=tuple(left))
-        if with_data:
+            return replace(
+                self, hostname=node.hostname, names=names, left=tuple(left), is_remote=is_remote
+            )
+        if missed := tuple(name for name in with_data if name not in (remote or ())):
             left.append(
-                LeftCopy(node_id=self.node_id, hostname=self.hostname, names=with_data, left_at=now)
+                LeftCopy(node_id=self.node_id, hostname=self.hostname, names=missed, left_at=now)
             )
         while len(left) > MAX_LEFT_COPIES:
             del left[1]
@@ -69,6 +83,7 @@ class SlotVolumes(SlotRecord, frozen=True, kw_only=True):
             names=tuple(own),
             since=now,
             left=tuple(left),
+            is_remote=is_remote,
         )
 
     def inherit(self, former: "SlotVolumes") -> "SlotVolumes":
@@ -86,6 +101,7 @@ class SlotVolumes(SlotRecord, frozen=True, kw_only=True):
             since=now,
             left=(),
             is_returning=True,
+            is_remote=False,
         )
 
     def accept(self) -> "SlotVolumes":

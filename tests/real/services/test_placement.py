@@ -35,3 +35,34 @@ def test_a_service_with_priority_preempts_within_the_budget(swarm: RealSwarm) ->
     assert "shop had a higher priority" in swarmd(swarm, "history", "batch")
     swarm.docker(1, "service", "rm", "shop")
     swarm.settled("batch", 3)
+
+
+def test_an_external_volume_is_missed_only_on_a_node_that_does_not_share_it(swarm, tmp_path):
+    """A folder that the hosts have in common stands in for NFS.  The last host lacks the volume."""
+    shared = ("--opt=type=none", "--opt=o=bind", f"--opt=device={tmp_path}")
+    for number in (2, 3):
+        swarm.engine_docker(number, "volume", "create", *shared, "uploads")
+
+    def move_to(number):
+        for other in swarm.numbers:
+            label = f"--label-add=here={other == number}"
+            swarm.docker(1, "node", "update", label, swarm.host(other))
+
+    def list_left(number):
+        swarm.eventually(
+            "it runs there", lambda: [t.place for t in swarm.running("web")] == [number]
+        )
+        swarm.settled("web", 1)
+        problems = swarm.get(1, "/swarmd/problems")
+        return [problem["Title"] for problem in problems if "without the data" in problem["Title"]]
+
+    move_to(3)
+    mount = "--mount=source=uploads,target=/uploads"
+    swarm.docker(1, *CREATE, "web", mount, "--constraint=node.labels.here==True", *SLEEP)
+    assert list_left(3) == []
+    move_to(2)
+    assert list_left(2) == []
+    move_to(1)
+    (title,) = swarm.awaited("the empty volume is reported", lambda: list_left(1) or None)
+    assert title == f"web.1 runs without the data that it left on {swarm.host(2)}"
+    swarmd(swarm, "volume", "accept-loss", "web.1")

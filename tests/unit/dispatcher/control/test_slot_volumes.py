@@ -22,7 +22,7 @@ from swarmd.model.spec import (
     UpdateOrder,
     VolumeOptions,
 )
-from swarmd.model.task import TaskState
+from swarmd.model.task import ContainerStatus, TaskState
 from swarmd.store.entry import Delete, Kind, PutCluster, PutSlotVolumes
 from tests.unit.dispatcher.cluster import Cluster, constraints, no_delay, spec
 
@@ -125,6 +125,34 @@ def test_other_services_are_placed_as_in_docker(wanted):
     vacate(cluster)
     assert cluster.nodes_of() == ["n2"]
     assert not cluster.tables.slot_volumes()
+
+
+def start_with_volumes(cluster, remote):
+    """The slot's next task starts on whichever node it gets, which reports these remote volumes."""
+    cluster.think()
+    (task,) = [
+        task
+        for task in cluster.tasks()
+        if task.is_wanted
+        and task.slot == 1
+        and task.service_id == cluster.tables.service_named("web").id
+    ]
+    container = ContainerStatus(container_id="c", remote_volumes=remote)
+    cluster.set_status(task, TaskState.RUNNING, container=container)
+    cluster.think()
+    return task.node_id
+
+
+@pytest.mark.parametrize(("remote_there", "left"), [(("data",), []), ((), [("n1", "data")])])
+def test_an_external_volume_on_nfs_is_missed_only_where_a_plain_one_has_its_name(
+    remote_there, left
+):
+    cluster = start()
+    assert start_with_volumes(cluster, ("data",)) == "n1"
+    set_engine(cluster, False)
+    cluster.set_status(cluster.running()[0], TaskState.FAILED, is_interrupted=True)
+    assert start_with_volumes(cluster, remote_there) == "n2"
+    assert list_left(cluster) == left
 
 
 @pytest.mark.parametrize("parts", [{"image": "postgres"}, {"placement": Placement(max_replicas=1)}])

@@ -1,0 +1,27 @@
+"""Inspects a task's container, and finds out which of its volumes other nodes may share.
+
+A spec does not tell that of an `external` volume, which its user has created on each node.
+"""
+
+from msgspec.structs import replace
+
+from swarmd.ports import Container, Engine
+
+
+async def inspect_with_volumes(engine: Engine, reference: str) -> Container | None:
+    """As `Engine.inspect_container`, with the `remote_volumes` of a running container."""
+    container = await engine.inspect_container(reference)
+    if container is None or container.status != "running" or not container.volume_drivers:
+        return container
+    remote = [
+        name
+        for name, driver in sorted(container.volume_drivers.items())
+        # A plug-in is not asked, because it may be slow to answer.
+        if driver != "local" or await _has_options(engine, name)
+    ]
+    return replace(container, remote_volumes=tuple(remote))
+
+
+async def _has_options(engine: Engine, name: str) -> bool:
+    volume = await engine.inspect_volume(name)
+    return volume is not None and bool(volume.options)
