@@ -18,6 +18,7 @@ from swarmd.dispatcher.control.kept_settings import (
     list_local_data,
     put_at_home,
 )
+from swarmd.dispatcher.scheduler.constraints import matches
 from swarmd.model.deployment.project import ADOPTED_LABEL, is_compose, read_adopted_paths
 from swarmd.model.features import STACK_PROTECTION_LEVEL
 from swarmd.model.ids import NodeID
@@ -218,6 +219,12 @@ def _describe(
     if (spec.update_config, spec.rollback_config) != (sent.update_config, sent.rollback_config):
         yield f"{name} keeps the order stop-first, so that two tasks never write to its data"
     owner = spec.labels.get(SHARED_HOME, name)
+    for home in homes_of(view, home_label(owner, 1)):
+        if not matches(spec.constraints, home):
+            yield (
+                f"{name} stops, because its constraints exclude {home.hostname}, which has its data. "
+                f"Deploy the former constraints, or move the data with `swarmd volume move {owner}.1`"
+            )
     if owner == name or is_owner(view, owner):
         return
     if _is_out_of_reach(view, owner):

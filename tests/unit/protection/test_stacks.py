@@ -107,6 +107,18 @@ def test_a_stack_is_protected_from_any_folder_and_keeps_that(stack: Blog) -> Non
     assert "a row" in blog.read("db", "data")
 
 
+def test_a_constraint_that_excludes_the_home_is_named_with_a_way_on(stack: Blog) -> None:
+    blog = stack
+    blog.run(f"{PROTECT} blog")
+    placement = {"constraints": [f"node.hostname != {blog.find_host('db').name}"]}
+    warnings = deploy(blog, db=DB, web=WEB | {"deploy": {"placement": placement}})
+    assert "blog_web stops, because its constraints exclude" in warnings
+    (move,) = [command for command in find_commands(warnings) if " move " in command]
+    blog.run(move)
+    assert "a row" in find_rows(blog, "blog_db", "blog_data")[1]
+    assert "an upload" in find_rows(blog, "blog_web", "blog_files")[1]
+
+
 def test_a_release_of_the_docker_command_is_undone_with_its_data(stack: Blog) -> None:
     blog = stack
     blog.run(f"{PROTECT} blog")
