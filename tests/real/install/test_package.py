@@ -424,6 +424,31 @@ def test_systemd_has_the_tasks_stopped_in_order_before_the_engine_and_before_the
     host.eventually("it is reported", lambda: vacated() == 2)
 
 
+def test_a_task_keeps_swarmds_socket_through_restarts_and_a_reboot(host: Booted) -> None:
+    def check_socket() -> None:
+        running(host, "tool")
+        mounted = host.run(
+            "docker", "exec", container(host, "tool").split()[0], "stat", "-c%i", "/docker.sock"
+        )
+        assert mounted == host.run("stat", "-c%i", "/run/swarmd.sock")
+
+    install(host)
+    form_swarm(host)
+    mount = "--mount=type=bind,source=/var/run/docker.sock,target=/docker.sock"
+    host.run("swarmd", "service", "create", "--name=tool", mount, BRIEFLY, *SLEEP)
+    first = running(host, "tool")
+    check_socket()
+    host.run("systemctl", "restart", "swarmd")
+    assert nodes(host)
+    assert container(host, "tool") == first
+    check_socket()
+    host.run("systemctl", "restart", "docker")
+    check_socket()
+    host.power_off()
+    host.boot()
+    check_socket()
+
+
 def test_the_unit_can_confine_a_backup_a_restore_and_a_follower(host: Booted) -> None:
     install(host)
     form_swarm(host)
