@@ -49,6 +49,8 @@ _TRANSLATED = 1 << 5
 _CLOSED = (b"\7", b"\10")
 _SYN_SENT, _ESTABLISHED = b"\1", b"\3"
 _CLOSE_WAIT = b"\5"
+#: How many entries the reader's network namespace has.
+_ENTRY_COUNT = Path("/proc/sys/net/netfilter/nf_conntrack_count")
 #: How many seconds an idle connection is tracked after one side has closed it.
 _CLOSE_WAIT_TIMEOUT = Path("/proc/sys/net/netfilter/nf_conntrack_tcp_timeout_close_wait")
 _DEFAULT_CLOSE_WAIT_S = 60
@@ -156,10 +158,20 @@ def forget_udp_flows(
     is_stale: Callable[[UdpFlow], bool], ports: Collection[int], *, is_ipv6: bool
 ) -> None:
     """As `Kernel.forget_udp_flows`, in this thread's network namespace.  Blocks."""
+    if _has_no_entries():
+        return
     head = _HEAD6 if is_ipv6 else _HEAD
     with nft_socket() as kernel:
         flows = _list_udp_flows(kernel, head, ports)
         _delete(kernel, head, (reply for flow, reply in flows if is_stale(flow)))
+
+
+def _has_no_entries() -> bool:
+    """A new container often has none, and a listing would walk the table of all namespaces."""
+    try:
+        return int(_ENTRY_COUNT.read_text()) == 0
+    except FileNotFoundError:  # the listing loads the module
+        return False
 
 
 def _list_udp_flows(
