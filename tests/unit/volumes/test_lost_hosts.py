@@ -258,7 +258,7 @@ def test_a_slot_that_started_empty_returns_to_its_host(story: Story, is_removed:
     assert story.scene.writes(story.old)
 
     story.scene.checks.forget(1)
-    add, remove, accept, _ = find_commands(story.read_status())
+    add, remove, accept, *_ = find_commands(story.read_status())
     story.run(add)
     assert "has started without the data" in story.read_status()
     story.run(remove)
