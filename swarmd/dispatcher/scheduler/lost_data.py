@@ -6,7 +6,7 @@ It is safe to follow in its order: the restore comes first, and no later command
 from collections.abc import Iterator, Mapping, Sequence
 
 from swarmd.lib.golang import duration_text
-from swarmd.model.node import Node, NodeState
+from swarmd.model.node import Availability, Node, NodeState
 from swarmd.model.settings import home_label
 from swarmd.model.spec import SECOND, ServiceSpec
 from swarmd.model.storage.loss import Loss
@@ -176,6 +176,8 @@ def _advise_switch(view: View, loss: Loss, target: Node) -> str:
         f"`swarmd node update --label-add {loss.id}=yes {target.id}`",
         *(f"`swarmd node update --label-rm {loss.id} {home.id}`" for home in homes),
     ]
+    if target.spec.availability is not Availability.ACTIVE:
+        commands.insert(0, f"`swarmd node update --availability active {target.id}`")
     hosts = " and ".join(home.hostname for home in homes)
     return f"run {', then '.join(commands)}; what it has written since stays on {hosts}"
 

@@ -26,7 +26,7 @@ from swarmd.dispatcher.scheduler.reverted_data import describe_mirror_conflict
 from swarmd.model.deployment.project import is_compose
 from swarmd.model.ids import NodeID, TaskID
 from swarmd.model.names import NAMESPACE_LABEL
-from swarmd.model.node import Node, NodeState
+from swarmd.model.node import Availability, Node, NodeState
 from swarmd.model.service import Service
 from swarmd.model.settings import failover_max_loss, home_label, is_ordered, is_sticky
 from swarmd.model.spec import ServiceSpec
@@ -291,6 +291,21 @@ def _advise_on_lost_home(view: View, slot: Slot) -> str:
     return advise_if_lost(view, [slot], None)
 
 
+def _describe_absent_home(view: View, task: Task, node: Node) -> str:
+    """Why the node with a task's data takes no task, and how the task can start on another."""
+    slot = slot_of(view, task)
+    waiting = (
+        f"waiting for the node with the data of replica {task.slot}: "
+        f"{node.hostname or node.id} ({not_ready(node).text.removeprefix('is ')})"
+    )
+    if is_lost(view, slot):
+        return f"{waiting}. {_advise_on_lost_home(view, slot)}"
+    if node.spec.availability is Availability.DRAIN and node.status.engine_reachable:
+        owner, number = slot
+        return f"{waiting}. To move it with its data, run `swarmd volume move {owner}.{number}`"
+    return waiting
+
+
 def _explain_home_wait(view: View, service: Service, task: Task) -> str:
     """Why a sticky task cannot start on its home yet; empty if it can."""
     if reason := doubt(view, service, task.slot):
@@ -299,14 +314,7 @@ def _explain_home_wait(view: View, service: Service, task: Task) -> str:
     if (loss := view.losses().get(home_label(*slot))) and loss.awaits_restore:
         return describe_loss(view, loss, None)
     if nodes and not any(node.is_ready for node in nodes):
-        node = nodes[0]
-        waiting = (
-            f"waiting for the node with the data of replica {task.slot}: "
-            f"{node.hostname or node.id} ({not_ready(node).text.removeprefix('is ')})"
-        )
-        if is_lost(view, slot):
-            return f"{waiting}. {_advise_on_lost_home(view, slot)}"
-        return waiting
+        return _describe_absent_home(view, task, nodes[0])
     # After a restore, only the node knows whether its data is still the newest.
     if silent := [n for n in nodes if n.is_ready and view.contact.is_silent(n.id)]:
         return f"waiting for {silent[0].hostname} to report: it has the data of replica {task.slot}"

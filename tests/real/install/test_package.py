@@ -431,6 +431,9 @@ def test_a_task_keeps_swarmds_socket_through_restarts_and_a_reboot(host: Booted)
             "docker", "exec", container(host, "tool").split()[0], "stat", "-c%i", "/docker.sock"
         )
         assert mounted == host.run("stat", "-c%i", "/run/swarmd.sock")
+        # A task that is not root reaches Docker's socket by its group.
+        rights = ("stat", "-c%u:%g %a")
+        assert host.run(*rights, "/run/swarmd.sock") == host.run(*rights, "/run/docker.sock")
 
     install(host)
     form_swarm(host)

@@ -107,6 +107,18 @@ def test_a_stack_is_protected_from_any_folder_and_keeps_that(stack: Blog) -> Non
     assert "a row" in blog.read("db", "data")
 
 
+def test_the_status_of_a_drained_home_names_the_move(stack: Blog) -> None:
+    blog = stack
+    assert "A drain of that host stops db and web" in blog.run(f"{PROTECT} blog")
+    home = blog.find_host("db")
+    blog.run(f"swarmd node update --availability drain {home.name}")
+    blog.user.wait(60)
+    blog.run(find_commands(blog.run("swarmd status", 1))[0])
+    host, rows = find_rows(blog, "blog_db", "blog_data")
+    assert host is not home
+    assert "a row" in rows
+
+
 def test_a_constraint_that_excludes_the_home_is_named_with_a_way_on(stack: Blog) -> None:
     blog = stack
     blog.run(f"{PROTECT} blog")

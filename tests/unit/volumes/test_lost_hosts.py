@@ -268,6 +268,20 @@ def test_a_slot_that_started_empty_returns_to_its_host(story: Story, is_removed:
     story.run("swarmd volume backup db")
 
 
+def test_the_way_back_to_a_drained_host_activates_it_first(story: Story) -> None:
+    story.run(ANYWHERE)
+    story.run("swarmd node update --availability drain h3")
+    story.user.wait(20)
+    newest = story.scene.writes(story.home)
+    story.scene.checks.forget(1)
+    story.run("swarmd node update --label-rm swarmd.home.db.1 h3")
+    assert story.await_start(story.manager) == ()
+    story.scene.checks.forget(1)
+    for command in find_commands(story.read_status())[:3]:
+        story.run(command)
+    assert story.await_start(story.home) == newest
+
+
 def test_a_slot_that_started_empty_is_offered_its_old_copy(story: Story) -> None:
     story.run(ANYWHERE)
     old = story.scene.writes(story.old)
