@@ -27,7 +27,6 @@ EXEMPT = {
         stack deploy, service abort, service pause, service promote, service resume, service run,
         rebalance""",
     "`up --ttl` does the same; the simulator's workload of previews has more": "stack ttl",
-    "it refuses sticky slots; tests/unit/advice/test_left_data.py types it": "volume return",
     "it stops a slot as a backup does, and writes nothing": "volume export",
     "the swarm has one manager; `python -m swarmd.sim` changes several": """swarm init, recover,
         node promote, node demote""",

@@ -3,6 +3,9 @@
 1. Whatever serves has every confirmed row, unless the user has accepted or allowed that very loss.
 2. Nothing unasked deletes the last copy of a row.
 3. A database has one server.
+
+An unprotected service of the `docker` command may leave its rows on a host that died or was drained.
+Then `status` must name that host, and the rows are required again when the service returns there.
 """
 
 import itertools
@@ -40,6 +43,13 @@ class Judge:
         #: the container that took the database's last row
         self.last_writer = ""
         self.cut_off: Machine | None = None
+        self.drained: Machine | None = None
+        #: the volumes whose services have no home
+        self.unprotected: set[str] = set()
+        #: by such a volume and a host's name, the rows that stayed there, until the user decides
+        self.left: dict[str, dict[str, dict[str, float]]] = {DATA: {}, FILES: {}}
+        #: by such a volume, the host to which the user has sent its service back
+        self._destinations: dict[str, str] = {}
         self.failures: list[str] = []
         world.on_act = self._react
         world.loop.call_soon(self._write_regularly)
@@ -77,6 +87,8 @@ class Judge:
     def _check_and_write(self, volume: str, host: Machine, container) -> None:
         path = _locate_data(host, container)[volume]
         present = set(host.engine.directories.get(path, ()))
+        if volume in self.unprotected:
+            self._follow_move(volume, host)
         if lost := self.required[volume].keys() - present:
             if not self._is_allowed(volume, lost):
                 self.failures.append(
@@ -96,6 +108,38 @@ class Judge:
             self.last_writer = container.name
         if host is not self.cut_off:
             self._orphaned.discard(volume)
+
+    def _follow_move(self, volume: str, host: Machine) -> None:
+        """After a move with a reason, require the rows that were written on the new host."""
+        former = self._last_host.get(volume, host)
+        is_returning = self._destinations.get(volume) == host.name
+        has_reason = is_returning or volume in self._orphaned or former is self.drained
+        if former is host or not has_reason:
+            return
+        left = self.left[volume]
+        left[former.name] = self.required[volume]
+        self.required[volume] = left.pop(host.name, {})
+        if is_returning:
+            del self._destinations[volume]
+            self.give_up_left_rows(volume)
+
+    def expect_return(self, volume: str) -> None:
+        """With two workers, rows stay behind on one host at most."""
+        for name in self.left[volume]:
+            self._destinations[volume] = name
+
+    def cancel_return(self, volume: str) -> None:
+        self._destinations.pop(volume, None)
+
+    def give_up_left_rows(self, volume: str) -> None:
+        self.left[volume].clear()
+        self.give_up_lost_rows(volume)
+
+    def check_return(self, volume: str) -> None:
+        """A service that was sent back to its rows serves nowhere else."""
+        name = self._destinations.get(volume)
+        if name and any(self.list_writers(volume)):
+            self.failures.append(f"the advice has not brought {volume} back to {name}")
 
     def _is_allowed(self, volume: str, lost: set[str]) -> bool:
         if volume in self._floors and lost.isdisjoint(self._floors[volume]):

@@ -7,7 +7,7 @@ import itertools
 import random
 import re
 import tempfile
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 import pytest
 
@@ -66,21 +66,37 @@ HANDOVERS = (
 PROTECTIONS = ("protect", "protect --trial", "protect --off")
 #: One of these follows each such step.
 WAYS_BACK = ("go_back db rollback", "go_back web rollback", "go_back db abort")
-#: Every seventh seed begins with this: the `docker` command deploys the stack, which is then protected.
+#: Every seventh seed has a stack of the `docker` command, which is protected by name at this step.
 PLAIN = "plain"
 #: Such a sequence has these in place of `swarmd up`.  With the last, `up` takes the stack for once.
 DOCKER_STEPS = ("docker deploy", "docker rm;docker deploy", "undo", "protect blog", "swarmd {up}")
+#: Every fourteenth seed takes some of these before `PLAIN`, while its stack is not protected.
+UNPROTECTED_STEPS = {
+    "evict home|home|other": 4,
+    "crash home|home|other": 3,
+    "kill home": 1,
+    "revive": 2,
+    "decide db|db|web return|return|accept-loss": 6,
+    "docker deploy|deploy|rm": 3,
+    "edit": 1,
+    "rename remove": 2,
+    "swarmd service update --detach --no-resolve-image --force blog_{db}": 1,
+    "swarmd service scale --detach blog_{db}=0|blog_{db}=1": 1,
+    "protect blog|blog_{db}|blog_web": 1.5,
+}
 LENGTH = 16
 _MAX_TRIES = 10
 #: The commands that `User` types for the other steps, and when it follows advice.
 TYPED = (
     *("up", "backup", "restore", "swarm join", "swarm leave", "node drain", "node rm"),
     *("node update", "volume move", "volume import", "volume accept-loss"),
-    *("app install", "app upgrade", "protect"),
+    *("app install", "app upgrade", "protect", "volume return"),
 )
 
 
 def draw(seed: int) -> list[str]:
+    if seed % 14 == 0:
+        return [*_choose(UNPROTECTED_STEPS, random.Random(seed)), *draw_plain(seed)]
     if seed % 7 == 0:
         return draw_plain(seed)
     steps, chance = draw_commands(seed), random.Random(-seed)
@@ -114,8 +130,11 @@ def draw_plain(seed: int) -> list[str]:
 
 def draw_commands(seed: int) -> list[str]:
     """Without the other ways to deploy, so that the release can take them too."""
-    chance = random.Random(seed)
-    patterns = chance.choices(list(STEPS), list(STEPS.values()), k=LENGTH)
+    return _choose(STEPS, random.Random(seed))
+
+
+def _choose(weights: Mapping[str, float], chance: random.Random) -> list[str]:
+    patterns = chance.choices(list(weights), list(weights.values()), k=LENGTH)
     words = ([chance.choice(word.split("|")) for word in pattern.split()] for pattern in patterns)
     return [" ".join(step).strip() for step in words]
 
@@ -146,8 +165,11 @@ def _take_steps(user: User, steps: Sequence[str], only: str) -> str:
         return next((text for text in user.judge.failures if re.search(only, text)), "")
 
     user.begin(is_plain=PLAIN in steps)
-    for step in (step for step in steps if step != PLAIN):
-        user.take(step)
+    for step in steps:
+        if step == PLAIN:
+            user.protect_plain_stack()
+        else:
+            user.take(step)
         if failure := find_failure():
             return failure
     user.finish()
@@ -175,11 +197,12 @@ def _classify(failure: str) -> str:
 
 
 def shrink(seed: int, steps: Sequence[str], failure: str) -> list[str]:
-    """Drop steps, many at first, for as long as the same rule breaks."""
+    """Drop steps, many at first, for as long as the same rule breaks.  A plain stack stays one."""
     steps, size = list(steps), len(steps) // 2
     while size:
         for start in reversed(range(0, len(steps), size)):
-            fewer = steps[:start] + steps[start + size :]
+            kept = [step for step in steps[start : start + size] if step == PLAIN]
+            fewer = steps[:start] + kept + steps[start + size :]
             if _classify(run_quietly(seed, fewer)) == _classify(failure):
                 steps = fewer
         size //= 2

@@ -99,7 +99,36 @@ FOUND = {
 }
 
 
-@pytest.mark.parametrize("seed", range(1, 9))
+#: Bugs in the care of unprotected data: what is replaced and by what, a seed, and its words.
+PLANTED = {
+    "a slot forgets its node": (
+        "swarmd.dispatcher.scheduler.local_volumes.find_record",
+        lambda *_: None,
+        14,
+        "lacks row",
+    ),
+    "status is silent about left data": (
+        "swarmd.health.left_data.follows_volumes",
+        lambda _: False,
+        14,
+        "no advice names",
+    ),
+    "a return moves nothing": (
+        "swarmd.model.storage.slot_volumes.SlotVolumes.return_to",
+        lambda record, *_: record.accept(),
+        14,
+        "has not brought",
+    ),
+    "the empty volume is protected": (
+        "swarmd.volumes.protection.new_homes.HomeFinder._check_left_data",
+        lambda *_: None,
+        28,
+        "protection without its rows",
+    ),
+}
+
+
+@pytest.mark.parametrize("seed", [*range(1, 9), 14, 28])
 def test_no_sequence_loses_a_row(seed: int) -> None:
     assert run(seed, draw(seed)) == ""
 
@@ -134,6 +163,14 @@ def test_the_seeds_find_a_fault_of_the_release(pattern: str, words: str, tmp_pat
         check=False,
     )
     assert "blog_data" in done.stderr.splitlines()[-1], done.stderr
+
+
+@pytest.mark.parametrize(("target", "bug", "seed", "words"), PLANTED.values(), ids=PLANTED)
+def test_a_seed_finds_a_planted_bug(
+    target: str, bug: object, seed: int, words: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(target, bug)
+    assert words in run(seed, draw(seed))
 
 
 def test_a_failure_shrinks_to_the_steps_that_cause_it(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -20,8 +20,11 @@ from tests.sim.commands.judge import DATA, DATABASE, FILES, Judge
 _PROTECTED_LABEL = "io.swarmd.protected"
 UP = "up -d --pull never --timeout 20s --remove-orphans"
 _WEB = "web:1"
+_VOLUMES = {"db": DATA, "web": FILES}
 _MAX_LOSS_S = 120
 _SETTLE_S = 4
+#: After this a task counts as running.  What one writes before that is reported to nobody.
+_START_S = 10
 #: While a host is dead, most commands only wait.
 _MAX_DEAD_STEPS = 4
 #: The commands after which the newest rows may be gone, by the user's word.
@@ -64,7 +67,7 @@ class User:
         self._compose: tuple[Machine, str, str] | None = None
 
     def begin(self, *, is_plain: bool = False) -> None:
-        """A plain stack comes from the `docker` command, and only its protection keeps its data."""
+        """A plain stack comes from the `docker` command, and is not protected yet."""
         for host in self._world.machines:
             host.engine.missed_events, host.engine.copy_s = 0, 0.3
         for host in self._world.machines[1:]:
@@ -78,10 +81,24 @@ class User:
             return
         self._way = "docker"
         self._is_plain = True
+        self.judge.unprotected = {DATA, FILES}
         self._deploy()
         self._terminal.wait(_SETTLE_S)
+
+    def protect_plain_stack(self) -> None:
+        """With all hosts back, the user returns to any rows that stayed behind, and protects them."""
+        if self._dead:
+            self.take("revive")
+            self.take("wait 20")
+        if not all(any(self.judge.list_writers(volume)) for volume in (DATA, FILES)):
+            self.take("docker deploy")
+            self.take("wait 20")
+        for service, volume in _VOLUMES.items():
+            if self.judge.left[volume]:
+                self.take(f"decide {service} return")
         self.do_protect("blog")
-        assert self._is_protected("blog_db")
+        if self.judge.unprotected:
+            self.judge.failures.append("the plain stack gets no protection")
 
     def take(self, step: str) -> None:
         """Carry out one step, and let the judge look."""
@@ -97,6 +114,7 @@ class User:
             getattr(self, f"do_{name}")(*args)
         self._terminal.wait(_SETTLE_S)
         self.judge.check_copies(was_asked=self._may_delete)
+        self._check_left_rows()
         if not self._manager.daemon.view().open_operations():
             self.judge.end_acceptance()
 
@@ -105,6 +123,10 @@ class User:
         view = self._manager.daemon.view()
         deployed = (name for name in (self._name, "db", "pg") if view.service_named(f"blog_{name}"))
         return next(deployed, self._name)
+
+    def _name_service(self, service: str) -> str:
+        """The full name of `db` or `web`."""
+        return f"blog_{self._find_name() if service == 'db' else service}"
 
     def _log(self, text: str) -> None:
         print(f"{self._loop.now:7.2f} {text}")  # noqa: T201 - pytest shows it after a failure
@@ -156,11 +178,12 @@ class User:
         copies = {"swarmd.mirror": "5s", "swarmd.failover-max-loss": f"{_MAX_LOSS_S}s"}
         if self._is_plain:
             copies["swarmd.sticky"] = "yes"
+        has_copies = self._has_mirror and not self.judge.unprotected
         database = {
             "image": DATABASE,
             "volumes": ["data:/var/lib/postgresql/data"],
             "environment": {"EDITS": str(self._edits)},
-            "deploy": {"placement": placement, "labels": copies if self._has_mirror else {}},
+            "deploy": {"placement": placement, "labels": copies if has_copies else {}},
         }
         web = {"image": _WEB, "volumes": ["files:/files"], "deploy": {"placement": placement}}
         if self._layout == "together":
@@ -221,7 +244,12 @@ class User:
 
     def do_protect(self, *flags: str) -> None:
         self._was_protected = True
-        self.type(" ".join(("protect --yes", *flags)))
+        self.type(" ".join(("protect --yes", *flags)).format(db=self._find_name()))
+        for service, volume in _VOLUMES.items():
+            if volume in self.judge.unprotected and self._is_protected(self._name_service(service)):
+                self.judge.unprotected.remove(volume)
+                if self.judge.left[volume]:
+                    self.judge.failures.append(f"{volume} got its protection without its rows")
 
     def do_release(self) -> None:
         """Both services follow their tags, which get new images."""
@@ -246,7 +274,7 @@ class User:
 
     def do_go_back(self, service: str, how: str) -> None:
         """One service goes back, which neither ends the protection nor brings it back."""
-        name = f"blog_{self._find_name() if service == 'db' else service}"
+        name = self._name_service(service)
         if how == "abort":
             stall = "--constraint-add node.labels.none==yes"
             self.type(f"service update -d --no-resolve-image {stall} {name}")
@@ -256,9 +284,11 @@ class User:
             self.judge.failures.append(f"a way back has changed the protection of {name}")
 
     def _is_protected(self, name: str) -> bool:
+        """The label is `none` if only other services of the stack are."""
         view = self._manager.daemon.view()
         service = view.service_named(name)
-        return service is not None and _PROTECTED_LABEL in view.spec(service).labels
+        labels = view.spec(service).labels if service else {}
+        return labels.get(_PROTECTED_LABEL, "none") != "none"
 
     def do_rename(self, how: str) -> None:
         """`keep` leaves the former service there, stopped."""
@@ -348,12 +378,22 @@ class User:
         self._terminal.calls_left = calls_left
 
     def do_move(self, service: str) -> None:
-        self.type(f"volume move blog_{self._find_name() if service == 'db' else service}")
+        self.type(f"volume move {self._name_service(service)}")
 
     def do_drain(self, which: str, flag: str = "") -> None:
         node = self._find_host(which).node_id or "gone"
         self.type(f"node drain {flag} {node}")
         self.type(f"node update --availability active {node}")
+
+    def do_evict(self, which: str) -> None:
+        """A drain as the `docker` command orders it, with no question about data."""
+        self._terminal.wait(_START_S)
+        host = self._find_host(which)
+        self.judge.drained = host
+        self.type(f"node update --availability drain {host.node_id}")
+        self._terminal.wait(_SETTLE_S)
+        self.type(f"node update --availability active {host.node_id}")
+        self.judge.drained = None
 
     def do_kill(self, which: str) -> None:
         host = self._find_host(which)
@@ -361,6 +401,13 @@ class User:
             self._dead.add(host.name)
             self.judge.note_death(host)
             self._loop.call_soon(lambda: self._world.kill(host, power=True))
+
+    def do_crash(self, which: str) -> None:
+        """The host dies, and returns after the swarm has stopped waiting for it."""
+        self._terminal.wait(_START_S)
+        self.do_kill(which)
+        self._terminal.wait(40)
+        self.do_revive()
 
     def do_cut(self) -> None:
         """The database's host runs on for a minute, and reaches nobody."""
@@ -485,6 +532,46 @@ class User:
                 self._accept_all()
             self.type(command)
         return True
+
+    def _check_left_rows(self) -> None:
+        """While a service runs without its earlier rows, `status` names each host that has some."""
+        for service, volume in _VOLUMES.items():
+            if self.judge.left[volume] and any(self.judge.list_writers(volume)):
+                title = self._find_left_data(service).get("Title", "")
+                for name in self.judge.left[volume]:
+                    if name not in title:
+                        self.judge.failures.append(
+                            f"no advice names the rows of {volume} on {name}"
+                        )
+
+    def _find_left_data(self, service: str) -> dict:
+        """The problem of `status` about data that the service has left; empty if there is none."""
+        words = f"{self._name_service(service)}.1 runs without the data"
+        problems = json.loads(self._terminal.run(self._manager, "swarmd status --json").out)
+        return next((problem for problem in problems if words in problem["Title"]), {})
+
+    def do_decide(self, service: str, verb: str) -> None:
+        """Type the `volume return` or `volume accept-loss` that `status` prints for the service.
+
+        Where it prints none, the user types `volume return` all the same.
+        """
+        volume = _VOLUMES[service]
+        commands = find_commands(self._find_left_data(service).get("Cause", ""))
+        unasked = f"swarmd volume return {self._name_service(service)}"
+        command = next((line for line in commands if f" volume {verb} " in line), unasked)
+        is_return = " volume return " in command
+        if is_return:
+            self.judge.expect_return(volume)
+        self._log(f"$ {command}")
+        ran = self._terminal.run(self._manager, command)
+        self._log(f"exit status {ran.code}\n{ran.out}{ran.err}")
+        if ran.code:
+            self.judge.cancel_return(volume)
+        elif is_return:
+            self._terminal.wait(20)
+            self.judge.check_return(volume)
+        else:
+            self.judge.give_up_left_rows(volume)
 
     def _accept_all(self) -> None:
         for volume in (DATA, FILES):
