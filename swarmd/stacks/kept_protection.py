@@ -6,6 +6,7 @@ comes from a client that knows them, such as `swarmd up` or `service update`, an
 """
 
 from collections.abc import Iterator, Sequence
+from itertools import takewhile
 from typing import NamedTuple
 
 import msgspec
@@ -80,12 +81,26 @@ def keep_protection(view: View, stack: str, stored: ServiceSpec | None, sent: Se
     if PROTECTED in sent.labels:
         return Kept(spec, [] if spec == sent else [describe_kept_protection(spec)])
     last = [other for other in list_last_specs(view, stack) if PROTECTED in other.labels]
+    if stored is None:
+        last = _drop_outdated_exception(last, sent)
     own = next((other for other in last if other.name == sent.name), None)
     protection = {other.name: other.labels for other in last}
     if own is None or is_protected(own.labels):
         spec = _keep_home(view, own, keep_named_volumes(own, spec) if own else spec, last)
     spec = _add_settings(view, spec, protection)
     return Kept(spec, list(_describe(view, own, sent, spec)))
+
+
+def _drop_outdated_exception(last: Sequence[ServiceSpec], sent: ServiceSpec) -> list[ServiceSpec]:
+    """A removed service that was left out counts as new if its volume has been protected since.
+
+    `last` has the newer specs first.
+    """
+    names = list_local_volumes(sent)
+    newer = takewhile(lambda other: other.name != sent.name, last)
+    if any(is_protected(other.labels) and names & list_local_volumes(other) for other in newer):
+        return [other for other in last if other.name != sent.name or is_protected(other.labels)]
+    return list(last)
 
 
 def _keep_volumes(stored: ServiceSpec | None, sent: ServiceSpec) -> Kept:
@@ -113,11 +128,17 @@ def _keep_home(
         is_shared = keeper.labels.get(SHARED_HOME) and not _has_slot_volumes(spec)
         return put_at_home(spec, _choose_owner(view, spec, keeper) if is_shared else "")
     # Only the nodes know what an external volume is, or where a volume without a home has its data.
-    known = list_local_volumes(own) if own else set()
+    known = _list_homeless_volumes(view, last) | (list_local_volumes(own) if own else set())
     is_new = any(mount.stack and mount.source not in known for mount in list_kept_mounts(spec))
     if not is_new or explain_obstacle(spec):
         return spec
     return put_at_home(spec, spec.name if can_share_home(spec) else "")
+
+
+def _list_homeless_volumes(view: View, last: Sequence[ServiceSpec]) -> set[str]:
+    """The volumes that services without a home have mounted, such as one that is being renamed."""
+    names = {name for record in view.slot_volumes().values() for name in record.names}
+    return names.union(*(list_local_volumes(spec) for spec in last if not is_sticky(spec.labels)))
 
 
 def _has_slot_volumes(spec: ServiceSpec) -> bool:

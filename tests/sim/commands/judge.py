@@ -128,9 +128,6 @@ class Judge:
         for name in self.left[volume]:
             self._destinations[volume] = name
 
-    def cancel_return(self, volume: str) -> None:
-        self._destinations.pop(volume, None)
-
     def give_up_left_rows(self, volume: str) -> None:
         self.left[volume].clear()
         self.give_up_lost_rows(volume)

@@ -45,6 +45,14 @@ FOUND = {
         7,
         "plain;rename remove;rename remove;layout plain",
     ),
+    "a renamed service that was left out gets a home away from its rows": (
+        742,
+        "protect blog_web;rename remove;plain",
+    ),
+    "a service returns under a name that was left out of the protection": (
+        574,
+        "protect blog_web;rename remove;plain;rename remove",
+    ),
     "a waiting server starts in the other's move": (
         1,
         f"rename keep;swarmd {{up}};{_ROLLBACK};move db",

@@ -7,6 +7,7 @@ import re
 import tarfile
 from pathlib import Path
 
+from swarmd.model.settings import is_sticky
 from swarmd.ports import Container
 from swarmd.sim.fakes.engine_state import volume_path
 from swarmd.sim.workloads.client import Client
@@ -246,7 +247,12 @@ class User:
         self._was_protected = True
         self.type(" ".join(("protect --yes", *flags)).format(db=self._find_name()))
         for service, volume in _VOLUMES.items():
-            if volume in self.judge.unprotected and self._is_protected(self._name_service(service)):
+            name = self._name_service(service)
+            if (
+                volume in self.judge.unprotected
+                and self._is_protected(name)
+                and self._has_home(name)
+            ):
                 self.judge.unprotected.remove(volume)
                 if self.judge.left[volume]:
                     self.judge.failures.append(f"{volume} got its protection without its rows")
@@ -289,6 +295,10 @@ class User:
         service = view.service_named(name)
         labels = view.spec(service).labels if service else {}
         return labels.get(_PROTECTED_LABEL, "none") != "none"
+
+    def _has_home(self, name: str) -> bool:
+        view = self._manager.daemon.view()
+        return is_sticky(view.spec(view.service_named(name)).labels)
 
     def do_rename(self, how: str) -> None:
         """`keep` leaves the former service there, stopped."""
@@ -391,7 +401,7 @@ class User:
         host = self._find_host(which)
         self.judge.drained = host
         self.type(f"node update --availability drain {host.node_id}")
-        self._terminal.wait(_SETTLE_S)
+        self._terminal.wait(_START_S)
         self.type(f"node update --availability active {host.node_id}")
         self.judge.drained = None
 
@@ -559,15 +569,13 @@ class User:
         commands = find_commands(self._find_left_data(service).get("Cause", ""))
         unasked = f"swarmd volume return {self._name_service(service)}"
         command = next((line for line in commands if f" volume {verb} " in line), unasked)
-        is_return = " volume return " in command
-        if is_return:
-            self.judge.expect_return(volume)
         self._log(f"$ {command}")
         ran = self._terminal.run(self._manager, command)
         self._log(f"exit status {ran.code}\n{ran.out}{ran.err}")
         if ran.code:
-            self.judge.cancel_return(volume)
-        elif is_return:
+            return
+        if " volume return " in command:
+            self.judge.expect_return(volume)
             self._terminal.wait(20)
             self.judge.check_return(volume)
         else:

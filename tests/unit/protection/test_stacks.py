@@ -235,6 +235,21 @@ def test_one_service_of_a_stack_is_protected_alone(hosts: Blog) -> None:
     assert {*blog.labels("db"), *blog.labels("web")}.isdisjoint({PROTECTED, *COPIES})
 
 
+def test_a_renamed_service_that_was_left_out_finds_its_rows(stack: Blog) -> None:
+    stack.run(f"{PROTECT} blog_web")
+    assert "does not cover the volumes of blog_pg" in deploy(stack, pg=DB, web=WEB)
+    assert SHARED_HOME not in stack.labels("pg")
+    assert "a row" in stack.read("pg", "data")
+
+
+def test_a_name_that_was_left_out_returns_to_a_protected_volume(stack: Blog) -> None:
+    stack.run(f"{PROTECT} blog_web")
+    deploy(stack, pg=DB, web=WEB)
+    stack.run(f"{PROTECT} blog")
+    assert "blog_db is protected like its stack" in deploy(stack, db=DB, web=WEB)
+    stack.survive()
+
+
 def test_a_service_outside_the_stacks_has_trial_undo_and_fail_over(hosts: Blog) -> None:
     blog = hosts
     create = f"{CREATE} --name pg --mount src=rows,dst=/var/lib/postgresql/data postgres:16"
