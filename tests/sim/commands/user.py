@@ -232,7 +232,8 @@ class User:
         """`docker stack deploy` or `docker stack rm`, which never end a protection."""
         self._write_project()
         self._log(f"$ docker stack {verb} blog")
-        was_protected = self._is_protected(f"blog_{self._find_name()}")
+        is_covered = DATA not in self.judge.unprotected
+        was_protected = is_covered and self._is_protected(f"blog_{self._find_name()}")
         self._terminal.turn_to(self._manager)
         self._terminal.calls_left = None
         if verb == "rm":
