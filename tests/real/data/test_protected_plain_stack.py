@@ -74,10 +74,11 @@ def test_after_a_drain_it_waits_until_the_advice_is_followed(database):
     swarm.docker(1, "node", "update", "--availability=drain", host)
     swarm.settled("app_db", 0)
     status = await_status(database, f"the node with the data of replica 1: {host} (drained)")
-    explanation = database.swarmd(*find_commands(status)[0].split()[1:]).stdout
-    remedy = find_commands(explanation.partition("Try")[2])[0]
-    run_on(swarm, 1, remedy)
-    assert database.count_rows() == (database.home, rows)
+    run_on(swarm, 1, find_commands(" ".join(status.split()))[0])
+    assert database.runs_elsewhere()
+    assert database.count_rows()[1] == rows
+    swarm.docker(1, "node", "update", "--availability=active", host)
+    await_status(database, "Nothing is wrong")
 
 
 def test_after_a_death_another_host_has_its_rows(database):
