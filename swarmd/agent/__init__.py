@@ -12,7 +12,7 @@ the node makes by itself), `files` (secrets and configs → memory), `observe` (
 `session` and `dispatcher` (the leader), `logs`, `state` (disk), `homes` (whose data is here),
 `leases` (how long a slot may run without the leader), `fences` (the same, in the kernel),
 `_renewals` (renews leases outside the session),
-`prober` (runs probes), `_inspection` (which volumes of a container are remote),
+`prober` (runs probes), `_inspection` (which of a container's volumes are remote),
 `folders` (a project's files → their volumes),
 `port_wait` (the ports that a task without a check waits for), `waiting`.
 """

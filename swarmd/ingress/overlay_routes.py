@@ -103,7 +103,7 @@ def build_table(bridges: Collection[Bridge], family: Family) -> Table:
     to_overlay = f"meta mark set {TO_OVERLAY:#x}"
     client = f"{ip} saddr {subnets} ct direction original iifname != {_OVERLAY}"
     arriving = [
-        # These are bridged, are for the host itself, or have a mark already.  They are the most.
+        # These are bridged, are for the host itself, or have a mark already.  Most packets end here.
         f"iifname {_OVERLAY} ct status & dnat == 0 accept",
         f"{client} ct mark set ct mark or {FROM_OUTSIDE:#x}",
         f"{ip} daddr {subnets} jump choose",
