@@ -29,6 +29,7 @@ from swarmd.api.extensions import (
     users,
     whatif,
 )
+from swarmd.api.extensions._arrival import ArrivalHandlers
 from swarmd.api.extensions._deploy import deploy
 from swarmd.api.extensions._handovers import HandoverHandlers
 from swarmd.api.extensions.expiries import ExpiryHandlers
@@ -114,6 +115,7 @@ class ClusterHandlers:
             **Receivers(crypto).handlers(),
             **ExpiryHandlers(volumes).handlers(),
             **HandoverHandlers(crypto, get_take_overs).handlers(),
+            **ArrivalHandlers(crypto).handlers(),
             **TimeResets(crypto).handlers(),
             **payloads,
             "loss_return": partial(_left_data.return_to_data, volumes),

@@ -101,6 +101,8 @@ _OURS = """
     GET    /configs/{id}                           config_inspect       deploy      config
     DELETE /configs/{id}                           config_remove        deploy      config
     POST   /configs/{id}/update                    config_update        deploy      config
+    GET    /swarmd/arrival                         arrival_inspect      administer  swarm
+    POST   /swarmd/arrival                         arrival_add          administer  swarm
     GET    /swarmd/doctor                          doctor               administer  swarm
     POST   /swarmd/node/vacate                     node_vacate          administer  swarm
     GET    /swarmd/node/leave                      swarm_leave_check    administer  swarm

@@ -6,12 +6,13 @@ only a key; `Crypto.issue` checks it.
 """
 
 import hmac
+from collections.abc import Iterable
 
-from swarmd.ca.tokens import join_token
+from swarmd.ca.tokens import SECRET_BYTES, join_token, new_secret
 from swarmd.errors import ErrorCode, InvalidArgumentError
 from swarmd.model.cluster import HOUR, Cluster, to_logical_time
 from swarmd.model.ids import NodeID
-from swarmd.model.node import Role
+from swarmd.model.node import Node, Role
 from swarmd.ports import CertificateFacts, Crypto, Timestamp
 
 #: Clocks of joining nodes may be behind by this much (swarmkit's CertBackdate).
@@ -35,6 +36,25 @@ def role_of_token(token: str, cluster: Cluster) -> Role:
     raise InvalidArgumentError("A valid join token is necessary to join this cluster").with_code(
         ErrorCode.INVALID_JOIN_TOKEN
     )
+
+
+def make_invitation(cluster: Cluster, node_id: NodeID) -> str:
+    """The join token by which a host becomes this node of an arriving Docker swarm."""
+    key = cluster.join_secrets.manager.encode()
+    digest = hmac.digest(key, f"invitation {node_id}".encode(), "sha256")
+    return join_token(cluster.root_certificate, new_secret(digest[:SECRET_BYTES]))
+
+
+def find_invited(token: str, cluster: Cluster, nodes: Iterable[Node]) -> Node | None:
+    """The node that a token invites.  That lasts until its host has reported, or the arrival ends."""
+    if not cluster.is_arriving:
+        return None
+    for node in nodes:
+        is_awaited = node.description is None and node.member is None
+        expected = make_invitation(cluster, node.id)
+        if is_awaited and hmac.compare_digest(expected.encode(), token.strip().encode()):
+            return node
+    return None
 
 
 def issue(request: str, facts: CertificateFacts, cluster: Cluster, crypto: Crypto) -> str:

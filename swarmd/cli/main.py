@@ -97,6 +97,10 @@ swarm = LazyGroup(
     "swarm",
     {
         "ca": ("swarmd.cli.commands.swarm.ca:ca", "Display and rotate the root CA"),
+        "hand-back": (
+            "swarmd.cli.commands.swarm_mode.hand_back:hand_back",
+            "Return to the Docker swarm that was taken over",
+        ),
         "init": ("swarmd.cli.commands.swarm.manage:init", "Initialize a swarm"),
         "join": ("swarmd.cli.commands.swarm.manage:join", "Join a swarm as a node and/or manager"),
         "join-token": ("swarmd.cli.commands.swarm.manage:join_token", "Manage join tokens"),

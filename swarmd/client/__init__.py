@@ -10,6 +10,7 @@
     duplex        a raw stream in both directions, also over TLS
     planned       a client that only plans its writes
     digests       pins an image to its digest
+    docker_swarm  reads the objects of a swarm, for an import or a take-over
     expiries      when stacks expire
     payload_refs  finds the secrets and configs that services name
     services      reads a service's spec, and the warnings about it

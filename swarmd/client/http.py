@@ -273,7 +273,7 @@ class Client:
             connection = https.connected(self.host, self._patience_s)
             headers = {**(headers or {}), "Authorization": f"Bearer {https.token(self.host)}"}
         else:
-            connection = _connected(self.host, self._locate(), self._patience_s)
+            connection = self._connect()
         try:
             if isinstance(body, BufferedReader):
                 size = os.fstat(body.fileno()).st_size
@@ -328,6 +328,9 @@ class Client:
                 yield stream, iter(lambda: reader.read1(duplex.CHUNK_BYTES), b"")
             finally:
                 stream.abort()
+
+    def _connect(self) -> socket.socket:
+        return _connected(self.host, self._locate(), self._patience_s)
 
     def _locate(self) -> str:
         return local_host(self.host)

@@ -1,6 +1,8 @@
 """Checks the fields of a swarm's objects that an import reads without a `Field`."""
 
+import posixpath
 from collections.abc import Mapping
+from typing import Any
 
 from swarmd.importing.fields import Field
 
@@ -34,4 +36,16 @@ def used_networks(services: object) -> set[str]:
         for service in Field(services, "the engine's response", "services").each()
         for attachment in service["Spec.TaskTemplate.Networks"].each()
         or service["Spec.Networks"].each()
+    }
+
+
+def find_anonymous_volumes(spec: Mapping[str, Any], container: Mapping[str, Any]) -> dict[str, str]:
+    """By path, the volumes that a task's container writes to, and that its service does not name."""
+    mounts = (spec["TaskTemplate"].get("ContainerSpec") or {}).get("Mounts") or ()
+    named = {posixpath.normpath(mount["Target"]) for mount in mounts if mount.get("Source")}
+    return {
+        path: mount["Name"]
+        for mount in container.get("Mounts") or ()
+        if mount.get("Type") == "volume" and mount.get("RW")
+        if (path := posixpath.normpath(mount["Destination"])) not in named
     }

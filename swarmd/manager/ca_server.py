@@ -1,7 +1,8 @@
 """The CA's calls: handing out the root, admitting nodes, renewing certificates.
 
 Any manager returns the root.  The leader handles the other calls, because they write.  A join is
-identified by its certificate request, so repeating it yields the same node.
+identified by its certificate request, so repeating it yields the same node.  A joining host never
+chooses its id: only the invitation of a take-over leads to a given one.
 """
 
 import asyncio
@@ -11,7 +12,7 @@ import msgspec
 
 from swarmd.ca.authorize import access_policy, authorize, read_standing
 from swarmd.ca.former import is_former_manager, last_end
-from swarmd.ca.issue import facts_of_node, role_of_token
+from swarmd.ca.issue import facts_of_node, find_invited, role_of_token
 from swarmd.errors import (
     WAS_REMOVED,
     ErrorCode,
@@ -101,8 +102,9 @@ class Authority:
         if not self._is_leader():
             return await self._to_leader(methods.JOIN, payload)
         call = unpack(payload, JoinCall)
-        role = role_of_token(call.token, self._cluster())
-        node_id = NodeID(id_from("node", call.request))
+        invited = find_invited(call.token, self._cluster(), self._store.view().nodes().values())
+        role = invited.role if invited else role_of_token(call.token, self._cluster())
+        node_id = invited.id if invited else NodeID(id_from("node", call.request))
         # A node that was demoted since it first asked is a worker.  One that was promoted has to renew:
         # that proves its key, which a repeated request does not.
         if (before := self._store.view().node(node_id)) is not None and before.role is Role.WORKER:

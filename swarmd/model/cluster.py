@@ -205,6 +205,8 @@ class Cluster(Record, frozen=True, kw_only=True):
     former_epochs: tuple[Timestamp, ...] = ()
     #: when an older node last made a backup, which names no writer; kept once there are `former_epochs`
     unmarked_at: Timestamp = 0
+    #: a take-over has founded it, and is adding the objects of Docker's swarm; no task has run yet
+    is_arriving: bool = False
 
     def __repr__(self) -> str:
         return redacted(self, "root_key", "gossip_keys")

@@ -3,6 +3,7 @@
 `docker stack deploy` sends each service alone, in any order, and with only the labels of its file.
 So a spec that lacks the label `PROTECTED` gets its home and its settings back.  One that has the label
 comes from a client that knows them, such as `swarmd up` or `service update`, and stays as it is.
+The same holds for the volumes and homes that the take-over of a Docker swarm has added.
 """
 
 from collections.abc import Iterator, Sequence
@@ -34,7 +35,7 @@ from swarmd.model.storage.protection import (
     has_own_settings,
     is_protected,
 )
-from swarmd.model.storage.volumes import PROTECTED, SHARED_HOME
+from swarmd.model.storage.volumes import KEPT_HOME, PROTECTED, SHARED_HOME
 from swarmd.stacks.protection import find_protection, list_last_specs
 from swarmd.store.entry import level_of
 from swarmd.store.homes import homes_of, is_owner
@@ -46,8 +47,8 @@ from swarmd.store.volume_records import (
     make_home_label,
 )
 
-#: A service that has neither of these has nothing that its update could drop.
-KEPT_LABELS = (PROTECTED, ADOPTED_LABEL)
+#: A service that has none of these has nothing that its update could drop.
+KEPT_LABELS = (PROTECTED, ADOPTED_LABEL, KEPT_HOME)
 
 
 class Kept(NamedTuple):
@@ -85,10 +86,15 @@ def keep_protection(view: View, stack: str, stored: ServiceSpec | None, sent: Se
         last = _drop_outdated_exception(last, sent)
     own = next((other for other in last if other.name == sent.name), None)
     protection = {other.name: other.labels for other in last}
+    warnings: Sequence[str] = ()
     if own is None or is_protected(own.labels):
         spec = _keep_home(view, own, keep_named_volumes(own, spec) if own else spec, last)
+        if own and KEPT_HOME in own.labels and is_sticky(spec.labels):
+            spec = add_labels(spec, {KEPT_HOME: own.labels[KEPT_HOME]})
+    else:
+        spec, warnings = _keep_volumes(stored, spec)
     spec = _add_settings(view, spec, protection)
-    return Kept(spec, list(_describe(view, own, sent, spec)))
+    return Kept(spec, [*warnings, *_describe(view, own, sent, spec)])
 
 
 def _drop_outdated_exception(last: Sequence[ServiceSpec], sent: ServiceSpec) -> list[ServiceSpec]:
@@ -104,18 +110,35 @@ def _drop_outdated_exception(last: Sequence[ServiceSpec], sent: ServiceSpec) -> 
 
 
 def _keep_volumes(stored: ServiceSpec | None, sent: ServiceSpec) -> Kept:
-    """A database does not lose the volume that a protection has named, when that has ended."""
-    if stored is None or is_compose(stored) or ADOPTED_LABEL in sent.labels:
+    """Keep the volumes that swarmd has named, and the home that a take-over has given."""
+    if stored is None or is_compose(stored) or is_compose(sent):
         return Kept(sent)
-    if keep_named_volumes(stored, sent) is sent:
+    if ADOPTED_LABEL in sent.labels or KEPT_HOME in sent.labels:
+        return Kept(sent)
+    if keep_named_volumes(stored, sent) is sent and KEPT_HOME not in stored.labels:
         return Kept(sent)
     spec = keep_data_settings({sent.name: sent}, [stored], None)[sent.name]
-    paths = ", ".join(sorted(read_adopted_paths(spec.labels)))
-    warning = (
-        f"{spec.name} keeps its volume at {paths}, and stays on the node with it. To start on other "
-        "data, mount another volume there"
-    )
-    return Kept(spec, [warning])
+    return Kept(spec, list(_describe_kept_volumes(sent, spec)))
+
+
+def _describe_kept_volumes(sent: ServiceSpec, spec: ServiceSpec) -> Iterator[str]:
+    if paths := ", ".join(sorted(read_adopted_paths(spec.labels))):
+        place = ", and stays on the node with it" if is_sticky(spec.labels) else ""
+        yield (
+            f"{spec.name} keeps its volume at {paths}{place}. To start on other data, mount "
+            "another volume there"
+        )
+    elif is_sticky(spec.labels) and not is_sticky(sent.labels):
+        yield (
+            f"{spec.name} stays on the node with its data. To confirm or end that, give it the "
+            f"label {STICKY}=yes or {STICKY}=no"
+        )
+    yield from _describe_kept_order(sent, spec)
+
+
+def _describe_kept_order(sent: ServiceSpec, spec: ServiceSpec) -> Iterator[str]:
+    if (spec.update_config, spec.rollback_config) != (sent.update_config, sent.rollback_config):
+        yield f"{spec.name} keeps the order stop-first, so that two tasks never write to its data"
 
 
 def _keep_home(
@@ -237,8 +260,7 @@ def _describe(
         yield describe_kept_protection(spec)
     else:
         yield f"{name} is protected like its stack. To end that, run `swarmd protect --off {stack}`"
-    if (spec.update_config, spec.rollback_config) != (sent.update_config, sent.rollback_config):
-        yield f"{name} keeps the order stop-first, so that two tasks never write to its data"
+    yield from _describe_kept_order(sent, spec)
     owner = spec.labels.get(SHARED_HOME, name)
     for home in homes_of(view, home_label(owner, 1)):
         if not matches(spec.constraints, home):

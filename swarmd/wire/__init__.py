@@ -11,6 +11,7 @@
     templates           expands templates in specs
     packed              typed msgpack, between nodes
     plane_shards        which parts of a data plane a node lacks
+    arrival             the objects of a Docker swarm that moves in
     backup              the encrypted backup file
     backup_state        its content, which a node handles without that encryption
 

@@ -30,6 +30,19 @@ _TWO_MANAGERS = (
 _MAY_BE_ZERO = ("TaskHistoryRetentionLimit", "KeepOldSnapshots")
 
 
+class Predecessor(Record, frozen=True, kw_only=True):
+    """The Docker swarm that a new swarm replaces.  Its objects follow (`wire.arrival`)."""
+
+    id: str
+    #: the founding host's id in it
+    node_id: str
+    #: the new swarm keeps it; empty without autolock
+    unlock_key: str = ""
+
+    def __repr__(self) -> str:
+        return redacted(self, "unlock_key")
+
+
 class InitRequest(Record, frozen=True, kw_only=True):
     """`POST /swarm/init`; addresses and interfaces as the user gave them, or empty."""
 
@@ -49,6 +62,8 @@ class InitRequest(Record, frozen=True, kw_only=True):
     #: a root of the user's own for a new swarm, PEM; empty = generate one
     root_certificate: str = ""
     root_key: str = ""
+    #: not in Docker's API
+    predecessor: Predecessor | None = None
 
     def __repr__(self) -> str:
         return redacted(self, "root_key")

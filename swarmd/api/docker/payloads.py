@@ -121,12 +121,18 @@ class Payloads:
         return asked
 
     def _build_payload(self, call: Call, asked: Asked) -> Payload:
-        """A revision as the client describes it; a secret is sealed before anybody else sees it."""
         identity = decide_payload.payload_id(self._kind, call.request_id)
-        if self._kind is Kind.CONFIG:
-            return Config(id=ConfigID(identity), spec=asked.spec, data=asked.data)
-        if not asked.data:
-            return Secret(id=SecretID(identity), spec=asked.spec)
-        key = call.cluster.token(KEY_BYTES)
-        sealed = seal(self._crypto, key, asked.data)
-        return Secret(id=SecretID(identity), spec=asked.spec, sealed=sealed, key=key)
+        return build_payload(self._kind, identity, asked, self._crypto, call.cluster.token)
+
+
+def build_payload(
+    kind: Kind, identity: str, asked: Asked, crypto: Crypto, token: Callable[[int], bytes]
+) -> Payload:
+    """A revision as a client describes it; a secret is sealed before anybody else sees it."""
+    if kind is Kind.CONFIG:
+        return Config(id=ConfigID(identity), spec=asked.spec, data=asked.data)
+    if not asked.data:
+        return Secret(id=SecretID(identity), spec=asked.spec)
+    key = token(KEY_BYTES)
+    sealed = seal(crypto, key, asked.data)
+    return Secret(id=SecretID(identity), spec=asked.spec, sealed=sealed, key=key)

@@ -33,6 +33,7 @@ doctor_report  builds its response
 _left_data     returns a slot to data that it has left on another node
 _protection    plans, sets and shows a project's protection
 _handovers     begins, shows and cancels take-overs and hand-backs
+_arrival       takes the objects of a Docker swarm that moves in
 node_logs      the log of a node's daemon
 vacate         stops this node's tasks before its engine or host stops
 leadership     transfers leadership

@@ -25,6 +25,7 @@ undo                        returns it to a revision with that data
 verdict                     promotes or aborts a canary by its figures; fails an update by its answers
 atomic                      ends an atomic deployment, or takes it back
 cleanup                     deletes old plans, revisions and retired networks
+arrival                     the objects of a Docker swarm, with their ids
 handovers                   the stages of a take-over or a hand-back
 handover_guards             keeps tasks from starting beside Compose
 policies                    what every write passes: quotas, branches, TTLs, backups, revisions

@@ -2,6 +2,7 @@
 
 service/ stack/ swarm/           the large groups
 hosts/                           `node add`, `upgrade` and `reboot`, by ssh
+swarm_mode/                      the move from Docker's Swarm mode, and back
 swarms/                          `remote`, and `status` and `up` for several swarms
 daily/                           Compose's daily commands, such as ps, logs and exec
 node network config secret user  the other groups

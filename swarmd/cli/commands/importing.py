@@ -9,15 +9,15 @@ from pathlib import Path
 import click
 
 from swarmd.cli.command import Session, command, switch
+from swarmd.client.docker_swarm import read_objects
 from swarmd.client.files import STDIN, text
-from swarmd.client.http import ApiError, Client, path
+from swarmd.client.http import ApiError, Client
 from swarmd.defaults import API_HOST, ENGINE_HOST
 from swarmd.errors import InvalidArgumentError, PreconditionError, UnavailableError
-from swarmd.importing.listed import check_lists, used_networks
 from swarmd.importing.output import stack_file, summary
 from swarmd.importing.sources import import_files
 from swarmd.importing.stack import Stack
-from swarmd.importing.swarm import LISTS, Lists, import_swarm
+from swarmd.importing.swarm import Lists, import_swarm
 from swarmd.lib.printable import one_line
 
 _PATIENCE_S = 60.0
@@ -128,21 +128,14 @@ def _is_swarmd(host: str) -> bool:
 
 
 def _read_swarm(host: str) -> Lists:
-    client = Client(host, _PATIENCE_S)
     try:
-        lists = {kind: client.list(path(kind)) for kind in LISTS}
-        check_lists(lists)
-        # Services refer to `host` and `bridge` by ids that the list of networks lacks.
-        known = {network[key] for network in lists["networks"] for key in ("Id", "Name")}
-        used = used_networks(lists["services"])
-        lists["networks"] += [client.get(path("networks", i)) | {"Id": i} for i in used - known]
+        return read_objects(Client(host, _PATIENCE_S))
     except (ApiError, UnavailableError, ValueError, RecursionError) as error:
         cause = str(error).replace("swarmd daemon", "Docker daemon")
         raise PreconditionError(
             f"cannot read a swarm at {host}: run this on one of its managers, or name a manager's "
             f"engine with --engine\n{cause}"
         ) from error
-    return lists
 
 
 def _write(file: Path, content: str, stack: Stack) -> None:

@@ -52,6 +52,7 @@ EXAMPLES: Mapping[str, tuple[str, ...]] = {
     "app install": ("swarmd app install --domain blog.example.com wordpress",),
     "app upgrade": ("swarmd app upgrade --dry-run wordpress",),
     "app export": ("swarmd app export --installed wordpress ./blog",),
+    "swarm hand-back": ("swarmd swarm hand-back --dry-run",),
     "swarm init": ("swarmd swarm init --advertise-addr 192.0.2.11",),
     "swarm join": ('swarmd swarm join --token "$TOKEN" 192.0.2.11:2377',),
     "swarm join-token": ("swarmd swarm join-token worker",),
@@ -62,6 +63,7 @@ EXAMPLES: Mapping[str, tuple[str, ...]] = {
     "swarm ca": ("swarmd swarm ca > root.pem",),
     "node add": (
         "swarmd node add root@192.0.2.11 root@192.0.2.12 root@192.0.2.13",
+        "swarmd node add --take-over root@192.0.2.11 root@192.0.2.12 root@192.0.2.13",
         "swarmd node add --witness root@192.0.2.14",
     ),
     "node ls": ("swarmd node ls --filter role=manager",),

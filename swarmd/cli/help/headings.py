@@ -31,7 +31,7 @@ COMMAND_HEADINGS: Mapping[str, Mapping[str, str]] = {
         "Files": "check config schema",
     },
     "swarm": {
-        "Common commands": "init join join-token update leave",
+        "Common commands": "init join join-token update leave hand-back",
         "Certificates and keys": "ca unlock unlock-key",
     },
     "volume": {

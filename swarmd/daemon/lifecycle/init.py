@@ -6,8 +6,9 @@ from collections.abc import Callable, Collection, Sequence
 
 import msgspec
 
+from swarmd.api.writes.arrival import check_id
 from swarmd.ca.issue import facts_of_node
-from swarmd.ca.locks import KEY_BYTES, next_lock
+from swarmd.ca.locks import KEY_BYTES, next_lock, parse_unlock_key
 from swarmd.ca.tokens import SECRET_BYTES, new_secret
 from swarmd.daemon.node_runner import READY_S, NodeRunner
 from swarmd.dataplane.overlay.apply import look_at_host
@@ -15,7 +16,7 @@ from swarmd.dataplane.overlay.host_ranges import host_subnets
 from swarmd.defaults import VXLAN_PORT
 from swarmd.dispatcher.control.ipv6_pools import by_family
 from swarmd.dispatcher.control.pools import ingress_subnet, network_length
-from swarmd.errors import SwarmError, UnavailableError
+from swarmd.errors import InvalidArgumentError, SwarmError, UnavailableError
 from swarmd.manager.manager import Manager
 from swarmd.model import node as records
 from swarmd.model.cluster import DEFAULT_ADDR_POOL, Cluster, ClusterSpec, JoinSecrets, Lock
@@ -23,6 +24,7 @@ from swarmd.model.features import LOG_ROTATION_LEVEL
 from swarmd.model.ids import ClusterID, NetworkID, NodeID, RequestID, id_from, id_of
 from swarmd.model.network import IPAMConfig, Network, NetworkSpec
 from swarmd.model.node import Availability, Member, NodeSpec, NodeStatus, Role
+from swarmd.model.spec import SECOND
 from swarmd.node.node import Node
 from swarmd.peers.addresses import Addresses
 from swarmd.peers.identity import RAFT_KEY_BYTES, Identity
@@ -33,9 +35,11 @@ from swarmd.raft import identity as raft_identity
 from swarmd.raft.seal import KeySealer
 from swarmd.store.entry import FEATURE_LEVEL, Change, PutCluster, PutNetwork, PutNode
 from swarmd.store.sequencer import Write
-from swarmd.wire.swarm import InitRequest
+from swarmd.wire.swarm import InitRequest, Predecessor
 
 GOSSIP_KEY_BYTES = 32
+#: Certificates are dated to the second, and a manager renews one from before its epoch.
+_EPOCH_LEAD = 2 * SECOND
 
 log = logging.getLogger(__name__)
 
@@ -51,6 +55,7 @@ class Founding(msgspec.Struct, frozen=True, kw_only=True):
     availability: Availability = Availability.ACTIVE
     default_addr_pool: tuple[str, ...] = DEFAULT_ADDR_POOL
     subnet_size: int = 24
+    predecessor: Predecessor | None = None
 
 
 def found(
@@ -62,6 +67,12 @@ def found(
     """
     token = ports.random.token
     cluster_id, node_id = ClusterID(id_of(token(16))), NodeID(id_of(token(16)))
+    predecessor = founding.predecessor
+    if predecessor:
+        check_id(predecessor.id)
+        check_id(predecessor.node_id)
+        cluster_id = ClusterID(predecessor.id)
+        node_id = NodeID(predecessor.node_id)
     now = ports.clock.wall()
     crypto = ports.crypto
     root = crypto.own_root(*own_root, now) if own_root else crypto.new_root(cluster_id, now)
@@ -86,6 +97,8 @@ def found(
             new_key=token(KEY_BYTES),
         ),
     )
+    if predecessor:
+        cluster = _inherit(cluster, predecessor, now)
     request, key = ports.crypto.new_request()
     facts = facts_of_node(node_id, Role.MANAGER, cluster, now)
     identity = Identity(
@@ -103,8 +116,20 @@ def found(
         is_founding=True,
         availability=founding.availability,
         lock=cluster.lock,
+        begun_at=cluster.begun_at,
     )
     return identity, cluster
+
+
+def _inherit(cluster: Cluster, predecessor: Predecessor, now: Timestamp) -> Cluster:
+    """An earlier take-over has had the same ids, so this swarm begins an epoch, as a restored one does."""
+    lock = cluster.lock
+    if lock.key and predecessor.unlock_key:
+        lock = msgspec.structs.replace(lock, key=parse_unlock_key(predecessor.unlock_key))
+        if len(lock.key) != KEY_BYTES:
+            raise InvalidArgumentError(f"an unlock key has {KEY_BYTES} bytes")
+    begun_at = now - _EPOCH_LEAD
+    return msgspec.structs.replace(cluster, lock=lock, begun_at=begun_at, is_arriving=True)
 
 
 def genesis(
@@ -112,7 +137,8 @@ def genesis(
 ) -> Sequence[Change]:
     """The first entry of the log: the cluster, its founder, the ingress network.
 
-    The ingress network avoids the host's subnets (`taken`) if the address pool has room.
+    The ingress network avoids the host's subnets (`taken`) if the address pool has room.  That of a
+    Docker swarm arrives with its other networks.
     """
     member = Member(
         raft_id=identity.raft_id,
@@ -129,6 +155,8 @@ def genesis(
             identity.node_id, Role.MANAGER, cluster, now
         ).not_after,
     )
+    if cluster.is_arriving:
+        return [PutCluster(record=cluster), PutNode(record=node)]
     pools, _ = by_family(cluster.default_addr_pool)
     ingress = Network(
         id=NetworkID(id_from("ingress", cluster.id)),
@@ -158,6 +186,7 @@ async def begin(request: InitRequest, addresses: Addresses, runner: NodeRunner) 
         availability=request.availability,
         default_addr_pool=(*pools, *ipv6),
         subnet_size=network_length(pools, request.subnet_size or 24),
+        predecessor=request.predecessor,
     )
     own_root = (request.root_certificate, request.root_key) if request.root_certificate else None
     identity, cluster = found(founding, runner.ports, own_root)

@@ -27,6 +27,7 @@ from swarmd.model.storage.protection import (
 )
 from swarmd.model.storage.volumes import (
     FAILOVER_MAX_LOSS,
+    KEPT_HOME,
     MIRROR,
     PROTECTED,
     REPLICA_SUFFIX,
@@ -111,7 +112,7 @@ def keep_named_volumes(current: ServiceSpec, spec: ServiceSpec) -> ServiceSpec:
     if is_compose(spec):
         return spec
     covered = {_get_path(mount) for mount in spec.mounts if mount.source or mount.type != "volume"}
-    prefix = f"{current.labels.get(NAMESPACE_LABEL)}_{UNNAMED}"
+    prefix = f"{current.labels.get(NAMESPACE_LABEL, current.name)}_{UNNAMED}"
     named = [mount for mount in current.mounts if mount.source.startswith(prefix)]
     if not is_compose(current):
         adopted = read_adopted_paths(current.labels)
@@ -221,6 +222,8 @@ def list_local_data(spec: ServiceSpec) -> set[str]:
 
 
 def _at_home_of(keeper: ServiceSpec, spec: ServiceSpec) -> ServiceSpec:
+    if KEPT_HOME in keeper.labels:
+        spec = add_labels(spec, {KEPT_HOME: keeper.labels[KEPT_HOME]})
     return put_at_home(spec, keeper.labels.get(SHARED_HOME, ""))
 
 

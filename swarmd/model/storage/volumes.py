@@ -23,6 +23,8 @@ MIRROR = "swarmd.mirror"
 OLD_COPY = "swarmd.old-copy."
 #: Marks the services of a stack that `swarmd protect` covers; see `protection`.
 PROTECTED = "io.swarmd.protected"
+#: Marks a service that the take-over of a Docker swarm has made sticky.  A deployment keeps that.
+KEPT_HOME = "io.swarmd.kept-home"
 #: Ends the source of a volume that each replica has for itself.  The first has the plain name.
 REPLICA_SUFFIX = '{{if ne .Task.Slot "1"}}..{{.Task.Slot}}{{end}}'
 #: How the names that `swarmd up` gives anonymous volumes begin, after the stack's name.

@@ -8,5 +8,6 @@ joining   decides which hosts can join, by which address, and which become manag
 turns     decides the order of hosts, and whether the swarm can spare one
 remote    runs scripts on a host as root, and waits
 add       `node add`
+finishing its last steps, which a take-over shares
 rolling   `node upgrade` and `node reboot`
 """

@@ -4,8 +4,7 @@ Each step first looks whether it is done, so the command can run again after any
 join token travels only in the API's bodies, inside ssh.
 """
 
-import contextlib
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 from typing import Any
@@ -13,25 +12,23 @@ from typing import Any
 import click
 
 from swarmd.cli.command import Parsed, Session, command, repeated, switch
-from swarmd.cli.commands.doctor import PROBLEM, told
-from swarmd.cli.commands.hosts import joining, remote, turns
+from swarmd.cli.commands.hosts import finishing, joining, remote, turns
 from swarmd.cli.commands.hosts.facts import Facts, Package, package_for
 from swarmd.client import named_swarms, remembered, ssh
 from swarmd.client.http import ApiError, Client, Json, SwarmHost, resolve_host
-from swarmd.client.manager_choice import Record, format_record
+from swarmd.client.manager_choice import Record
 from swarmd.client.nodes import update_node
 from swarmd.defaults import API_HOST, LISTEN_ADDRESS
-from swarmd.errors import InvalidArgumentError, PreconditionError, UnavailableError
+from swarmd.errors import InvalidArgumentError, PreconditionError
 from swarmd.lib.printable import one_line
 from swarmd.model.routing.routes import PROXY
 from swarmd.model.settings import WITNESS
 
-_DOCTOR = "/swarmd/doctor"
 _PUBLIC_NOTE = (
     "Nodes will talk by public addresses. Open 4789/udp only to the other nodes, and see "
     "'Encrypted networks' in docs/reference/networking.md."
 )
-_PATIENCE_S, _SETTLING_S = 120.0, 30.0
+_PATIENCE_S = 120.0
 
 
 def _subnet(text: str) -> IPv4Network | IPv6Network:
@@ -52,14 +49,20 @@ def _subnet(text: str) -> IPv4Network | IPv6Network:
 )
 @click.option("--new-swarm", metavar="NAME", help="Form a further swarm, and give it this name")
 @switch("--witness", text="Make managers of the hosts that only vote, and run no task")
+@switch("--take-over", text="Move the Docker swarm of these hosts to swarmd, with all that it has")
+@switch("-y", "--yes", text="With --take-over: do not ask")
 @switch("--dry-run", text="Check the hosts, without changing them")
 def add(session: Session, args: list[str], /, **flags: Any) -> int:
     """Install swarmd on hosts by ssh, and form a swarm of them or join them to this one.
 
     All hosts are checked before anything changes.  After an interruption, run it again.
     """
-    manager = _current_manager(session, flags.get("new_swarm"))
     names = list(dict.fromkeys(arg.removeprefix("ssh://") for arg in args))
+    if flags.get("take_over"):
+        from swarmd.cli.commands.swarm_mode.take_over import take_over  # noqa: PLC0415 - slow to import
+
+        return take_over(session, names, flags)
+    manager = _current_manager(session, flags.get("new_swarm"))
     hosts, packages = _checked(names, manager, flags)
     members = _members(manager, hosts)
     new = [host for host in hosts if host.node_id not in members]
@@ -89,7 +92,7 @@ def add(session: Session, args: list[str], /, **flags: Any) -> int:
     _settle(swarm, ids, flags["managers"], is_witness=is_witness)
     if manager is None or _has_lost_first_host(swarm):
         _remember(swarm, flags.get("new_swarm") or session.swarm or named_swarms.DEFAULT)
-    return _examine(swarm, ids, _SETTLING_S if new else 0)
+    return finishing.examine(swarm, ids, finishing.SETTLING_S if new else 0)
 
 
 def _announce_witnesses(
@@ -110,26 +113,6 @@ def _announce_witnesses(
 
 def _get_hostname(node: Json) -> str:
     return one_line(node.get("Description", {}).get("Hostname") or node["ID"])
-
-
-def _examine(swarm: Client, node_ids: Collection[str], patience_s: float) -> int:
-    """Print the doctor's report, and return its exit status.  A new node's networks take a moment."""
-    with contextlib.suppress(UnavailableError):  # the report names what lasts
-        remote.wait(
-            lambda: "a problem" if _is_ill(swarm.get(_DOCTOR), node_ids) else "", patience_s
-        )
-    report = swarm.get(_DOCTOR)
-    click.echo(told(report), nl=False)
-    return int(_is_ill(report, node_ids))
-
-
-def _is_ill(report: Json, node_ids: Collection[str]) -> bool:
-    """The probes count, and the listed problems of these nodes; a crashing service does not."""
-    return any(
-        "Key" not in finding or finding["Key"].partition("/")[2] in node_ids
-        for finding in report["Findings"]
-        if finding["Severity"] == PROBLEM
-    )
 
 
 def _current_manager(session: Session, new_swarm: str | None = None) -> Client | None:
@@ -290,19 +273,6 @@ def _list_manager_ids(swarm: Client) -> list[str]:
 
 
 def _remember(swarm: Client, name: str) -> None:
-    host = resolve_host(swarm.host)
-    is_default = name == named_swarms.DEFAULT
-    if is_default and remembered.has_own_daemon():
-        remote.say(
-            f"Commands still go to this machine's swarmd. For that swarm, add -H {host}, or set SWARMD_HOST to it."
-        )
-        return
-    record = Record(host, {}, swarm.get("/swarm")["ID"], tuple(_list_manager_ids(swarm)))
-    remembered.keep(named_swarms.record_name(name), format_record(record))
-    if not is_default:
-        remote.say(f"Commands with --swarm {name} go to {host}.")
-        return
-    remote.say(
-        f"Commands without -H or SWARMD_HOST go to {host} from now on, or to another manager "
-        f"while that is down. To undo that, delete {remembered.file('swarm')}."
-    )
+    manager_ids = tuple(_list_manager_ids(swarm))
+    record = Record(resolve_host(swarm.host), {}, swarm.get("/swarm")["ID"], manager_ids)
+    remote.say(finishing.remember(record, name))

@@ -67,9 +67,9 @@ trap 'rm -rf {_BUILD_FOLDER}/work' EXIT; tar -xzmf -
 add --no-install-recommends --no-upgrade python3-venv ca-certificates debian-archive-keyring
 sh {source.BUILD_SCRIPT} {{version}}; mv swarmd.deb .."""
 _BUILT_PACKAGE = f"trap 'rm -rf {_BUILD_FOLDER}' EXIT; {_INSTALL} {_BUILD_FOLDER}/swarmd.deb"
+_START = "set -e; systemctl start swarmd 2>&1 || [ -S /run/swarmd.sock ]\n"
 #: sshd opens swarmd's socket as the user who has logged in.
-_START = """set -e; systemctl start swarmd 2>&1 || [ -S /run/swarmd.sock ]
-[ "${SUDO_USER:-root}" = root ] || id -nG "$SUDO_USER" | grep -qw docker ||
+_ADMIT = """[ "${SUDO_USER:-root}" = root ] || id -nG "$SUDO_USER" | grep -qw docker ||
   { usermod -aG docker "$SUDO_USER"; echo swarmd-group; }"""
 #: A refusal comes from the host too: nothing listens there before it has joined.
 _KNOCK = """for to in {}; do
@@ -90,22 +90,20 @@ def url(name: str) -> str:
     return f"ssh://{name}"
 
 
-def run(name: str, script: str, data: bytes = b"") -> str:
-    """What the script printed.  Raises UnavailableError if ssh fails, ProgramError if the script does."""
+def build_argv(name: str, script: str) -> tuple[str, ...]:
+    """The command that runs a script on the host as root."""
     *destination, target = ssh.destination(url(name))
     options = ("-T", "-oRemoteCommand=none", "-oClearAllForwardings=yes")
     patience = ("-oConnectTimeout=20", "-oServerAliveInterval=15")
     words = shlex.join(("sh", "-c", _AS_ROOT, script))
-    argv = (
-        "ssh",
-        *options,
-        *patience,
-        *ssh.share_connection(url(name)),
-        *destination,
-        target,
-        words,
-    )
-    done = subprocess.run(argv, input=data, capture_output=True, check=False)
+    shared = ssh.share_connection(url(name))
+    return ("ssh", *options, *patience, *shared, *destination, target, words)
+
+
+def run(name: str, script: str, data: bytes = b"") -> str:
+    """What the script printed.  Raises UnavailableError if ssh fails, ProgramError if the script does."""
+    *destination, target = ssh.destination(url(name))
+    done = subprocess.run(build_argv(name, script), input=data, capture_output=True, check=False)
     said = done.stderr.decode(errors="replace").strip()
     if done.returncode == _SSH_FAILED:
         last, login = said.rpartition("\n")[2], " ".join((*destination[:-1], target))
@@ -237,7 +235,16 @@ def install(name: str, package: Package) -> None:
 
 def start(name: str) -> None:
     """Start swarmd, and let the user of ssh reach its socket."""
-    if "swarmd-group" in run(name, _START):
+    _report_admission(name, run(name, _START + _ADMIT))
+
+
+def admit_user(name: str) -> None:
+    """Let the user of ssh reach swarmd's socket."""
+    _report_admission(name, run(name, f"set -e; {_ADMIT}"))
+
+
+def _report_admission(name: str, output: str) -> None:
+    if "swarmd-group" in output:
         say(f"{name}: the user is in the group docker now, which may use swarmd's socket")
 
 

@@ -8,11 +8,12 @@ import pytest
 from tests.real.api.helpers.swarmd_command import ROOT
 
 TRAEFIK_IMAGE = "traefik:v3.7"
+ENTRYPOINT = '-cENTRYPOINT ["/traefik"]'
 _PROGRAM = ROOT / ".traefik" / "bin" / "traefik"
 
 
-def import_traefik(swarm, folder, numbers) -> None:
-    """Give the image to these hosts."""
+def pack_traefik(folder):
+    """Return the archive from which `docker import` makes the image, with `ENTRYPOINT`."""
     if not _PROGRAM.exists():
         pytest.fail("no Traefik: install micromamba, and run `tools/get-traefik .traefik`")
     archive = folder / "traefik.tar"
@@ -21,7 +22,12 @@ def import_traefik(swarm, folder, numbers) -> None:
     with tarfile.open(archive, "w", dereference=True) as tar:
         tar.add(_PROGRAM, "traefik")
         tar.add(loader)
-    entrypoint = '-cENTRYPOINT ["/traefik"]'
+    return archive
+
+
+def import_traefik(swarm, folder, numbers) -> None:
+    """Give the image to these hosts."""
+    archive = pack_traefik(folder)
     for number in numbers:
-        swarm.engine_docker(number, "import", entrypoint, str(archive), TRAEFIK_IMAGE)
+        swarm.engine_docker(number, "import", ENTRYPOINT, str(archive), TRAEFIK_IMAGE)
     archive.unlink()

@@ -1,0 +1,55 @@
+"""The last steps of `node add`: it remembers the swarm, and asks the doctor."""
+
+import contextlib
+from collections.abc import Collection
+
+import click
+
+from swarmd.cli.commands.doctor import PROBLEM, told
+from swarmd.cli.commands.hosts import remote
+from swarmd.client import named_swarms, remembered
+from swarmd.client.http import Client, Json
+from swarmd.client.manager_choice import Record, format_record
+from swarmd.errors import UnavailableError
+
+#: A new node's networks take a moment.
+SETTLING_S = 30.0
+_DOCTOR = "/swarmd/doctor"
+
+
+def examine(swarm: Client, node_ids: Collection[str], patience_s: float) -> int:
+    """Print the doctor's report, and return its exit status."""
+    with contextlib.suppress(UnavailableError):  # the report names what lasts
+        remote.wait(
+            lambda: "a problem" if _is_ill(swarm.get(_DOCTOR), node_ids) else "", patience_s
+        )
+    report = swarm.get(_DOCTOR)
+    click.echo(told(report), nl=False)
+    return int(_is_ill(report, node_ids))
+
+
+def _is_ill(report: Json, node_ids: Collection[str]) -> bool:
+    """The probes count, and the listed problems of these nodes; a crashing service does not."""
+    return any(
+        "Key" not in finding or finding["Key"].partition("/")[2] in node_ids
+        for finding in report["Findings"]
+        if finding["Severity"] == PROBLEM
+    )
+
+
+def remember(record: Record, name: str) -> str:
+    """Let this machine's commands reach the swarm by this name.  Returns a sentence that says how."""
+    host = record.host
+    is_default = name == named_swarms.DEFAULT
+    if is_default and remembered.has_own_daemon():
+        return (
+            f"Commands still go to this machine's swarmd. For that swarm, add -H {host}, or set "
+            "SWARMD_HOST to it."
+        )
+    remembered.keep(named_swarms.record_name(name), format_record(record))
+    if not is_default:
+        return f"Commands with --swarm {name} go to {host}."
+    return (
+        f"Commands without -H or SWARMD_HOST go to {host} from now on, or to another manager "
+        f"while that is down. To undo that, delete {remembered.file('swarm')}."
+    )

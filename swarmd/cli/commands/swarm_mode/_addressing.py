@@ -1,0 +1,42 @@
+"""Keeps what this machine knows of the swarm in step with a take-over.
+
+It is written before anything changes, so that a hand-back finds the hosts after any interruption.
+"""
+
+from pathlib import Path
+
+from swarmd.cli.commands.hosts import finishing, remote
+from swarmd.cli.commands.swarm_mode._record import Record
+from swarmd.client import manager_choice, named_swarms, remembered
+from swarmd.errors import PreconditionError
+
+
+def check_name(name: str, swarm_id: str) -> None:
+    """Raises PreconditionError if the name leads to another swarm."""
+    known = remembered.read(named_swarms.record_name(name))
+    if known and known.get("ClusterID") != swarm_id:
+        raise PreconditionError(
+            f"this machine's commands go to another swarm, at {known.get('Host')}: give this one a "
+            "name of its own with --new-swarm NAME"
+        )
+
+
+def remember(record: Record, name: str) -> str:
+    """Store the logins and the managers.  Returns a sentence on where commands go."""
+    logins = {node.id: node.login for node in record.nodes}
+    remembered.keep("logins", remembered.read("logins") | logins)
+    known = manager_choice.Record(
+        host=remote.url(record.managers[0].login),
+        logins={},
+        cluster_id=record.swarm_id,
+        manager_ids=tuple(sorted(node.id for node in record.managers)),
+    )
+    return finishing.remember(known, name)
+
+
+def forget(record: Record) -> None:
+    """Delete the names of a swarm that is Docker's again."""
+    for name in (named_swarms.DEFAULT, *named_swarms.list_names()):
+        stored = named_swarms.record_name(name)
+        if remembered.read(stored).get("ClusterID") == record.swarm_id:
+            Path(remembered.file(stored)).unlink()

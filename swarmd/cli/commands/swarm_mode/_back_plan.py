@@ -1,0 +1,254 @@
+"""Plans the way back to Docker's swarm: where each slot has its data now, and what has changed.  Pure."""
+
+import hashlib
+import json
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+
+import msgspec
+
+from swarmd.cli.commands.hosts.turns import name_of
+from swarmd.cli.commands.swarm_mode import _refusals, _slots
+from swarmd.cli.commands.swarm_mode._move_plan import format_date
+from swarmd.cli.commands.swarm_mode._record import FormerService, Placement, Record
+from swarmd.cli.commands.swarm_mode._slots import Inventory, Lists, PlacedService, Slot
+from swarmd.client.http import Json
+from swarmd.model.names import short_image
+from swarmd.model.settings import home_label, is_sticky
+from swarmd.model.spec import SECOND
+from swarmd.model.storage.volumes import (
+    REPLICA_SUFFIX,
+    UNNAMED,
+    expand_slot,
+    home_slot,
+    volumes,
+)
+from swarmd.ports import Timestamp
+
+#: Docker renews a certificate long before its end, but needs a moment for that after its return.
+_CERTIFICATE_MARGIN_S = 600
+
+
+@dataclass(frozen=True)
+class BackPlan:
+    """What the hand-back does."""
+
+    #: with the shutdowns, the placements and the counts of this direction
+    record: Record
+    lines: Sequence[str]
+    refusals: Sequence[str]
+
+
+def take_fingerprints(swarm: Json, lists: Lists) -> dict[str, str]:
+    """A digest of each object by its title, such as `service web`, to tell later what has changed."""
+    parts: dict[str, object] = {"the swarm's settings": swarm["Spec"]}
+    for service in lists["services"]:
+        parts[f"service {service['Spec']['Name']}"] = service["Spec"]
+    for kind in ("secret", "config"):
+        for payload in lists[f"{kind}s"]:
+            spec = payload["Spec"]
+            parts[f"{kind} {spec['Name']}"] = (payload["ID"], spec.get("Labels"))
+    for network in lists["networks"]:
+        if network["Scope"] == "swarm" and not _slots.is_predefined(network):
+            parts[f"network {network['Name']}"] = network["Id"]
+    for node in lists["nodes"]:
+        labels = (node["Spec"].get("Labels") or {}).items()
+        own = {key: text for key, text in labels if not key.startswith("swarmd.")}
+        parts[f"node {name_of(node)}"] = (node["Spec"]["Role"], own)
+    return {
+        title: hashlib.sha256(json.dumps(part, sort_keys=True).encode()).hexdigest()
+        for title, part in parts.items()
+    }
+
+
+def plan_back(
+    record: Record, swarm: Json, lists: Lists, inventories: Mapping[str, Inventory], now: Timestamp
+) -> BackPlan:
+    """`inventories` are those of the former nodes that are still in the swarm, by node id."""
+    return _Planner(record, lists, inventories).plan(swarm, now)
+
+
+def check_nodes(record: Record, nodes: Sequence[Json]) -> Iterator[str]:
+    """Yield why these nodes of swarmd cannot become Docker's again."""
+    former = {node.id for node in record.nodes}
+    for node in nodes:
+        name = name_of(node)
+        if node["ID"] not in former:
+            yield (
+                f"Node {name} has joined since the move, so Docker's swarm does not know it. Take it "
+                f"out: `swarmd node drain --move-data {node['ID']}`, `swarmd node demote {node['ID']}`, "
+                f"then `swarmd swarm leave` on that host, and `swarmd node rm {node['ID']}`."
+            )
+        elif node["Status"]["State"] != "ready":
+            yield f"Node {name} is down: start it. If it is gone for good, see `swarmd status`."
+    present = {node["ID"] for node in nodes}
+    gone = [node.hostname for node in record.managers if node.id not in present]
+    if 2 * len(gone) >= len(record.managers):
+        yield (
+            f"Docker's swarm has no quorum without {', '.join(gone)}. See 'Going back by hand' in "
+            "docs/reference/from-swarm.md."
+        )
+
+
+class _Planner:
+    """Plans one hand-back."""
+
+    def __init__(self, record: Record, lists: Lists, inventories: Mapping[str, Inventory]) -> None:
+        self._record = record
+        self._lists = lists
+        self._inventories = inventories
+        self._hostnames = {node.id: node.hostname for node in record.nodes}
+        self._lines: list[str] = []
+        self._refusals: list[str] = []
+
+    def plan(self, swarm: Json, now: Timestamp) -> BackPlan:
+        """Return the plan."""
+        record = self._record
+        if now // SECOND + _CERTIFICATE_MARGIN_S > record.expires_at:
+            self._refusals.append(
+                f"Docker's certificates have expired on {format_date(record.expires_at)}. See "
+                "'Going back by hand' in docs/reference/from-swarm.md."
+            )
+        by_hostname = {self._hostnames[key]: found for key, found in self._inventories.items()}
+        self._refusals += _refusals.check_containers(by_hostname)
+        current = {
+            placed.name: self._follow_homes(placed)
+            for placed in _slots.place_services(self._lists, self._inventories)
+        }
+        returning = [current[former.name] for former in record.services if former.name in current]
+        placements = [self._place(former, current.get(former.name)) for former in record.services]
+        shutdowns = {
+            node_id: _slots.plan_shutdown(node_id, inventory, returning, self._lists)
+            for node_id, inventory in self._inventories.items()
+        }
+        running = {
+            former.id: current[former.name].count_running()
+            for former in record.services
+            if former.name in current
+        }
+        planned = msgspec.structs.replace(
+            record,
+            nodes=tuple(node for node in record.nodes if node.id in self._inventories),
+            shutdowns=shutdowns,
+            placements=tuple(filter(None, placements)),
+            running=running,
+        )
+        return BackPlan(planned, list(self._describe(swarm)), self._refusals)
+
+    def _follow_homes(self, placed: PlacedService) -> PlacedService:
+        """A sticky slot's data is at its home, even if no task has run there yet."""
+        if not is_sticky(placed.labels):
+            return placed
+        known = {slot.former_number: slot for slot in placed.slots}
+        slots = []
+        for number in range(1, (placed.replicas or 0) + 1):
+            slot = replace(known.get(number) or Slot(number, number), number=number)
+            label = home_label(*home_slot(placed.labels, placed.name, number))
+            homes = [n["ID"] for n in self._lists["nodes"] if label in n["Spec"].get("Labels", {})]
+            slots.append(replace(slot, node_id=homes[0]) if len(homes) == 1 else slot)
+        return replace(placed, slots=slots)
+
+    def _place(self, former: FormerService, placed: PlacedService | None) -> Placement | None:
+        if placed is None:
+            return self._place_removed(former)
+        placement = _slots.plan_placement(placed, former.id)
+        if former.has_data or placed.has_data:
+            self._check_image(former, placed)
+        if placement is None:
+            return self._place_removed(former, "mounts no data now") if former.has_data else None
+        self._refusals += _refusals.check_gaps(placed, "swarmd")
+        self._check_volumes(placed)
+        hosts = dict.fromkeys(self._hostnames.get(key, "") for key in placement.node_ids)
+        if placed.has_data and any(hosts):
+            self._lines.append(f"{placed.name} starts on {', '.join(filter(None, hosts))}.")
+        for mount in placed.mounts:
+            if f"_{UNNAMED}" in mount.get("Source", ""):
+                self._lines.append(
+                    f"{placed.name} mounts {mount['Source'].removesuffix(REPLICA_SUFFIX)} at "
+                    f"{mount['Target']}. Add that volume to its file, or Docker's next deployment "
+                    "starts it empty."
+                )
+        return placement
+
+    def _place_removed(self, former: FormerService, why: str = "was removed") -> Placement | None:
+        """Nobody knows whether its former spec still fits the data, so it does not start."""
+        placement = next((p for p in self._record.placements if p.service_id == former.id), None)
+        if placement is None or placement.replicas is None:
+            return placement
+        names = {expand_slot(mount.get("Source", ""), 1) for mount in placement.mounts}
+        hosts = [
+            self._hostnames[node_id]
+            for node_id, inventory in self._inventories.items()
+            if not names.isdisjoint(inventory.volumes)
+        ]
+        where = f" Its volumes are on {', '.join(hosts)}." if hosts else ""
+        self._lines.append(f"{former.name} {why}, so it returns with 0 replicas.{where}")
+        return msgspec.structs.replace(placement, replicas=0, node_ids=())
+
+    def _check_image(self, former: FormerService, placed: PlacedService) -> None:
+        image = _slots.get_container_spec(placed.spec)["Image"]
+        image_ids = {slot.image_id for slot in placed.slots} - {""}
+        if image == former.image or (image_ids and image_ids.issubset(former.image_ids)):
+            return
+        name = former.name
+        self._refusals.append(
+            f"{name} has run {short_image(image)} on its data, and Docker would start the former "
+            f"{short_image(former.image)} on it. To keep the new image, run `swarmd service rm {name}`, "
+            "which keeps its volumes. It then returns with 0 replicas, and you give it that image "
+            "before you scale it. Or go back to the former image first, with data that fits it."
+        )
+
+    def _check_volumes(self, placed: PlacedService) -> None:
+        """Docker would create a missing volume, and start on it."""
+        sources = [v.name for v in volumes(placed.spec) if v.keeps_data and v.is_local]
+        for slot in placed.slots:
+            names = [
+                name for name in (expand_slot(s, slot.number) for s in sources) if "{{" not in name
+            ]
+            inventory = self._inventories.get(slot.node_id)
+            if inventory is None:
+                has_run = is_sticky(placed.labels) or any(
+                    name in found.volumes for found in self._inventories.values() for name in names
+                )
+                is_lost = bool(names) and has_run
+            else:
+                is_lost = any(name not in inventory.volumes for name in names)
+            if is_lost and slot.number:
+                self._refusals.append(
+                    f"{placed.name}.{slot.former_number} is not at its data, so Docker might start "
+                    f"it empty. First let it run: see `swarmd service explain {placed.name}`."
+                )
+
+    def _describe(self, swarm: Json) -> Iterator[str]:
+        yield "Docker's swarm returns as it was at the move, with its ids and with the current data."
+        yield from (f"  {line}" for line in self._lines)
+        if changes := list(self._list_changes(swarm)):
+            yield "These changes are undone, except for the replicas and mounts of services with data:"
+            yield from (f"  {change}" for change in changes)
+        for node_id, inventory in self._inventories.items():
+            for name in _slots.list_overlay_users(inventory, self._lists):
+                yield (
+                    f"Container {name} on {self._hostnames[node_id]} loses its overlay networks: "
+                    "create it again afterwards."
+                )
+        yield (
+            "swarmd's swarm is erased, with its history, routes, mirrors and schedules. "
+            "`swarmd backup` saves its state. Volumes and backups stay."
+        )
+        yield "All services stop for the move, and each engine restarts with its other containers."
+        yield f"Docker's certificates are valid until {format_date(self._record.expires_at)}."
+
+    def _list_changes(self, swarm: Json) -> Iterator[str]:
+        before = self._record.fingerprints
+        now = take_fingerprints(swarm, self._lists)
+        for title in sorted(before.keys() | now.keys()):
+            if title not in before:
+                yield f"added: {title}"
+            elif title not in now:
+                yield f"removed: {title}"
+            elif before[title] != now[title]:
+                yield f"changed: {title}"
+        former = {node.id: node.availability for node in self._record.nodes}
+        for node in self._lists["nodes"]:
+            if former.get(node["ID"]) not in (None, node["Spec"]["Availability"]):
+                yield f"changed: the availability of node {name_of(node)}"

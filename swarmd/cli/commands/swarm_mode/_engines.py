@@ -1,0 +1,116 @@
+"""Asks a host's engine, or its swarmd, as root.
+
+A forwarded socket would need a login of its own, and a user in the group docker.  So each request
+goes through `docker system dial-stdio`, on the connection that the command's scripts share.
+"""
+
+import base64
+import ipaddress
+import json
+import socket
+import subprocess
+from collections.abc import Mapping
+
+from cryptography import x509
+
+from swarmd.cli.commands.hosts import remote
+from swarmd.cli.commands.swarm_mode import _scripts
+from swarmd.cli.commands.swarm_mode._refusals import DockerHost
+from swarmd.cli.commands.swarm_mode._slots import Inventory, list_standalone
+from swarmd.client.http import Client, path
+from swarmd.defaults import API_HOST, ENGINE_HOST
+from swarmd.errors import UnavailableError
+
+#: A login script may print something before it.
+_READY = b"swarmd-ready\n"
+#: Longer than `swarm init`, `join` and `unlock` wait.
+_PATIENCE_S = 120.0
+
+
+class _RootClient(Client):
+    """A client of one socket of a host."""
+
+    def __init__(self, login: str, socket_url: str) -> None:
+        super().__init__(remote.url(login), _PATIENCE_S)
+        self._login = login
+        self._script = (
+            f"[ -S {socket_url.removeprefix('unix://')} ] && echo {_READY.decode().strip()} && "
+            f"exec docker -H {socket_url} system dial-stdio"
+        )
+        self._processes: list[subprocess.Popen[bytes]] = []
+
+    def _connect(self) -> socket.socket:
+        ours, theirs = socket.socketpair()
+        with theirs:
+            process = subprocess.Popen(
+                remote.build_argv(self._login, self._script),
+                stdin=theirs.fileno(),
+                stdout=theirs.fileno(),
+                stderr=subprocess.DEVNULL,
+            )
+        self._processes = [process, *(other for other in self._processes if other.poll() is None)]
+        ours.settimeout(_PATIENCE_S)
+        greeting = b""
+        try:
+            while not greeting.endswith(_READY):
+                if not (byte := ours.recv(1)):
+                    raise ConnectionResetError("it has no such socket, or ssh has failed")
+                greeting += byte
+        except OSError as error:
+            ours.close()
+            raise UnavailableError(f"the API on {self._login} does not answer: {error}") from error
+        return ours
+
+
+def connect_engine(login: str) -> Client:
+    """A client of Docker's socket on the host."""
+    return _RootClient(login, ENGINE_HOST)
+
+
+def connect_swarmd(login: str) -> Client:
+    """A client of swarmd's socket on the host."""
+    return _RootClient(login, API_HOST)
+
+
+def read_answers(output: str) -> Mapping[str, str]:
+    """The values that a script has printed as `swarmd.KEY=VALUE`."""
+    lines = (line.partition("swarmd.")[2].partition("=") for line in output.splitlines())
+    return {key: text.strip() for key, _, text in lines}
+
+
+def read_inventory(login: str) -> Inventory:
+    """The containers and volumes of a host.  Raises SwarmError."""
+    engine = connect_engine(login)
+    inventory = Inventory(
+        containers=engine.list("/containers/json", {"all": "1"}),
+        volumes={volume["Name"]: volume for volume in engine.get("/volumes")["Volumes"] or ()},
+    )
+    for container in list_standalone(inventory):
+        if details := engine.find(path("containers", container["Id"], "json")):
+            container["HostConfig"] = details["HostConfig"]
+    return inventory
+
+
+def read_host(login: str) -> DockerHost:
+    """Describe a host of Docker's swarm.  Raises SwarmError."""
+    info = connect_engine(login).get("/info")
+    answers = read_answers(remote.run(login, _scripts.survey(info["DockerRootDir"])))
+    state = json.loads(base64.b64decode(answers["state"]) or "{}")
+    expires_at = 0
+    if certificate := base64.b64decode(answers["certificate"]):
+        expires_at = int(
+            x509.load_pem_x509_certificate(certificate).not_valid_after_utc.timestamp()
+        )
+    ranges = (ipaddress.ip_network(text, strict=False) for text in answers["subnets"].split())
+    return DockerHost(
+        login=login,
+        info=info,
+        inventory=read_inventory(login),
+        listen_address=state.get("ListenAddr", ""),
+        data_path_address=state.get("DataPathAddr", ""),
+        expires_at=expires_at,
+        # VPNs write their default route as two halves.
+        subnets=tuple(sorted({str(subnet) for subnet in ranges if subnet.prefixlen > 1})),
+        has_wireguard="wireguard" in answers,
+        has_set_aside_swarm="aside" in answers,
+    )

@@ -1,0 +1,452 @@
+"""Plans the move of a Docker swarm, and rehearses it against an empty swarm.  Pure.
+
+The rehearsal runs the managers' own writes and the leader's own passes.  So whatever they would
+refuse, or could not place, is known before anything stops.
+"""
+
+import ipaddress
+import json
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from datetime import UTC, datetime
+
+import msgspec
+from msgspec.structs import replace
+
+from swarmd.api.writes.arrival import add_objects
+from swarmd.api.writes.swarm import check_spec
+from swarmd.api.writes.transaction import Transaction
+from swarmd.cli.commands.hosts.turns import name_of
+from swarmd.cli.commands.swarm_mode import _refusals, _slots
+from swarmd.cli.commands.swarm_mode._record import FormerNode, FormerService, Record
+from swarmd.cli.commands.swarm_mode._refusals import DockerHost
+from swarmd.cli.commands.swarm_mode._slots import Lists, PlacedService, Slot
+from swarmd.client.http import Json
+from swarmd.defaults import VXLAN_PORT
+from swarmd.dispatcher.control.passes import DirtySet, control
+from swarmd.errors import SwarmError
+from swarmd.model.cluster import DEFAULT_ADDR_POOL, Cluster, JoinSecrets
+from swarmd.model.ids import ClusterID, ConfigID, NodeID, SecretID
+from swarmd.model.names import registry_of
+from swarmd.model.node import NodeDescription, NodeState, NodeStatus
+from swarmd.model.payload import Config, Payload, Secret
+from swarmd.model.settings import STICKY
+from swarmd.model.storage.volumes import REPLICA_SUFFIX
+from swarmd.model.task import UNPLACED_STATES, TaskState
+from swarmd.ports import Timestamp
+from swarmd.store.entry import FEATURE_LEVEL, Kind, PutCluster, PutNode
+from swarmd.store.tables import Tables
+from swarmd.wire.arrival import (
+    Arrival,
+    ArrivingNetwork,
+    ArrivingObject,
+    ArrivingService,
+    ArrivingTask,
+)
+from swarmd.wire.codec import convert
+from swarmd.wire.payload import Asked
+from swarmd.wire.swarm import decode_init
+
+#: In the rehearsal, the data of each secret: one byte in base64.
+_STAND_IN_DATA = "AA=="
+#: A round of the leader places 256 tasks of a service, and the supported size is 10,000.
+_MAX_ROUNDS = 100
+
+
+@dataclass(frozen=True)
+class MovePlan:
+    """What the move does."""
+
+    #: the body of `POST /swarm/init`, without addresses and keys
+    settings: Json
+    #: the secrets' specs lack their data
+    arrival: Arrival
+    record: Record
+    #: for the user
+    lines: Sequence[str]
+    refusals: Sequence[str]
+
+    @property
+    def is_locked(self) -> bool:
+        """Whether the managers need a key to start."""
+        return bool(self.settings["Spec"].get("EncryptionConfig", {}).get("AutoLockManagers"))
+
+    @property
+    def is_encrypted(self) -> bool:
+        """Whether a network is encrypted."""
+        return any(_is_encrypted(network.spec) for network in self.arrival.networks)
+
+
+def plan_move(swarm: Json, lists: Lists, hosts: Sequence[DockerHost], now: Timestamp) -> MovePlan:
+    """`swarm` is what `GET /swarm` has answered."""
+    inventories = {host.node_id: host.inventory for host in hosts}
+    services = _slots.place_services(lists, inventories)
+    settings = _build_settings(swarm)
+    arrival = _build_arrival(settings, lists, services)
+    refusals = list(_refusals.check_swarm(swarm, lists, hosts))
+    renumbered: Sequence[str] = ()
+    if not refusals:
+        refusals += _refusals.check_services(services, lists)
+        refusals += _refusals.check_containers({host.login: host.inventory for host in hosts})
+        refusals += _check_encryption(arrival, hosts)
+        rehearsal = _Rehearsal(swarm["ID"], lists, hosts, now)
+        refusals += rehearsal.run(settings, arrival)
+        renumbered = rehearsal.list_renumbered(arrival)
+    record = _build_record(swarm, lists, hosts, services)
+    lines = [
+        *_describe_objects(arrival, record, hosts),
+        *_indent(
+            "Each task starts again on its host. For the data:", _describe_data(services, record)
+        ),
+        *_indent("These do not arrive:", _describe_losses(swarm, lists, hosts, renumbered)),
+        "All services stop for the move, and each engine restarts with its other containers.",
+        (
+            f"Docker's swarm is set aside. `swarmd swarm hand-back` returns to it until "
+            f"{format_date(record.expires_at)}, when its certificates expire."
+        ),
+    ]
+    return MovePlan(settings, arrival, record, lines, refusals)
+
+
+def format_date(seconds: int) -> str:
+    """A day, from seconds since 1970."""
+    return datetime.fromtimestamp(seconds, UTC).strftime("%Y-%m-%d")
+
+
+def _build_settings(swarm: Json) -> Json:
+    authority = dict(swarm["Spec"].get("CAConfig") or {})
+    authority.pop("ExternalCAs", None)
+    return {
+        "Spec": {**swarm["Spec"], "CAConfig": authority},
+        "DefaultAddrPool": swarm.get("DefaultAddrPool") or list(DEFAULT_ADDR_POOL),
+        "SubnetSize": swarm.get("SubnetSize") or 24,
+        "DataPathPort": swarm.get("DataPathPort") or VXLAN_PORT,
+    }
+
+
+def _build_arrival(settings: Json, lists: Lists, services: Sequence[PlacedService]) -> Arrival:
+    predefined = {n["Id"]: n["Name"] for n in lists["networks"] if _slots.is_predefined(n)}
+    requested = {
+        attachment["Network"]["ID"]
+        for task in lists["tasks"]
+        for attachment in task.get("NetworksAttachments") or ()
+        if (attachment["Network"]["Spec"].get("IPAMOptions") or {}).get("Configs")
+    }
+    networks = (
+        ArrivingNetwork(
+            id=network["Id"],
+            spec=network,
+            has_assigned_subnet=network["Id"] not in requested and _is_from_pool(network, settings),
+        )
+        for network in sorted(lists["networks"], key=lambda network: network["Name"])
+        if network["Scope"] == "swarm" and network["Id"] not in predefined
+    )
+    return Arrival(
+        nodes=_list_objects(lists["nodes"]),
+        networks=tuple(networks),
+        secrets=tuple(map(_without_template, _list_objects(lists["secrets"]))),
+        configs=_list_objects(lists["configs"]),
+        services=tuple(_build_service(placed, predefined) for placed in services),
+    )
+
+
+def _list_objects(listed: Sequence[Json]) -> tuple[ArrivingObject, ...]:
+    ordered = sorted(listed, key=lambda item: item["ID"])
+    return tuple(ArrivingObject(id=item["ID"], spec=item["Spec"]) for item in ordered)
+
+
+def _without_template(secret: ArrivingObject) -> ArrivingObject:
+    spec = {key: part for key, part in secret.spec.items() if key != "Templating"}
+    return replace(secret, spec=spec)
+
+
+def _is_from_pool(network: Json, settings: Json) -> bool:
+    """Whether the network has just one subnet, and Docker could have chosen that."""
+    configs = network["IPAM"].get("Config") or []
+    if len(configs) != 1 or configs[0].keys() - {"Subnet", "Gateway"}:
+        return False
+    subnet = ipaddress.ip_network(configs[0]["Subnet"], strict=False)
+    pools = map(ipaddress.ip_network, settings["DefaultAddrPool"])
+    is_inside = any(pool.version == subnet.version and pool.overlaps(subnet) for pool in pools)
+    has_usual_gateway = configs[0].get("Gateway", str(subnet[1])) == str(subnet[1])
+    return is_inside and has_usual_gateway and subnet.prefixlen == settings["SubnetSize"]
+
+
+def _build_service(placed: PlacedService, predefined: Mapping[str, str]) -> ArrivingService:
+    service = placed.service
+    previous = service.get("PreviousSpec")
+    return ArrivingService(
+        id=service["ID"],
+        spec=_name_predefined(placed.spec, predefined),
+        previous_spec=previous and _name_predefined(previous, predefined),
+        ports=tuple((service.get("Endpoint") or {}).get("Ports") or ()),
+        job_iteration=service.get("JobStatus", {}).get("JobIteration", {}).get("Index", 0),
+        tasks=tuple(_build_task(slot) for slot in placed.slots if _has_task(placed, slot)),
+        named_mounts=tuple(placed.named_mounts),
+        becomes_sticky=_becomes_sticky(placed),
+    )
+
+
+def _name_predefined(spec: Json, predefined: Mapping[str, str]) -> Json:
+    """The spec with `host` and `bridge` by their names, which are their ids in swarmd."""
+    template = spec["TaskTemplate"]
+    networks = [
+        {**network, "Target": predefined.get(network["Target"], network["Target"])}
+        for network in template.get("Networks") or spec.get("Networks") or ()
+    ]
+    return {**spec, "TaskTemplate": {**template, "Networks": networks}}
+
+
+def _has_task(placed: PlacedService, slot: Slot) -> bool:
+    """Whether the slot has ended or is tied to a node.  The scheduler takes care of the others."""
+    if slot.end:
+        return bool(slot.number or slot.node_id)
+    return slot.is_running or (slot.has_local_data and placed.replicas is not None)
+
+
+def _build_task(slot: Slot) -> ArrivingTask:
+    return ArrivingTask(
+        slot=slot.number,
+        node_id=NodeID(slot.node_id),
+        state=TaskState(slot.end or TaskState.NEW),
+        image_id=slot.image_id,
+    )
+
+
+def _becomes_sticky(placed: PlacedService) -> bool:
+    has_data = any(slot.has_local_data and not slot.end for slot in placed.slots)
+    return has_data and placed.replicas == 1 and STICKY not in placed.labels
+
+
+def _is_encrypted(network: Json) -> bool:
+    return "encrypted" in (network.get("Options") or {})
+
+
+def _check_encryption(arrival: Arrival, hosts: Sequence[DockerHost]) -> Iterator[str]:
+    names = [network.spec["Name"] for network in arrival.networks if _is_encrypted(network.spec)]
+    for host in hosts:
+        if names and not host.has_wireguard:
+            yield (
+                f"Network {names[0]} is encrypted, and {host.login} lacks WireGuard: install "
+                "wireguard-tools there, and wireguard-go if its kernel has none."
+            )
+
+
+class _Rehearsal:
+    """An empty swarm, with nodes as the hosts will describe themselves."""
+
+    def __init__(
+        self, swarm_id: str, lists: Lists, hosts: Sequence[DockerHost], now: Timestamp
+    ) -> None:
+        self._swarm_id = swarm_id
+        self._nodes = lists["nodes"]
+        self._hosts = {host.node_id: host for host in hosts}
+        self._write = Transaction(Tables(), now)
+
+    def run(self, settings: Json, arrival: Arrival) -> list[str]:
+        """Return what the swarm refuses, or else the tasks that it cannot place."""
+        try:
+            self._found(settings)
+        except (SwarmError, msgspec.DecodeError) as error:
+            return [f"swarmd refuses the swarm's settings: {error}."]
+        nodes = {f"node {name_of(n)}": Arrival(nodes=_list_objects([n])) for n in self._nodes}
+        if refusals := self._add_each(nodes):
+            return refusals
+        self._describe_nodes()
+        secrets = (replace(s, spec={**s.spec, "Data": _STAND_IN_DATA}) for s in arrival.secrets)
+        refusals = self._add_each(
+            {f"network {n.spec['Name']}": Arrival(networks=(n,)) for n in arrival.networks}
+            | {f"secret {s.spec['Name']}": Arrival(secrets=(s,)) for s in secrets}
+            | {f"config {c.spec['Name']}": Arrival(configs=(c,)) for c in arrival.configs}
+        )
+        services = {f"service {s.spec['Name']}": Arrival(services=(s,)) for s in arrival.services}
+        return refusals or self._add_each(services) or self._place()
+
+    def list_renumbered(self, arrival: Arrival) -> list[str]:
+        """The names of the networks that get another subnet."""
+        names = []
+        for arriving in arrival.networks:
+            network = self._write.view.network(arriving.id)
+            if network and arriving.has_assigned_subnet:
+                subnets = {config.subnet for config in network.subnets}
+                if arriving.spec["IPAM"]["Config"][0]["Subnet"] not in subnets:
+                    names.append(network.spec.name)
+        return names
+
+    def _found(self, settings: Json) -> None:
+        request, _ = decode_init(json.dumps(settings).encode())
+        check_spec(request.spec)
+        cluster = Cluster(
+            id=ClusterID(self._swarm_id),
+            spec=request.spec,
+            root_certificate="",
+            root_key="",
+            join_secrets=JoinSecrets(worker="", manager=""),
+            default_addr_pool=request.default_addr_pool,
+            subnet_size=request.subnet_size,
+            data_path_port=request.data_path_port,
+            feature_level=FEATURE_LEVEL,
+            is_arriving=True,
+        )
+        self._write.add([PutCluster(record=cluster)])
+
+    def _describe_nodes(self) -> None:
+        for listed in self._nodes:
+            host = self._hosts[listed["ID"]]
+            description = replace(
+                convert(listed["Description"], NodeDescription),
+                subnets=host.subnets,
+                data_path_address=host.data_path_address,
+                feature_level=FEATURE_LEVEL,
+                tunnel_key="stand-in",  # `_check_encryption` has the better words
+                holds_socket=True,
+            )
+            status = NodeStatus(state=NodeState.READY, addr=host.address, since=self._write.now)
+            node = self._write.view.nodes()[listed["ID"]]
+            self._write.add([PutNode(record=replace(node, description=description, status=status))])
+
+    def _add_each(self, arrivals: Mapping[str, Arrival]) -> list[str]:
+        refusals = []
+        for title, arrival in arrivals.items():
+            try:
+                self._add(arrival)
+            except (SwarmError, msgspec.DecodeError) as error:
+                refusals.append(f"swarmd refuses {title}: {error}.")
+        return refusals
+
+    def _add(self, arrival: Arrival) -> None:
+        self._write.add(add_objects(arrival, _build_payload)(self._write.view, self._write.now))
+
+    def _place(self) -> list[str]:
+        view = self._write.view
+        tied = [task.id for key in view.services() for task in view.tasks_of(key).values()]
+        self._add(Arrival(is_complete=True))
+        everything = DirtySet(services=tuple(view.services()), has_nodes=True)
+        for _ in range(_MAX_ROUNDS):
+            if not (changes := control(view, everything, self._write.now).changes):
+                break
+            self._write.add(changes)
+        refusals = {}
+        for task in filter(None, map(view.task, tied)):
+            if task.state in UNPLACED_STATES and not task.status.err.startswith("waiting for"):
+                name = view.spec_of(task).name
+                hostname = view.nodes()[task.node_id].hostname
+                refusals[name] = (
+                    f"{name} would not start on {hostname}, where it ran last: "
+                    f"{task.status.err or 'the node is drained'}."
+                )
+        return list(refusals.values())
+
+
+def _build_payload(kind: Kind, payload_id: str, asked: Asked) -> Payload:
+    if kind is Kind.CONFIG:
+        return Config(id=ConfigID(payload_id), spec=asked.spec, data=asked.data)
+    return Secret(id=SecretID(payload_id), spec=asked.spec)
+
+
+def _build_record(
+    swarm: Json, lists: Lists, hosts: Sequence[DockerHost], services: Sequence[PlacedService]
+) -> Record:
+    listed = {node["ID"]: node for node in lists["nodes"]}
+    nodes = (
+        FormerNode(
+            id=host.node_id,
+            hostname=name_of(listed[host.node_id]),
+            login=host.login,
+            is_manager=listed[host.node_id]["Spec"]["Role"] == "manager",
+            availability=listed[host.node_id]["Spec"]["Availability"],
+            engine_root=host.info["DockerRootDir"],
+        )
+        for host in hosts
+        if host.node_id in listed
+    )
+    former = (
+        FormerService(
+            id=placed.service["ID"],
+            name=placed.name,
+            image=_slots.get_container_spec(placed.spec).get("Image", ""),
+            image_ids=tuple(sorted({slot.image_id for slot in placed.slots} - {""})),
+            has_data=placed.has_data,
+        )
+        for placed in services
+    )
+    placements = (_slots.plan_placement(placed, placed.service["ID"]) for placed in services)
+    return Record(
+        swarm_id=swarm["ID"],
+        data_path_port=_build_settings(swarm)["DataPathPort"],
+        expires_at=min(host.expires_at for host in hosts),
+        nodes=tuple(nodes),
+        services=tuple(former),
+        shutdowns={
+            host.node_id: _slots.plan_shutdown(host.node_id, host.inventory, services, lists)
+            for host in hosts
+        },
+        placements=tuple(filter(None, placements)),
+        running={placed.service["ID"]: placed.count_running() for placed in services},
+    )
+
+
+def _indent(heading: str, lines: Iterator[str]) -> list[str]:
+    indented = [f"  {line}" for line in lines]
+    return [heading, *indented] if indented else []
+
+
+def _describe_objects(
+    arrival: Arrival, record: Record, hosts: Sequence[DockerHost]
+) -> Iterator[str]:
+    yield (
+        f"These move with their ids. Nodes: {len(arrival.nodes)}. Services: {len(arrival.services)}. "
+        f"Networks: {len(arrival.networks)}. Secrets: {len(arrival.secrets)}. "
+        f"Configs: {len(arrival.configs)}."
+    )
+    addresses = {host.node_id: host.address for host in hosts}
+    for node in record.nodes:
+        role = "manager" if node.is_manager else "worker"
+        yield f"  {node.login} stays the {role} {node.hostname}, at {addresses[node.id]}."
+    if arrival.secrets and all(node.availability != "active" for node in record.managers):
+        yield (
+            f"A task reads the secrets, so {record.managers[0].hostname} is active for a moment, and "
+            "may start global services."
+        )
+
+
+def _describe_data(services: Sequence[PlacedService], record: Record) -> Iterator[str]:
+    hostnames = {node.id: node.hostname for node in record.nodes}
+    for placed in services:
+        name = placed.name
+        if _becomes_sticky(placed):
+            host = hostnames.get(placed.slots[0].node_id, "its host")
+            yield f"{name} becomes sticky: it stays on {host} with its data, and waits if that dies."
+            configs = (placed.spec.get(key) or {} for key in ("UpdateConfig", "RollbackConfig"))
+            if any(config.get("Order") == "start-first" for config in configs):
+                yield f"{name} gets the order stop-first, so that two tasks never write to its data."
+        for mount in placed.named_mounts:
+            yield (
+                f"{name} keeps its anonymous volume at {mount['Target']}, also with a new image, as "
+                f"{mount['Source'].removesuffix(REPLICA_SUFFIX)}."
+            )
+
+
+def _describe_losses(
+    swarm: Json, lists: Lists, hosts: Sequence[DockerHost], renumbered: Sequence[str]
+) -> Iterator[str]:
+    images = (_slots.get_container_spec(s["Spec"]).get("Image", "") for s in lists["services"])
+    if registries := ", ".join(sorted({registry_of(image) for image in images if image})):
+        yield (
+            f"Registry logins. The images that run are not pulled again. For later ones, run "
+            f"`swarmd registry login` for each private registry among these: {registries}."
+        )
+    for host in hosts:
+        for name in _slots.list_overlay_users(host.inventory, lists):
+            yield (
+                f"The overlay networks of container {name} on {host.login}. It stays stopped: "
+                "create it again afterwards."
+            )
+    for secret in lists["secrets"]:
+        if secret["Spec"].get("Templating"):
+            yield f"The template of secret {secret['Spec']['Name']}. It arrives as its tasks see it now."
+    for name in renumbered:
+        yield f"The subnet that Docker chose for network {name}, because a host uses that range."
+    has_external_ca = (swarm["Spec"].get("CAConfig") or {}).get("ExternalCAs")
+    advice = " Set the external one again with `swarmd swarm ca`." if has_external_ca else ""
+    yield f"The join tokens and the CA. The new swarm makes its own.{advice}"

@@ -1,0 +1,155 @@
+"""Says why a Docker swarm cannot move now, each time with the remedy.  Pure.
+
+What swarmd itself would refuse, `_move_plan` finds by a rehearsal.
+"""
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+
+from swarmd.cli.commands.hosts.turns import is_well, name_of
+from swarmd.cli.commands.swarm_mode._slots import (
+    Inventory,
+    Lists,
+    PlacedService,
+    get_container_spec,
+    get_name,
+    is_job,
+    list_standalone,
+)
+from swarmd.client.http import Json
+
+_STARTED = ("assigned", "accepted", "preparing", "ready", "starting", "running")
+
+
+@dataclass(frozen=True)
+class DockerHost:
+    """A host of Docker's swarm, as its engine and its files describe it."""
+
+    login: str
+    #: `docker info`
+    info: Json
+    inventory: Inventory
+    #: the addresses that it was given when it joined, from the engine's `docker-state.json`
+    listen_address: str = ""
+    data_path_address: str = ""
+    #: of its certificate, in seconds since 1970
+    expires_at: int = 0
+    #: the subnets of its interfaces, routes and name servers
+    subnets: tuple[str, ...] = ()
+    has_wireguard: bool = False
+    has_set_aside_swarm: bool = False
+
+    @property
+    def node_id(self) -> str:
+        """Its id in Docker's swarm."""
+        return str(self.info["Swarm"].get("NodeID", ""))
+
+    @property
+    def address(self) -> str:
+        """The IP address that it advertises."""
+        return str(self.info["Swarm"].get("NodeAddr", ""))
+
+    @property
+    def is_manager(self) -> bool:
+        """Whether it answers for the swarm."""
+        return bool(self.info["Swarm"].get("ControlAvailable"))
+
+
+def check_hosts(hosts: Sequence[DockerHost]) -> Iterator[str]:
+    """Yield why these hosts are not the working nodes of one Docker swarm."""
+    logins: dict[str, str] = {}
+    for host in hosts:
+        state = host.info["Swarm"]["LocalNodeState"]
+        if state == "locked":
+            yield f"{host.login} is a locked manager: run `docker swarm unlock` there."
+        elif state == "inactive":
+            yield (
+                f"{host.login} is in no Docker swarm: leave it out, and add it afterwards without "
+                "--take-over."
+            )
+        elif state != "active":
+            yield f"Docker's swarm does not work on {host.login}: see `docker info` there."
+        elif (other := logins.setdefault(host.node_id, host.login)) != host.login:
+            yield f"{other} and {host.login} are the same node: name it once."
+        if host.has_set_aside_swarm:
+            yield (
+                f"{host.login} has another swarm in {host.info['DockerRootDir']}/swarm.set-aside: "
+                "move that folder elsewhere."
+            )
+    if len(logins) == len(hosts) and choose_manager(hosts) is None:
+        yield "No named host is a manager of all the others: name all hosts of one Docker swarm."
+
+
+def choose_manager(hosts: Sequence[DockerHost]) -> DockerHost | None:
+    """The first host that all others know as a manager.  A worker cannot pass for one."""
+    known = [
+        {manager["NodeID"] for manager in host.info["Swarm"].get("RemoteManagers") or ()}
+        for host in hosts
+    ]
+    managers = (host for host in hosts if host.is_manager)
+    return next((host for host in managers if all(host.node_id in ids for ids in known)), None)
+
+
+def check_swarm(swarm: Json, lists: Lists, hosts: Sequence[DockerHost]) -> Iterator[str]:
+    """Yield what is missing from the command, or not at rest in the swarm."""
+    named = {host.node_id for host in hosts}
+    for node in lists["nodes"]:
+        name = name_of(node)
+        if not is_well(node):
+            demotion = f"`docker node demote {node['ID']}` and " if "ManagerStatus" in node else ""
+            yield (
+                f"Node {name} is down: start it. If it is gone for good, remove it with {demotion}"
+                f"`docker node rm {node['ID']}`."
+            )
+        elif node["ID"] not in named:
+            yield f"Node {name} is missing from the command: all nodes move together."
+    for host in hosts:
+        if all(node["ID"] != host.node_id for node in lists["nodes"]):
+            yield f"{host.login} was removed from Docker's swarm: leave it out."
+    if swarm.get("RootRotationInProgress"):
+        yield "Docker is rotating its root certificate: wait until `docker swarm ca` has ended."
+
+
+def check_services(services: Sequence[PlacedService], lists: Lists) -> Iterator[str]:
+    """Yield the updates and jobs that are under way, and the slots that could not go back."""
+    started: dict[str, list[Json]] = {}
+    for task in lists["tasks"]:
+        if task["Status"]["State"] in _STARTED and task["DesiredState"] in ("running", "complete"):
+            started.setdefault(task.get("ServiceID", ""), []).append(task)
+    for placed in services:
+        name = placed.name
+        tasks = started.get(placed.service["ID"], [])
+        state = (placed.service.get("UpdateStatus") or {}).get("State")
+        wanted = get_container_spec(placed.spec)
+        is_mixed = any(task["Spec"].get("ContainerSpec") != wanted for task in tasks)
+        if state in ("updating", "rollback_started"):
+            yield f"{name} is being updated: wait until `docker service ps {name}` shows the end."
+        elif state in ("paused", "rollback_paused") and is_mixed:
+            yield (
+                f"The update of {name} is paused, and the move would complete it: first finish it, "
+                f"or run `docker service rollback {name}`."
+            )
+        if tasks and is_job(placed.spec):
+            yield f"The job {name} is running: wait until it has ended."
+        yield from check_gaps(placed, "docker")
+
+
+def check_gaps(placed: PlacedService, program: str) -> Iterator[str]:
+    """Docker fills the lowest slots, so others cannot return to their volumes."""
+    if placed.has_numbered_gaps:
+        highest = max(slot.former_number for slot in placed.slots)
+        yield (
+            f"{placed.name} uses the numbers of its slots, and some below {highest} are missing. "
+            f"Docker could not return to those: run `{program} service scale {placed.name}={highest}`."
+        )
+
+
+def check_containers(inventories: Mapping[str, Inventory]) -> Iterator[str]:
+    """Yield the containers that a restart of their engine would delete.  The keys name the hosts."""
+    for host, inventory in inventories.items():
+        for container in list_standalone(inventory):
+            if container["HostConfig"].get("AutoRemove"):
+                yield (
+                    f"Container {get_name(container)} on {host} was started with --rm, so the "
+                    "engine's restart would delete it with its anonymous volumes: first let it end."
+                )

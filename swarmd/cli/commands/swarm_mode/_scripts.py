@@ -1,0 +1,202 @@
+"""The shell scripts of a take-over and a hand-back, which run as root.  Each can run again."""
+
+import shlex
+from collections.abc import Sequence
+
+from swarmd.cli.commands.swarm_mode._record import FILE, FOLDER, FormerNode, Shutdown
+from swarmd.defaults import API_HOST, ENGINE_HOST, TUNNEL_PORT
+from swarmd.model.labels import TASK_ID_LABEL
+from swarmd.model.names import NAMESPACE_LABEL
+
+#: Printed before the name of a container that did not start again.
+NOT_STARTED = "swarmd-not-started="
+PORT_IN_USE = "swarmd-port-in-use"
+
+#: A script that an interrupted command has left goes on, so the next one waits for it.
+_HEAD = f"""set -e
+umask 077; exec 9>/run/swarmd-take-over.lock; flock 9; umask 022
+docker() {{ command docker -H {ENGINE_HOST} "$@"; }}
+"""
+_UNITS = "swarmd.socket swarmd.service"
+#: swarmd's unit would start a stopped engine again.
+DISABLE_SWARMD = f"""systemctl --quiet disable --now {_UNITS}
+systemctl reset-failed {_UNITS} 2>/dev/null || true
+"""
+START_SWARMD = f"{_HEAD}systemctl --quiet enable {_UNITS}; swarmd front on >/dev/null"
+#: systemd refuses a fourth start of the engine within a minute.
+_START_ENGINE = """systemctl is-active --quiet docker.service || {
+  systemctl reset-failed docker.service docker.socket 2>/dev/null || true
+  systemctl start docker.service
+}
+"""
+STOP_ENGINE = "systemctl stop docker.service $(systemctl list-unit-files --no-legend docker.socket | cut -d' ' -f1)\n"
+
+READ_RECORD = f'[ ! -e {FILE} ] || echo "swarmd.record=$(cat {FILE})"'
+WRITE_RECORD = f"""set -e; umask 077; mkdir -p {FOLDER}; new=$(mktemp {FILE}.XXXXXX)
+cat >"$new"; [ "$(tail -c1 "$new")" = "" ] && [ -s "$new" ]
+sync "$new"; mv "$new" {FILE}; sync {FOLDER} {FOLDER}/.."""
+DELETE_RECORD = f"rm -rf {FOLDER}"
+
+_SURVEY = r"""
+say() { key=$1; shift; echo "swarmd.$key=$*"; }
+say state $(base64 -w0 "$root/swarm/docker-state.json" 2>/dev/null)
+say certificate $(base64 -w0 "$root/swarm/certificates/swarm-node.crt" 2>/dev/null)
+say subnets $(ip -o addr show scope global | awk '{print $4}') $(ip -4 route show | awk '$1 ~ /^[0-9]/ {print $1}') \
+  $(awk '$1 == "nameserver" && $2 !~ /^127|:/ {print $2}' /etc/resolv.conf /run/systemd/resolve/resolv.conf 2>/dev/null)
+[ ! -e "$root/swarm.set-aside" ] || say aside yes
+if command -v wg && [ -d /proc/sys/net/ipv6 ] &&
+  { command -v wireguard-go || unshare --net ip link add probe type wireguard; }; then echo; say wireguard yes; fi 2>/dev/null
+"""
+#: Sends its first argument to the others for three seconds, and prints what it has received.
+_UDP_PROBE = f"""($me, @to) = @ARGV; $in = IO::Socket::IP->new(Proto => "udp", LocalPort => {TUNNEL_PORT},
+  LocalHost => $me =~ /:/ ? "::" : "0.0.0.0") or print "{PORT_IN_USE}\\n" and exit;
+for (1 .. 30) {{
+  for $to (@to) {{ $out = IO::Socket::IP->new(Proto => "udp", PeerHost => $to, PeerPort => {TUNNEL_PORT}) and $out->send($me) }}
+  while (IO::Select->new($in)->can_read(0)) {{ $in->recv($from, 64); print "$1\\n" if $from =~ /^([0-9a-f.:]+)$/ }}
+  select undef, undef, undef, 0.1;
+}}"""
+
+#: The files move, and a container that runs goes on writing to them.  So no removal of it takes them.
+_NAME_VOLUME = """name_volume() {
+  old=$root/volumes/$1/_data new=$root/volumes/$2/_data; shift
+  [ -d "$old" ] || return 0
+  docker volume create "$@" >/dev/null
+  mv -T "$old" "$new"
+}
+"""
+#: A stopped engine leaves its overlays, whose VXLAN ids the new swarm needs, and its rules for
+#: published ports and for IPsec, which would take or drop swarmd's packets.  13681891 is Docker's reqid.
+_CLEAR_KERNEL = r"""
+for namespace in /var/run/docker/netns/[0-9]*-* /var/run/docker/netns/lb_* /var/run/docker/netns/ingress_sbox; do
+  [ -e "$namespace" ] || continue
+  for link in $(nsenter --net="$namespace" ip -o link show type vxlan 2>/dev/null | awk -F'[:@ ]+' '{print $2}'); do
+    nsenter --net="$namespace" ip link del "$link"
+  done
+  umount "$namespace" 2>/dev/null || true
+  rm -f "$namespace"
+done
+for link in $(ip -o link show type vxlan | awk -F'[:@ ]+' '$2 ~ /^vx-[0-9a-f]+-[0-9a-z]+$/ {print $2}'); do
+  ip link del "$link"
+done
+for program in iptables ip6tables; do
+  for table in filter nat mangle; do
+    $program -w -t $table -S 2>/dev/null |
+      grep -E -- "-j DOCKER-INGRESS|^-A (INPUT|OUTPUT) .*--dport $port .*-m (u32|bpf) " |
+      sed 's/^-A/-D/' | xargs -r -L1 $program -w -t $table
+    ! $program -w -t $table -F DOCKER-INGRESS 2>/dev/null || $program -w -t $table -X DOCKER-INGRESS
+  done
+done
+ip xfrm state deleteall reqid 13681891 2>/dev/null || true
+ip -o xfrm policy list 2>/dev/null | grep 'reqid 13681891 ' |
+  sed -E 's/^(src [^ ]+ dst [^ ]+ proto udp dport [0-9]+).*(dir [a-z]+).*mark ([^/ ]+)\/([^ \\]+).*/\1 \2 mark \3 mask \4/' |
+  xargs -r -L1 ip xfrm policy delete || true
+"""
+#: They tell which copy is current, by the records of a swarm that is gone.
+_DELETE_STAMPS = 'find "$root/volumes" -mindepth 2 -maxdepth 2 -name swarmd-stamp -delete\n'
+
+
+def _begin(engine_root: str) -> str:
+    return f"{_HEAD}root={shlex.quote(engine_root)}\n"
+
+
+def survey(engine_root: str) -> str:
+    """Print what the API does not tell of a host, and change nothing."""
+    return f"root={shlex.quote(engine_root)}{_SURVEY}"
+
+
+def probe_tunnel_port(address: str, others: Sequence[str]) -> str:
+    """Print the addresses of the hosts that reach this one's port for WireGuard, while they run it too."""
+    return shlex.join(
+        ("perl", "-MIO::Socket::IP", "-MIO::Select", "-e", _UDP_PROBE, address, *others)
+    )
+
+
+def read_secrets(engine_root: str, container_id: str, secret_ids: Sequence[str]) -> str:
+    """Print each secret that the engine has mounted into a container, after its id."""
+    folder = shlex.quote(f"{engine_root}/containers/{container_id}/mounts/secrets")
+    return f"""set -e; cd {folder}
+for id in {shlex.join(secret_ids)}; do printf 'swarmd.%s=' "$id"; base64 -w0 "$id"; echo; done"""
+
+
+def _name_volumes(shutdown: Shutdown) -> str:
+    lines = [_NAME_VOLUME]
+    for volume in shutdown.named_volumes:
+        label = (f"--label={NAMESPACE_LABEL}={volume.stack}",) if volume.stack else ()
+        lines.append(shlex.join(("name_volume", volume.anonymous_name, volume.name, *label)) + "\n")
+    return "".join(lines)
+
+
+def stop_tasks(node: FormerNode, shutdown: Shutdown) -> str:
+    """Name the anonymous volumes, and stop each task within its own grace period, which a stop of the engine ignores."""
+    groups: dict[int, list[str]] = {}
+    for container_id, seconds in shutdown.grace_periods.items():
+        groups.setdefault(seconds, []).append(container_id)
+    stops = "".join(
+        f"docker stop -t {seconds} {shlex.join(ids)} >/dev/null 2>&1 &\n"
+        for seconds, ids in groups.items()
+    )
+    return f"{_begin(node.engine_root)}{_START_ENGINE}{_name_volumes(shutdown)}{stops}wait"
+
+
+def _start_standalone(shutdown: Shutdown) -> str:
+    return f"""for name in {shlex.join(shutdown.standalone)}; do
+  docker start "$name" >/dev/null 2>&1 || echo "{NOT_STARTED}$name" &
+done; wait
+"""
+
+
+def _delete_emptied_volumes(shutdown: Shutdown) -> str:
+    names = shlex.join(volume.anonymous_name for volume in shutdown.named_volumes)
+    return f"""for name in {names}; do
+  [ -e "$root/volumes/$name/_data" ] || docker volume rm "$name" >/dev/null 2>&1 || true
+done
+"""
+
+
+def set_aside(node: FormerNode, shutdown: Shutdown, data_path_port: int) -> str:
+    """Start the stopped engine without its swarm, and remove the tasks' containers without their volumes."""
+    return f"""{_begin(node.engine_root)}port={data_path_port:d}
+{STOP_ENGINE}
+[ -e "$root/swarm.set-aside" ] || {{ mv "$root/swarm" "$root/swarm.set-aside"; sync "$root"; }}
+{_CLEAR_KERNEL}{_DELETE_STAMPS}{_START_ENGINE}
+docker ps --all --quiet --filter label={TASK_ID_LABEL} | xargs -r docker -H {ENGINE_HOST} rm --force >/dev/null
+{_delete_emptied_volumes(shutdown)}{_start_standalone(shutdown)}"""
+
+
+def restart_socket_holders(shutdown: Shutdown) -> str:
+    """A container keeps the socket that it has mounted, so these see the swarm only after a restart."""
+    return f"""{_HEAD}for name in {shlex.join(shutdown.socket_holders)}; do
+  docker restart "$name" >/dev/null 2>&1 || echo "{NOT_STARTED}$name" &
+done; wait"""
+
+
+def leave_swarmd(node: FormerNode, shutdown: Shutdown) -> str:
+    """Erase this node of swarmd, and stop the engine.  It does nothing once Docker's swarm is back."""
+    return f"""{_begin(node.engine_root)}[ -e "$root/swarm.set-aside" ] || exit 0
+is_node() {{ grep -qs {shlex.quote(f'"node_id": "{node.id}"')} /var/lib/swarmd/node.json; }}
+if is_node; then
+  {_START_ENGINE}
+  {_name_volumes(shutdown)}
+  systemctl start swarmd.service
+  swarmd -H {API_HOST} swarm leave --force >/dev/null || ! is_node
+  {_delete_emptied_volumes(shutdown)}
+fi
+[ ! -e /var/lib/swarmd/node.json ] || {{ echo "swarmd is in a swarm here: run this again" >&2; exit 1; }}
+{DISABLE_SWARMD}swarmd front off >/dev/null
+{DISABLE_SWARMD}{STOP_ENGINE}"""
+
+
+def bring_back(node: FormerNode) -> str:
+    """Start the engine with its swarm.  Without one, it has kept only an empty folder."""
+    return f"""{_begin(node.engine_root)}
+if [ -e "$root/swarm.set-aside" ]; then
+  {STOP_ENGINE}{_DELETE_STAMPS}
+  [ ! -e "$root/swarm/docker-state.json" ] || {{ echo "the engine has joined another swarm" >&2; exit 1; }}
+  rm -rf "$root/swarm"; mv "$root/swarm.set-aside" "$root/swarm"; sync "$root"
+fi
+{_START_ENGINE}"""
+
+
+def start_standalone(shutdown: Shutdown) -> str:
+    """Start the containers outside the swarm that the engine's restart has stopped."""
+    return _HEAD + _start_standalone(shutdown)

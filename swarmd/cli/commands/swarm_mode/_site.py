@@ -1,0 +1,166 @@
+"""Runs the steps of a take-over or a hand-back on all hosts at once, and keeps its record."""
+
+import sys
+from collections.abc import Callable, Iterable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any, TypeVar
+
+import click
+import msgspec
+
+from swarmd.cli.command import SeveralError
+from swarmd.cli.commands._replacing import can_ask
+from swarmd.cli.commands.hosts import remote
+from swarmd.cli.commands.swarm_mode import _scripts
+from swarmd.cli.commands.swarm_mode._engines import read_answers
+from swarmd.cli.commands.swarm_mode._record import (
+    FormerNode,
+    Record,
+    Shutdown,
+    Stage,
+    digest_key,
+    parse_record,
+)
+from swarmd.client.http import Client, Json
+from swarmd.client.nodes import update_node
+from swarmd.client.polling import poll, retry
+from swarmd.errors import PreconditionError, SwarmError, UnavailableError
+
+_T = TypeVar("_T")
+_R = TypeVar("_R")
+
+#: For tasks to stop, or to start and become healthy.
+TASKS_TIMEOUT_S = 600.0
+_PATIENCE_S = 120.0
+#: Docker's managers must stop within a heartbeat of each other, so this is above their number.
+_MAX_PARALLEL_HOSTS = 64
+_POLL_INTERVAL_S = 0.2
+
+
+def run_on_each(action: Callable[[_T], _R], items: Iterable[_T]) -> list[_R]:
+    """Act on all items at once.  When all have ended, raises SwarmError with each failure."""
+    with ThreadPoolExecutor(_MAX_PARALLEL_HOSTS) as threads:
+        futures = [threads.submit(action, item) for item in items]
+    errors = [error for future in futures if (error := future.exception())]
+    if errors and all(isinstance(error, SwarmError | OSError) for error in errors):
+        raise SeveralError(list(dict.fromkeys(map(str, errors))))
+    return [future.result() for future in futures]
+
+
+def wait(describe_trouble: Callable[[], str], patience_s: float = _PATIENCE_S) -> None:
+    """Wait until the description is empty.  Raises UnavailableError with the last one."""
+    for trouble in poll(describe_trouble, interval_s=_POLL_INTERVAL_S, timeout_s=patience_s):
+        if not trouble:
+            return
+    raise UnavailableError(f"after {patience_s:g} seconds, {trouble}")
+
+
+def read_newest_record(logins: Iterable[str]) -> Record | None:
+    """The newest record that these hosts have.  Raises SwarmError."""
+    answers = {login: read_answers(remote.run(login, _scripts.READ_RECORD)) for login in logins}
+    records = (
+        parse_record(said["record"], login) for login, said in answers.items() if "record" in said
+    )
+    return max(records, key=lambda record: record.sequence, default=None)
+
+
+def set_availability(manager: Client, node_id: str, availability: str) -> None:
+    """Change a node's availability, also while the managers elect a leader."""
+
+    def change(node: Json) -> Json:
+        return {**node["Spec"], "Availability": availability}
+
+    retry(lambda: update_node(manager, node_id, change))
+
+
+def ask_for_key(key_digest: str) -> str:
+    """Read Docker's unlock key from the user, if it has one.  Raises PreconditionError."""
+    if not key_digest:
+        return ""
+    if sys.stdin.isatty():
+        key = str(click.prompt("The unlock key of Docker's swarm", hide_input=True, err=True))
+    else:
+        key = sys.stdin.readline()
+    if not key.strip():
+        raise PreconditionError(
+            "Docker's swarm is locked: give its unlock key on the standard input, or run this on a "
+            "terminal"
+        )
+    if digest_key(key.strip()) != key_digest:
+        raise PreconditionError(
+            "that is not the unlock key of Docker's swarm. While that runs, `docker swarm unlock-key` "
+            "shows it. Afterwards, it is the key from the time of the take-over"
+        )
+    return key.strip()
+
+
+def confirm(question: str, *, is_given: bool) -> None:
+    """Return once the user has agreed, by `--yes` or on a terminal.  Raises PreconditionError."""
+    if is_given:
+        return
+    if not can_ask():
+        raise PreconditionError(f"{remote.UNCHANGED} To go ahead without a terminal, add --yes.")
+    if not click.confirm(question, err=True):
+        raise PreconditionError(remote.UNCHANGED)
+
+
+class Site:
+    """The hosts of one take-over.  `unlock_key` is Docker's; empty without autolock."""
+
+    def __init__(self, record: Record, unlock_key: str) -> None:
+        self.record = record
+        self.unlock_key = unlock_key
+
+    def advance(self, stage: Stage, **changes: Any) -> None:
+        """Record on all managers that this stage begins.  Raises SwarmError.
+
+        After a failure some managers may have it, so it counts here from now on too.
+        """
+        sequence = self.record.sequence + 1
+        self.record = msgspec.structs.replace(
+            self.record, stage=stage, sequence=sequence, **changes
+        )
+        # The script takes only a text that has its end.
+        data = msgspec.json.encode(self.record) + b"\n"
+        run_on_each(
+            lambda node: remote.run(node.login, _scripts.WRITE_RECORD, data), self.record.managers
+        )
+
+    def delete_record(self) -> None:
+        """Forget the take-over.  Raises SwarmError."""
+        self.run(lambda _node, _shutdown: _scripts.DELETE_RECORD, self.record.managers)
+
+    def run(
+        self,
+        make_script: Callable[[FormerNode, Shutdown], str],
+        nodes: Sequence[FormerNode] | None = None,
+    ) -> None:
+        """Run a script on each host, or on those of `nodes`.  Raises SwarmError."""
+
+        def run_script(node: FormerNode) -> None:
+            script = make_script(node, self.record.shutdowns.get(node.id, Shutdown()))
+            # It may be longer than one argument can be.  In braces, it runs whole or not at all.
+            output = remote.run(node.login, "exec sh", f"{{\n{script}\n}} </dev/null\n".encode())
+            for line in output.splitlines():
+                if line.startswith(_scripts.NOT_STARTED):
+                    name = line.removeprefix(_scripts.NOT_STARTED)
+                    remote.say(f"{node.login}: container {name} does not start again")
+
+        run_on_each(run_script, self.record.nodes if nodes is None else nodes)
+
+    def wait_for_tasks(self, manager: Client, program: str, patience_s: float) -> None:
+        """Wait until each service runs as many tasks as before.  Raises UnavailableError."""
+
+        def describe_trouble() -> str:
+            for service in manager.list("/services", {"status": "true"}):
+                counts = service["ServiceStatus"]
+                wanted = min(self.record.running.get(service["ID"], 0), counts["DesiredTasks"])
+                if counts["RunningTasks"] < wanted:
+                    name = service["Spec"]["Name"]
+                    return (
+                        f"{name} runs {counts['RunningTasks']} of {wanted} tasks: see "
+                        f"`{program} service ps --no-trunc {name}`"
+                    )
+            return ""
+
+        wait(describe_trouble, patience_s)

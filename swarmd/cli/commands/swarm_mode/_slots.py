@@ -1,0 +1,332 @@
+"""Finds where each slot of a swarm runs, and on which volumes.  Pure.
+
+It reads Docker's JSON, so it serves both directions: Docker's swarm, and swarmd's.
+"""
+
+import itertools
+import json
+import math
+import posixpath
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+
+from swarmd.cli.commands.front import holders
+from swarmd.cli.commands.swarm_mode._record import NamedVolume, Placement, Shutdown
+from swarmd.client.http import Json
+from swarmd.compose.project.mounts import name_anonymous_volume
+from swarmd.defaults import STOP_GRACE
+from swarmd.importing.listed import find_anonymous_volumes
+from swarmd.model.labels import TASK_ID_LABEL
+from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.spec import SECOND
+from swarmd.model.storage.volumes import REPLICA_SUFFIX, expand_slot
+from swarmd.model.storage.writers import is_system_path
+from swarmd.wire.times import parse_rfc3339
+
+Lists = Mapping[str, Sequence[Json]]
+
+_UNWANTED = ("shutdown", "remove", "orphaned")
+_ENDED = ("complete", "failed", "rejected")
+
+
+@dataclass(frozen=True)
+class Inventory:
+    """What one engine has."""
+
+    #: as listed; a running one outside the swarm also has its `HostConfig` in full
+    containers: Sequence[Json] = ()
+    #: by name
+    volumes: Mapping[str, Json] = field(default_factory=dict)
+
+    def is_local(self, name: str) -> bool:
+        """Whether a volume of this name has its files in the engine's own folder."""
+        volume = self.volumes.get(name, {})
+        return volume.get("Driver") == "local" and not volume.get("Options")
+
+
+@dataclass(frozen=True)
+class Slot:
+    """A slot, as its last task has left it."""
+
+    #: from 1 on, without gaps; 0 for a global service
+    number: int
+    #: the number that its tasks have had
+    former_number: int
+    #: empty if no task of it has run
+    node_id: str = ""
+    is_running: bool = False
+    #: how it has ended, if its restart policy lets it rest; else empty
+    end: str = ""
+    image_id: str = ""
+    #: by path, the local volumes without a name that it writes to
+    anonymous_volumes: Mapping[str, str] = field(default_factory=dict)
+    #: whether it writes to a local volume, with or without a name
+    has_local_data: bool = False
+
+
+@dataclass(frozen=True)
+class PlacedService:
+    """A service with its slots."""
+
+    service: Json
+    slots: Sequence[Slot]
+    #: the mounts that replace its anonymous volumes
+    named_mounts: Sequence[Json]
+
+    @property
+    def spec(self) -> Json:
+        """Its spec."""
+        spec: Json = self.service["Spec"]
+        return spec
+
+    @property
+    def name(self) -> str:
+        """Its name."""
+        return str(self.spec["Name"])
+
+    @property
+    def labels(self) -> Mapping[str, str]:
+        """Its labels."""
+        return self.spec.get("Labels") or {}
+
+    @property
+    def replicas(self) -> int | None:
+        """None unless it is a replicated service."""
+        mode = self.spec["Mode"].get("Replicated")
+        return None if mode is None else int(mode.get("Replicas", 1))
+
+    @property
+    def mounts(self) -> list[Json]:
+        """Its mounts, after the anonymous volumes have got their names."""
+        paths = {mount["Target"] for mount in self.named_mounts}
+        given = get_container_spec(self.spec).get("Mounts") or ()
+        kept = (mount for mount in given if posixpath.normpath(mount["Target"]) not in paths)
+        return [*kept, *self.named_mounts]
+
+    @property
+    def has_data(self) -> bool:
+        """Whether it may write to a volume, or to a directory of its host."""
+        return any(_holds_data(mount) and not mount.get("ReadOnly") for mount in self.mounts)
+
+    @property
+    def has_numbered_gaps(self) -> bool:
+        """Whether its slots cannot be numbered anew, although Docker can only return them so."""
+        has_gaps = any(slot.number != slot.former_number for slot in self.slots)
+        return has_gaps and ".Task.Slot" in json.dumps(self.spec["TaskTemplate"])
+
+    def count_running(self) -> int:
+        """How many of its tasks run."""
+        return sum(slot.is_running for slot in self.slots)
+
+
+def get_container_spec(spec: Json) -> Json:
+    """The container of a service's spec; empty for a plugin."""
+    return spec["TaskTemplate"].get("ContainerSpec") or {}
+
+
+def is_job(spec: Json) -> bool:
+    """Whether a service's spec is that of a job."""
+    return bool({"ReplicatedJob", "GlobalJob"} & spec["Mode"].keys())
+
+
+def is_always_restarted(spec: Json) -> bool:
+    """Whether Docker replaces each task of the service, however it has ended."""
+    policy = spec["TaskTemplate"].get("RestartPolicy") or {}
+    is_unlimited = policy.get("Condition", "any") == "any" and not policy.get("MaxAttempts")
+    return is_unlimited and not is_job(spec)
+
+
+def _holds_data(mount: Json) -> bool:
+    if mount.get("Type") == "bind":
+        return not is_system_path(posixpath.normpath(mount["Source"]))
+    return mount.get("Type") == "volume" and bool(mount.get("Source"))
+
+
+def place_services(lists: Lists, inventories: Mapping[str, Inventory]) -> list[PlacedService]:
+    """The services by name, each with its slots.  `inventories` are by node id."""
+    containers = {
+        (node_id, (container.get("Labels") or {}).get(TASK_ID_LABEL)): container
+        for node_id, inventory in inventories.items()
+        for container in inventory.containers
+    }
+    tasks = defaultdict(list)
+    for task in sorted(lists["tasks"], key=lambda task: parse_rfc3339(task["CreatedAt"]) or 0):
+        container = containers.get((task.get("NodeID", ""), task["ID"]))
+        tasks[task.get("ServiceID")].append({**task, "Container": container})
+    taken = {name for inventory in inventories.values() for name in inventory.volumes}
+    placed = []
+    for service in sorted(lists["services"], key=lambda service: service["Spec"]["Name"]):
+        slots = list(_find_slots(service, tasks[service["ID"]], inventories))
+        mounts = list(_name_volumes(service["Spec"], slots, taken))
+        placed.append(PlacedService(service, slots, mounts))
+    return placed
+
+
+def _find_slots(
+    service: Json, tasks: Sequence[Json], inventories: Mapping[str, Inventory]
+) -> Iterator[Slot]:
+    """`tasks` are oldest first."""
+    mode = service["Spec"]["Mode"]
+    is_global = bool({"Global", "GlobalJob"} & mode.keys())
+    iteration = service.get("JobStatus", {}).get("JobIteration", {}).get("Index", 0)
+    histories: dict[int | str, list[Json]] = defaultdict(list)
+    for task in tasks:
+        is_current = task.get("JobIteration", {}).get("Index", 0) == iteration
+        if is_current and task["DesiredState"] != "remove":
+            histories[task.get("NodeID", "") if is_global else task.get("Slot", 0)].append(task)
+    if is_global:
+        for node_id in filter(histories.__contains__, inventories):
+            yield _describe_slot(service["Spec"], 0, 0, histories[node_id], inventories)
+    elif "ReplicatedJob" in mode:
+        for key, history in histories.items():
+            number = int(key) + 1  # Docker counts the slots of a job from 0
+            yield _describe_slot(service["Spec"], number, number, history, inventories)
+    else:
+        # After a scale-down, the history of a surplus slot may still be there.
+        ranked = sorted(histories, key=lambda key: (not any(map(_is_wanted, histories[key])), key))
+        filled = sorted(map(int, ranked[: mode.get("Replicated", {}).get("Replicas", 1)]))
+        for number, former in enumerate(filled, 1):
+            yield _describe_slot(service["Spec"], number, former, histories[former], inventories)
+
+
+def _is_wanted(task: Json) -> bool:
+    return task["DesiredState"] not in _UNWANTED
+
+
+def _describe_slot(
+    spec: Json,
+    number: int,
+    former_number: int,
+    history: Sequence[Json],
+    inventories: Mapping[str, Inventory],
+) -> Slot:
+    running = [t for t in history if _is_wanted(t) and t["Status"]["State"] == "running"]
+    started = [t for t in history if t["Container"] and t["Container"]["State"] != "created"]
+    end = _find_end(spec, history)
+    if not (running or started):
+        node_id = history[-1].get("NodeID", "") if end else ""
+        return Slot(number, former_number, node_id if node_id in inventories else "", end=end)
+    task = (running or started)[-1]
+    container = task["Container"] or {}
+    inventory = inventories.get(task["NodeID"], Inventory())
+    anonymous = find_anonymous_volumes(spec, container)
+    written = (mount.get("Name", "") for mount in container.get("Mounts") or () if mount["RW"])
+    return Slot(
+        number=number,
+        former_number=former_number,
+        node_id=task["NodeID"],
+        is_running=bool(running),
+        end=end,
+        image_id=container.get("ImageID", ""),
+        anonymous_volumes={p: name for p, name in anonymous.items() if inventory.is_local(name)},
+        has_local_data=any(inventory.is_local(name) and task["ID"] not in name for name in written),
+    )
+
+
+def _find_end(spec: Json, history: Sequence[Json]) -> str:
+    states = [task["Status"]["State"] for task in history]
+    if is_job(spec) and "complete" in states:
+        return "complete"
+    is_resting = not (is_always_restarted(spec) or any(map(_is_wanted, history)))
+    return states[-1] if is_resting and states[-1] in _ENDED else ""
+
+
+def _name_volumes(spec: Json, slots: Sequence[Slot], taken: set[str]) -> Iterator[Json]:
+    """Yield a mount for each path with an anonymous volume, under a name that no host has.
+
+    The names are those of `swarmd up` and `swarmd protect`.  They are added to `taken`.
+    """
+    if is_job(spec):
+        return
+    stack = (spec.get("Labels") or {}).get(NAMESPACE_LABEL)
+    short_name = spec["Name"].removeprefix(f"{stack}_")
+    suffix = REPLICA_SUFFIX if "Replicated" in spec["Mode"] else ""
+    for path in sorted({path for slot in slots if not slot.end for path in slot.anonymous_volumes}):
+        base = f"{stack or spec['Name']}_{name_anonymous_volume(short_name, path)}"
+        for count in itertools.count(1):
+            source = base + (f"-{count}" if count > 1 else "") + suffix
+            names = {expand_slot(source, slot.number) for slot in slots}
+            if taken.isdisjoint(names):
+                break
+        taken |= names
+        options = {"VolumeOptions": {"Labels": {NAMESPACE_LABEL: stack}}} if stack else {}
+        yield {"Type": "volume", "Source": source, "Target": path, **options}
+
+
+def plan_placement(placed: PlacedService, service_id: str) -> Placement | None:
+    """How the service returns to Docker's swarm; None if Docker restarts it well by itself."""
+    has_ended = bool(placed.slots) and all(slot.end for slot in placed.slots)
+    if is_job(placed.spec) or has_ended:
+        return None
+    is_tied = any(map(_holds_data, placed.mounts))
+    if not is_tied and is_always_restarted(placed.spec):
+        return None
+    node_ids = (slot.node_id for slot in placed.slots if slot.number)
+    return Placement(
+        service_id=service_id,
+        replicas=placed.replicas,
+        node_ids=tuple(node_ids),
+        mounts=tuple(placed.mounts),
+    )
+
+
+def list_standalone(inventory: Inventory) -> list[Json]:
+    """The running containers that are no tasks."""
+    return [
+        container
+        for container in inventory.containers
+        if container["State"] == "running" and TASK_ID_LABEL not in (container.get("Labels") or {})
+    ]
+
+
+def get_name(container: Json) -> str:
+    """A listed container's own name.  Its other names are those of links."""
+    return str(min(container["Names"], key=len)).removeprefix("/")
+
+
+def plan_shutdown(
+    node_id: str, inventory: Inventory, services: Sequence[PlacedService], lists: Lists
+) -> Shutdown:
+    """What a node does with its volumes and containers when its engine restarts."""
+    named = [
+        NamedVolume(
+            anonymous_name=slot.anonymous_volumes[mount["Target"]],
+            name=expand_slot(mount["Source"], slot.number),
+            stack=placed.labels.get(NAMESPACE_LABEL, ""),
+        )
+        for placed in services
+        for slot in placed.slots
+        for mount in placed.named_mounts
+        if slot.node_id == node_id and mount["Target"] in slot.anonymous_volumes
+    ]
+    templates = {task["ID"]: task["Spec"].get("ContainerSpec") or {} for task in lists["tasks"]}
+    grace_periods = {}
+    for container in inventory.containers:
+        task_id = (container.get("Labels") or {}).get(TASK_ID_LABEL)
+        if task_id and container["State"] == "running":
+            grace = templates.get(task_id, {}).get("StopGracePeriod", STOP_GRACE)
+            grace_periods[container["Id"]] = math.ceil(grace / SECOND)
+    standalone = list_standalone(inventory)
+    return Shutdown(
+        named_volumes=tuple(named),
+        grace_periods=grace_periods,
+        standalone=tuple(map(get_name, standalone)),
+        socket_holders=tuple(holders(standalone)),
+    )
+
+
+def list_overlay_users(inventory: Inventory, lists: Lists) -> list[str]:
+    """The names of the running standalone containers in a network of the swarm."""
+    names = {network["Name"] for network in lists["networks"] if not is_predefined(network)}
+    names -= {network["Name"] for network in lists["networks"] if network["Scope"] != "swarm"}
+    return [
+        get_name(container)
+        for container in list_standalone(inventory)
+        if not names.isdisjoint((container.get("NetworkSettings") or {}).get("Networks") or ())
+    ]
+
+
+def is_predefined(network: Json) -> bool:
+    """Whether this is the swarm's stand-in for each engine's `host` or `bridge`."""
+    return network["Name"] in ("host", "bridge", "none")

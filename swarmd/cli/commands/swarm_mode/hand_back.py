@@ -1,0 +1,179 @@
+"""`swarmd swarm hand-back`: returns the hosts to the Docker swarm that a take-over has set aside."""
+
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+import click
+import msgspec
+
+from swarmd.cli.command import Session, SeveralError, command, switch
+from swarmd.cli.commands.hosts import remote
+from swarmd.cli.commands.swarm_mode import _addressing, _docker, _swarmd
+from swarmd.cli.commands.swarm_mode._back_plan import BackPlan, check_nodes, plan_back
+from swarmd.cli.commands.swarm_mode._engines import connect_engine, read_host
+from swarmd.cli.commands.swarm_mode._record import FILE, Record, Stage, parse_record
+from swarmd.cli.commands.swarm_mode._site import (
+    TASKS_TIMEOUT_S,
+    Site,
+    ask_for_key,
+    confirm,
+    read_newest_record,
+    run_on_each,
+)
+from swarmd.client import named_swarms, remembered
+from swarmd.client.docker_swarm import read_objects
+from swarmd.client.operations import OPERATIONS
+from swarmd.client.polling import retry
+from swarmd.defaults import API_HOST
+from swarmd.errors import PreconditionError, SwarmError, UnavailableError
+from swarmd.model.storage.operation import Action
+
+#: These operations change no volume, so the hand-back may end them.
+_UPKEEP = (Action.BACKUP, Action.PRUNE)
+_NO_RECORD = (
+    "no Docker swarm was set aside here by `swarmd node add --take-over`. If that has run on another "
+    "machine, name one of the former managers: `swarmd -H ssh://USER@HOST swarm hand-back`"
+)
+
+
+@command("hand-back")
+@switch("--dry-run", text="Show the plan, without changing anything")
+@switch("-y", "--yes", text="Do not ask")
+def hand_back(session: Session, args: list[str], *, dry_run: bool, yes: bool) -> None:
+    """Return to the Docker swarm that `node add --take-over` has set aside, with the current data.
+
+    It shows its plan, and asks.  After an interruption, run it again.  For a Compose project, see
+    `swarmd down --hand-back`.
+    """
+    del args
+    site = Site(_find_record(session), "")
+    if _swarmd.has_started(site):
+        plan = _plan(site)
+        remote.refuse(plan.refusals)
+        lines = plan.lines
+    else:
+        plan = None
+        lines = [
+            "An earlier command was interrupted. Docker's swarm returns, with the current data."
+        ]
+    for line in lines:
+        remote.say(line)
+    if dry_run:
+        click.echo(remote.UNCHANGED)
+        return
+    site.unlock_key = ask_for_key(site.record.key_digest)
+    confirm("Return to Docker's swarm?", is_given=yes)
+    if plan and site.record.stage is not Stage.HALTING:
+        site.advance(Stage.HALTING, nodes=plan.record.nodes, running=plan.record.running)
+    return_to_docker(site)
+
+
+def return_to_docker(site: Site) -> None:
+    """Bring Docker's swarm back from any stage but MOVED, and wait for its tasks.  Raises SwarmError."""
+    if site.record.stage is Stage.HALTING:
+        _halt(site)
+    try:
+        _docker.bring_back(site)
+    except (SwarmError, OSError) as error:
+        raise PreconditionError(
+            f"{error}\nDocker's swarm is not back yet. Mend that, and run `swarmd swarm hand-back`."
+        ) from error
+    _addressing.forget(site.record)
+    remote.say("Docker's swarm is back.")
+    site.wait_for_tasks(connect_engine(site.record.managers[0].login), "docker", TASKS_TIMEOUT_S)
+    remote.say("Its services run.")
+
+
+def _halt(site: Site) -> None:
+    """Stop the services, and plan again: only now the data stays where it is."""
+    _swarmd.halt(site)
+    plan = _plan(site)
+    if plan.refusals:
+        _swarmd.resume(site)
+        site.advance(Stage.MOVED)
+        raise SeveralError([*plan.refusals, "The services start again under swarmd."])
+    _swarmd.pause_nodes(site)
+    site.advance(
+        Stage.LEAVING,
+        nodes=plan.record.nodes,
+        shutdowns=plan.record.shutdowns,
+        placements=plan.record.placements,
+    )
+
+
+def _plan(site: Site) -> BackPlan:
+    record = site.record
+    manager = _swarmd.connect_manager(site)
+    lists = retry(lambda: read_objects(manager))
+    remote.refuse(list(check_nodes(record, lists["nodes"])))
+    present = {node["ID"] for node in lists["nodes"]}
+    nodes = [node for node in record.nodes if node.id in present]
+    hosts = run_on_each(read_host, [node.login for node in nodes])
+    problems = []
+    for node, host in zip(nodes, hosts, strict=True):
+        if host.node_id != node.id:
+            problems.append(
+                f"{node.login} is not node {node.hostname}, or its docker command does not see the "
+                "swarm: run `swarmd front on` there. `swarmd node add USER@HOST` tells this machine "
+                "how to log in to a node."
+            )
+        elif not host.has_set_aside_swarm:
+            problems.append(
+                f"{node.login} has lost {node.engine_root}/swarm.set-aside: put it back."
+            )
+    problems += [
+        f"The {operation['Title']} is under way: see `swarmd volume ps`."
+        for operation in retry(lambda: manager.get(OPERATIONS))["Operations"]
+        if operation["Phase"] not in ("done", "failed") and operation["Action"] not in _UPKEEP
+    ]
+    inventories = {node.id: host.inventory for node, host in zip(nodes, hosts, strict=True)}
+    plan = plan_back(
+        record, retry(lambda: manager.get("/swarm")), lists, inventories, time.time_ns()
+    )
+    return BackPlan(plan.record, plan.lines, [*problems, *plan.refusals])
+
+
+def _find_record(session: Session) -> Record:
+    """The newest record of the former managers, with the logins that this machine knows."""
+    logins = remembered.read("logins")
+
+    def with_own_logins(record: Record) -> Record:
+        nodes = (msgspec.structs.replace(n, login=logins.get(n.id, n.login)) for n in record.nodes)
+        return msgspec.structs.replace(record, nodes=tuple(nodes))
+
+    first = next(_iter_records(session), None)
+    if first is None:
+        raise PreconditionError(_NO_RECORD)
+    records = [first]
+    for manager in with_own_logins(first).managers:
+        try:
+            records += filter(None, [read_newest_record([manager.login])])
+        except UnavailableError as error:
+            if first.stage is not Stage.MOVED:  # else the plan tells whether it is needed
+                raise PreconditionError(f"{error} All hosts are needed.") from error
+    return with_own_logins(max(records, key=lambda record: record.sequence))
+
+
+def _iter_records(session: Session) -> Iterator[Record]:
+    """Yield the records on the host that the command goes to, and on the swarm's other managers."""
+    if session.host == API_HOST:
+        try:
+            yield parse_record(Path(FILE).read_text(encoding="utf-8"), "this host")
+        except PermissionError as error:
+            raise PreconditionError(f"only root can read {FILE}: run this as root") from error
+        except FileNotFoundError:
+            return
+    if not session.host.startswith("ssh://"):
+        return
+    logins = remembered.read("logins")
+    known = named_swarms.read_record(session.swarm) if session.swarm else {}
+    others = (logins[node_id] for node_id in known.get("Managers", ()) if node_id in logins)
+    errors = []
+    for login in dict.fromkeys((session.host.removeprefix("ssh://"), *others)):
+        try:
+            yield from filter(None, [read_newest_record([login])])
+        except UnavailableError as error:
+            errors.append(error)
+    if errors:
+        raise SeveralError(errors)

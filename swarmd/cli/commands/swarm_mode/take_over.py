@@ -1,0 +1,260 @@
+"""`swarmd node add --take-over`: moves a running Docker swarm to swarmd, on the same hosts."""
+
+import time
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from typing import NamedTuple
+
+import click
+import msgspec
+
+import swarmd
+from swarmd.cli.command import Session
+from swarmd.cli.commands.hosts import finishing, joining, remote
+from swarmd.cli.commands.hosts.facts import Facts, Package, package_for
+from swarmd.cli.commands.swarm_mode import (
+    _addressing,
+    _docker,
+    _refusals,
+    _scripts,
+    _secrets,
+    _swarmd,
+    hand_back,
+)
+from swarmd.cli.commands.swarm_mode._engines import connect_engine, read_host
+from swarmd.cli.commands.swarm_mode._move_plan import MovePlan, plan_move
+from swarmd.cli.commands.swarm_mode._record import Record, Stage, digest_key
+from swarmd.cli.commands.swarm_mode._refusals import DockerHost
+from swarmd.cli.commands.swarm_mode._site import (
+    TASKS_TIMEOUT_S,
+    Site,
+    ask_for_key,
+    confirm,
+    read_newest_record,
+    run_on_each,
+)
+from swarmd.cli.commands.swarm_mode._slots import Lists
+from swarmd.client import named_swarms
+from swarmd.client.docker_swarm import read_objects
+from swarmd.client.http import Json
+from swarmd.defaults import NODE_PORT, TUNNEL_PORT
+from swarmd.errors import InvalidArgumentError, PreconditionError, SwarmError
+
+_EXCLUDED_FLAGS = ("install_engine", "subnet", "managers", "witness")
+_GO_ON = (
+    "Run this command again to finish, or `swarmd swarm hand-back` to return to Docker's swarm."
+)
+
+
+class _Survey(NamedTuple):
+    """Docker's swarm at one moment."""
+
+    hosts: Sequence[DockerHost]
+    lists: Lists
+    plan: MovePlan
+    #: of the unlock key; empty without autolock
+    key_digest: str
+
+
+def take_over(session: Session, logins: Sequence[str], flags: Json) -> int:
+    """Move the swarm, or go on with a move that was interrupted.  Returns the exit status."""
+    for flag in filter(flags.get, _EXCLUDED_FLAGS):
+        raise InvalidArgumentError(
+            f"--take-over keeps the engines, addresses and roles: leave --{flag.replace('_', '-')} out"
+        )
+    name = flags.get("new_swarm") or session.swarm or named_swarms.DEFAULT
+    facts, problems = remote.survey_all(logins)
+    remote.refuse(problems)
+    unlock_key = ""
+    if record := read_newest_record(logins):
+        _check_resumption(record, logins, name)
+        site = Site(record, "")
+        has_started = record.stage is not Stage.HALTING and _swarmd.has_started(site)
+        remote.say(
+            "The swarm has moved already."
+            if has_started
+            else "An earlier command was interrupted. Docker's swarm returns first, and then moves."
+        )
+        if flags["dry_run"]:
+            click.echo(remote.UNCHANGED)
+            return 0
+        if has_started:
+            return _finish(site, name)
+        site.unlock_key = unlock_key = ask_for_key(record.key_digest)
+        confirm("Bring Docker's swarm back?", is_given=flags["yes"])
+        hand_back.return_to_docker(site)
+        facts, problems = remote.survey_all(logins)
+        remote.refuse(problems)
+    packages = _choose_packages(facts, flags["package"])
+    survey = _survey(logins)
+    _addressing.check_name(name, survey.plan.record.swarm_id)
+    remote.refuse(list(_check_ports(survey)))
+    for line in survey.plan.lines:
+        remote.say(line)
+    if flags["dry_run"]:
+        click.echo(remote.UNCHANGED)
+        return 0
+    if digest_key(unlock_key) != survey.key_digest:
+        unlock_key = ask_for_key(survey.key_digest)
+    confirm("Move the swarm?", is_given=flags["yes"])
+    for host in facts:
+        _install(host, packages[host.name])
+    record = msgspec.structs.replace(survey.plan.record, key_digest=survey.key_digest)
+    site = Site(record, unlock_key)
+    _addressing.remember(record, name)
+    _move_or_return(site, survey)
+    return _finish(site, name)
+
+
+def _check_resumption(record: Record, logins: Sequence[str], name: str) -> None:
+    recorded = [node.login for node in record.nodes]
+    if set(recorded) != set(logins):
+        raise PreconditionError(
+            f"these hosts belong to the take-over of {' '.join(recorded)}: name exactly those, or "
+            "add a further host without --take-over"
+        )
+    _addressing.check_name(name, record.swarm_id)
+
+
+def _choose_packages(hosts: Sequence[Facts], files: Sequence[str]) -> dict[str, Package | None]:
+    """The package for each host that lacks this command's version, by which the plan is rehearsed."""
+    takers = [host for host in hosts if files or not _is_own_version(host.version)]
+    found = remote.packages(files, takers)
+    problems = [
+        f"The package has version {package.version}: give one of this command's {swarmd.__version__}."
+        for package in found
+        if not _is_own_version(package.version)
+    ]
+    for host in hosts:
+        offered = found if host in takers else []
+        # As the host will be without Docker's swarm, and without another version of swarmd.
+        after = replace(host, engine=host.engine and "inactive")
+        if host in takers:
+            after = replace(after, version="")
+        how_to_get = remote.explain_missing_package(host)
+        problems.append(remote.forwarding_trouble(host.name))
+        problems.append(
+            joining.refusal(after, (), offered, installs_engine=False, how_to_get=how_to_get)
+            if host.engine
+            else f"No Docker Engine answers on {host.name}: name only the hosts of Docker's swarm."
+        )
+    remote.refuse(problems)
+    return {host.name: package_for(host, found) if host in takers else None for host in hosts}
+
+
+def _is_own_version(package_version: str) -> bool:
+    return package_version.partition("+")[0].partition("~")[0] == swarmd.__version__
+
+
+def _survey(logins: Sequence[str]) -> _Survey:
+    """Read Docker's swarm, and plan its move.  Raises SwarmError with each refusal."""
+    hosts = run_on_each(read_host, logins)
+    remote.refuse(list(_refusals.check_hosts(hosts)))
+    chosen = _refusals.choose_manager(hosts)
+    assert chosen is not None
+    manager = connect_engine(chosen.login)
+    swarm = manager.get("/swarm")
+    lists = read_objects(manager)
+    plan = plan_move(swarm, lists, hosts, time.time_ns())
+    remote.refuse([*plan.refusals, *_secrets.check_templates(lists)])
+    unlock_key = manager.get("/swarm/unlockkey")["UnlockKey"] if plan.is_locked else ""
+    return _Survey(hosts, lists, plan, digest_key(unlock_key))
+
+
+def _check_ports(survey: _Survey) -> Iterator[str]:
+    """Yield the closed ports among those that only swarmd needs."""
+    hosts = survey.hosts
+
+    def list_others(host: DockerHost) -> list[str]:
+        return [other.address for other in hosts if other is not host]
+
+    def listen(host: DockerHost) -> list[str]:
+        script = _scripts.probe_tunnel_port(host.address, list_others(host))
+        return remote.run(host.login, script).split()
+
+    reached = run_on_each(lambda host: remote.reached(host.login, list_others(host)), hosts)
+    for host, addresses in zip(hosts, reached, strict=True):
+        for address in sorted(set(list_others(host)) - set(addresses)):
+            yield (
+                f"{host.login} does not reach {address} on {NODE_PORT}/tcp: open that port between "
+                "all nodes, also the workers."
+            )
+    if not (survey.plan.is_encrypted and hosts[1:]):
+        return
+    for host, heard in zip(hosts, run_on_each(listen, hosts), strict=True):
+        if _scripts.PORT_IN_USE in heard:
+            yield f"Encrypted networks need {TUNNEL_PORT}/udp, which is in use on {host.login}: free it."
+        elif missing := sorted(set(list_others(host)) - set(heard)):
+            yield (
+                f"{missing[0]} does not reach {host.login} on {TUNNEL_PORT}/udp: open that port "
+                "between all nodes, for the encrypted networks."
+            )
+
+
+def _install(host: Facts, package: Package | None) -> None:
+    """The daemon cannot run beside Docker's swarm, so it stays off until that is set aside."""
+    remote.install_optional(host.name)
+    if package is not None and package.version != host.version:
+        remote.build(host.name, package)
+        remote.install(host.name, package)
+    remote.run(host.name, _scripts.DISABLE_SWARMD)
+    remote.admit_user(host.name)
+
+
+def _move_or_return(site: Site, shown: _Survey) -> None:
+    try:
+        _move(site, shown)
+    except (SwarmError, OSError) as error:
+        cause = str(error).removesuffix(remote.UNCHANGED).strip()
+        click.echo(f"The move has failed: {cause}", err=True)
+        try:
+            if _swarmd.has_started(site):
+                return
+            hand_back.return_to_docker(site)
+        except (SwarmError, OSError) as second:
+            raise PreconditionError(f"{second}\n{_GO_ON}") from error
+        raise PreconditionError(
+            "Docker's swarm runs as before. Mend the cause, and try again."
+        ) from error
+
+
+def _move(site: Site, shown: _Survey) -> None:
+    site.advance(Stage.PAUSING)
+    remote.say("Reading the secrets.")
+    secrets = _secrets.read_secrets(site.record, shown.lists)
+    remote.say("Pausing Docker's nodes.")
+    _docker.pause(site)
+    # Tasks may have moved since the plan was shown.  Now they stay where they are.
+    hosts = run_on_each(read_host, [node.login for node in site.record.nodes])
+    manager = connect_engine(site.record.managers[0].login)
+    lists = _as_before_pause(read_objects(manager), site.record)
+    plan = plan_move(manager.get("/swarm"), lists, hosts, time.time_ns())
+    remote.refuse(plan.refusals)
+    if plan.lines != shown.plan.lines or plan.arrival.secrets != shown.plan.arrival.secrets:
+        raise PreconditionError("Docker's swarm has changed since the plan was shown.")
+    site.record = msgspec.structs.replace(
+        plan.record, sequence=site.record.sequence, key_digest=site.record.key_digest
+    )
+    site.advance(Stage.STOPPING)
+    _docker.set_aside(site)
+    site.advance(Stage.FORMING)
+    _swarmd.form(site, plan, hosts, secrets)
+
+
+def _as_before_pause(lists: Lists, record: Record) -> Lists:
+    before = {node.id: {"Availability": node.availability} for node in record.nodes}
+    nodes = [{**n, "Spec": n["Spec"] | before.get(n["ID"], {})} for n in lists["nodes"]]
+    return {**lists, "nodes": nodes}
+
+
+def _finish(site: Site, name: str) -> int:
+    destination = _addressing.remember(site.record, name)
+    manager = _swarmd.connect_manager(site)
+    is_new = site.record.stage is Stage.STARTING
+    if is_new:
+        _swarmd.finish(site)
+    site.wait_for_tasks(manager, "swarmd", TASKS_TIMEOUT_S)
+    remote.say("The swarm has moved, and its services run.")
+    remote.say(destination)
+    node_ids = [node.id for node in site.record.nodes]
+    return finishing.examine(manager, node_ids, finishing.SETTLING_S if is_new else 0)

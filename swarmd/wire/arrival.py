@@ -1,0 +1,67 @@
+"""The objects of a Docker swarm, as a take-over hands them to the swarm that replaces it.
+
+Specs and networks stay in the JSON of Docker's `inspect`, which the usual decoders read.
+"""
+
+from typing import Any
+
+from swarmd.model.base import Record
+from swarmd.model.ids import NodeID
+from swarmd.model.task import TaskState
+
+
+class ArrivingObject(Record, frozen=True, kw_only=True):
+    """A node, a secret or a config.  A secret's spec has its data."""
+
+    id: str
+    spec: dict[str, Any]
+
+    def __repr__(self) -> str:
+        return f"ArrivingObject({self.id})"
+
+
+class ArrivingNetwork(Record, frozen=True, kw_only=True):
+    """A network, whose `spec` is all that `network inspect` shows."""
+
+    id: str
+    spec: dict[str, Any]
+    #: Docker has chosen its subnet, so it may get another if that would hide a host's own range
+    has_assigned_subnet: bool = False
+
+
+class ArrivingTask(Record, frozen=True, kw_only=True):
+    """A slot that is to start on the node where it ran, or one that has ended for good."""
+
+    #: 0 for a global service
+    slot: int
+    node_id: NodeID
+    state: TaskState = TaskState.NEW
+    #: of the image that it ran
+    image_id: str = ""
+
+
+class ArrivingService(Record, frozen=True, kw_only=True):
+    """A service, with what keeps its slots at their data."""
+
+    id: str
+    spec: dict[str, Any]
+    previous_spec: dict[str, Any] | None = None
+    #: those of its endpoint, which have the numbers that Docker has chosen
+    ports: tuple[dict[str, Any], ...] = ()
+    job_iteration: int = 0
+    tasks: tuple[ArrivingTask, ...] = ()
+    #: the mounts that replace its anonymous volumes
+    named_mounts: tuple[dict[str, Any], ...] = ()
+    becomes_sticky: bool = False
+
+
+class Arrival(Record, frozen=True, kw_only=True):
+    """`POST /swarmd/arrival`: some of the objects, or the end of the arrival."""
+
+    nodes: tuple[ArrivingObject, ...] = ()
+    networks: tuple[ArrivingNetwork, ...] = ()
+    secrets: tuple[ArrivingObject, ...] = ()
+    configs: tuple[ArrivingObject, ...] = ()
+    services: tuple[ArrivingService, ...] = ()
+    #: all objects are there, so the tasks may start
+    is_complete: bool = False
