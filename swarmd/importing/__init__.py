@@ -5,6 +5,7 @@
     stack       the stack that is being built       output      validates and renders it
     swarm       Docker Swarm's objects              marathon    apps, groups and pods
     listed      checks the objects that a swarm's API lists
+    _swarm_data   the hosts and anonymous volumes of a swarm's services
     kubernetes  workloads and autoscalers           manifests   finds Kubernetes objects
     pods        pod specs and containers            storage     their volumes
     affinity    their placement                     exposure    Kubernetes Services

@@ -8,6 +8,12 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from swarmd.errors import InvalidArgumentError
+from swarmd.importing._swarm_data import (
+    ServiceData,
+    advise_on_hidden,
+    advise_on_name,
+    index_containers,
+)
 from swarmd.importing.fields import Field, Table, reasons_by_key
 from swarmd.importing.listed import check_lists
 from swarmd.importing.stack import Section, Stack, cores, inert, size, slug
@@ -162,21 +168,38 @@ Lists = Mapping[str, Sequence[dict[str, Any]]]
 
 
 def import_swarm(stack: Stack, lists: Lists, only: str) -> None:
-    """Translate the stack named `only`, or all services.  Raises InvalidArgumentError."""
+    """Translate the stack named `only`, or else that service outside stacks, or all services.
+
+    `lists` may also have the "containers" of one engine, whose anonymous volumes are then mounted.
+    Raises InvalidArgumentError.
+    """
     check_lists(lists)
     services = [
         service for service in lists["services"] if only in ("", _stack_of(service["Spec"]))
     ]
+    if only and not services:
+        services = [_find_lone_service(lists, only)]
+        stack.steps.append(advise_on_name(slug(only)))
     if not services:
-        raise InvalidArgumentError(
-            f"the swarm has no stack {only}: `docker stack ls` lists its stacks"
-            if only
-            else "the swarm has no services, so there is nothing to import"
-        )
+        raise InvalidArgumentError("the swarm has no services, so there is nothing to import")
     swarm = _Swarm(stack, lists, only)
     for service in sorted(services, key=lambda service: service["Spec"]["Name"]):
         swarm.add_service(service)
     swarm.add_rest()
+
+
+def _find_lone_service(lists: Lists, name: str) -> dict[str, Any]:
+    service = next((found for found in lists["services"] if found["Spec"]["Name"] == name), None)
+    if service is None:
+        raise InvalidArgumentError(
+            f"the swarm has no stack {name}, and no such service: `docker stack ls` and "
+            "`docker service ls` list them"
+        )
+    if owner := _stack_of(service["Spec"]):
+        raise InvalidArgumentError(
+            f"the service {name} belongs to the stack {owner}: import that with --stack {owner}"
+        )
+    return service
 
 
 def _stack_of(spec: Mapping[str, Any]) -> str:
@@ -222,6 +245,9 @@ class _Swarm:
             node["ID"]: (node.get("Description") or {}).get("Hostname") or node["ID"]
             for node in lists["nodes"]
         }
+        self._containers = index_containers(lists.get("containers"))
+        #: the services of which the engine shows no container
+        self._hidden: list[str] = []
 
     def _report(self, kind: str, spec: Mapping[str, Any]) -> Field:
         found = Field(spec, f"{kind} {spec['Name']}")
@@ -261,8 +287,9 @@ class _Swarm:
             self._attach(service, attachment)
         self._placement(service, task)
         self._files(service, container)
-        for mount in container["Mounts"].each():
-            self._mount(service, mount, record["ID"])
+        tasks = [found for found in self._lists["tasks"] if found.get("ServiceID") == record["ID"]]
+        data = ServiceData(spec, tasks, self._hostnames, self._containers)
+        self._mounts(service, container, data)
 
     def _placement(self, service: Section, task: Field) -> None:
         for entry in task["Placement.Constraints"].each():
@@ -329,39 +356,46 @@ class _Swarm:
                     )
                     self._stack.top.at(section)[name] = {"external": True}
 
-    def _mount(self, service: Section, mount: Field, service_id: str) -> None:
+    def _mounts(self, service: Section, container: Field, data: ServiceData) -> None:
+        anonymous = dict(data.anonymous_volumes)
+        for mount in container["Mounts"].each():
+            name = anonymous.pop(posixpath.normpath(mount["Target"].text()), "")
+            self._mount(service, mount, data, name)
+        for path, name in sorted(anonymous.items()):  # those of the image
+            self._mount(service, Field({"Type": "volume", "Target": path}, "a task"), data, name)
+        self._stack.steps += data.advise_on_anonymous_volumes(service.name)
+        if data.is_hidden:
+            self._hidden.append(service.name)
+
+    def _mount(self, service: Section, mount: Field, data: ServiceData, anonymous: str) -> None:
+        """`anonymous` is the engine's name of the volume, if the mount gives it none."""
         body = {"type": "bind"} | Section().copy(mount, _MOUNT).body
-        if body["type"] == "volume" and body.get("source"):
-            volume, declared = Section().copy(mount, _VOLUME).body, self._stack.top.at("volumes")
+        if body["type"] == "volume" and (anonymous or body.get("source")):
+            volume = Section().copy(mount, _VOLUME).body
             key = slug(mount["Source"].text())
-            while declared.setdefault(key, volume) != volume:
+            if anonymous:
+                volume["name"] = anonymous
+                key = slug(service.name + mount["Target"].text())
+            while self._stack.top.at("volumes").setdefault(key, volume) != volume:
                 key += "_"
             body["source"] = key
             is_local = volume.get("driver", "local") == "local" and "driver_opts" not in volume
             if is_local and "global" not in service.at("deploy").get("mode", ""):
-                self._pin(service, mount["Source"], service_id)
+                self._pin(service, mount["Target" if anonymous else "Source"], data)
         service.add("volumes", body)
 
-    def _pin(self, service: Section, source: Field, service_id: str) -> None:
-        """Keep a service on the host that has its data: the new scheduler does not know it."""
-        hosts = {
-            self._hostnames[task["NodeID"]]
-            for task in self._lists["tasks"]
-            if (task.get("ServiceID"), task["DesiredState"]) == (service_id, "running")
-            and task.get("NodeID") in self._hostnames
-        }
-        if len(hosts) == 1:
-            service.add("deploy.placement.constraints", f"node.hostname == {min(hosts)}")
-            source.to(f"the same volume, and a constraint to {min(hosts)}, which has its data")
-        else:
-            where = ", ".join(sorted(hosts)) or "unknown"
-            self._stack.steps.append(
-                f"Constrain {service.name} to the hosts of its volumes ({inert(where)})."
-            )
+    def _pin(self, service: Section, source: Field, data: ServiceData) -> None:
+        """Keep a service on the host of its volume: the new scheduler does not know it."""
+        if host := data.choose_host():
+            service.add("deploy.placement.constraints", f"node.hostname == {host}")
+            source.to(f"the same volume, and a constraint to {host}, where its last task was")
+        self._stack.steps += data.advise_on_hosts(service.name)
 
     def add_rest(self) -> None:
         """Declare configs and secrets, and report unused networks and the labels of nodes."""
         stack = self._stack
+        if self._hidden:
+            stack.steps.append(advise_on_hidden(self._hidden))
         for section in ("configs", "secrets"):
             for spec in (payload["Spec"] for payload in self._lists[section]):
                 if self._is_own(spec) or spec["Name"] in stack.top.body.get(section, ()):

@@ -11,7 +11,7 @@ import click
 from swarmd.cli.command import Session, command, switch
 from swarmd.client.docker_swarm import read_objects
 from swarmd.client.files import STDIN, text
-from swarmd.client.http import ApiError, Client
+from swarmd.client.http import ApiError, Client, Json, filters
 from swarmd.defaults import API_HOST, ENGINE_HOST
 from swarmd.errors import InvalidArgumentError, PreconditionError, UnavailableError
 from swarmd.importing.output import stack_file, summary
@@ -19,6 +19,7 @@ from swarmd.importing.sources import import_files
 from swarmd.importing.stack import Stack
 from swarmd.importing.swarm import Lists, import_swarm
 from swarmd.lib.printable import one_line
+from swarmd.model.labels import TASK_ID_LABEL
 
 _PATIENCE_S = 60.0
 _SUFFIXES = (".yml", ".yaml", ".json")
@@ -35,7 +36,9 @@ _SUFFIXES = (".yml", ".yaml", ".json")
 @click.option(
     "--engine", help=f"With --swarm: a manager's engine (default DOCKER_HOST, or {ENGINE_HOST})"
 )
-@click.option("--stack", help="With --swarm: import only this stack")
+@click.option(
+    "--stack", help="With --swarm: import only this stack, or this service outside stacks"
+)
 @switch("--network-checks", text="Make HTTP and TCP checks with curl, wget or nc, not probes")
 def import_(  # noqa: PLR0913 - one for each flag
     session: Session,
@@ -129,13 +132,21 @@ def _is_swarmd(host: str) -> bool:
 
 def _read_swarm(host: str) -> Lists:
     try:
-        return read_objects(Client(host, _PATIENCE_S))
+        engine = Client(host, _PATIENCE_S)
+        return read_objects(engine) | {"containers": _read_containers(engine)}
     except (ApiError, UnavailableError, ValueError, RecursionError) as error:
         cause = str(error).replace("swarmd daemon", "Docker daemon")
         raise PreconditionError(
             f"cannot read a swarm at {host}: run this on one of its managers, or name a manager's "
             f"engine with --engine\n{cause}"
         ) from error
+
+
+def _read_containers(engine: Client) -> list[Json]:
+    try:
+        return engine.list("/containers/json", {"all": "1", **filters({"label": [TASK_ID_LABEL]})})
+    except ApiError:
+        return []  # a proxy may hide them, and then a step warns of anonymous volumes
 
 
 def _write(file: Path, content: str, stack: Stack) -> None:

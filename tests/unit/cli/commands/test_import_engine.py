@@ -27,6 +27,18 @@ def test_a_swarm_is_imported_while_no_swarmd_runs(cli: Cli, tmp_path: Path) -> N
     assert yaml.safe_load(file.read_text())["services"]["db"]["image"] == "a"
 
 
+@pytest.mark.parametrize("is_shown", [True, False])
+def test_anonymous_volumes_are_read_from_the_engine(cli: Cli, *, is_shown: bool) -> None:
+    cli.answers({f"GET /{kind}": found for kind, found in SWARM.items()})
+    mount = {"Type": "volume", "Name": "f00d", "Destination": "/data", "RW": True}
+    containers = [{**SWARM["containers"][0], "Mounts": [mount]}]
+    refusal = Answer({"message": "forbidden"}, 403)
+    cli.answers({"GET /containers/json": containers if is_shown else refusal})
+    ran = cli("import", "--swarm", "--engine", cli.canned.host, "-o", "-")
+    assert ({"name": "f00d"} in yaml.safe_load(ran.out)["volumes"].values()) == is_shown
+    assert ("shows no container of db" in ran.out) != is_shown
+
+
 @pytest.mark.parametrize(
     ("variable", "flag", "read", "told"),
     [

@@ -20,5 +20,6 @@ SWARM: Lists = {
         {"ID": "n1", "Description": {"Hostname": "one"}, "Spec": {"Labels": {"rack": "a b"}}},
         {"ID": "n2", "Description": {"Hostname": "two"}, "Spec": {}},
     ],
-    "tasks": [{"ServiceID": "s", "NodeID": "n1", "DesiredState": "running"}],
+    "tasks": [{"ID": "t", "ServiceID": "s", "NodeID": "n1", "DesiredState": "running"}],
+    "containers": [{"Labels": {"com.docker.swarm.task.id": "t"}}],
 }

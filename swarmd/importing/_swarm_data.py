@@ -1,0 +1,134 @@
+"""Finds where the services of a Docker swarm have their data, and words the steps about it.
+
+Users paste the steps into a shell, so they have no quotes, and no backticks around commands.
+"""
+
+import posixpath
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from typing import Any
+
+from swarmd.importing.fields import Field
+from swarmd.importing.listed import find_anonymous_volumes
+from swarmd.importing.stack import inert
+from swarmd.model.labels import TASK_ID_LABEL
+
+_TAKE_OVER = "move the whole swarm instead, with swarmd node add --take-over USER@HOST..."
+#: A task in such a state has written nothing.
+_NOT_STARTED = ("new", "pending", "assigned", "accepted", "preparing", "ready", "rejected")
+
+
+def _join(names: Iterable[str]) -> str:
+    return inert(", ".join(sorted(names)))
+
+
+def index_containers(containers: object) -> dict[str, Mapping[str, Any]]:
+    """An engine's containers by the id of their task.  Raises InvalidArgumentError."""
+    found = {}
+    for container in Field(containers, "the engine's response", "containers").each():
+        for mount in container["Mounts"].each():
+            for key in ("Destination", "Name") if mount["Type"].text() == "volume" else ():
+                if not isinstance(mount[key].value, str):
+                    raise mount[key].error("must be a string")
+        if task_id := container["Labels"].pairs().get(TASK_ID_LABEL):
+            found[task_id] = container.value
+    return found
+
+
+class ServiceData:
+    """What the tasks of one service, and those containers that the engine shows, say of its data."""
+
+    def __init__(
+        self,
+        spec: Field,
+        tasks: Sequence[Mapping[str, Any]],
+        hostnames: Mapping[str, str],
+        containers: Mapping[str, Mapping[str, Any]],
+    ) -> None:
+        placed = [Field(task, "a task") for task in tasks if task.get("NodeID") in hostnames]
+        current = [task for task in placed if task["DesiredState"].text() == "running"]
+        started = [task for task in placed if task["Status.State"].text() not in _NOT_STARTED]
+        #: where it runs, and where it has only run before
+        self.hosts = {hostnames[task["NodeID"].text()] for task in current}
+        self.former_hosts = {hostnames[task["NodeID"].text()] for task in started} - self.hosts
+
+        # A copy, because the report counts each field that is read as translated.
+        spec = Field(spec.value, spec.origin)
+        mounts = spec["TaskTemplate.ContainerSpec.Mounts"].each()
+        targets = [posixpath.normpath(mount["Target"].required()) for mount in mounts]
+        is_job = bool(spec["Mode.ReplicatedJob"] or spec["Mode.GlobalJob"])
+        writers = [] if is_job else current
+        shown = [containers[key] for task in writers if (key := task["ID"].text()) in containers]
+        volumes = [find_anonymous_volumes(spec.value, container) for container in shown]
+        # Several tasks have a volume each, and one name would make them share it.
+        is_single = not spec["Mode.Global"] and spec["Mode.Replicated.Replicas"].count(1) == 1
+        #: by path, the anonymous volumes that can be mounted by their names
+        self.anonymous_volumes = volumes[0] if is_single and len(writers) == len(shown) == 1 else {}
+        declared = {
+            target
+            for target, mount in zip(targets, mounts, strict=True)
+            if mount["Type"].text() == "volume" and not mount["Source"].text()
+            if writers and not mount["ReadOnly"].flag()
+        }
+        #: the paths of the others
+        self.lost_paths = declared.union(*volumes) - self.anonymous_volumes.keys()
+        #: whether its image may have a VOLUME that no container here shows
+        self.is_hidden = bool(writers and not shown)
+
+    def choose_host(self) -> str:
+        """The one host where it runs, or else has run; empty if there are several or none."""
+        hosts = self.hosts or self.former_hosts
+        return min(hosts) if len(hosts) == 1 else ""
+
+    def advise_on_hosts(self, name: str) -> list[str]:
+        """The steps for a service with local volumes."""
+        hosts = self.hosts or self.former_hosts
+        if not hosts:
+            step = (
+                f"{name} has no task that shows which host has its volumes. Look for them with "
+                f"docker volume ls on each host, and constrain {name} to that host before it starts."
+            )
+            return [step]
+        steps = []
+        if len(hosts) > 1:
+            steps.append(f"Constrain {name} to the hosts of its volumes ({_join(hosts)}).")
+        if self.hosts and self.former_hosts:
+            steps.append(
+                f"{name} has also run on {_join(self.former_hosts)}, so its volumes on "
+                f"{_join(hosts)} may be empty or old. Check which host has the data, and constrain "
+                f"{name} to that one."
+            )
+        return steps
+
+    def advise_on_anonymous_volumes(self, name: str) -> list[str]:
+        """The steps for the anonymous volumes that it is known to have."""
+        steps = []
+        if self.anonymous_volumes:
+            steps.append(
+                f"{name} mounts the anonymous volumes of its present task at "
+                f"{_join(self.anonymous_volumes)}. Do not remove {name} from the old swarm or prune "
+                "volumes, which deletes them. If Docker replaces that task, import again."
+            )
+        if self.lost_paths:
+            steps.append(
+                f"{name} will start empty at {_join(self.lost_paths)}: its anonymous volumes on "
+                f"{_join(self.hosts)} stay behind. If they hold data, copy it into a named volume, "
+                f"or {_TAKE_OVER}"
+            )
+        return steps
+
+
+def advise_on_hidden(names: Collection[str]) -> str:
+    """The step for the services of which the engine shows no container."""
+    return (
+        f"This engine shows no container of {_join(names)}. Data in a VOLUME of their images stays "
+        "behind in anonymous volumes, unless the file mounts that path. Look for such volumes with "
+        f"docker inspect on their hosts and mount them by name, or {_TAKE_OVER}"
+    )
+
+
+def advise_on_name(name: str) -> str:
+    """The step for a service that has belonged to no stack."""
+    return (
+        f"{name} gets the prefix of the stack that you deploy, and its old name still resolves. To "
+        f"keep the name itself, {_TAKE_OVER}"
+    )
