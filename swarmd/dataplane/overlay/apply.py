@@ -35,8 +35,9 @@ _FLUSHED = "the engine's iptables chains are missing: run `systemctl restart doc
 _LINK_REFUSALS = {
     "Unknown device type": "this node's kernel has no VXLAN: install and load its module `vxlan`",
     "specified VNI already exists": (
-        "another interface on this node has the network's VXLAN id: find it with "
-        "`ip -d link show type vxlan`, or create the network with another id"
+        "another interface on this node has the network's VXLAN id, perhaps inside a network "
+        "namespace: create the network again, and let swarmd choose its id. If Docker's swarm mode "
+        "has left that interface, it also goes with the node's next reboot"
     ),
     "Address already in use": (
         "another program on this node has the swarm's VXLAN port: stop it, or init the swarm with "

@@ -14,6 +14,10 @@ import msgspec
 from swarmd.model.network import VNIS, IPAMConfig, Network
 
 DYNAMIC_PORTS = range(30_000, 32_768)
+#: Docker's swarm counts its VNIs from 4096, and leaves interfaces with them in the kernel.  So ours
+#: are higher by this much.  Networks from Docker, or from an earlier version, keep their low ones.
+_VNI_OFFSET = 1 << 20
+_OWN_VNIS = VNIS[_VNI_OFFSET:]
 
 
 def free_addresses(network: Network, taken: Mapping[str, str]) -> Iterator[str]:
@@ -136,8 +140,13 @@ def own_subnet6(network: Network) -> IPAMConfig:
 def next_vni(networks: Iterable[Network], after: int = 0) -> int:
     """The first free VNI after `after`, wrapping around at the end of the range."""
     taken = {vni for network in networks for vni in network.vnis}
-    following = VNIS[max(after + 1 - VNIS.start, 0) :]
-    return next(vni for vni in itertools.chain(following, VNIS) if vni not in taken)
+    following = _OWN_VNIS[vni_position(after) + 1 :] if after else ()
+    return next(vni for vni in itertools.chain(following, _OWN_VNIS) if vni not in taken)
+
+
+def vni_position(vni: int) -> int:
+    """How many VNIs were allocated before this one, also by a version that counted from 4096."""
+    return max(0, vni - (_OWN_VNIS if vni in _OWN_VNIS else VNIS).start)
 
 
 def free_port(taken: Container[int]) -> int | None:

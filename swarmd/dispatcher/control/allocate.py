@@ -22,13 +22,14 @@ from swarmd.dispatcher.control.addresses import (
     next_vni,
     own_subnet6,
     subnet_config,
+    vni_position,
 )
 from swarmd.dispatcher.control.ipv6_pools import by_family, ipv6_subnet
 from swarmd.dispatcher.control.pools import subnet_beside
 from swarmd.dispatcher.control.published import own_ports
 from swarmd.dispatcher.control.step import CHANGE_TASKS
 from swarmd.model.ids import NetworkID, NodeID
-from swarmd.model.network import VNIS, IPAMConfig, Network
+from swarmd.model.network import IPAMConfig, Network
 from swarmd.model.networking.extensions import read_extended
 from swarmd.model.node import Node, NodeAddress
 from swarmd.model.reason import Cause, Reason
@@ -93,7 +94,7 @@ def _choose_subnets(
     pools, pools6 = by_family(view.cluster.default_addr_pool)
     subnets6 = [subnet_config(config) for config in _requested_subnets(network, ipv6=True)]
     if network.spec.enable_ipv6 and not subnets6:
-        serial = max(0, last_vni - VNIS.start)
+        serial = vni_position(last_vni)
         found = ipv6_subnet(hosts, pools6, taken, serial) if pools6 else own_subnet6(network)
         if found is None:
             return ()

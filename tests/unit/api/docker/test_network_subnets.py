@@ -35,10 +35,10 @@ async def test_disjoint_subnets_get_a_vni_and_a_part_of_the_ipv6_subnet_each(api
     answer = await create(api, *subnets, EnableIPv6=True, Options={VXLAN_IDS: "7,4097"})
     await api.cluster.settle()
     network = api.cluster.view().networks()[answer["Id"]]
-    assert (network.vnis, answer["Warning"]) == ((7, 4097, 4098), "")
+    assert (network.vnis, answer["Warning"]) == ((7, 4097, 1052673), "")
     assert network.addresses(("10.8.0.5",)) == ("10.8.0.5", "fd00::205")
-    with pytest.raises(ConflictError, match="4098 is in use"):
-        await create(api, Name="other", Options={VXLAN_IDS: "4098"})
+    with pytest.raises(ConflictError, match="1052673 is in use"):
+        await create(api, Name="other", Options={VXLAN_IDS: "1052673"})
 
 
 async def test_with_an_older_node_only_adjacent_subnets_are_used(api: Api) -> None:

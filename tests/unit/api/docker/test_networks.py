@@ -50,7 +50,7 @@ async def test_a_network_is_shown_as_docker_shows_it(api: Api) -> None:
         "ConfigFrom": {"Network": ""},
         "ConfigOnly": False,
         "Containers": None,
-        "Options": {"com.docker.network.driver.overlay.vxlanid_list": "4097"},
+        "Options": {"com.docker.network.driver.overlay.vxlanid_list": "1052673"},
         "Labels": {"k": "v"},
     }
 

@@ -39,7 +39,7 @@ async def test_a_running_task_is_shown_as_docker_shows_it(api: Api) -> None:
     }
     assert network["DriverState"] == {
         "Name": "overlay",
-        "Options": {"com.docker.network.driver.overlay.vxlanid_list": "4096"},
+        "Options": {"com.docker.network.driver.overlay.vxlanid_list": "1052672"},
     }
     for key in ("ID", "Version", "CreatedAt", "UpdatedAt"):
         assert task.pop(key)

@@ -19,6 +19,7 @@ from swarmd.store.entry import FEATURE_LEVEL, Delete, Kind, PutNetwork, PutNode
 from tests.unit.dispatcher.cluster import Cluster, constraints, spec
 from tests.unit.dispatcher.control.helpers.allocate import attached, with_network
 
+FIRST_VNI = 1_052_672
 NETWORK = Network(id=NetworkID("n"), spec=NetworkSpec(name="n", labels={}))
 
 
@@ -39,24 +40,29 @@ def ports(*published: int) -> EndpointSpec:
 
 def test_a_requested_vni_is_used_and_does_not_move_the_cursor() -> None:
     cluster = Cluster()
-    options = {VXLAN_IDS: "4097"}
+    options = {VXLAN_IDS: str(FIRST_VNI + 1)}
     for name, chosen in (("own", options), ("a", {}), ("b", {})):
         made = NetworkSpec(name=name, labels={}, options=chosen)
         cluster.commit(PutNetwork(record=Network(id=NetworkID(name), spec=made)))
         cluster.think()
     vnis = {network.id: network.vni for network in cluster.tables.networks().values()}
-    assert vnis == {"ingress": 4096, "own": 4097, "a": 4098, "b": 4099}
+    assert vnis == {
+        "ingress": FIRST_VNI,
+        "own": FIRST_VNI + 1,
+        "a": FIRST_VNI + 2,
+        "b": FIRST_VNI + 3,
+    }
 
 
 def test_a_vni_requested_by_a_later_network_is_not_allocated_to_an_earlier_one() -> None:
     """Both were created since the leader last looked."""
     cluster = Cluster()
-    for name, chosen in (("a", {}), ("own", {VXLAN_IDS: "4097"})):
+    for name, chosen in (("a", {}), ("own", {VXLAN_IDS: str(FIRST_VNI + 1)})):
         made = NetworkSpec(name=name, labels={}, options=chosen)
         cluster.commit(PutNetwork(record=Network(id=NetworkID(name), spec=made)))
     cluster.think()
     vnis = {network.id: network.vni for network in cluster.tables.networks().values()}
-    assert vnis == {"ingress": 4096, "a": 4098, "own": 4097}
+    assert vnis == {"ingress": FIRST_VNI, "a": FIRST_VNI + 2, "own": FIRST_VNI + 1}
 
 
 def test_the_swarm_allocates_the_addresses_of_a_node_local_network() -> None:
@@ -88,10 +94,10 @@ def test_networks_get_vnis_and_subnets_in_turn() -> None:
     with_network(cluster, "own", "192.168.9.0/24")
     found = {n.id: (n.vni, n.subnets[0].subnet) for n in cluster.tables.networks().values()}
     assert found == {
-        "ingress": (4096, "10.0.0.0/16"),
-        "a": (4097, "10.1.0.0/24"),
-        "b": (4098, "10.1.1.0/24"),
-        "own": (4099, "192.168.9.0/24"),
+        "ingress": (FIRST_VNI, "10.0.0.0/16"),
+        "a": (FIRST_VNI + 1, "10.1.0.0/24"),
+        "b": (FIRST_VNI + 2, "10.1.1.0/24"),
+        "own": (FIRST_VNI + 3, "192.168.9.0/24"),
     }
     own = cluster.tables.network("own")
     assert own is not None
@@ -106,12 +112,25 @@ def test_a_recreated_network_reuses_nothing_while_old_containers_stop() -> None:
     with_network(cluster, "again")
     again = cluster.tables.network("again")
     assert again is not None
-    assert (again.vni, again.subnets[0].subnet) == (4098, "10.1.1.0/24")
+    assert (again.vni, again.subnets[0].subnet) == (FIRST_VNI + 2, "10.1.1.0/24")
 
 
 def test_a_freed_vni_is_reused_last() -> None:
     last = msgspec.structs.replace(NETWORK, vni=VNIS[-1])
-    assert next_vni([last], after=VNIS[-2]) == VNIS[0]
+    assert next_vni([last], after=VNIS[-2]) == FIRST_VNI
+
+
+@pytest.mark.parametrize(("last", "position"), [(0, 0), (4096, 1), (4100, 5), (FIRST_VNI + 4, 5)])
+def test_new_vnis_avoid_dockers_also_in_a_swarm_that_has_low_ones(last: int, position: int) -> None:
+    """A take-over brings Docker's VNIs, and an earlier version has counted from 4096."""
+    cluster = Cluster()
+    cluster.think()
+    ingress = cluster.tables.network("ingress")
+    assert ingress is not None
+    cluster.commit(PutNetwork(record=msgspec.structs.replace(ingress, vni=4096, last_vni=last)))
+    with_network(cluster, "new")
+    vnis = {network.id: network.vni for network in cluster.tables.networks().values()}
+    assert vnis == {"ingress": 4096, "new": FIRST_VNI + position}
 
 
 def test_a_freed_subnet_is_reused_last() -> None:

@@ -76,7 +76,7 @@ def test_a_network_is_sent_with_its_vni_subnets_and_options() -> None:
     cluster.commit(PutNetwork(record=msgspec.structs.replace(known, spec=traits)))
     plane = plane_of(cluster)
     network = network_of(plane)
-    assert (network.name, network.vni, network.subnets) == ("a", 4097, ("10.9.0.0/24",))
+    assert (network.name, network.vni, network.subnets) == ("a", 1_052_673, ("10.9.0.0/24",))
     assert (network.mtu, network.is_internal, network.is_ingress) == (1400, True, False)
     assert plane.ingress is not None
     assert (plane.ingress.id, plane.ingress.mtu) == (INGRESS, 0)
