@@ -14,6 +14,12 @@ from swarmd.compose.reading.reader import SECTIONS
 from swarmd.errors import SwarmError
 
 _MERGED = "Compose merges the files, or `extends`, to another value: write it in one place"
+#: Why a value differs that is written in one place: by key, and for the other keys.
+_READ = {
+    "volumes": "Compose keeps only the last mount at each path: remove the others",
+    "extra_hosts": "Compose splits the addresses at commas: write an entry for each",
+}
+_READ_OTHERWISE = "Compose reads this as another value: if it has a literal $, write $$"
 _LINE = "Compose cuts this line into other words: write a list"
 _VARIABLES = (
     "Compose gives {} another value. A stack keeps the quotes, comments and $ of an env_file, "
@@ -23,6 +29,8 @@ _VARIABLES = (
 _TOLD = frozenset({"depends_on", "tmpfs", "security_opt"})
 #: Whose order counts.
 _ORDERED = frozenset({"command", "entrypoint", "test"})
+#: Compose's dialect writes these into a port in the long form, and a stack's leaves them implied.
+_PORT_DEFAULTS = {"mode": "ingress", "protocol": "tcp"}
 _MAX_NAMES = 5
 
 
@@ -43,8 +51,9 @@ def _notes(loaded: Loaded, other: Loaded) -> Iterator[Note]:
     for section in SECTIONS:
         for name in sorted(ours[section].keys() & theirs[section].keys()):
             entry, same = ours[section][name], theirs[section][name]
+            is_merged = _is_merged(loaded, section, name)
             for key in sorted((entry.keys() | same.keys()) - _TOLD):
-                if why := _difference(key, entry.get(key), same.get(key)):
+                if why := _difference(key, entry.get(key), same.get(key), is_merged=is_merged):
                     yield loaded.place(section, name, key).remark(Severity.DIFFERENT, why)
     for name, service in loaded.model["services"].items():
         deploy = service.get("deploy", {})
@@ -56,7 +65,15 @@ def _notes(loaded: Loaded, other: Loaded) -> Iterator[Note]:
             yield loaded.place("services", name, "restart").remark(Severity.DIFFERENT, why)
 
 
-def _difference(key: str, ours: Any, theirs: Any) -> str:
+def _is_merged(loaded: Loaded, section: str, name: str) -> bool:
+    """Whether an entry is written in several places."""
+    path = (section, name)
+    documents = [document for document in loaded.documents if document.depth(path) == len(path)]
+    is_extending = section == "services" and any(name in document.bases for document in documents)
+    return is_extending or len(documents) > 1
+
+
+def _difference(key: str, ours: Any, theirs: Any, *, is_merged: bool) -> str:
     if key == "environment":
         ours, theirs = ours or {}, theirs or {}
         names = [name for name in theirs if name in ours and ours[name] != theirs[name]]
@@ -64,9 +81,13 @@ def _difference(key: str, ours: Any, theirs: Any) -> str:
         return _VARIABLES.format(", ".join(names[:_MAX_NAMES]) + more) if names else ""
     if key == "entrypoint" and theirs == []:
         return 'an empty one is dropped, and does not clear the entrypoint: write [""]'
+    if key == "ports":
+        ours = [_PORT_DEFAULTS | port for port in ours or ()]
     if key.startswith("x-") or _normalize(key, ours) == _normalize(key, theirs):
         return ""
-    return _LINE if key in _ORDERED and theirs else _MERGED
+    if key in _ORDERED and theirs:
+        return _LINE
+    return _MERGED if is_merged else _READ.get(key, _READ_OTHERWISE)
 
 
 def _normalize(key: str, value: Any) -> object:

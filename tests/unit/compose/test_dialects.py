@@ -46,6 +46,8 @@ def told(*texts: str) -> list[str]:
         ("ports: ['80:80']", "ports: ['80:81']", ["ports"]),
         ("environment: {A: c}", "env_file: plain.env", ["environment"]),
         ("env_file: plain.env\nexpose: [80]\nlinks: [web]\ntty: false\ncommand: []", "", []),
+        ("ports: [{target: 80, published: 80, mode: host}, {target: 53, protocol: udp}]", "", []),
+        ("ports: [{target: 81, published: 81}]", "ports: [{target: 80, published: 80}]", []),
         ("ports: ['81:81']\ncap_add: [KILL]", "ports: ['80:80']\ncap_add: [KILL]", []),
         ("volumes: ['./a:/a:cached']\npull_policy: always\ncommand: sh -c 'a && b'", "", []),
     ],
@@ -54,6 +56,21 @@ def test_a_stack_warns_of_each_difference_and_of_nothing_else(
     first: str, second: str, keys: list[str]
 ) -> None:
     assert told(service(first), service(second)) == keys
+
+
+@pytest.mark.parametrize(
+    ("texts", "words"),
+    [
+        ([service("volumes: ['/a:/x', '/b:/x']")], "only the last mount"),
+        ([service("extra_hosts: ['a:192.0.2.1,192.0.2.2']")], "splits the addresses"),
+        ([service("hostname: $? $SET"), "services: {other: {image: a}}"], "write $$"),
+        ([service("read_only: true"), service("read_only: false")], "merges the files"),
+        (["services: {a: {image: a, tty: true}, b: {extends: a, tty: false}}"], "merges the files"),
+    ],
+)
+def test_a_note_blames_merging_only_where_something_is_merged(texts: list[str], words: str) -> None:
+    (note,) = with_differences(read(*texts, is_compose=False), partial(read, *texts)).notes
+    assert words in note.text
 
 
 def test_a_lone_dollar_is_dropped_or_refused_as_docker_does_and_kept_as_compose_does() -> None:
