@@ -522,6 +522,17 @@ def test_a_deployment_that_is_under_way_is_awaited(hosts: Blog, way: str) -> Non
     assert "another host starts db" in said
 
 
+def test_a_deployment_that_outlasts_the_wait_is_refused_before_any_pool(hosts: Blog) -> None:
+    blog = hosts
+    blog.write_file(db=conftest.DB | {"deploy": {"update_config": {"monitor": "10m"}}})
+    docker.deploy("blog")
+    blog.user.wait(50)
+    blog.run(f"{UP} -d")
+    assert "a deployment of blog is under way" in blog.run(f"{PROTECT} blog", 1)
+    assert not any(machine.engine.has_pool for machine in blog.world.machines)
+    assert not blog.view.secrets()
+
+
 def test_the_console_protects_and_tries_a_stack(stack: Blog) -> None:
     blog = stack
     blog.swarm.loop.run_until_complete(set_up_backups(SimClient(blog.world), blog.swarm.first))
