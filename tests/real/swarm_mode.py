@@ -155,7 +155,10 @@ class Client:
             if self.is_done.wait(0.2):
                 return
             connection = http.client.HTTPConnection(self._address, timeout=2)
-            with contextlib.closing(connection), contextlib.suppress(OSError, http.client.HTTPException):
+            with (
+                contextlib.closing(connection),
+                contextlib.suppress(OSError, http.client.HTTPException),
+            ):
                 connection.request("GET", f"/cgi-bin/add?{row}")
                 if connection.getresponse().read() == b"ok":
                     self.confirmed[row] = time.perf_counter()
@@ -206,12 +209,16 @@ class DockerSwarm:
         self.manager.run("sh", "-ec", _OBJECTS)
         for stack in ("edge", "shop"):
             self.deploy(stack)
-        self.site.hosts[1].run("docker", "run", "--detach", "--init", "--name=loner", "busybox", "sleep", "1d")
+        self.site.hosts[1].run(
+            "docker", "run", "--detach", "--init", "--name=loner", "busybox", "sleep", "1d"
+        )
         self.manager.eventually("both jobs have run", lambda: len(self.list_runs()) == 2)
 
     def deploy(self, stack: str) -> str:
         """The user's own file, unedited."""
-        return self.docker("stack", "deploy", "--resolve-image=never", "-c", f"/srv/{stack}.yml", stack)
+        return self.docker(
+            "stack", "deploy", "--resolve-image=never", "-c", f"/srv/{stack}.yml", stack
+        )
 
     def list_runs(self) -> list[str]:
         """A word for each time that the job or the migration has run."""
@@ -236,7 +243,9 @@ class DockerSwarm:
 
     def await_rows(self) -> None:
         self.manager.eventually(
-            "rows are confirmed", lambda: self.client.measure_outage(time.perf_counter() - 3) < 1.5, 180
+            "rows are confirmed",
+            lambda: self.client.measure_outage(time.perf_counter() - 3) < 1.5,
+            180,
         )
 
     def measure(self, *args: str) -> float:
@@ -253,7 +262,9 @@ class DockerSwarm:
         for host in self.site.hosts:
             own = f"--filter=label=com.docker.swarm.service.name={service}"
             for name in host.run("docker", "ps", own, "--format={{.Names}}").split():
-                outputs[f"{host.name} {name.split('.')[1]}"] = host.run("docker", "exec", name, *command)
+                outputs[f"{host.name} {name.split('.')[1]}"] = host.run(
+                    "docker", "exec", name, *command
+                )
         return outputs
 
     def list_lost_rows(self) -> dict[str, set[str]]:
@@ -275,7 +286,9 @@ class DockerSwarm:
             scope = ("--no-trunc", "--filter=scope=swarm") if kind == "network" else ()
             ids = self.docker(kind, "ls", "--quiet", *scope).split()
             for item in json.loads(self.docker(kind, "inspect", *ids)):
-                name = item.get("Name") or item["Spec"].get("Name") or item["Description"]["Hostname"]
+                name = (
+                    item.get("Name") or item["Spec"].get("Name") or item["Description"]["Hostname"]
+                )
                 objects[f"{kind} {name}"] = item
         return objects
 

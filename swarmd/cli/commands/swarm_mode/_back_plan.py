@@ -13,12 +13,11 @@ from swarmd.cli.commands.swarm_mode._move_plan import format_date
 from swarmd.cli.commands.swarm_mode._record import FormerService, Placement, Record
 from swarmd.cli.commands.swarm_mode._slots import Inventory, Lists, PlacedService, Slot
 from swarmd.client.http import Json
-from swarmd.model.names import short_image
+from swarmd.model.names import NAMESPACE_LABEL, short_image
 from swarmd.model.settings import home_label, is_sticky
 from swarmd.model.spec import SECOND
 from swarmd.model.storage.volumes import (
     REPLICA_SUFFIX,
-    UNNAMED,
     expand_slot,
     home_slot,
     volumes,
@@ -87,6 +86,16 @@ def check_nodes(record: Record, nodes: Sequence[Json]) -> Iterator[str]:
         yield (
             f"Docker's swarm has no quorum without {', '.join(gone)}. See 'Going back by hand' in "
             "docs/reference/from-swarm.md."
+        )
+
+
+def _advise_on_file(placed: PlacedService) -> Iterator[str]:
+    for mount in placed.formerly_anonymous_mounts:
+        source = mount["Source"]
+        name = source.removesuffix(REPLICA_SUFFIX) if placed.replicas == 1 else source
+        yield (
+            f"In the file of {placed.name}, mount a volume with `name: '{name}'` at "
+            f"{mount['Target']}, or Docker's next deployment starts it empty."
         )
 
 
@@ -161,13 +170,8 @@ class _Planner:
         hosts = dict.fromkeys(self._hostnames.get(key, "") for key in placement.node_ids)
         if placed.has_data and any(hosts):
             self._lines.append(f"{placed.name} starts on {', '.join(filter(None, hosts))}.")
-        for mount in placed.mounts:
-            if f"_{UNNAMED}" in mount.get("Source", ""):
-                self._lines.append(
-                    f"{placed.name} mounts {mount['Source'].removesuffix(REPLICA_SUFFIX)} at "
-                    f"{mount['Target']}. Add that volume to its file, or Docker's next deployment "
-                    "starts it empty."
-                )
+        if NAMESPACE_LABEL in placed.labels:
+            self._lines += _advise_on_file(placed)
         return placement
 
     def _place_removed(self, former: FormerService, why: str = "was removed") -> Placement | None:

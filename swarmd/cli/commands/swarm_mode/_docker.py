@@ -50,8 +50,7 @@ def set_aside(site: Site) -> None:
     site.run(_scripts.stop_tasks)
     remote.say("Setting Docker's swarm aside.")
     site.run(lambda _node, _shutdown: _scripts.STOP_ENGINE)
-    port = site.record.data_path_port
-    site.run(lambda node, shutdown: _scripts.set_aside(node, shutdown, port))
+    site.run(lambda node, shutdown: _scripts.set_aside(site.record, node, shutdown))
 
 
 def bring_back(site: Site) -> None:
@@ -85,11 +84,11 @@ def _start_engines(site: Site) -> None:
     """The workers come last: one that finds no manager misses Docker's gossip for a minute or more."""
     managers = site.record.managers
     workers = [node for node in site.record.nodes if not node.is_manager]
-    site.run(lambda node, _shutdown: _scripts.bring_back(node), managers)
+    site.run(lambda node, _shutdown: _scripts.bring_back(site.record, node), managers)
     run_on_each(lambda node: _unlock(node, site.unlock_key), managers)
     manager = _connect_manager(site)
     retry(lambda: manager.list("/nodes"), advice="See `journalctl -u docker` on the managers.")
-    site.run(lambda node, _shutdown: _scripts.bring_back(node), workers)
+    site.run(lambda node, _shutdown: _scripts.bring_back(site.record, node), workers)
     ids = {node.id for node in site.record.nodes}
 
     def describe_trouble() -> str:
@@ -171,8 +170,9 @@ def _place_slots(site: Site) -> None:
         if node_id:
             _await_assignment(manager, replicas)
     _set_availabilities(site)
-    # A rollback would return to the last but one count, unless the previous spec is the same.
-    run_on_each(lambda p: _scale(manager, p.service_id, p.replicas or 0), placements)
+    # A rollback would undo the mounts or the last count, unless the previous spec is the same.
+    service_ids = (placement.service_id for placement in site.record.placements)
+    run_on_each(lambda key: _update_service(manager, key, lambda _spec: None), service_ids)
 
 
 def _plan_rounds(

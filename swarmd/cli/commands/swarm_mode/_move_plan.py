@@ -182,7 +182,7 @@ def _build_service(placed: PlacedService, predefined: Mapping[str, str]) -> Arri
         ports=tuple((service.get("Endpoint") or {}).get("Ports") or ()),
         job_iteration=service.get("JobStatus", {}).get("JobIteration", {}).get("Index", 0),
         tasks=tuple(_build_task(slot) for slot in placed.slots if _has_task(placed, slot)),
-        named_mounts=tuple(placed.named_mounts),
+        named_mounts=tuple(placed.formerly_anonymous_mounts),
         becomes_sticky=_becomes_sticky(placed),
     )
 

@@ -3,7 +3,7 @@
 import shlex
 from collections.abc import Sequence
 
-from swarmd.cli.commands.swarm_mode._record import FILE, FOLDER, FormerNode, Shutdown
+from swarmd.cli.commands.swarm_mode._record import FILE, FOLDER, FormerNode, Record, Shutdown
 from swarmd.defaults import API_HOST, ENGINE_HOST, TUNNEL_PORT
 from swarmd.model.labels import TASK_ID_LABEL
 from swarmd.model.names import NAMESPACE_LABEL
@@ -91,8 +91,10 @@ ip -o xfrm policy list 2>/dev/null | grep 'reqid 13681891 ' |
   sed -E 's/^(src [^ ]+ dst [^ ]+ proto udp dport [0-9]+).*(dir [a-z]+).*mark ([^/ ]+)\/([^ \\]+).*/\1 \2 mark \3 mask \4/' |
   xargs -r -L1 ip xfrm policy delete || true
 """
-#: They tell which copy is current, by the records of a swarm that is gone.
-_DELETE_STAMPS = 'find "$root/volumes" -mindepth 2 -maxdepth 2 -name swarmd-stamp -delete\n'
+#: Both tell which copy is current, by the records of a swarm that is gone.  The next has the same id.
+_FORGET_HOMES = """find "$root/volumes" -mindepth 2 -maxdepth 2 -name swarmd-stamp -delete
+rm -f "/var/lib/swarmd/homes/$swarm_id"
+"""
 
 
 def _begin(engine_root: str) -> str:
@@ -153,12 +155,13 @@ done
 """
 
 
-def set_aside(node: FormerNode, shutdown: Shutdown, data_path_port: int) -> str:
+def set_aside(record: Record, node: FormerNode, shutdown: Shutdown) -> str:
     """Start the stopped engine without its swarm, and remove the tasks' containers without their volumes."""
-    return f"""{_begin(node.engine_root)}port={data_path_port:d}
+    return f"""{_begin(node.engine_root)}port={record.data_path_port:d}
+swarm_id={shlex.quote(record.swarm_id)}
 {STOP_ENGINE}
 [ -e "$root/swarm.set-aside" ] || {{ mv "$root/swarm" "$root/swarm.set-aside"; sync "$root"; }}
-{_CLEAR_KERNEL}{_DELETE_STAMPS}{_START_ENGINE}
+{_CLEAR_KERNEL}{_FORGET_HOMES}{_START_ENGINE}
 docker ps --all --quiet --filter label={TASK_ID_LABEL} | xargs -r docker -H {ENGINE_HOST} rm --force >/dev/null
 {_delete_emptied_volumes(shutdown)}{_start_standalone(shutdown)}"""
 
@@ -186,11 +189,11 @@ fi
 {DISABLE_SWARMD}{STOP_ENGINE}"""
 
 
-def bring_back(node: FormerNode) -> str:
+def bring_back(record: Record, node: FormerNode) -> str:
     """Start the engine with its swarm.  Without one, it has kept only an empty folder."""
-    return f"""{_begin(node.engine_root)}
+    return f"""{_begin(node.engine_root)}swarm_id={shlex.quote(record.swarm_id)}
 if [ -e "$root/swarm.set-aside" ]; then
-  {STOP_ENGINE}{_DELETE_STAMPS}
+  {STOP_ENGINE}{_FORGET_HOMES}
   [ ! -e "$root/swarm/docker-state.json" ] || {{ echo "the engine has joined another swarm" >&2; exit 1; }}
   rm -rf "$root/swarm"; mv "$root/swarm.set-aside" "$root/swarm"; sync "$root"
 fi

@@ -20,7 +20,7 @@ from swarmd.importing.listed import find_anonymous_volumes
 from swarmd.model.labels import TASK_ID_LABEL
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.spec import SECOND
-from swarmd.model.storage.volumes import REPLICA_SUFFIX, expand_slot
+from swarmd.model.storage.volumes import REPLICA_SUFFIX, UNNAMED, expand_slot
 from swarmd.model.storage.writers import is_system_path
 from swarmd.wire.times import parse_rfc3339
 
@@ -103,6 +103,12 @@ class PlacedService:
         given = get_container_spec(self.spec).get("Mounts") or ()
         kept = (mount for mount in given if posixpath.normpath(mount["Target"]) not in paths)
         return [*kept, *self.named_mounts]
+
+    @property
+    def formerly_anonymous_mounts(self) -> list[Json]:
+        """Its mounts that this move or an earlier one has named, and that its file may lack."""
+        prefix = f"{self.labels.get(NAMESPACE_LABEL, self.name)}_{UNNAMED}"
+        return [mount for mount in self.mounts if mount.get("Source", "").startswith(prefix)]
 
     @property
     def has_data(self) -> bool:
