@@ -40,8 +40,8 @@ ENGINE_S: Seconds = 6.0
 AGAIN_S: Seconds = 0.5
 
 SWARM_MODE = (
-    "the engine beside swarmd is itself in swarm mode: give swarmd another engine, or take this one "
-    f"out. {LEAVE_SWARM_MODE}"
+    f"the engine beside swarmd is itself in swarm mode. {LEAVE_SWARM_MODE}. Or give swarmd another "
+    "engine"
 )
 
 

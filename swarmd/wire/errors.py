@@ -66,9 +66,11 @@ IS_REMOVED = (
     "This node was removed from the swarm, which goes on without it. To use it again, run "
     '"swarmd swarm leave --force", then join.'
 )
-#: How to take an engine out of Docker's own swarm.
+#: How to take an engine out of Docker's own swarm.  The way that loses nothing comes first.
 LEAVE_SWARM_MODE = (
-    "First save the services with `swarmd import --swarm` on a manager of that swarm. Demote this "
+    "To move that swarm to swarmd with its services, secrets and data, name all its hosts in "
+    "`swarmd node add --take-over USER@HOST...`. To take only this engine out instead, "
+    "first save the services with `swarmd import --swarm` on a manager of that swarm. Demote this "
     "node if it is a manager, then run `docker swarm leave` on the engine's own socket. The last "
     "manager needs `docker swarm leave --force`, which erases that swarm and its secrets"
 )

@@ -193,12 +193,13 @@ def test_beside_an_engine_with_a_swarm_of_its_own_no_node_runs(
     alone.swarm.engine_docker(1, "service", "create", "--detach", *old)
     try:
         ended = alone.tried()
-        save, *_, leave_last = find_commands(ended.log)
+        take_over, save, *_, leave_last = find_commands(ended.log)
         script = f"cd {tmp_path} && {Path(sys.executable).parent}/{save}"
         alone.lab.run(alone.host, ["sh", "-c", script])
     finally:
         alone.swarm.engine_docker(1, "swarm", "leave", "--force")
     assert (ended.status, leave_last) == (1, "docker swarm leave --force")
+    assert take_over.startswith("swarmd node add --take-over ")
     assert "the engine beside swarmd is itself in swarm mode" in ended.log
     assert "  old:" in (tmp_path / "stack.yml").read_text()
     assert alone.files() == before

@@ -227,7 +227,7 @@ def test_an_engine_with_a_swarm_of_its_own_is_refused_with_what_to_do(
         if is_node:
             await scene.founded()
         scene.machine.engine.swarm_state = "active"
-        with pytest.raises(StateError, match="docker swarm leave"):
+        with pytest.raises(StateError, match=r"node add --take-over.*docker swarm leave"):
             await scene.daemon().start()
 
     scene.run(story())
@@ -237,7 +237,7 @@ def test_no_swarm_is_founded_beside_an_engine_that_has_got_one_meanwhile(scene: 
     async def story() -> None:
         daemon = await scene.up()
         scene.machine.engine.swarm_state = "active"
-        with pytest.raises(BadRequestError, match="docker swarm leave"):
+        with pytest.raises(BadRequestError, match=r"node add --take-over.*docker swarm leave"):
             await daemon.init(INIT)
 
     scene.run(story())

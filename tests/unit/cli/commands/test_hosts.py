@@ -14,8 +14,8 @@ from typing import Any
 import pytest
 
 from swarmd.cli.commands.hosts import checkout, installed, joining, remote, turns
-from swarmd.cli.commands.hosts.add import _is_ill
 from swarmd.cli.commands.hosts.facts import Facts, Package, facts_of, head_of
+from swarmd.cli.commands.hosts.finishing import _is_ill
 from swarmd.cli.main import run
 from swarmd.client import remembered
 from swarmd.client.http import Json
@@ -82,6 +82,12 @@ def test_a_host_is_refused_with_the_remedy(
     remedy = checkout.remedy(host.architecture)
     said = joining.refusal(host, ["ours"], packages, installs_engine=False, how_to_get=remedy)
     assert words in said if words else not said
+
+
+def test_a_host_of_a_docker_swarm_is_told_of_the_take_over_before_leaving() -> None:
+    host = replace(BARE, engine="active")
+    said = joining.refusal(host, [], DEB, installs_engine=False, how_to_get="")
+    assert said.index("swarmd node add --take-over") < said.index("docker swarm leave")
 
 
 def test_a_host_without_an_engine_is_taken_if_it_may_get_one() -> None:
