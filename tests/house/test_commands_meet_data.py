@@ -21,7 +21,7 @@ EXEMPT = {
     "it changes only the user's machine": "context, front, remote",
     "it starts a program, which the simulator cannot": "console, daemon, exec, cp, forward",
     "it works on a host, by ssh or as root; tests/real/install and data run it": """node add,
-        node reboot, node upgrade, node vacate, volume pool""",
+        node reboot, node upgrade, node vacate, swarm hand-back, volume pool""",
     "it only starts or stops a follower, whose deployments `via branch` makes": "stack follow",
     "it writes specs as `up` and `service update` do, and moves no slot": """service create,
         stack deploy, service abort, service pause, service promote, service resume, service run,
