@@ -15,7 +15,7 @@ from tests.unit.advice.conftest import Site
 pytestmark = pytest.mark.slow
 
 #: These need ssh, a browser or a kernel.  tests/real/install and tests/real/console run them.
-NOT_SIMULATED = re.compile(r"swarmd (node (add|upgrade|reboot)|doctor|console)\b")
+NOT_SIMULATED = re.compile(r"swarmd (node (add|upgrade|reboot)|swarm hand-back|doctor|console)\b")
 HAND_BACK = ("leave", "Return a project to Compose")
 #: tests/real/stacks/test_wordpress.py follows move-in.md, and tests/unit/protection protect.md.
 PAGES = sorted({page.stem for page in guide.GUIDE.glob("*.md")} - {"move-in", "protect"})
