@@ -26,8 +26,8 @@ def index_containers(containers: object) -> dict[str, Mapping[str, Any]]:
     found = {}
     for container in Field(containers, "the engine's response", "containers").each():
         for mount in container["Mounts"].each():
-            for key in ("Destination", "Name") if mount["Type"].text() == "volume" else ():
-                if not isinstance(mount[key].value, str):
+            for key in ("Destination", "Name"):
+                if mount["Type"].text() == "volume" and not isinstance(mount[key].value, str):
                     raise mount[key].error("must be a string")
         if task_id := container["Labels"].pairs().get(TASK_ID_LABEL):
             found[task_id] = container.value
