@@ -5,11 +5,14 @@ and gets the role in its current record, so a promotion is a renewal.  The reque
 only a key; `Crypto.issue` checks it.
 """
 
+import hashlib
 import hmac
 from collections.abc import Iterable
 
+from msgspec.structs import replace
+
 from swarmd.ca.tokens import SECRET_BYTES, join_token, new_secret
-from swarmd.errors import ErrorCode, InvalidArgumentError
+from swarmd.errors import ErrorCode, InvalidArgumentError, SwarmError
 from swarmd.model.cluster import HOUR, Cluster, to_logical_time
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Node, Role
@@ -33,7 +36,11 @@ def role_of_token(token: str, cluster: Cluster) -> Role:
         expected = join_token(cluster.root_certificate, secret)
         if hmac.compare_digest(expected.encode(), token.strip().encode()):
             return role
-    raise InvalidArgumentError("A valid join token is necessary to join this cluster").with_code(
+    raise _refuse_token()
+
+
+def _refuse_token() -> SwarmError:
+    return InvalidArgumentError("A valid join token is necessary to join this cluster").with_code(
         ErrorCode.INVALID_JOIN_TOKEN
     )
 
@@ -55,6 +62,17 @@ def find_invited(token: str, cluster: Cluster, nodes: Iterable[Node]) -> Node | 
         if is_awaited and hmac.compare_digest(expected.encode(), token.strip().encode()):
             return node
     return None
+
+
+def use_invitation(cluster: Cluster, node_id: NodeID, request: str) -> Cluster:
+    """Bind a node's invitation to one certificate request, which a host may repeat.
+
+    Raises InvalidArgumentError if another has used it, or if the arrival has ended.
+    """
+    digest = hashlib.sha256(request.encode()).hexdigest()
+    if not cluster.is_arriving or cluster.used_invitations.get(node_id, digest) != digest:
+        raise _refuse_token()
+    return replace(cluster, used_invitations={**cluster.used_invitations, node_id: digest})
 
 
 def issue(request: str, facts: CertificateFacts, cluster: Cluster, crypto: Crypto) -> str:

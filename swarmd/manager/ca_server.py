@@ -12,7 +12,7 @@ import msgspec
 
 from swarmd.ca.authorize import access_policy, authorize, read_standing
 from swarmd.ca.former import is_former_manager, last_end
-from swarmd.ca.issue import facts_of_node, find_invited, role_of_token
+from swarmd.ca.issue import facts_of_node, find_invited, role_of_token, use_invitation
 from swarmd.errors import (
     WAS_REMOVED,
     ErrorCode,
@@ -24,13 +24,13 @@ from swarmd.errors import (
 from swarmd.lib.redact import redacted
 from swarmd.manager.signer import Signer
 from swarmd.model.assignment import ManagerAddress
-from swarmd.model.cluster import Cluster, Lock, to_logical_time
+from swarmd.model.cluster import Cluster, Lock, limit_availability, to_logical_time
 from swarmd.model.ids import ClusterID, NodeID, RequestID, id_from
 from swarmd.model.node import Availability, Node, NodeSpec, NodeStatus, Role
 from swarmd.model.spec import SECOND
 from swarmd.peers import methods
 from swarmd.ports import Crypto, Peer, Seconds, Timestamp
-from swarmd.store.entry import Change, PutNode
+from swarmd.store.entry import Change, PutCluster, PutNode
 from swarmd.store.find import managers_of
 from swarmd.store.sequencer import Write
 from swarmd.store.store import Store
@@ -113,15 +113,19 @@ class Authority:
         certificate, serial, end = await self._issue(call.request, node_id, role, now)
 
         def decide(view: View, decided_at: Timestamp) -> Sequence[Change]:
-            known = view.node(node_id)
-            node = known or Node(
+            cluster = view.cluster or self._cluster()
+            availability = limit_availability(cluster, call.availability)
+            node = view.node(node_id) or Node(
                 id=node_id,
-                spec=NodeSpec(labels={}, role=role, availability=call.availability),
+                spec=NodeSpec(labels={}, role=role, availability=availability),
                 status=NodeStatus(since=now),
                 role=role,
                 certificate_expires_at=end,
             )
-            return [PutNode(record=_certified(node, serial, end, decided_at))]
+            changes: list[Change] = [PutNode(record=_certified(node, serial, end, decided_at))]
+            if invited:
+                changes.append(PutCluster(record=use_invitation(cluster, node_id, call.request)))
+            return changes
 
         await self._store.write(
             Write(request_id=RequestID(""), principal=f"join:{node_id}", decide=decide)

@@ -21,7 +21,14 @@ from swarmd.api.writes.transaction import Transaction
 from swarmd.dispatcher.control.addresses import subnet_config
 from swarmd.dispatcher.control.kept_settings import add_labels, add_named_volumes, put_at_home
 from swarmd.dispatcher.control.slots import new_task
-from swarmd.errors import InvalidArgumentError, NotPermittedError, PreconditionError, SwarmError
+from swarmd.errors import (
+    InvalidArgumentError,
+    NotFoundError,
+    NotPermittedError,
+    PreconditionError,
+    SwarmError,
+)
+from swarmd.model.cluster import limit_availability
 from swarmd.model.ids import ID_LENGTH, NetworkID, NodeID, RequestID, ServiceID, Version
 from swarmd.model.names import VXLAN_IDS, is_mutable
 from swarmd.model.network import Network, NetworkSpec, wished_vnis
@@ -115,8 +122,8 @@ def _invite_node(view: View, arriving: ArrivingObject, now: Timestamp) -> list[C
     check_id(arriving.id)
     spec = convert(arriving.spec, NodeSpec)
     check_node_settings(spec.labels)
-    if spec.availability is Availability.ACTIVE:
-        spec = replace(spec, availability=Availability.PAUSE)
+    assert view.cluster is not None
+    spec = replace(spec, availability=limit_availability(view.cluster, spec.availability))
     invited = Node(id=NodeID(arriving.id), spec=spec, status=NodeStatus(since=now), role=spec.role)
     return [PutNode(record=replace(view.node(arriving.id) or invited, spec=spec))]
 
@@ -124,7 +131,7 @@ def _invite_node(view: View, arriving: ArrivingObject, now: Timestamp) -> list[C
 def _complete(view: View) -> Iterator[Change]:
     """A node that Docker had paused is active too, or its tasks could not start."""
     assert view.cluster is not None
-    yield PutCluster(record=replace(view.cluster, is_arriving=False))
+    yield PutCluster(record=replace(view.cluster, is_arriving=False, used_invitations={}))
     for node in view.nodes().values():
         if node.spec.availability is Availability.PAUSE:
             spec = replace(node.spec, availability=Availability.ACTIVE)
@@ -231,8 +238,23 @@ def _build_previous(write: Transaction, arriving: ArrivingService) -> StoredSpec
     return replace(stored, version=_PREVIOUS_VERSION, proven_at=None)
 
 
+def _check_node(view: View, arriving: ArrivingTask) -> None:
+    """A slot that a drained node evicts would start, and get its home, away from its data."""
+    node = view.node(arriving.node_id)
+    if node is None:
+        raise NotFoundError("node", arriving.node_id)
+    is_drained = node.spec.availability is Availability.DRAIN
+    if is_drained and arriving.slot and not arriving.state.is_terminal:
+        raise PreconditionError(
+            f"slot {arriving.slot} ran last on {node.hostname}, which is drained, so it would start "
+            f"without its data: run `docker node update --availability active {node.id}`"
+        )
+
+
 def _build_task(view: View, service: Service, arriving: ArrivingTask, now: Timestamp) -> Task:
     """A new task on its node, or the record that keeps an ended slot from running again."""
+    if arriving.node_id:
+        _check_node(view, arriving)
     task = new_task(view, service, now, slot=arriving.slot, node_id=arriving.node_id)
     if not arriving.state.is_terminal:
         return task

@@ -19,7 +19,14 @@ from swarmd.dispatcher.control.pools import ingress_subnet, network_length
 from swarmd.errors import InvalidArgumentError, SwarmError, UnavailableError
 from swarmd.manager.manager import Manager
 from swarmd.model import node as records
-from swarmd.model.cluster import DEFAULT_ADDR_POOL, Cluster, ClusterSpec, JoinSecrets, Lock
+from swarmd.model.cluster import (
+    DEFAULT_ADDR_POOL,
+    Cluster,
+    ClusterSpec,
+    JoinSecrets,
+    Lock,
+    limit_availability,
+)
 from swarmd.model.features import LOG_ROTATION_LEVEL
 from swarmd.model.ids import ClusterID, NetworkID, NodeID, RequestID, id_from, id_of
 from swarmd.model.network import IPAMConfig, Network, NetworkSpec
@@ -145,9 +152,10 @@ def genesis(
         address=identity.advertise_address,
         feature_level=FEATURE_LEVEL,
     )
+    availability = limit_availability(cluster, identity.availability)
     node = records.Node(
         id=identity.node_id,
-        spec=NodeSpec(labels={}, role=Role.MANAGER, availability=identity.availability),
+        spec=NodeSpec(labels={}, role=Role.MANAGER, availability=availability),
         status=NodeStatus(addr=identity.host, since=now),
         role=Role.MANAGER,
         member=member,

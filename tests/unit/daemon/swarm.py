@@ -29,10 +29,14 @@ class Swarm:
         self.world = World(self.loop, seed, hosts)
         self.first, self.second, self.third, *_ = self.world.machines
 
-    async def found(self) -> None:
+    async def start(self) -> None:
+        """The daemons run, in no swarm."""
         for machine in self.world.machines:
             self.world.start(machine)
         assert await self.world.until(lambda: all(m.is_up for m in self.world.machines), WITHIN_S)
+
+    async def found(self) -> None:
+        await self.start()
         assert self.first.daemon is not None
         await self.first.daemon.init(INIT)
 
