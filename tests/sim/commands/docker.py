@@ -76,10 +76,16 @@ def send(spec: dict) -> list[str]:
     return client.post(f"/services/{old['ID']}/update", spec, query)["Warnings"] or []
 
 
+def read_specs(stack: str, order: Callable[[Iterable[str]], list[str]] = sorted) -> list[dict]:
+    """The services of `compose.yaml`."""
+    project = json.loads(Path("compose.yaml").read_text())
+    return [_convert(stack, name, project) for name in order(project["services"])]
+
+
 def deploy(stack: str, order: Callable[[Iterable[str]], list[str]] = sorted) -> Ran:
     """`docker stack deploy --prune -c compose.yaml`."""
-    client, project = Client(_HOST), json.loads(Path("compose.yaml").read_text())
-    specs = [_convert(stack, name, project) for name in order(project["services"])]
+    client = Client(_HOST)
+    specs = read_specs(stack, order)
     warnings = []
     try:
         for name, service in _list_services(client, stack).items():

@@ -84,6 +84,22 @@ UNPROTECTED_STEPS = {
     "swarmd service scale --detach blog_{db}=0|blog_{db}=1": 1,
     "protect blog|blog_{db}|blog_web": 1.5,
 }
+#: Every eleventh of the other seeds begins with a stack that `node add --take-over` has brought.
+ARRIVED = "arrived"
+ARRIVED_STEPS = {
+    "docker deploy": 4,
+    "edit": 3,
+    "evict home|home|other": 3,
+    "crash home|home|other": 3,
+    "kill home": 1,
+    "revive": 2,
+    "move db|db|web": 3,
+    "go_back db|web rollback|abort": 3,
+    "swarmd stack rollback --no-resolve-image --detach blog": 2,
+    "swarmd service update --detach --no-resolve-image --force blog_{db}": 1,
+    "swarmd service scale --detach blog_{db}=0|blog_{db}=1": 1,
+    "protect blog|blog_{db}|blog_web": 1,
+}
 LENGTH = 16
 _MAX_TRIES = 10
 #: The commands that `User` types for the other steps, and when it follows advice.
@@ -99,6 +115,12 @@ def draw(seed: int) -> list[str]:
         return [*_choose(UNPROTECTED_STEPS, random.Random(seed)), *draw_plain(seed)]
     if seed % 7 == 0:
         return draw_plain(seed)
+    if seed % 11 == 0:
+        return [ARRIVED, *_choose(ARRIVED_STEPS, random.Random(seed))]
+    return _draw_project(seed)
+
+
+def _draw_project(seed: int) -> list[str]:
     steps, chance = draw_commands(seed), random.Random(-seed)
     if seed % 2:
         for way in chance.sample(WAYS, 3):
@@ -142,12 +164,12 @@ def _choose(weights: Mapping[str, float], chance: random.Random) -> list[str]:
 def run(seed: int, steps: Sequence[str], only: str = "") -> str:
     """The first broken rule, of those that match `only`; empty if all hold.  Prints the commands."""
     swarm = Swarm(seed)
-    has_mirror = seed % 4 == 0
+    has_mirror = seed % 4 == 0 and ARRIVED not in steps
     for host in swarm.world.machines[1:]:
         host.engine.has_pool = has_mirror
     gc.disable()  # the moment of a collection must not change the run
     try:
-        swarm.loop.run_until_complete(swarm.found())
+        swarm.loop.run_until_complete(swarm.start() if ARRIVED in steps else swarm.found())
         with tempfile.TemporaryDirectory() as folder, pytest.MonkeyPatch.context() as patch:
             patch.setattr("os.urandom", random.Random(seed).randbytes)
             patch.setattr(advice, "Terminal", InterruptibleTerminal)
@@ -164,11 +186,14 @@ def _take_steps(user: User, steps: Sequence[str], only: str) -> str:
     def find_failure() -> str:
         return next((text for text in user.judge.failures if re.search(only, text)), "")
 
-    user.begin(is_plain=PLAIN in steps)
+    if ARRIVED in steps:
+        user.arrive()
+    else:
+        user.begin(is_plain=PLAIN in steps)
     for step in steps:
         if step == PLAIN:
             user.protect_plain_stack()
-        else:
+        elif step != ARRIVED:
             user.take(step)
         if failure := find_failure():
             return failure
@@ -197,11 +222,11 @@ def _classify(failure: str) -> str:
 
 
 def shrink(seed: int, steps: Sequence[str], failure: str) -> list[str]:
-    """Drop steps, many at first, for as long as the same rule breaks.  A plain stack stays one."""
+    """Drop steps, many at first, for as long as the same rule breaks.  The beginning stays."""
     steps, size = list(steps), len(steps) // 2
     while size:
         for start in reversed(range(0, len(steps), size)):
-            kept = [step for step in steps[start : start + size] if step == PLAIN]
+            kept = [step for step in steps[start : start + size] if step in (PLAIN, ARRIVED)]
             fewer = steps[:start] + kept + steps[start + size :]
             if _classify(run_quietly(seed, fewer)) == _classify(failure):
                 steps = fewer

@@ -127,6 +127,12 @@ PLANTED = {
         14,
         "has not brought",
     ),
+    "a stack file ends the home that a take-over has given": (
+        "swarmd.api.docker.services.KEPT_LABELS",
+        (),
+        11,
+        "lacks row",
+    ),
     "the empty volume is protected": (
         "swarmd.volumes.protection.new_homes.HomeFinder._check_left_data",
         lambda *_: None,
@@ -136,7 +142,7 @@ PLANTED = {
 }
 
 
-@pytest.mark.parametrize("seed", [*range(1, 9), 14, 28])
+@pytest.mark.parametrize("seed", [*range(1, 9), 11, 14, 28])
 def test_no_sequence_loses_a_row(seed: int) -> None:
     assert run(seed, draw(seed)) == ""
 

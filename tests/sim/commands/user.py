@@ -67,6 +67,19 @@ class User:
         #: Compose's host, and the name and layout in its file
         self._compose: tuple[Machine, str, str] | None = None
 
+    def arrive(self) -> None:
+        """Begin with a stack of Docker's swarm.  Only the take-over has given its data homes."""
+        from tests.sim.commands import arrival  # noqa: PLC0415 - the release has no take-over
+
+        self._way = "docker"
+        self._write_project()
+        for host in self._world.machines:
+            host.engine.missed_events = 0
+            host.engine.copy_s = 0.3
+        arrival.take_over(self._terminal)
+        self._loop.run_until_complete(set_up_backups(Client(self._world), self._manager))
+        self._terminal.wait(_SETTLE_S)
+
     def begin(self, *, is_plain: bool = False) -> None:
         """A plain stack comes from the `docker` command, and is not protected yet."""
         for host in self._world.machines:
