@@ -1,0 +1,1 @@
+"""The plans of `node add --take-over` and `swarm hand-back`."""
