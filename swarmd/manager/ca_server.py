@@ -24,9 +24,9 @@ from swarmd.errors import (
 from swarmd.lib.redact import redacted
 from swarmd.manager.signer import Signer
 from swarmd.model.assignment import ManagerAddress
-from swarmd.model.cluster import Cluster, Lock, limit_availability, to_logical_time
+from swarmd.model.cluster import Cluster, Lock, to_logical_time
 from swarmd.model.ids import ClusterID, NodeID, RequestID, id_from
-from swarmd.model.node import Availability, Node, NodeSpec, NodeStatus, Role
+from swarmd.model.node import Availability, Node, NodeSpec, NodeStatus, Role, limit_availability
 from swarmd.model.spec import SECOND
 from swarmd.peers import methods
 from swarmd.ports import Crypto, Peer, Seconds, Timestamp

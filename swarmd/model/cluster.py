@@ -10,7 +10,6 @@ from swarmd.lib.redact import redacted
 from swarmd.model.base import NO_LABELS, Labels, Record
 from swarmd.model.ids import ClusterID, NodeID
 from swarmd.model.meta import Meta
-from swarmd.model.node import Availability
 from swarmd.model.spec import SECOND, Driver
 from swarmd.model.time_reset import TimeReset
 from swarmd.model.user import Token, User
@@ -240,11 +239,6 @@ class Cluster(Record, frozen=True, kw_only=True):
         """PEM of the roots that nodes trust; the one that signs comes first."""
         next_root = self.rotation.certificate if self.rotation is not None else ""
         return next_root + self.root_certificate
-
-
-def limit_availability(cluster: Cluster, wanted: Availability) -> Availability:
-    """The availability of a new node.  None takes tasks while the swarm is arriving."""
-    return Availability.PAUSE if cluster.is_arriving and wanted is Availability.ACTIVE else wanted
 
 
 def to_logical_time(cluster: Cluster | None, time: Timestamp) -> Timestamp:

@@ -4,6 +4,7 @@ import base64
 from enum import StrEnum
 
 from swarmd.model.base import NO_LABELS, Labels, Record
+from swarmd.model.cluster import Cluster
 from swarmd.model.features import FIRST_LEVEL
 from swarmd.model.ids import NetworkID, NodeID, TaskID
 from swarmd.model.meta import Meta
@@ -26,6 +27,11 @@ class Availability(StrEnum):
     ACTIVE = "active"
     PAUSE = "pause"
     DRAIN = "drain"
+
+
+def limit_availability(cluster: Cluster, wanted: Availability) -> Availability:
+    """The availability of a new node.  None takes tasks while the swarm is arriving."""
+    return Availability.PAUSE if cluster.is_arriving and wanted is Availability.ACTIVE else wanted
 
 
 class NodeState(StrEnum):

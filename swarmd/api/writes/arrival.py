@@ -28,11 +28,10 @@ from swarmd.errors import (
     PreconditionError,
     SwarmError,
 )
-from swarmd.model.cluster import limit_availability
 from swarmd.model.ids import ID_LENGTH, NetworkID, NodeID, RequestID, ServiceID, Version
 from swarmd.model.names import VXLAN_IDS, is_mutable
 from swarmd.model.network import Network, NetworkSpec, wished_vnis
-from swarmd.model.node import Availability, Node, NodeSpec, NodeStatus
+from swarmd.model.node import Availability, Node, NodeSpec, NodeStatus, limit_availability
 from swarmd.model.payload import Payload
 from swarmd.model.service import JobStatus, Service, StoredSpec
 from swarmd.model.settings import check_node_settings

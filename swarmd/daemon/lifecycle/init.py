@@ -19,18 +19,11 @@ from swarmd.dispatcher.control.pools import ingress_subnet, network_length
 from swarmd.errors import InvalidArgumentError, SwarmError, UnavailableError
 from swarmd.manager.manager import Manager
 from swarmd.model import node as records
-from swarmd.model.cluster import (
-    DEFAULT_ADDR_POOL,
-    Cluster,
-    ClusterSpec,
-    JoinSecrets,
-    Lock,
-    limit_availability,
-)
+from swarmd.model.cluster import DEFAULT_ADDR_POOL, Cluster, ClusterSpec, JoinSecrets, Lock
 from swarmd.model.features import LOG_ROTATION_LEVEL
 from swarmd.model.ids import ClusterID, NetworkID, NodeID, RequestID, id_from, id_of
 from swarmd.model.network import IPAMConfig, Network, NetworkSpec
-from swarmd.model.node import Availability, Member, NodeSpec, NodeStatus, Role
+from swarmd.model.node import Availability, Member, NodeSpec, NodeStatus, Role, limit_availability
 from swarmd.model.spec import SECOND
 from swarmd.node.node import Node
 from swarmd.peers.addresses import Addresses
