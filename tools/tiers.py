@@ -23,7 +23,7 @@ _DEFAULT_DURATION_S = 10.0
 #: A test file boots hosts with systemd if it imports this module, directly or not.
 _BOOTING_MODULE = "tests/real/booted.py"
 #: This one boots them in another process.
-_BOOTING_BENCHMARK = "tests/benchmarks/test_memory.py"
+_BOOTING_BENCHMARK = "tests/benchmarks/test_booted_hosts.py"
 #: So many files with engines run at once, unless one boots hosts.
 _LABS = 3
 

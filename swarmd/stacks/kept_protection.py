@@ -62,7 +62,7 @@ def find_protected_stack(view: View, stored: ServiceSpec | None, sent: ServiceSp
     """The stack whose protection or volumes a spec may have dropped; empty if there is none."""
     if level_of(view.cluster) < STACK_PROTECTION_LEVEL:
         return ""
-    if sent.mode.kind is not ModeKind.REPLICATED or is_one_off(sent.labels):
+    if sent.mode.kind not in (ModeKind.REPLICATED, ModeKind.GLOBAL) or is_one_off(sent.labels):
         return ""
     if stored:
         return stored.labels.get(NAMESPACE_LABEL, "")
@@ -76,7 +76,7 @@ def find_protected_stack(view: View, stored: ServiceSpec | None, sent: ServiceSp
 def keep_protection(view: View, stack: str, stored: ServiceSpec | None, sent: ServiceSpec) -> Kept:
     """Complete the spec of a new or an updated service, for the stack of `find_protected_stack`."""
     protection = find_protection(view, stack)
-    if not protection:
+    if not protection or sent.mode.kind is ModeKind.GLOBAL:
         return _keep_volumes(stored, sent)
     spec = add_labels(sent, {NAMESPACE_LABEL: stack})
     if PROTECTED in sent.labels:

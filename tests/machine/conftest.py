@@ -29,7 +29,7 @@ runpy.run_module("swarmd", run_name="__main__")
 """
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def swarm(engine_bin: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[RealSwarm]:
     lab = Lab(os.environ.get("SWARMD_TEST_LAB", "boot"))
     lab.destroy()  # what an interrupted run left
@@ -48,7 +48,7 @@ def swarm(engine_bin: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterato
         lab.destroy()
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def machine(swarm: RealSwarm) -> Iterator[Machine]:
     """Just switched on."""
     files = Path(__file__).parents[2] / ".machine/trixie"

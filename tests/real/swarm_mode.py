@@ -22,6 +22,7 @@ from tools.lab.linux import CLONE_NEWNET, setns
 #: Every byte, and no line's end at its end.
 BINARY_SECRET = bytes(range(256)) * 3
 PASSWORD = "only-docker-knows-it"
+HAND_BACK = ("swarm", "hand-back", "--yes")
 _POSTGRES = "postgres:17-alpine"
 _EDGE = f"""
 version: "3.8"
@@ -88,6 +89,12 @@ services:
     environment: {{SLOT: "{{{{.Task.Slot}}}}"}}
     volumes: [/data]
     deploy: {{replicas: 3}}
+  agent:
+    image: busybox
+    init: true
+    command: [sh, -c, "[ -e /data/slot ] || hostname >/data/slot; exec sleep 1d"]
+    volumes: [/data]
+    deploy: {{mode: global}}
   migrate:
     image: busybox
     command: [sh, -c, "echo migrate >>/log/runs"]
@@ -127,15 +134,22 @@ printf 'for {{{{.Service.Name}}}}' | docker secret create --template-driver gola
 printf 'on {{{{.Node.Hostname}}}}' | docker config create --template-driver golang place -
 create() {{ name=$1; shift; docker service create --detach --no-resolve-image --init --name $name "$@"; }}
 create plain --publish 80 --secret greeting --config place --reserve-memory 8M busybox httpd -f
-create agent --mode global --mount type=volume,target=/state busybox sh -c '[ -e /state/id ] || hostname >/state/id; exec sleep 1d'
 create job --mode replicated-job --mount type=bind,source=/var/log,target=/log busybox sh -c 'echo job >>/log/runs'
 create pinned --constraint node.id==$(docker node inspect --format {{{{.ID}}}} h3) busybox sleep 1d
 create on-host --network host busybox sleep 1d
 create idle --replicas 0 --mount type=volume,source=idle,target=/data busybox sleep 1d
 create spread --replicas 3 --placement-pref spread=node.labels.zone --network public busybox sleep 1d
-create slow --stop-grace-period 30s --restart-condition on-failure busybox sleep 1d
+create slow --stop-grace-period 30s --restart-condition on-failure --mount type=volume,target=/data busybox sh -c '[ -e /data/slot ] || hostname >/data/slot; exec sleep 1d'
 docker service update --detach --no-resolve-image --label-add release=2 pinned
 docker swarm update --task-history-limit 3 --dispatcher-heartbeat 4s
+"""
+_KILL = """after=$1 step=$2; shift 2; read -r key; : >output
+echo "$key" | "$@" >output 2>&1 &
+until sed -n "/^$after/,\\$p" output | grep -qF "$step"; do
+  kill -0 $! || { cat output; exit 1; }
+  sleep 0.02
+done
+sleep 0.3; kill -KILL $!; cat output
 """
 
 
@@ -220,6 +234,11 @@ class DockerSwarm:
             "stack", "deploy", "--resolve-image=never", "-c", f"/srv/{stack}.yml", stack
         )
 
+    def replace_tasks(self, *services: str) -> None:
+        """Returns when the new tasks run."""
+        updates = "".join(f"docker service update --quiet --force {name} &\n" for name in services)
+        self.manager.run("sh", "-c", f"{updates}wait", timeout_s=COMMAND_TIMEOUT_S)
+
     def list_runs(self) -> list[str]:
         """A word for each time that the job or the migration has run."""
         read = ("sh", "-c", "cat /var/log/runs 2>/dev/null; true")
@@ -237,6 +256,14 @@ class DockerSwarm:
         print(f"$ swarmd {shlex.join(args)}\n{output}")  # noqa: T201 - for a failure
         assert actual == status, output
         return output
+
+    def kill_at(self, step: str, *args: str, after: str = "") -> None:
+        """Kill such a command soon after it has printed `step`, below the line with `after`."""
+        command = shlex.join(("sh", "-c", _KILL, "sh", after, step, "swarmd", *args))
+        as_user = ("runuser", "--login", "ops", "--command", command)
+        data = f"{self.unlock_key}\n".encode()
+        output = self.site.laptop.run(*as_user, data=data, timeout_s=COMMAND_TIMEOUT_S)
+        print(f"$ swarmd {shlex.join(args)}\n{output}(killed)")  # noqa: T201 - for a failure
 
     def is_swarmd(self) -> bool:
         return "swarmd" in self.docker("version")
@@ -278,6 +305,11 @@ class DockerSwarm:
             if missing := confirmed - set(rows.split()):
                 lost[service] = missing
         return lost
+
+    def read_slots(self) -> dict[str, dict[str, str]]:
+        """What the first task of each slot has written to its anonymous volume, by host and slot."""
+        services = ("shop_shards", "shop_agent", "slow")
+        return {service: self.run_in_tasks(service, "cat", "/data/slot") for service in services}
 
     def inspect(self) -> dict[str, dict]:
         """What `docker inspect` shows of each object of the swarm, by kind and name."""

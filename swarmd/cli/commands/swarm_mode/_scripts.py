@@ -32,7 +32,7 @@ _START_ENGINE = """systemctl is-active --quiet docker.service || {
 STOP_ENGINE = "systemctl stop docker.service $(systemctl list-unit-files --no-legend docker.socket | cut -d' ' -f1)\n"
 
 READ_RECORD = f'[ ! -e {FILE} ] || echo "swarmd.record=$(cat {FILE})"'
-WRITE_RECORD = f"""set -e; umask 077; mkdir -p {FOLDER}; new=$(mktemp {FILE}.XXXXXX)
+WRITE_RECORD = f"""set -e; umask 077; mkdir -p {FOLDER}; new=$(mktemp --tmpdir={FOLDER})
 cat >"$new"; [ "$(tail -c1 "$new")" = "" ] && [ -s "$new" ]
 sync "$new"; mv "$new" {FILE}; sync {FOLDER} {FOLDER}/.."""
 DELETE_RECORD = f"rm -rf {FOLDER}"

@@ -1,4 +1,4 @@
-"""The benchmark that boots hosts with systemd, and so runs alone (`tools/tiers.py`)."""
+"""The benchmarks that boot hosts with systemd, and so run alone (`tools/tiers.py`)."""
 
 import pytest
 
@@ -8,6 +8,7 @@ pytestmark = pytest.mark.real
 
 RUNS = {
     "memory": ("--updates=2 --services=2 --tasks=2 --idle=0", "together # # MiB manager peak"),
+    "swarm_mode": ("--managers=1 --rounds=1", "hand-back away # s (# to #)"),
 }
 
 
