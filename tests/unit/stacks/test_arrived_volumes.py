@@ -190,3 +190,23 @@ def test_an_update_removes_the_named_volume_for_good(hosts):
     assert get_spec(hosts, "blog_wiki").mounts == ()
     deploy(hosts)
     assert [mount.source for mount in get_spec(hosts, "blog_wiki").mounts] == [""]
+
+
+@pytest.mark.parametrize("program", ["docker", "swarmd"])
+def test_a_global_service_keeps_its_named_volume(program, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path))
+    changes = {"wiki": {"deploy": {"mode": "global"}}}
+    write_file(**changes)
+    spec = docker.read_specs("blog")[-1]
+    name = DATA["blog_wiki.1"][1]
+    mount = {"Type": "volume", "Source": name, "Target": "/pages"}
+    with start_hosts(1) as hosts:
+        hosts.put_rows("h1", name, "a row")
+        hosts.form(node("h1", "manager"))
+        wiki = ArrivingService(id=make_id("wiki"), spec=spec, named_mounts=(mount,))
+        hosts.add(services=(wiki,), is_complete=True)
+        deploy(hosts, program, **changes)
+        hosts.user.wait(40)
+        assert hosts.list_rows("blog_wiki") == {"a row"}
+        assert not is_sticky(get_spec(hosts, "blog_wiki").labels)
