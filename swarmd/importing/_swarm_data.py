@@ -57,8 +57,11 @@ class ServiceData:
         targets = [posixpath.normpath(mount["Target"].required()) for mount in mounts]
         is_job = bool(spec["Mode.ReplicatedJob"] or spec["Mode.GlobalJob"])
         writers = [] if is_job else current
-        shown = [containers[key] for task in writers if (key := task["ID"].text()) in containers]
-        volumes = [find_anonymous_volumes(spec.value, container) for container in shown]
+        shown = [task for task in writers if task["ID"].text() in containers]
+        volumes = [
+            find_anonymous_volumes(spec.value, task.value, containers[task["ID"].text()])
+            for task in shown
+        ]
         # Several tasks have a volume each, and one name would make them share it.
         is_single = not spec["Mode.Global"] and spec["Mode.Replicated.Replicas"].count(1) == 1
         #: by path, the anonymous volumes that can be mounted by their names

@@ -39,9 +39,13 @@ def used_networks(services: object) -> set[str]:
     }
 
 
-def find_anonymous_volumes(spec: Mapping[str, Any], container: Mapping[str, Any]) -> dict[str, str]:
-    """By path, the volumes that a task's container writes to, and that its service does not name."""
-    mounts = (spec["TaskTemplate"].get("ContainerSpec") or {}).get("Mounts") or ()
+def find_anonymous_volumes(
+    spec: Mapping[str, Any], task: Mapping[str, Any], container: Mapping[str, Any]
+) -> dict[str, str]:
+    """By path, the volumes that a task's container writes to, and that neither it nor its service names."""
+    templates = (spec["TaskTemplate"], task.get("Spec") or {})
+    containers = (template.get("ContainerSpec") or {} for template in templates)
+    mounts = (mount for given in containers for mount in given.get("Mounts") or ())
     named = {posixpath.normpath(mount["Target"]) for mount in mounts if mount.get("Source")}
     return {
         path: mount["Name"]

@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from swarmd.agent.task import VACATED
+from tests.machine.emulation import PORT, SERVER, SLOWLY_S, extend_timeouts
 from tests.real.packages import newest, released
 from tests.real.swarm import SLEEP, RealSwarm, Running
 from tools.lab.busybox import busybox_tar
@@ -20,18 +21,9 @@ pytestmark = [pytest.mark.real, pytest.mark.timeout(1800)]
 
 #: The machine's number among the hosts.
 HERE = 3
-SLOWLY_S = 600.0
 #: Long, because an emulated daemon is slow.  A node is down after three of them.
 HEARTBEAT_S = 30
 HELD_BYTES = 20 << 20
-PORT = 8080
-#: A page with the host's name.  At SIGTERM it stops listening, and finishes its answers.
-SERVER = (
-    "hostname >/var/www/index.html; trap 'kill $!; sleep 3; exit 0' TERM;"
-    "httpd -f -p 80 -h /var/www & wait"
-)
-#: In emulation a start of swarmd, or of its command, can take longer than the unit allows.
-PATIENCE = b"[Service]\nWatchdogSec=10min\nTimeoutStopSec=3min\n"
 
 
 def await_boot(swarm: RealSwarm, machine: Machine) -> None:
@@ -41,9 +33,7 @@ def await_boot(swarm: RealSwarm, machine: Machine) -> None:
 
 
 def install(machine: Machine, package: Path) -> str:
-    if not machine.has_kvm:
-        drop_in = "/etc/systemd/system/swarmd.service.d/emulated.conf"
-        machine.run("install", "-D", "-m644", "/dev/stdin", drop_in, data=PATIENCE)
+    extend_timeouts(machine)
     machine.run("dd", "of=/tmp/swarmd.deb", data=package.read_bytes())
     apt = ("env", "DEBIAN_FRONTEND=noninteractive", "apt-get", "install", "--yes", "--reinstall")
     said = machine.run(*apt, "/tmp/swarmd.deb")

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.machine.test_story import PATIENCE, PORT, SERVER, SLOWLY_S
+from tests.machine.emulation import PORT, SERVER, SLOWLY_S, extend_timeouts
 from tests.real.packages import newest
 from tests.real.polling import attempts
 from tools.lab.busybox import busybox_tar
@@ -68,9 +68,7 @@ def eventually(what, check):
 def prepare(machine):
     eventually("it has booted", lambda: machine.run("systemctl", "is-system-running", "--wait"))
     machine.run("docker", "import", "-", "busybox:latest", data=busybox_tar())
-    if not machine.has_kvm:
-        drop_in = "/etc/systemd/system/swarmd.service.d/emulated.conf"
-        machine.run("install", "-D", "-m644", "/dev/stdin", drop_in, data=PATIENCE)
+    extend_timeouts(machine)
 
 
 def form_docker_swarm(manager, worker):

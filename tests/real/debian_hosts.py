@@ -355,7 +355,7 @@ def boot_site(
         try:
             yield Site(hosts, laptop, given, office)
             troubles = [trouble for host in hosts for trouble in host.list_troubles()]
-            troubles = [line for line in troubles if f": {expected}: " not in line]
+            troubles = [line for line in troubles if not (expected and f" {expected}" in line)]
             assert not troubles, "\n".join(troubles)
         except BaseException:
             for host in hosts:

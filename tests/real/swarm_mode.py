@@ -143,6 +143,7 @@ create slow --stop-grace-period 30s --restart-condition on-failure --mount type=
 docker service update --detach --no-resolve-image --label-add release=2 pinned
 docker swarm update --task-history-limit 3 --dispatcher-heartbeat 4s
 """
+_DEPENDENT_UNIT = "[Unit]\nRequires=docker.service\n[Service]\nExecStart=sleep 1d\n"
 _KILL = """after=$1 step=$2; shift 2; read -r key; : >output
 echo "$key" | "$@" >output 2>&1 &
 until sed -n "/^$after/,\\$p" output | grep -qF "$step"; do
@@ -226,6 +227,8 @@ class DockerSwarm:
         self.site.hosts[1].run(
             "docker", "run", "--detach", "--init", "--name=loner", "busybox", "sleep", "1d"
         )
+        self.manager.write("/etc/systemd/system/dependent.service", _DEPENDENT_UNIT)
+        self.manager.run("systemctl", "start", "dependent.service")
         self.manager.eventually("both jobs have run", lambda: len(self.list_runs()) == 2)
 
     def deploy(self, stack: str) -> str:

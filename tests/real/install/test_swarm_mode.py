@@ -52,6 +52,7 @@ def check_data(swarm, slots):
     greetings = swarm.run_in_tasks("plain", "cat", "/run/secrets/greeting")
     assert list(greetings.values()) == ["for plain"]
     assert "loner" in swarm.site.hosts[1].run("docker", "ps")
+    assert swarm.manager.run("systemctl", "is-active", "dependent.service") == "active\n"
 
 
 def check_secrecy(swarm):

@@ -18,7 +18,8 @@ These act:
     _engines    asks a host's engine or swarmd through ssh, as root
     _site       runs steps on all hosts, and keeps the record
     _secrets    reads the data of Docker's secrets
-    _docker     pauses Docker's swarm, sets it aside, and brings it back
+    _docker     sets Docker's swarm aside, and brings it back
+    _placing    starts each of Docker's slots on the node with its data
     _swarmd     forms the new swarm, and halts it
     _addressing remembers on this machine how to reach the swarm
     take_over   `node add --take-over`

@@ -9,8 +9,15 @@ import msgspec
 
 from swarmd.cli.commands.hosts.turns import name_of
 from swarmd.cli.commands.swarm_mode import _refusals, _slots
-from swarmd.cli.commands.swarm_mode._move_plan import format_date
-from swarmd.cli.commands.swarm_mode._record import FormerService, Placement, Record
+from swarmd.cli.commands.swarm_mode._move_plan import describe_outage, format_date
+from swarmd.cli.commands.swarm_mode._record import (
+    NOWHERE,
+    FormerNode,
+    FormerService,
+    Placement,
+    Record,
+)
+from swarmd.cli.commands.swarm_mode._refusals import DockerHost
 from swarmd.cli.commands.swarm_mode._slots import Inventory, Lists, PlacedService, Slot
 from swarmd.client.http import Json
 from swarmd.model.names import NAMESPACE_LABEL, short_image
@@ -89,6 +96,28 @@ def check_nodes(record: Record, nodes: Sequence[Json]) -> Iterator[str]:
         )
 
 
+def check_host(node: FormerNode, host: DockerHost) -> Iterator[str]:
+    """Yield why Docker's swarm would not start on the host of a former node."""
+    if host.node_id != node.id:
+        yield (
+            f"{node.login} is not node {node.hostname}, or its docker command does not see the "
+            "swarm: run `swarmd front on` there. `swarmd node add USER@HOST` tells this machine "
+            "how to log in to a node."
+        )
+        return
+    if not host.has_set_aside_swarm:
+        yield f"{node.login} has lost {node.engine_root}/swarm.set-aside: put it back."
+    if node.address not in ("", host.address):
+        yield f"Docker's swarm knows {node.hostname} as {node.address}: give it that address again."
+    firewall = (host.info.get("FirewallBackend") or {}).get("Driver", "")
+    if host.info.get("LiveRestoreEnabled") or firewall.startswith("nftables"):
+        setting = "live-restore" if host.info.get("LiveRestoreEnabled") else "firewall-backend"
+        yield (
+            f"Docker's swarm does not start with {setting}: remove that from /etc/docker/daemon.json "
+            f"on {node.login}, and restart its engine."
+        )
+
+
 def _advise_on_file(placed: PlacedService) -> Iterator[str]:
     for mount in placed.formerly_anonymous_mounts:
         source = mount["Source"]
@@ -124,10 +153,10 @@ class _Planner:
             placed.name: self._follow_homes(placed)
             for placed in _slots.place_services(self._lists, self._inventories)
         }
-        returning = [current[former.name] for former in record.services if former.name in current]
         placements = [self._place(former, current.get(former.name)) for former in record.services]
+        self._describe_new_volumes(current)
         shutdowns = {
-            node_id: _slots.plan_shutdown(node_id, inventory, returning, self._lists)
+            node_id: _slots.plan_shutdown(node_id, inventory, list(current.values()), self._lists)
             for node_id, inventory in self._inventories.items()
         }
         running = {
@@ -137,12 +166,34 @@ class _Planner:
         }
         planned = msgspec.structs.replace(
             record,
-            nodes=tuple(node for node in record.nodes if node.id in self._inventories),
+            nodes=tuple(self._list_nodes([placement for placement in placements if placement])),
             shutdowns=shutdowns,
             placements=tuple(filter(None, placements)),
             running=running,
         )
-        return BackPlan(planned, list(self._describe(swarm)), self._refusals)
+        return BackPlan(planned, list(self._describe(swarm, planned)), self._refusals)
+
+    def _describe_new_volumes(self, current: Mapping[str, PlacedService]) -> None:
+        former_names = {former.name for former in self._record.services}
+        self._lines += [
+            f"{name} does not return. Its anonymous volume at {mount['Target']} stays, as "
+            f"{mount['Source'].removesuffix(REPLICA_SUFFIX)}."
+            for name, placed in current.items()
+            if name not in former_names
+            for mount in placed.named_mounts
+        ]
+
+    def _list_nodes(self, placements: Sequence[Placement]) -> Iterator[FormerNode]:
+        """Yield the nodes that return.  A drain would send a slot away from its data."""
+        needed = {node_id for placement in placements for node_id in placement.node_ids}
+        for node in self._record.nodes:
+            if node.id in needed and node.availability == "drain":
+                self._lines.append(
+                    f"{node.hostname} is not drained again, since tasks return to it."
+                )
+                yield msgspec.structs.replace(node, availability="active")
+            elif node.id in self._inventories:
+                yield node
 
     def _follow_homes(self, placed: PlacedService) -> PlacedService:
         """A sticky slot's data is at its home, even if no task has run there yet."""
@@ -160,13 +211,16 @@ class _Planner:
     def _place(self, former: FormerService, placed: PlacedService | None) -> Placement | None:
         if placed is None:
             return self._place_removed(former)
+        if former.is_global != ("Global" in placed.spec["Mode"]):
+            return self._place_removed(former, "has another mode now")
         placement = _slots.plan_placement(placed, former.id)
-        if former.has_data or placed.has_data:
+        if (former.has_data or placed.has_data) and not _slots.is_job(placed.spec):
             self._check_image(former, placed)
         if placement is None:
             return self._place_removed(former, "mounts no data now") if former.has_data else None
         self._refusals += _refusals.check_gaps(placed, "swarmd")
         self._check_volumes(placed)
+        placement = self._obey_constraints(former, placed, placement)
         hosts = dict.fromkeys(self._hostnames.get(key, "") for key in placement.node_ids)
         if placed.has_data and any(hosts):
             self._lines.append(f"{placed.name} starts on {', '.join(filter(None, hosts))}.")
@@ -177,8 +231,8 @@ class _Planner:
     def _place_removed(self, former: FormerService, why: str = "was removed") -> Placement | None:
         """Nobody knows whether its former spec still fits the data, so it does not start."""
         placement = next((p for p in self._record.placements if p.service_id == former.id), None)
-        if placement is None or placement.replicas is None:
-            return placement
+        if placement is None:
+            return None
         names = {expand_slot(mount.get("Source", ""), 1) for mount in placement.mounts}
         hosts = [
             self._hostnames[node_id]
@@ -186,8 +240,31 @@ class _Planner:
             if not names.isdisjoint(inventory.volumes)
         ]
         where = f" Its volumes are on {', '.join(hosts)}." if hosts else ""
+        if placement.replicas is None:
+            self._lines.append(
+                f"{former.name} {why}, so it returns without tasks. To start it, run `docker service "
+                f"update --constraint-rm {NOWHERE} {former.name}`.{where}"
+            )
+            return msgspec.structs.replace(placement, is_held=True)
         self._lines.append(f"{former.name} {why}, so it returns with 0 replicas.{where}")
         return msgspec.structs.replace(placement, replicas=0, node_ids=())
+
+    def _obey_constraints(
+        self, former: FormerService, placed: PlacedService, placement: Placement
+    ) -> Placement:
+        """The former constraints return.  A slot without local data may go to any node."""
+        excluded = former.excluded_node_ids
+        for slot in placed.slots:
+            has_data = slot.has_local_data or is_sticky(placed.labels)
+            if slot.number and has_data and slot.node_id in excluded:
+                self._refusals.append(
+                    f"{placed.name}.{slot.former_number} has its data on "
+                    f"{self._hostnames[slot.node_id]}, which its former constraints exclude. Move it "
+                    f"back with `swarmd volume move`. Or run `swarmd service rm {placed.name}`, which "
+                    "keeps its volumes: it then returns without tasks, for you to change."
+                )
+        node_ids = ("" if node_id in excluded else node_id for node_id in placement.node_ids)
+        return msgspec.structs.replace(placement, node_ids=tuple(node_ids))
 
     def _check_image(self, former: FormerService, placed: PlacedService) -> None:
         image = _slots.get_container_spec(placed.spec)["Image"]
@@ -198,14 +275,15 @@ class _Planner:
         self._refusals.append(
             f"{name} has run {short_image(image)} on its data, and Docker would start the former "
             f"{short_image(former.image)} on it. To keep the new image, run `swarmd service rm {name}`, "
-            "which keeps its volumes. It then returns with 0 replicas, and you give it that image "
-            "before you scale it. Or go back to the former image first, with data that fits it."
+            "which keeps its volumes. It then returns without tasks, and you give it that image "
+            "before you start it. Or go back to the former image first, with data that fits it."
         )
 
     def _check_volumes(self, placed: PlacedService) -> None:
         """Docker would create a missing volume, and start on it."""
         sources = [v.name for v in volumes(placed.spec) if v.keeps_data and v.is_local]
-        for slot in placed.slots:
+        unseen = range(len(placed.slots) + 1, (placed.replicas or 0) + 1)
+        for slot in (*placed.slots, *(Slot(number, number) for number in unseen)):
             names = [
                 name for name in (expand_slot(s, slot.number) for s in sources) if "{{" not in name
             ]
@@ -214,7 +292,7 @@ class _Planner:
                 has_run = is_sticky(placed.labels) or any(
                     name in found.volumes for found in self._inventories.values() for name in names
                 )
-                is_lost = bool(names) and has_run
+                is_lost = (bool(names) and has_run) or (placed.has_data and slot.has_run)
             else:
                 is_lost = any(name not in inventory.volumes for name in names)
             if is_lost and slot.number:
@@ -223,7 +301,7 @@ class _Planner:
                     f"it empty. First let it run: see `swarmd service explain {placed.name}`."
                 )
 
-    def _describe(self, swarm: Json) -> Iterator[str]:
+    def _describe(self, swarm: Json, planned: Record) -> Iterator[str]:
         yield "Docker's swarm returns as it was at the move, with its ids and with the current data."
         yield from (f"  {line}" for line in self._lines)
         if changes := list(self._list_changes(swarm)):
@@ -239,7 +317,7 @@ class _Planner:
             "swarmd's swarm is erased, with its history, routes, mirrors and schedules. "
             "`swarmd backup` saves its state. Volumes and backups stay."
         )
-        yield "All services stop for the move, and each engine restarts with its other containers."
+        yield describe_outage(planned)
         yield f"Docker's certificates are valid until {format_date(self._record.expires_at)}."
 
     def _list_changes(self, swarm: Json) -> Iterator[str]:

@@ -78,12 +78,14 @@ def read_answers(output: str) -> Mapping[str, str]:
     return {key: text.strip() for key, _, text in lines}
 
 
-def read_inventory(login: str) -> Inventory:
-    """The containers and volumes of a host.  Raises SwarmError."""
+def _read_inventory(login: str, answers: Mapping[str, str]) -> Inventory:
+    mount_points = base64.b64decode(answers["shared"]).decode(errors="replace")
     engine = connect_engine(login)
     inventory = Inventory(
         containers=engine.list("/containers/json", {"all": "1"}),
         volumes={volume["Name"]: volume for volume in engine.get("/volumes")["Volumes"] or ()},
+        shared_folders=[folder.replace("\\040", " ") for folder in mount_points.split()],
+        dependent_units=answers["units"].split(),
     )
     for container in list_standalone(inventory):
         if details := engine.find(path("containers", container["Id"], "json")):
@@ -105,7 +107,7 @@ def read_host(login: str) -> DockerHost:
     return DockerHost(
         login=login,
         info=info,
-        inventory=read_inventory(login),
+        inventory=_read_inventory(login, answers),
         listen_address=state.get("ListenAddr", ""),
         data_path_address=state.get("DataPathAddr", ""),
         expires_at=expires_at,
@@ -113,4 +115,5 @@ def read_host(login: str) -> DockerHost:
         subnets=tuple(sorted({str(subnet) for subnet in ranges if subnet.prefixlen > 1})),
         has_wireguard="wireguard" in answers,
         has_set_aside_swarm="aside" in answers,
+        has_mounted_swarm="mounted" in answers,
     )

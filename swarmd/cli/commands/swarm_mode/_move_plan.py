@@ -24,6 +24,7 @@ from swarmd.cli.commands.swarm_mode._slots import Lists, PlacedService, Slot
 from swarmd.client.http import Json
 from swarmd.defaults import VXLAN_PORT
 from swarmd.dispatcher.control.passes import DirtySet, control
+from swarmd.dispatcher.scheduler.constraints import matches
 from swarmd.errors import SwarmError
 from swarmd.model.cluster import DEFAULT_ADDR_POOL, Cluster, JoinSecrets
 from swarmd.model.ids import ClusterID, ConfigID, NodeID, SecretID
@@ -84,28 +85,34 @@ def plan_move(swarm: Json, lists: Lists, hosts: Sequence[DockerHost], now: Times
     settings = _build_settings(swarm)
     arrival = _build_arrival(settings, lists, services)
     refusals = list(_refusals.check_swarm(swarm, lists, hosts))
-    renumbered: Sequence[str] = ()
+    rehearsal = _Rehearsal(swarm["ID"], lists, hosts, now)
     if not refusals:
         refusals += _refusals.check_services(services, lists)
         refusals += _refusals.check_containers({host.login: host.inventory for host in hosts})
         refusals += _check_encryption(arrival, hosts)
-        rehearsal = _Rehearsal(swarm["ID"], lists, hosts, now)
         refusals += rehearsal.run(settings, arrival)
-        renumbered = rehearsal.list_renumbered(arrival)
-    record = _build_record(swarm, lists, hosts, services)
+    record = _build_record(swarm, lists, hosts, services, rehearsal)
+    losses = _describe_losses(swarm, lists, hosts, services, rehearsal.list_renumbered(arrival))
     lines = [
-        *_describe_objects(arrival, record, hosts),
+        *_describe_objects(arrival, record),
         *_indent(
             "Each task starts again on its host. For the data:", _describe_data(services, record)
         ),
-        *_indent("These do not arrive:", _describe_losses(swarm, lists, hosts, renumbered)),
-        "All services stop for the move, and each engine restarts with its other containers.",
+        *_indent("These do not arrive:", losses),
+        describe_outage(record),
         (
-            f"Docker's swarm is set aside. `swarmd swarm hand-back` returns to it until "
-            f"{format_date(record.expires_at)}, when its certificates expire."
+            f"Docker's swarm is set aside, with its secrets. `swarmd swarm hand-back` returns to it "
+            f"until {format_date(record.expires_at)}, when its certificates expire."
         ),
     ]
     return MovePlan(settings, arrival, record, lines, refusals)
+
+
+def describe_outage(record: Record) -> str:
+    """Say what stops, in either direction."""
+    units = {unit for shutdown in record.shutdowns.values() for unit in shutdown.dependent_units}
+    others = f", and with {', '.join(sorted(units))}" if units else ""
+    return f"All services stop for the move, and each engine restarts with its other containers{others}."
 
 
 def format_date(seconds: int) -> str:
@@ -141,12 +148,13 @@ def _build_arrival(settings: Json, lists: Lists, services: Sequence[PlacedServic
         for network in sorted(lists["networks"], key=lambda network: network["Name"])
         if network["Scope"] == "swarm" and network["Id"] not in predefined
     )
+    paused = [node["ID"] for node in lists["nodes"] if node["Spec"]["Availability"] == "pause"]
     return Arrival(
         nodes=_list_objects(lists["nodes"]),
         networks=tuple(networks),
         secrets=tuple(map(_without_template, _list_objects(lists["secrets"]))),
         configs=_list_objects(lists["configs"]),
-        services=tuple(_build_service(placed, predefined) for placed in services),
+        services=tuple(_build_service(placed, predefined, paused) for placed in services),
     )
 
 
@@ -163,25 +171,33 @@ def _without_template(secret: ArrivingObject) -> ArrivingObject:
 def _is_from_pool(network: Json, settings: Json) -> bool:
     """Whether the network has just one subnet, and Docker could have chosen that."""
     configs = network["IPAM"].get("Config") or []
-    if len(configs) != 1 or configs[0].keys() - {"Subnet", "Gateway"}:
+    if len(configs) != 1 or any(configs[0].get(key) for key in ("IPRange", "AuxiliaryAddresses")):
         return False
     subnet = ipaddress.ip_network(configs[0]["Subnet"], strict=False)
     pools = map(ipaddress.ip_network, settings["DefaultAddrPool"])
     is_inside = any(pool.version == subnet.version and pool.overlaps(subnet) for pool in pools)
-    has_usual_gateway = configs[0].get("Gateway", str(subnet[1])) == str(subnet[1])
+    has_usual_gateway = configs[0].get("Gateway") in (None, "", str(subnet[1]))
     return is_inside and has_usual_gateway and subnet.prefixlen == settings["SubnetSize"]
 
 
-def _build_service(placed: PlacedService, predefined: Mapping[str, str]) -> ArrivingService:
+def _build_service(
+    placed: PlacedService, predefined: Mapping[str, str], paused: Sequence[str]
+) -> ArrivingService:
     service = placed.service
     previous = service.get("PreviousSpec")
+    slots = [slot for slot in placed.slots if _has_task(placed, slot)]
+    if (
+        "GlobalJob" in placed.spec["Mode"]
+    ):  # paused nodes are active for a moment, to get their tasks
+        served = {slot.node_id for slot in slots}
+        slots += [Slot(0, 0, key, end="complete") for key in paused if key not in served]
     return ArrivingService(
         id=service["ID"],
         spec=_name_predefined(placed.spec, predefined),
         previous_spec=previous and _name_predefined(previous, predefined),
         ports=tuple((service.get("Endpoint") or {}).get("Ports") or ()),
         job_iteration=service.get("JobStatus", {}).get("JobIteration", {}).get("Index", 0),
-        tasks=tuple(_build_task(slot) for slot in placed.slots if _has_task(placed, slot)),
+        tasks=tuple(map(_build_task, slots)),
         named_mounts=tuple(placed.formerly_anonymous_mounts),
         becomes_sticky=_becomes_sticky(placed),
     )
@@ -214,6 +230,10 @@ def _build_task(slot: Slot) -> ArrivingTask:
 
 
 def _becomes_sticky(placed: PlacedService) -> bool:
+    return _needs_home(placed) and not placed.slots[0].other_writers
+
+
+def _needs_home(placed: PlacedService) -> bool:
     has_data = any(slot.has_local_data and not slot.end for slot in placed.slots)
     return has_data and placed.replicas == 1 and STICKY not in placed.labels
 
@@ -272,6 +292,12 @@ class _Rehearsal:
                 if arriving.spec["IPAM"]["Config"][0]["Subnet"] not in subnets:
                     names.append(network.spec.name)
         return names
+
+    def list_excluded_nodes(self, spec: Json) -> tuple[str, ...]:
+        """The ids of the nodes that a service's constraints exclude."""
+        constraints = (spec["TaskTemplate"].get("Placement") or {}).get("Constraints") or ()
+        nodes = self._write.view.nodes().values()
+        return tuple(node.id for node in nodes if not matches(constraints, node))
 
     def _found(self, settings: Json) -> None:
         request, _ = decode_init(json.dumps(settings).encode())
@@ -345,7 +371,11 @@ def _build_payload(kind: Kind, payload_id: str, asked: Asked) -> Payload:
 
 
 def _build_record(
-    swarm: Json, lists: Lists, hosts: Sequence[DockerHost], services: Sequence[PlacedService]
+    swarm: Json,
+    lists: Lists,
+    hosts: Sequence[DockerHost],
+    services: Sequence[PlacedService],
+    rehearsal: _Rehearsal,
 ) -> Record:
     listed = {node["ID"]: node for node in lists["nodes"]}
     nodes = (
@@ -356,6 +386,7 @@ def _build_record(
             is_manager=listed[host.node_id]["Spec"]["Role"] == "manager",
             availability=listed[host.node_id]["Spec"]["Availability"],
             engine_root=host.info["DockerRootDir"],
+            address=host.address,
         )
         for host in hosts
         if host.node_id in listed
@@ -367,10 +398,14 @@ def _build_record(
             image=_slots.get_container_spec(placed.spec).get("Image", ""),
             image_ids=tuple(sorted({slot.image_id for slot in placed.slots} - {""})),
             has_data=placed.has_data,
+            excluded_node_ids=rehearsal.list_excluded_nodes(placed.spec),
+            is_global="Global" in placed.spec["Mode"],
         )
         for placed in services
     )
     placements = (_slots.plan_placement(placed, placed.service["ID"]) for placed in services)
+    ports = (p for s in lists["services"] for p in (s.get("Endpoint") or {}).get("Ports") or ())
+    udp_ports = {port.get("PublishedPort", 0) for port in ports if port.get("Protocol") == "udp"}
     return Record(
         swarm_id=swarm["ID"],
         data_path_port=_build_settings(swarm)["DataPathPort"],
@@ -383,6 +418,7 @@ def _build_record(
         },
         placements=tuple(filter(None, placements)),
         running={placed.service["ID"]: placed.count_running() for placed in services},
+        udp_ports=tuple(sorted(udp_ports - {0})),
     )
 
 
@@ -391,18 +427,15 @@ def _indent(heading: str, lines: Iterator[str]) -> list[str]:
     return [heading, *indented] if indented else []
 
 
-def _describe_objects(
-    arrival: Arrival, record: Record, hosts: Sequence[DockerHost]
-) -> Iterator[str]:
+def _describe_objects(arrival: Arrival, record: Record) -> Iterator[str]:
     yield (
         f"These move with their ids. Nodes: {len(arrival.nodes)}. Services: {len(arrival.services)}. "
         f"Networks: {len(arrival.networks)}. Secrets: {len(arrival.secrets)}. "
         f"Configs: {len(arrival.configs)}."
     )
-    addresses = {host.node_id: host.address for host in hosts}
     for node in record.nodes:
         role = "manager" if node.is_manager else "worker"
-        yield f"  {node.login} stays the {role} {node.hostname}, at {addresses[node.id]}."
+        yield f"  {node.login} stays the {role} {node.hostname}, at {node.address}."
     if arrival.secrets and all(node.availability != "active" for node in record.managers):
         yield (
             f"A task reads the secrets, so {record.managers[0].hostname} is active for a moment, and "
@@ -420,6 +453,11 @@ def _describe_data(services: Sequence[PlacedService], record: Record) -> Iterato
             configs = (placed.spec.get(key) or {} for key in ("UpdateConfig", "RollbackConfig"))
             if any(config.get("Order") == "start-first" for config in configs):
                 yield f"{name} gets the order stop-first, so that two tasks never write to its data."
+        elif _needs_home(placed):
+            yield (
+                f"{name} does not become sticky, because container {placed.slots[0].other_writers[0]} "
+                "writes to its data too. If its host dies, it starts elsewhere without that data."
+            )
         for mount in placed.named_mounts:
             yield (
                 f"{name} keeps its anonymous volume at {mount['Target']}, also with a new image, as "
@@ -428,7 +466,11 @@ def _describe_data(services: Sequence[PlacedService], record: Record) -> Iterato
 
 
 def _describe_losses(
-    swarm: Json, lists: Lists, hosts: Sequence[DockerHost], renumbered: Sequence[str]
+    swarm: Json,
+    lists: Lists,
+    hosts: Sequence[DockerHost],
+    services: Sequence[PlacedService],
+    renumbered: Sequence[str],
 ) -> Iterator[str]:
     images = (_slots.get_container_spec(s["Spec"]).get("Image", "") for s in lists["services"])
     if registries := ", ".join(sorted({registry_of(image) for image in images if image})):
@@ -441,6 +483,12 @@ def _describe_losses(
             yield (
                 f"The overlay networks of container {name} on {host.login}. It stays stopped: "
                 "create it again afterwards."
+            )
+    for placed in services:
+        for path in sorted({path for slot in placed.slots for path in slot.lost_paths}):
+            yield (
+                f"The anonymous volume of {placed.name} at {path}, which has a driver or options. As "
+                "at each restart, the task gets a new one. The former one stays."
             )
     for secret in lists["secrets"]:
         if secret["Spec"].get("Templating"):

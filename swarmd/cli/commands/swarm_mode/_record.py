@@ -1,9 +1,10 @@
 """The record of a take-over, which each manager of Docker's swarm keeps until the hand-back has ended.
 
-It holds no secret.  Later versions must read it: the way back stays open across upgrades.
+It holds none of the swarm's secrets.  Later versions must read it: the way back stays open across upgrades.
 """
 
 import hashlib
+from collections.abc import Mapping
 from enum import StrEnum
 from typing import Any
 
@@ -13,6 +14,10 @@ from swarmd.errors import StateError
 
 FOLDER = "/var/lib/swarmd-take-over"
 FILE = f"{FOLDER}/record.json"
+#: On each host, the logins of the managers that keep the record.
+KEEPERS_FILE = f"{FOLDER}/keepers"
+#: A constraint that no node meets.
+NOWHERE = "node.id==none"
 _FORMAT = 1
 
 
@@ -57,6 +62,8 @@ class FormerNode(msgspec.Struct, frozen=True, kw_only=True):
     availability: str
     #: the engine's data directory
     engine_root: str
+    #: the one that it advertises
+    address: str = ""
 
 
 class Shutdown(msgspec.Struct, frozen=True, kw_only=True):
@@ -69,6 +76,8 @@ class Shutdown(msgspec.Struct, frozen=True, kw_only=True):
     standalone: tuple[str, ...] = ()
     #: those among them that mount Docker's socket
     socket_holders: tuple[str, ...] = ()
+    #: see `Inventory`
+    dependent_units: tuple[str, ...] = ()
 
 
 class FormerService(msgspec.Struct, frozen=True, kw_only=True):
@@ -80,6 +89,9 @@ class FormerService(msgspec.Struct, frozen=True, kw_only=True):
     #: of the images that its tasks ran
     image_ids: tuple[str, ...]
     has_data: bool
+    #: the nodes that its constraints exclude
+    excluded_node_ids: tuple[str, ...] = ()
+    is_global: bool = False
 
 
 class Placement(msgspec.Struct, frozen=True, kw_only=True):
@@ -91,6 +103,9 @@ class Placement(msgspec.Struct, frozen=True, kw_only=True):
     #: the nodes of the first slots; Docker chooses those of the others
     node_ids: tuple[str, ...] = ()
     mounts: tuple[dict[str, Any], ...] = ()
+    #: a global service gets `NOWHERE`, since it cannot be scaled to 0
+    is_held: bool = False
+    has_local_data: bool = False
 
 
 class Record(msgspec.Struct, frozen=True, kw_only=True):
@@ -114,6 +129,8 @@ class Record(msgspec.Struct, frozen=True, kw_only=True):
     placements: tuple[Placement, ...]
     #: by service id, how many tasks ran when they were stopped
     running: dict[str, int]
+    #: those that its services publish
+    udp_ports: tuple[int, ...] = ()
     #: see `_back_plan.take_fingerprints`; of the objects as they have arrived
     fingerprints: dict[str, str] = {}
 
@@ -121,6 +138,10 @@ class Record(msgspec.Struct, frozen=True, kw_only=True):
     def managers(self) -> list[FormerNode]:
         """The managers of Docker's swarm."""
         return [node for node in self.nodes if node.is_manager]
+
+
+class _Header(msgspec.Struct):
+    format: int = _FORMAT
 
 
 def digest_key(unlock_key: str) -> str:
@@ -131,11 +152,30 @@ def digest_key(unlock_key: str) -> str:
 def parse_record(text: str, login: str) -> Record:
     """Read the file of the host with this login.  Raises StateError."""
     try:
-        record = msgspec.json.decode(text, type=Record)
+        if msgspec.json.decode(text, type=_Header).format > _FORMAT:
+            raise StateError(f"a newer swarmd has written {FILE} on {login}: upgrade this command")
+        return msgspec.json.decode(text, type=Record)
     except msgspec.DecodeError as error:
         raise StateError(
             f"{FILE} on {login} cannot be read ({error}): copy it from another manager"
         ) from error
-    if record.format > _FORMAT:
-        raise StateError(f"a newer swarmd has written {FILE} on {login}: upgrade this command")
-    return record
+
+
+def choose_record(answers: Mapping[str, Mapping[str, str]]) -> Record | None:
+    """The newest record, by what each login has answered.  Raises StateError.
+
+    A record steers all hosts.  So every other host must know its keeper, which no worker can pass for.
+    """
+    records = []
+    for login, answer in answers.items():
+        if "record" not in answer:
+            continue
+        for other in answers.keys() - {login}:
+            if login not in answers[other].get("keepers", "").split():
+                raise StateError(
+                    f"{login} has the record of a take-over, in which {other} has no part with that "
+                    "manager: name exactly the hosts of that command, by the same logins. Add a further "
+                    f"host without --take-over. If no Docker swarm is set aside, delete {FOLDER} on {login}"
+                )
+        records.append(parse_record(answer["record"], login))
+    return max(records, key=lambda record: record.sequence, default=None)

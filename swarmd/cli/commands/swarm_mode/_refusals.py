@@ -38,6 +38,8 @@ class DockerHost:
     subnets: tuple[str, ...] = ()
     has_wireguard: bool = False
     has_set_aside_swarm: bool = False
+    #: the folder of its swarm is a mount point
+    has_mounted_swarm: bool = False
 
     @property
     def node_id(self) -> str:
@@ -75,6 +77,12 @@ def check_hosts(hosts: Sequence[DockerHost]) -> Iterator[str]:
             yield (
                 f"{host.login} has another swarm in {host.info['DockerRootDir']}/swarm.set-aside: "
                 "move that folder elsewhere."
+            )
+        if host.has_mounted_swarm:
+            yield (
+                f"{host.info['DockerRootDir']}/swarm on {host.login} is a mount point, which cannot be "
+                "renamed: mount that disk elsewhere, and leave a symbolic link to it. Keep all "
+                "nodes paused while that engine is stopped, or its tasks start away from their data."
             )
     if len(logins) == len(hosts) and choose_manager(hosts) is None:
         yield "No named host is a manager of all the others: name all hosts of one Docker swarm."

@@ -3,12 +3,19 @@
 import shlex
 from collections.abc import Sequence
 
-from swarmd.cli.commands.swarm_mode._record import FILE, FOLDER, FormerNode, Record, Shutdown
+from swarmd.cli.commands.swarm_mode._record import (
+    FILE,
+    FOLDER,
+    KEEPERS_FILE,
+    FormerNode,
+    Record,
+    Shutdown,
+)
 from swarmd.defaults import API_HOST, ENGINE_HOST, TUNNEL_PORT
 from swarmd.model.labels import TASK_ID_LABEL
 from swarmd.model.names import NAMESPACE_LABEL
 
-#: Printed before the name of a container that did not start again.
+#: Printed before the name of a container or a unit that did not start again.
 NOT_STARTED = "swarmd-not-started="
 PORT_IN_USE = "swarmd-port-in-use"
 
@@ -31,11 +38,14 @@ _START_ENGINE = """systemctl is-active --quiet docker.service || {
 """
 STOP_ENGINE = "systemctl stop docker.service $(systemctl list-unit-files --no-legend docker.socket | cut -d' ' -f1)\n"
 
-READ_RECORD = f'[ ! -e {FILE} ] || echo "swarmd.record=$(cat {FILE})"'
+READ_RECORD = f"""[ ! -e {FILE} ] || printf 'swarmd.record=%s\\n' "$(cat {FILE})"
+[ ! -e {KEEPERS_FILE} ] || printf 'swarmd.keepers=%s\\n' "$(cat {KEEPERS_FILE})"
+"""
 WRITE_RECORD = f"""set -e; umask 077; mkdir -p {FOLDER}; new=$(mktemp --tmpdir={FOLDER})
-cat >"$new"; [ "$(tail -c1 "$new")" = "" ] && [ -s "$new" ]
+cat >"$new"; [ "$(tail -c1 "$new")" = "" ]; [ -s "$new" ]
 sync "$new"; mv "$new" {FILE}; sync {FOLDER} {FOLDER}/.."""
-DELETE_RECORD = f"rm -rf {FOLDER}"
+DELETE_RECORD = f"rm -f {FILE}"
+DELETE_FOLDER = f"rm -rf {FOLDER}"
 
 _SURVEY = r"""
 say() { key=$1; shift; echo "swarmd.$key=$*"; }
@@ -43,7 +53,13 @@ say state $(base64 -w0 "$root/swarm/docker-state.json" 2>/dev/null)
 say certificate $(base64 -w0 "$root/swarm/certificates/swarm-node.crt" 2>/dev/null)
 say subnets $(ip -o addr show scope global | awk '{print $4}') $(ip -4 route show | awk '$1 ~ /^[0-9]/ {print $1}') \
   $(awk '$1 == "nameserver" && $2 !~ /^127|:/ {print $2}' /etc/resolv.conf /run/systemd/resolve/resolv.conf 2>/dev/null)
+say shared $(awk '$3 ~ /^(nfs4?|cifs|smb3|ceph|fuse\..*|gfs2|ocfs2|lustre|beegfs|9p|virtiofs|autofs)$/ {print $2}' /proc/mounts | base64 -w0)
 [ ! -e "$root/swarm.set-aside" ] || say aside yes
+[ -L "$root/swarm" ] || ! mountpoint -q "$root/swarm" || say mounted yes
+units="docker.service docker.socket"
+for depth in 1 2 3; do units="$units $(systemctl show --value --property=RequiredBy,BoundBy,ConsistsOf -- $units)"; done
+printf 'swarmd.units=%s\n' "$(for unit in $(printf '%s\n' $units | sort -u | grep -Ev '^(docker\.|swarmd)|\.target$'); do
+  ! systemctl is-active --quiet -- "$unit" || printf '%s ' "$unit"; done)"
 if command -v wg && [ -d /proc/sys/net/ipv6 ] &&
   { command -v wireguard-go || unshare --net ip link add probe type wireguard; }; then echo; say wireguard yes; fi 2>/dev/null
 """
@@ -86,10 +102,17 @@ for program in iptables ip6tables; do
     ! $program -w -t $table -F DOCKER-INGRESS 2>/dev/null || $program -w -t $table -X DOCKER-INGRESS
   done
 done
+for family in ip ip6 inet; do nft delete table $family docker-overlay 2>/dev/null || true; done
 ip xfrm state deleteall reqid 13681891 2>/dev/null || true
 ip -o xfrm policy list 2>/dev/null | grep 'reqid 13681891 ' |
   sed -E 's/^(src [^ ]+ dst [^ ]+ proto udp dport [0-9]+).*(dir [a-z]+).*mark ([^/ ]+)\/([^ \\]+).*/\1 \2 mark \3 mask \4/' |
   xargs -r -L1 ip xfrm policy delete || true
+"""
+#: A container of an image that was committed from a task has the label too, but not in its name.
+#: A dead one that the engine cannot remove disturbs nothing.
+_REMOVE_TASKS = f"""docker ps --all --filter label={TASK_ID_LABEL} --format '{{{{.Names}}}} {{{{.Label "{TASK_ID_LABEL}"}}}}' |
+  while read -r name id; do case $name in *."$id") echo "$name" ;; esac; done |
+  xargs -r docker -H {ENGINE_HOST} rm --force >/dev/null || true
 """
 #: Both tell which copy is current, by the records of a swarm that is gone.  The next has the same id.
 _FORGET_HOMES = """find "$root/volumes" -mindepth 2 -maxdepth 2 -name swarmd-stamp -delete
@@ -99,6 +122,13 @@ rm -f "/var/lib/swarmd/homes/$swarm_id"
 
 def _begin(engine_root: str) -> str:
     return f"{_HEAD}root={shlex.quote(engine_root)}\n"
+
+
+def name_keepers(record: Record) -> str:
+    """Store the logins of the managers."""
+    logins = shlex.quote(" ".join(node.login for node in record.managers))
+    return f"""set -e; umask 077; mkdir -p {FOLDER}
+printf '%s\\n' {logins} >{KEEPERS_FILE}; sync {KEEPERS_FILE} {FOLDER} {FOLDER}/.."""
 
 
 def survey(engine_root: str) -> str:
@@ -155,20 +185,35 @@ done
 """
 
 
+def _start_units(shutdown: Shutdown) -> str:
+    return f"""for name in {shlex.join(shutdown.dependent_units)}; do
+  systemctl start --no-block -- "$name" || echo "{NOT_STARTED}$name"
+done
+"""
+
+
 def set_aside(record: Record, node: FormerNode, shutdown: Shutdown) -> str:
     """Start the stopped engine without its swarm, and remove the tasks' containers without their volumes."""
-    return f"""{_begin(node.engine_root)}port={record.data_path_port:d}
+    return _begin(node.engine_root) + _set_aside(record, shutdown)
+
+
+def try_to_set_aside(record: Record, node: FormerNode, shutdown: Shutdown) -> str:
+    """Like `set_aside`, but go on after errors: Docker's swarm can return without any one step."""
+    return f"{_begin(node.engine_root)}set +e\n{_set_aside(record, shutdown)}true"
+
+
+def _set_aside(record: Record, shutdown: Shutdown) -> str:
+    return f"""port={record.data_path_port:d}
 swarm_id={shlex.quote(record.swarm_id)}
 {STOP_ENGINE}
-[ -e "$root/swarm.set-aside" ] || {{ mv "$root/swarm" "$root/swarm.set-aside"; sync "$root"; }}
-{_CLEAR_KERNEL}{_FORGET_HOMES}{_START_ENGINE}
-docker ps --all --quiet --filter label={TASK_ID_LABEL} | xargs -r docker -H {ENGINE_HOST} rm --force >/dev/null
+[ -e "$root/swarm.set-aside" ] || {{ mv -T "$root/swarm" "$root/swarm.set-aside"; sync "$root"; }}
+{_CLEAR_KERNEL}{_FORGET_HOMES}{_START_ENGINE}{_REMOVE_TASKS}
 {_delete_emptied_volumes(shutdown)}{_start_standalone(shutdown)}"""
 
 
-def restart_socket_holders(shutdown: Shutdown) -> str:
-    """A container keeps the socket that it has mounted, so these see the swarm only after a restart."""
-    return f"""{_HEAD}for name in {shlex.join(shutdown.socket_holders)}; do
+def show_swarm_to_others(shutdown: Shutdown) -> str:
+    """Start the engine's dependent units, and restart the containers that still have its former socket."""
+    return f"""{_HEAD}{_start_units(shutdown)}for name in {shlex.join(shutdown.socket_holders)}; do
   docker restart "$name" >/dev/null 2>&1 || echo "{NOT_STARTED}$name" &
 done; wait"""
 
@@ -201,5 +246,12 @@ fi
 
 
 def start_standalone(shutdown: Shutdown) -> str:
-    """Start the containers outside the swarm that the engine's restart has stopped."""
-    return _HEAD + _start_standalone(shutdown)
+    """Start the containers and units outside the swarm that the engine's restart has stopped."""
+    return _HEAD + _start_standalone(shutdown) + _start_units(shutdown)
+
+
+def forget_udp_flows(record: Record) -> str:
+    """A steady sender's flow from the outage would never reach a task.  Without flows, conntrack fails."""
+    return f"""for port in {" ".join(map(str, record.udp_ports))}; do
+  for family in ipv4 ipv6; do conntrack -D -f $family -p udp --dport $port >/dev/null 2>&1 || true; done
+done"""

@@ -16,7 +16,7 @@ from swarmd.cli.commands.swarm_mode._site import set_availability, wait
 from swarmd.cli.commands.swarm_mode._slots import Lists
 from swarmd.client.http import ApiError, Client, Json, filters, path
 from swarmd.client.polling import retry
-from swarmd.errors import PreconditionError
+from swarmd.errors import PreconditionError, ProgramError
 
 READER = "swarmd-secret-reader"
 #: The reader ends by itself, even if nobody removes it.
@@ -69,7 +69,12 @@ def read_secrets(record: Record, lists: Lists) -> dict[str, str]:
 def _read_files(node: FormerNode, task: Json, secret_ids: Sequence[str]) -> dict[str, str]:
     container_id = task["Status"]["ContainerStatus"]["ContainerID"]
     script = _scripts.read_secrets(node.engine_root, container_id, secret_ids)
-    answers = read_answers(remote.run(node.login, "exec sh", script.encode()))
+    try:
+        answers = read_answers(remote.run(node.login, "exec sh", script.encode()))
+    except ProgramError:  # its text has the last lines of the output
+        raise ProgramError(
+            f"the secrets of task {task['ID']} cannot be read on {node.login}: it may have ended"
+        ) from None
     return {secret_id: answers[secret_id] for secret_id in secret_ids}
 
 

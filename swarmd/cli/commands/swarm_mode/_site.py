@@ -18,8 +18,8 @@ from swarmd.cli.commands.swarm_mode._record import (
     Record,
     Shutdown,
     Stage,
+    choose_record,
     digest_key,
-    parse_record,
 )
 from swarmd.client.http import Client, Json
 from swarmd.client.nodes import update_node
@@ -58,10 +58,7 @@ def wait(describe_trouble: Callable[[], str], patience_s: float = _PATIENCE_S) -
 def read_newest_record(logins: Iterable[str]) -> Record | None:
     """The newest record that these hosts have.  Raises SwarmError."""
     answers = {login: read_answers(remote.run(login, _scripts.READ_RECORD)) for login in logins}
-    records = (
-        parse_record(said["record"], login) for login, said in answers.items() if "record" in said
-    )
-    return max(records, key=lambda record: record.sequence, default=None)
+    return choose_record(answers)
 
 
 def set_availability(manager: Client, node_id: str, availability: str) -> None:
@@ -111,6 +108,11 @@ class Site:
         self.record = record
         self.unlock_key = unlock_key
 
+    def begin(self) -> None:
+        """Tell each host which ones keep the record, and write that.  Raises SwarmError."""
+        self.run(lambda _node, _shutdown: _scripts.name_keepers(self.record))
+        self.advance(Stage.PAUSING)
+
     def advance(self, stage: Stage, **changes: Any) -> None:
         """Record on all managers that this stage begins.  Raises SwarmError.
 
@@ -129,6 +131,7 @@ class Site:
     def delete_record(self) -> None:
         """Forget the take-over.  Raises SwarmError."""
         self.run(lambda _node, _shutdown: _scripts.DELETE_RECORD, self.record.managers)
+        self.run(lambda _node, _shutdown: _scripts.DELETE_FOLDER)
 
     def run(
         self,
@@ -144,23 +147,19 @@ class Site:
             for line in output.splitlines():
                 if line.startswith(_scripts.NOT_STARTED):
                     name = line.removeprefix(_scripts.NOT_STARTED)
-                    remote.say(f"{node.login}: container {name} does not start again")
+                    remote.say(f"{node.login}: {name} does not start again")
 
         run_on_each(run_script, self.record.nodes if nodes is None else nodes)
 
-    def wait_for_tasks(self, manager: Client, program: str, patience_s: float) -> None:
-        """Wait until each service runs as many tasks as before.  Raises UnavailableError."""
-
-        def describe_trouble() -> str:
-            for service in manager.list("/services", {"status": "true"}):
-                counts = service["ServiceStatus"]
-                wanted = min(self.record.running.get(service["ID"], 0), counts["DesiredTasks"])
-                if counts["RunningTasks"] < wanted:
-                    name = service["Spec"]["Name"]
-                    return (
-                        f"{name} runs {counts['RunningTasks']} of {wanted} tasks: see "
-                        f"`{program} service ps --no-trunc {name}`"
-                    )
-            return ""
-
-        wait(describe_trouble, patience_s)
+    def describe_shortage(self, manager: Client, program: str) -> str:
+        """Name a service that runs fewer tasks than before; empty if none does."""
+        for service in manager.list("/services", {"status": "true"}):
+            counts = service["ServiceStatus"]
+            wanted = min(self.record.running.get(service["ID"], 0), counts["DesiredTasks"])
+            if counts["RunningTasks"] < wanted:
+                name = service["Spec"]["Name"]
+                return (
+                    f"{name} runs {counts['RunningTasks']} of {wanted} tasks: see "
+                    f"`{program} service ps --no-trunc {name}`"
+                )
+        return ""

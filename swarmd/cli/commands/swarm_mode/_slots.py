@@ -21,7 +21,12 @@ from swarmd.model.labels import TASK_ID_LABEL
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.spec import SECOND
 from swarmd.model.storage.volumes import REPLICA_SUFFIX, UNNAMED, expand_slot
-from swarmd.model.storage.writers import is_system_path
+from swarmd.model.storage.writers import (
+    SIDECAR_LABEL,
+    find_shared_source,
+    is_system_path,
+    is_within,
+)
 from swarmd.wire.times import parse_rfc3339
 
 Lists = Mapping[str, Sequence[Json]]
@@ -38,11 +43,42 @@ class Inventory:
     containers: Sequence[Json] = ()
     #: by name
     volumes: Mapping[str, Json] = field(default_factory=dict)
+    #: where the host has mounted file systems of a network, such as NFS
+    shared_folders: Sequence[str] = ()
+    #: the active units that systemd stops with the engine, and does not start with it
+    dependent_units: Sequence[str] = ()
 
     def is_local(self, name: str) -> bool:
         """Whether a volume of this name has its files in the engine's own folder."""
         volume = self.volumes.get(name, {})
         return volume.get("Driver") == "local" and not volume.get("Options")
+
+    def list_local_data(self, container: Json) -> list[str]:
+        """The volumes and paths that a container writes to, and that other hosts do not see."""
+        sources = (
+            mount.get("Name") or posixpath.normpath(mount["Source"])
+            for mount in container.get("Mounts") or ()
+            if mount["RW"] and mount["Type"] in ("volume", "bind")
+        )
+        return list(filter(self._is_local_data, sources))
+
+    def _is_local_data(self, source: str) -> bool:
+        if self.is_local(source):
+            return True
+        options = self.volumes.get(source, {}).get("Options") or {}
+        is_bound = not {"bind", "rbind"}.isdisjoint(options.get("o", "").split(","))
+        path = options.get("device", "") if is_bound else source
+        is_shared = any(is_within(path, folder) for folder in self.shared_folders)
+        return path.startswith("/") and not (is_shared or is_system_path(path))
+
+    def list_other_writers(self, sources: Sequence[str]) -> list[str]:
+        """The standalone containers that write to this data.  A sticky task would wait for them."""
+        return [
+            get_name(container)
+            for container in list_standalone(self)
+            if (container.get("Labels") or {}).get(SIDECAR_LABEL) != "yes"
+            if find_shared_source(sources, self.list_local_data(container))
+        ]
 
 
 @dataclass(frozen=True)
@@ -53,16 +89,21 @@ class Slot:
     number: int
     #: the number that its tasks have had
     former_number: int
-    #: empty if no task of it has run
+    #: empty if no task of it has run, or if the last one's container is gone
     node_id: str = ""
+    has_run: bool = False
     is_running: bool = False
     #: how it has ended, if its restart policy lets it rest; else empty
     end: str = ""
     image_id: str = ""
     #: by path, the local volumes without a name that it writes to
     anonymous_volumes: Mapping[str, str] = field(default_factory=dict)
-    #: whether it writes to a local volume, with or without a name
+    #: the paths of those that have a driver or options, and so cannot be renamed
+    lost_paths: Sequence[str] = ()
+    #: whether it writes to a volume or a directory that only its node has
     has_local_data: bool = False
+    #: see `Inventory.list_other_writers`
+    other_writers: Sequence[str] = ()
 
 
 @dataclass(frozen=True)
@@ -152,7 +193,7 @@ def _holds_data(mount: Json) -> bool:
 def place_services(lists: Lists, inventories: Mapping[str, Inventory]) -> list[PlacedService]:
     """The services by name, each with its slots.  `inventories` are by node id."""
     containers = {
-        (node_id, (container.get("Labels") or {}).get(TASK_ID_LABEL)): container
+        (node_id, _get_task_id(container)): container
         for node_id, inventory in inventories.items()
         for container in inventory.containers
     }
@@ -208,26 +249,37 @@ def _describe_slot(
     inventories: Mapping[str, Inventory],
 ) -> Slot:
     running = [t for t in history if _is_wanted(t) and t["Status"]["State"] == "running"]
-    started = [t for t in history if t["Container"] and t["Container"]["State"] != "created"]
+    started = running or list(filter(_may_have_run, history))
     end = _find_end(spec, history)
-    if not (running or started):
+    if not (running or (started and started[-1]["Container"])):
         node_id = history[-1].get("NodeID", "") if end else ""
-        return Slot(number, former_number, node_id if node_id in inventories else "", end=end)
-    task = (running or started)[-1]
+        node_id = node_id if node_id in inventories else ""
+        return Slot(number, former_number, node_id, has_run=bool(started), end=end)
+    task = started[-1]
     container = task["Container"] or {}
     inventory = inventories.get(task["NodeID"], Inventory())
-    anonymous = find_anonymous_volumes(spec, container)
-    written = (mount.get("Name", "") for mount in container.get("Mounts") or () if mount["RW"])
+    anonymous = find_anonymous_volumes(spec, task, container)
+    data = [name for name in inventory.list_local_data(container) if task["ID"] not in name]
     return Slot(
         number=number,
         former_number=former_number,
         node_id=task["NodeID"],
+        has_run=True,
         is_running=bool(running),
         end=end,
         image_id=container.get("ImageID", ""),
         anonymous_volumes={p: name for p, name in anonymous.items() if inventory.is_local(name)},
-        has_local_data=any(inventory.is_local(name) and task["ID"] not in name for name in written),
+        lost_paths=[path for path, name in anonymous.items() if not inventory.is_local(name)],
+        has_local_data=bool(data),
+        other_writers=inventory.list_other_writers(data),
     )
+
+
+def _may_have_run(task: Json) -> bool:
+    if task["Container"]:
+        return bool(task["Container"]["State"] != "created")
+    container_id = task["Status"].get("ContainerStatus", {}).get("ContainerID")
+    return bool(container_id) and task["Status"]["State"] in ("complete", "failed", "shutdown")
 
 
 def _find_end(spec: Json, history: Sequence[Json]) -> str:
@@ -248,6 +300,8 @@ def _name_volumes(spec: Json, slots: Sequence[Slot], taken: set[str]) -> Iterato
     stack = (spec.get("Labels") or {}).get(NAMESPACE_LABEL)
     short_name = spec["Name"].removeprefix(f"{stack}_")
     suffix = REPLICA_SUFFIX if "Replicated" in spec["Mode"] else ""
+    mounts = get_container_spec(spec).get("Mounts") or ()
+    given = {posixpath.normpath(mount["Target"]): mount for mount in mounts}
     for path in sorted({path for slot in slots if not slot.end for path in slot.anonymous_volumes}):
         base = f"{stack or spec['Name']}_{name_anonymous_volume(short_name, path)}"
         for count in itertools.count(1):
@@ -256,8 +310,12 @@ def _name_volumes(spec: Json, slots: Sequence[Slot], taken: set[str]) -> Iterato
             if taken.isdisjoint(names):
                 break
         taken |= names
-        options = {"VolumeOptions": {"Labels": {NAMESPACE_LABEL: stack}}} if stack else {}
-        yield {"Type": "volume", "Source": source, "Target": path, **options}
+        mount = {**given.get(path, {}), "Type": "volume", "Source": source, "Target": path}
+        if stack:
+            options = mount.get("VolumeOptions", {})
+            labels = {**options.get("Labels", {}), NAMESPACE_LABEL: stack}
+            mount["VolumeOptions"] = {**options, "Labels": labels}
+        yield mount
 
 
 def plan_placement(placed: PlacedService, service_id: str) -> Placement | None:
@@ -274,6 +332,7 @@ def plan_placement(placed: PlacedService, service_id: str) -> Placement | None:
         replicas=placed.replicas,
         node_ids=tuple(node_ids),
         mounts=tuple(placed.mounts),
+        has_local_data=any(slot.has_local_data for slot in placed.slots),
     )
 
 
@@ -282,8 +341,14 @@ def list_standalone(inventory: Inventory) -> list[Json]:
     return [
         container
         for container in inventory.containers
-        if container["State"] == "running" and TASK_ID_LABEL not in (container.get("Labels") or {})
+        if container["State"] == "running" and not _get_task_id(container)
     ]
+
+
+def _get_task_id(container: Json) -> str:
+    """Empty for a standalone container, even if its image was committed from a task."""
+    task_id = str((container.get("Labels") or {}).get(TASK_ID_LABEL, ""))
+    return task_id if get_name(container).endswith(f".{task_id}") else ""
 
 
 def get_name(container: Json) -> str:
@@ -309,7 +374,7 @@ def plan_shutdown(
     templates = {task["ID"]: task["Spec"].get("ContainerSpec") or {} for task in lists["tasks"]}
     grace_periods = {}
     for container in inventory.containers:
-        task_id = (container.get("Labels") or {}).get(TASK_ID_LABEL)
+        task_id = _get_task_id(container)
         if task_id and container["State"] == "running":
             grace = templates.get(task_id, {}).get("StopGracePeriod", STOP_GRACE)
             grace_periods[container["Id"]] = math.ceil(grace / SECOND)
@@ -319,16 +384,18 @@ def plan_shutdown(
         grace_periods=grace_periods,
         standalone=tuple(map(get_name, standalone)),
         socket_holders=tuple(holders(standalone)),
+        dependent_units=tuple(inventory.dependent_units),
     )
 
 
 def list_overlay_users(inventory: Inventory, lists: Lists) -> list[str]:
-    """The names of the running standalone containers in a network of the swarm."""
+    """The names of the standalone containers in a network of the swarm, also the stopped ones."""
     names = {network["Name"] for network in lists["networks"] if not is_predefined(network)}
     names -= {network["Name"] for network in lists["networks"] if network["Scope"] != "swarm"}
     return [
         get_name(container)
-        for container in list_standalone(inventory)
+        for container in inventory.containers
+        if not _get_task_id(container)
         if not names.isdisjoint((container.get("NetworkSettings") or {}).get("Networks") or ())
     ]
 

@@ -172,7 +172,7 @@ def finish(site: Site) -> None:
             wait(describe_trouble, _JOIN_TIMEOUT_S)
     for node_id in paused:
         set_availability(manager, node_id, "pause")
-    site.run(lambda _node, shutdown: _scripts.restart_socket_holders(shutdown))
+    site.run(lambda _node, shutdown: _scripts.show_swarm_to_others(shutdown))
     site.advance(Stage.MOVED)
 
 

@@ -10,16 +10,16 @@ import msgspec
 from swarmd.cli.command import Session, SeveralError, command, switch
 from swarmd.cli.commands.hosts import remote
 from swarmd.cli.commands.swarm_mode import _addressing, _docker, _swarmd
-from swarmd.cli.commands.swarm_mode._back_plan import BackPlan, check_nodes, plan_back
+from swarmd.cli.commands.swarm_mode._back_plan import BackPlan, check_host, check_nodes, plan_back
 from swarmd.cli.commands.swarm_mode._engines import connect_engine, read_host
 from swarmd.cli.commands.swarm_mode._record import FILE, Record, Stage, parse_record
 from swarmd.cli.commands.swarm_mode._site import (
-    TASKS_TIMEOUT_S,
     Site,
     ask_for_key,
     confirm,
     read_newest_record,
     run_on_each,
+    wait,
 )
 from swarmd.client import named_swarms, remembered
 from swarmd.client.docker_swarm import read_objects
@@ -77,11 +77,12 @@ def return_to_docker(site: Site) -> None:
         _docker.bring_back(site)
     except (SwarmError, OSError) as error:
         raise PreconditionError(
-            f"{error}\nDocker's swarm is not back yet. Mend that, and run `swarmd swarm hand-back`."
+            f"{error}\nThe way back is not complete. Mend that, and run `swarmd swarm hand-back`."
         ) from error
     _addressing.forget(site.record)
     remote.say("Docker's swarm is back.")
-    site.wait_for_tasks(connect_engine(site.record.managers[0].login), "docker", TASKS_TIMEOUT_S)
+    manager = connect_engine(site.record.managers[0].login)
+    wait(lambda: site.describe_shortage(manager, "docker"))
     remote.say("Its services run.")
 
 
@@ -110,18 +111,7 @@ def _plan(site: Site) -> BackPlan:
     present = {node["ID"] for node in lists["nodes"]}
     nodes = [node for node in record.nodes if node.id in present]
     hosts = run_on_each(read_host, [node.login for node in nodes])
-    problems = []
-    for node, host in zip(nodes, hosts, strict=True):
-        if host.node_id != node.id:
-            problems.append(
-                f"{node.login} is not node {node.hostname}, or its docker command does not see the "
-                "swarm: run `swarmd front on` there. `swarmd node add USER@HOST` tells this machine "
-                "how to log in to a node."
-            )
-        elif not host.has_set_aside_swarm:
-            problems.append(
-                f"{node.login} has lost {node.engine_root}/swarm.set-aside: put it back."
-            )
+    problems = [text for pair in zip(nodes, hosts, strict=True) for text in check_host(*pair)]
     problems += [
         f"The {operation['Title']} is under way: see `swarmd volume ps`."
         for operation in retry(lambda: manager.get(OPERATIONS))["Operations"]

@@ -32,13 +32,15 @@ from swarmd.cli.commands.swarm_mode._site import (
     confirm,
     read_newest_record,
     run_on_each,
+    wait,
 )
 from swarmd.cli.commands.swarm_mode._slots import Lists
 from swarmd.client import named_swarms
 from swarmd.client.docker_swarm import read_objects
-from swarmd.client.http import Json
+from swarmd.client.http import Client, Json
 from swarmd.defaults import NODE_PORT, TUNNEL_PORT
 from swarmd.errors import InvalidArgumentError, PreconditionError, SwarmError
+from swarmd.lib.printable import in_lines
 
 _EXCLUDED_FLAGS = ("install_engine", "subnet", "managers", "witness")
 _GO_ON = (
@@ -157,8 +159,11 @@ def _survey(logins: Sequence[str]) -> _Survey:
     lists = read_objects(manager)
     plan = plan_move(swarm, lists, hosts, time.time_ns())
     remote.refuse([*plan.refusals, *_secrets.check_templates(lists)])
-    unlock_key = manager.get("/swarm/unlockkey")["UnlockKey"] if plan.is_locked else ""
-    return _Survey(hosts, lists, plan, digest_key(unlock_key))
+    return _Survey(hosts, lists, plan, _read_key_digest(manager, plan))
+
+
+def _read_key_digest(manager: Client, plan: MovePlan) -> str:
+    return digest_key(manager.get("/swarm/unlockkey")["UnlockKey"] if plan.is_locked else "")
 
 
 def _check_ports(survey: _Survey) -> Iterator[str]:
@@ -206,7 +211,7 @@ def _move_or_return(site: Site, shown: _Survey) -> None:
         _move(site, shown)
     except (SwarmError, OSError) as error:
         cause = str(error).removesuffix(remote.UNCHANGED).strip()
-        click.echo(f"The move has failed: {cause}", err=True)
+        click.echo(f"The move has failed: {in_lines(cause)}", err=True)
         try:
             if _swarmd.has_started(site):
                 return
@@ -219,7 +224,7 @@ def _move_or_return(site: Site, shown: _Survey) -> None:
 
 
 def _move(site: Site, shown: _Survey) -> None:
-    site.advance(Stage.PAUSING)
+    site.begin()
     remote.say("Reading the secrets.")
     secrets = _secrets.read_secrets(site.record, shown.lists)
     remote.say("Pausing Docker's nodes.")
@@ -230,7 +235,8 @@ def _move(site: Site, shown: _Survey) -> None:
     lists = _as_before_pause(read_objects(manager), site.record)
     plan = plan_move(manager.get("/swarm"), lists, hosts, time.time_ns())
     remote.refuse(plan.refusals)
-    if plan.lines != shown.plan.lines or plan.arrival.secrets != shown.plan.arrival.secrets:
+    is_same = plan.lines == shown.plan.lines and plan.arrival.secrets == shown.plan.arrival.secrets
+    if not is_same or _read_key_digest(manager, plan) != shown.key_digest:
         raise PreconditionError("Docker's swarm has changed since the plan was shown.")
     site.record = msgspec.structs.replace(
         plan.record, sequence=site.record.sequence, key_digest=site.record.key_digest
@@ -253,7 +259,7 @@ def _finish(site: Site, name: str) -> int:
     is_new = site.record.stage is Stage.STARTING
     if is_new:
         _swarmd.finish(site)
-    site.wait_for_tasks(manager, "swarmd", TASKS_TIMEOUT_S)
+    wait(lambda: site.describe_shortage(manager, "swarmd"), TASKS_TIMEOUT_S)
     remote.say("The swarm has moved, and its services run.")
     remote.say(destination)
     node_ids = [node.id for node in site.record.nodes]

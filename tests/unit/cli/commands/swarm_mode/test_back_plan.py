@@ -2,8 +2,8 @@
 
 import pytest
 
-from swarmd.cli.commands.swarm_mode._back_plan import check_nodes
-from swarmd.cli.commands.swarm_mode._docker import _plan_rounds
+from swarmd.cli.commands.swarm_mode._back_plan import check_host, check_nodes
+from swarmd.cli.commands.swarm_mode._placing import has_strayed, plan_rounds
 from swarmd.cli.commands.swarm_mode._record import Placement
 from swarmd.model.storage.volumes import REPLICA_SUFFIX, expand_slot
 from tests.unit.cli.commands.swarm_mode.helpers.listed import (
@@ -108,6 +108,23 @@ def test_a_worker_that_is_gone_takes_no_part(swarm, record):
     assert "removed: node h3" in get_text(swarm, record)
 
 
+HOSTS = {
+    "with live-restore": {"LiveRestoreEnabled": True},
+    "with firewall-backend": {"FirewallBackend": {"Driver": "nftables+firewalld"}},
+    "knows h1 as 192.0.2.1:": {"Swarm": {"NodeID": make_id("h1"), "NodeAddr": "192.0.2.9"}},
+    "run `swarmd front on`": {"Swarm": {}},
+}
+
+
+@pytest.mark.parametrize(("words", "info"), HOSTS.items(), ids=HOSTS)
+def test_dockers_swarm_would_not_start_on_a_changed_host(swarm, record, words, info):
+    swarm.facts["h1"]["has_set_aside_swarm"] = True
+    assert list(check_host(record.nodes[0], swarm.list_hosts()[0])) == []
+    swarm.facts["h1"]["info"] |= info
+    (refusal,) = check_host(record.nodes[0], swarm.list_hosts()[0])
+    assert words in refusal
+
+
 # ---- data
 
 
@@ -197,6 +214,65 @@ def test_a_service_that_docker_would_not_restart_is_started(swarm):
     assert list_places(make_plan(swarm, swarm.move()).record) == {"web": (1, ["h3"])}
 
 
+def test_a_node_that_docker_had_drained_keeps_the_slot_that_it_has_got(swarm):
+    swarm.node("h3")["Spec"]["Availability"] = "drain"
+    swarm.add_service("db", volume("data"))
+    swarm.add_task("db.1", "h2")
+    record = swarm.move()
+    assert make_plan(swarm, record).record.nodes[2].availability == "drain"
+    swarm.stop_tasks()
+    swarm.add_task("db.1", "h3")
+    assert make_plan(swarm, record).record.nodes[2].availability == "active"
+
+
+@pytest.mark.parametrize("source", ["/srv/db", "/mnt/nfs/db"])
+def test_the_former_constraints_exclude_the_host_of_a_slot(swarm, source):
+    swarm.add_service("db", bind(source), Placement={"Constraints": ["node.hostname==h2"]})
+    swarm.add_task("db.1", "h2")
+    record = swarm.move()
+    swarm.stop_tasks()
+    swarm.add_task("db.1", "h3")
+    if source == "/srv/db":
+        assert "on h3, which its former constraints exclude" in get_refusal(swarm, record)
+    else:
+        assert list_places(make_plan(swarm, record).record) == {"db": (1, [""])}
+
+
+@pytest.mark.parametrize("mount", [bind("/srv/db"), volume("data")], ids=str)
+def test_an_older_container_does_not_stand_for_the_last_one(swarm, mount):
+    swarm.add_service("db", mount)
+    swarm.add_task("db.1", "h2")
+    record = swarm.move()
+    swarm.add_task("db.1", "h3")
+    swarm.stop_tasks()
+    swarm.facts["h3"]["inventory"].containers.clear()
+    assert "db.1 is not at its data" in get_refusal(swarm, record)
+
+
+def test_a_slot_without_any_task_is_not_left_to_docker(swarm, record):
+    swarm.lists["tasks"].clear()
+    assert "blog_db.1 is not at its data" in get_refusal(swarm, record)
+
+
+def test_the_anonymous_volume_of_a_new_service_stays(swarm, record):
+    swarm.add_service("wiki")
+    swarm.add_task("wiki.1", "h1", anonymous=["/pages"])
+    (named,) = make_plan(swarm, record).record.shutdowns[make_id("h1")].named_volumes
+    assert f"at /pages stays, as {named.name}." in get_text(swarm, record)
+
+
+@pytest.mark.parametrize("is_replaced", [False, True])
+def test_a_global_service_that_is_gone_does_not_start_on_its_data(swarm, is_replaced):
+    swarm.add_service("agent", volume("state"), mode=GLOBAL)
+    record = swarm.move()
+    swarm.remove_service("agent")
+    if is_replaced:
+        swarm.add_service("agent", volume("state"))
+    (placement,) = make_plan(swarm, record).record.placements
+    assert placement.is_held
+    assert "--constraint-rm node.id==none agent" in get_text(swarm, record)
+
+
 # ---- images
 
 
@@ -219,6 +295,13 @@ def test_an_older_image_does_not_start_on_newer_data_and_the_remedy_helps(swarm,
 def test_a_service_without_data_gets_its_older_image_back(swarm, record):
     upgrade(swarm, "blog_web", "app:2")
     assert "changed: service blog_web" in get_text(swarm, record)
+
+
+def test_a_job_does_not_run_again_whatever_its_image(swarm):
+    swarm.add_service("once", volume("data"), mode=JOB)
+    record = swarm.move()
+    get_container(swarm, "once")["Image"] = "app:2"
+    assert make_plan(swarm, record).record.placements == ()
 
 
 def test_another_name_of_the_same_image_is_no_upgrade(swarm, record):
@@ -307,18 +390,25 @@ def play(rounds, slots):
 @pytest.mark.parametrize("layout", LAYOUTS, ids=str)
 def test_each_slot_gets_its_node_also_after_an_interruption(layout):
     placements = list_placements(layout)
-    rounds = list(_plan_rounds(placements, dict.fromkeys(layout, 0)))
+    rounds = list(plan_rounds(placements, dict.fromkeys(layout, 0)))
     for done in range(len(rounds) + 1):
         slots = play(rounds[:done], dict.fromkeys(layout, ""))
         counts = {name: len(nodes) for name, nodes in slots.items()}
-        assert play(_plan_rounds(placements, counts), slots) == layout
+        assert play(plan_rounds(placements, counts), slots) == layout
 
 
 def test_a_slot_that_may_still_be_pending_gets_its_round_again():
-    rounds = _plan_rounds(list_placements({"db": "abc"}), {"db": 2})
+    rounds = plan_rounds(list_placements({"db": "abc"}), {"db": 2})
     assert list(rounds) == [("b", {"db": 2}), ("c", {"db": 3})]
 
 
 def test_single_replicas_take_one_round_for_each_node():
     layout = {f"db{number}": "abc"[number % 3] for number in range(15)}
-    assert len(list(_plan_rounds(list_placements(layout), dict.fromkeys(layout, 0)))) == 3
+    assert len(list(plan_rounds(list_placements(layout), dict.fromkeys(layout, 0)))) == 3
+
+
+@pytest.mark.parametrize(("nodes", "is_astray"), [("ab", False), ("ac", False), ("bb", True)])
+def test_a_slot_that_docker_has_restarted_elsewhere_is_noticed(nodes, is_astray):
+    placement = Placement(service_id="db", replicas=2, node_ids=("a", ""), has_local_data=True)
+    tasks = [{"ServiceID": "db", "Slot": n, "NodeID": node} for n, node in enumerate(nodes, 1)]
+    assert has_strayed(placement, tasks) is is_astray

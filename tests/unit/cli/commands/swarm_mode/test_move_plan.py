@@ -250,6 +250,9 @@ STICKINESS = {
     "a volume that it only reads": ([volume("data", ReadOnly=True)], [], 1, False),
     "a volume on NFS": ([volume("nfs")], [], 1, False),
     "Docker's socket": ([bind("/var/run/docker.sock")], [], 1, False),
+    "a directory": ([bind("/srv/db")], [], 1, True),
+    "a directory on NFS": ([bind("/mnt/nfs/db")], [], 1, False),
+    "a volume that binds a directory": ([volume("bound")], [], 1, True),
     "two replicas": ([volume("data")], [], 2, False),
 }
 
@@ -259,11 +262,47 @@ STICKINESS = {
 )
 def test_a_single_replica_with_data_becomes_sticky(swarm, mounts, anonymous, replicas, is_sticky):
     swarm.add_volume("h2", "nfs", Options={"type": "nfs", "o": "addr=192.0.2.9", "device": ":/a"})
+    swarm.add_volume("h2", "bound", Options={"type": "none", "o": "bind", "device": "/srv/db"})
     swarm.add_service("db", *mounts, mode=replicas)
     for slot in range(1, replicas + 1):
         swarm.add_task(f"db.{slot}", "h2", anonymous=anonymous)
     assert get_service(swarm).becomes_sticky is is_sticky
     assert ("db becomes sticky: it stays on h2" in get_text(swarm)) is is_sticky
+
+
+def test_a_sticky_task_would_wait_for_another_writer(swarm):
+    swarm.add_service("db", bind("/srv/db"))
+    swarm.add_task("db.1", "h2")
+    swarm.add_container("h2", "backup", Mounts=[{**bind("/srv"), "RW": True}])
+    assert not get_service(swarm).becomes_sticky
+    assert "not become sticky, because container backup writes" in get_text(swarm)
+
+
+def test_a_named_volume_that_a_failed_update_has_dropped_is_not_anonymous(swarm):
+    service = swarm.add_service("app", volume("uploads"))
+    swarm.add_task("app.1", "h2", "shutdown")
+    service["Spec"]["TaskTemplate"]["ContainerSpec"]["Mounts"] = []
+    assert list_renamings(swarm) == {}
+
+
+def test_an_anonymous_volume_keeps_its_options_or_is_named_as_lost(swarm):
+    options = {"NoCopy": True}
+    swarm.add_volume("h2", "anonymous-db.1-h2/other", Driver="rexray")
+    swarm.add_service("db", {"Type": "volume", "Target": "/data", "VolumeOptions": options})
+    swarm.add_task("db.1", "h2", anonymous=["/data", "/other"])
+    assert [mount["VolumeOptions"] for mount in get_service(swarm).named_mounts] == [options]
+    assert "The anonymous volume of db at /other" in get_text(swarm)
+
+
+def test_a_container_of_a_committed_task_is_standalone(swarm):
+    swarm.add_container("h2", "copy", Labels={"com.docker.swarm.task.id": make_id("task")})
+    assert make_plan(swarm).record.shutdowns[make_id("h2")].standalone == ("copy",)
+
+
+def test_a_global_job_does_not_run_on_a_paused_node(swarm):
+    swarm.node("h2")["Spec"]["Availability"] = "pause"
+    swarm.add_service("once", mode={"GlobalJob": {}})
+    assert list_tasks(swarm) == [(0, "h2", "complete")]
 
 
 def test_the_users_own_label_decides_on_stickiness(swarm):
@@ -320,7 +359,7 @@ def test_a_failed_move_can_return_each_slot_to_its_data(swarm):
 def test_tasks_get_their_grace_period_and_other_containers_start_again(swarm):
     swarm.add_service("db", ContainerSpec={"StopGracePeriod": 90_500_000_000})
     swarm.add_task("db.1", "h2")
-    swarm.add_container("h2", "portainer", Mounts=[{"Source": "/var/run/docker.sock"}])
+    swarm.add_container("h2", "portainer", Mounts=[{**bind("/var/run/docker.sock"), "RW": True}])
     swarm.add_container("h2", "tool")
     swarm.add_container("h2", "old", State="exited")
     shutdown = make_plan(swarm).record.shutdowns[make_id("h2")]

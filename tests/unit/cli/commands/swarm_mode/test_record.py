@@ -6,9 +6,9 @@ import msgspec
 import pytest
 
 from swarmd.cli.commands.swarm_mode._back_plan import take_fingerprints
-from swarmd.cli.commands.swarm_mode._record import digest_key, parse_record
+from swarmd.cli.commands.swarm_mode._record import choose_record, digest_key, parse_record
 from swarmd.errors import StateError
-from tests.unit.cli.commands.swarm_mode.helpers.listed import list_places, volume
+from tests.unit.cli.commands.swarm_mode.helpers.listed import bind, list_places, volume
 
 KEY = "SWMKEY-1-AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8"
 #: As managers have it on their disks.  Never edit it: a new format gets a literal of its own.
@@ -98,7 +98,7 @@ STAGES = "pausing stopping forming starting moved halting leaving placing return
 def add_database(swarm):
     swarm.add_service("blog_db", volume("files", "/files"))
     swarm.add_task("blog_db.1", "h2", anonymous=["/data"])
-    swarm.add_container("h2", "portainer", Mounts=[{"Source": "/var/run/docker.sock"}])
+    swarm.add_container("h2", "portainer", Mounts=[{**bind("/var/run/docker.sock"), "RW": True}])
     swarm.remove_node("h3")
 
 
@@ -157,3 +157,23 @@ def test_a_damaged_record_is_named_with_its_host(text):
 def test_a_newer_format_asks_for_an_upgrade():
     with pytest.raises(StateError, match="upgrade this command"):
         parse_record(json.dumps(json.loads(FORMAT_1) | {"format": 99}), "root@h1")
+
+
+def test_a_newer_format_may_have_other_stages():
+    with pytest.raises(StateError, match="upgrade this command"):
+        parse_record('{"format": 2, "stage": "new"}', "root@h1")
+
+
+@pytest.mark.parametrize("keepers", [{}, {"keepers": "root@h1"}])
+def test_a_worker_cannot_pass_for_the_keeper_of_a_record(keepers):
+    planted = {"record": FORMAT_1, "keepers": "root@h2"}
+    with pytest.raises(StateError, match="root@h2 has the record"):
+        choose_record({"root@h1": keepers, "root@h2": planted})
+
+
+def test_the_newest_record_of_the_managers_counts():
+    keepers = {"keepers": "root@h1 root@h3"}
+    newer = FORMAT_1.replace('"sequence": 5', '"sequence": 6')
+    answers = {"root@h1": {"record": FORMAT_1}, "root@h2": {}, "root@h3": {"record": newer}}
+    assert choose_record({login: keepers | one for login, one in answers.items()}).sequence == 6
+    assert choose_record(dict.fromkeys(answers, keepers)) is None

@@ -69,7 +69,7 @@ class Listed:
         self.facts[name] = {
             "login": f"root@{name}",
             "info": {"DockerRootDir": "/var/lib/docker", "Swarm": swarm},
-            "inventory": Inventory(containers=[], volumes={}),
+            "inventory": Inventory(containers=[], volumes={}, shared_folders=["/mnt/nfs"]),
             "expires_at": NOW_S + 90 * DAY_S,
             "has_wireguard": True,
         }
@@ -155,6 +155,17 @@ class Listed:
             mounts.append(
                 {"Type": "volume", "Name": name, "Destination": mount["Target"], "RW": is_written}
             )
+        mounts += [
+            {
+                "Type": "bind",
+                "Source": m["Source"],
+                "Destination": m["Target"],
+                "RW": not m.get("ReadOnly"),
+            }
+            for m in spec["Mounts"]
+            if m["Type"] == "bind"
+        ]
+        task["Status"]["ContainerStatus"] = {"ContainerID": f"{slot}.{task['ID']}"}
         self.add_container(
             host,
             f"{slot}.{task['ID']}",
@@ -167,7 +178,7 @@ class Listed:
     def stop_tasks(self) -> None:
         for task in self.lists["tasks"]:
             task["DesiredState"] = "shutdown"
-            task["Status"] = {"State": "shutdown"}
+            task["Status"]["State"] = "shutdown"
         for facts in self.facts.values():
             for container in facts["inventory"].containers:
                 container["State"] = "exited"

@@ -1,0 +1,275 @@
+"""Starts each slot of Docker's swarm on the node with its data.
+
+Docker's API cannot name a task's node.  So a single replica gets a constraint until it runs, and
+several are added slot by slot, each while only its node is active.  A task that fails meanwhile
+starts again on any node, so those are checked at the end.
+"""
+
+import contextlib
+import time
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+
+from swarmd.cli.commands.hosts import remote
+from swarmd.cli.commands.swarm_mode._engines import connect_engine
+from swarmd.cli.commands.swarm_mode._record import NOWHERE, Placement
+from swarmd.cli.commands.swarm_mode._site import (
+    TASKS_TIMEOUT_S,
+    Site,
+    run_on_each,
+    set_availability,
+    wait,
+)
+from swarmd.cli.commands.swarm_mode._slots import is_always_restarted
+from swarmd.client.http import ApiError, Json, path
+from swarmd.client.polling import retry
+from swarmd.errors import ErrorCode, UnavailableError
+
+#: For Docker to place the tasks without data.  Those that take longer may all go to one node.
+_SPREAD_TIMEOUT_S = 10.0
+_PLACEMENT_TIMEOUT_S = 30.0
+#: Tasks that have run for this long together no longer wait for each other.
+_SETTLING_S = 5.0
+_SETTLING_TIMEOUT_S = 60.0
+_WANTED = ("ready", "running")
+#: Docker ignores the case, by which this differs from a constraint of the user's.
+_PIN = "Node.ID=="
+
+
+def plan_rounds(
+    placements: Collection[Placement], counts: Mapping[str, int]
+) -> Iterator[tuple[str, dict[str, int]]]:
+    """Yield a node, and the counts to which services grow on it; without a node, on any.
+
+    `counts` are the present ones.  An interrupted run may have left the last slot of each pending,
+    so that gets its round again.
+    """
+    queues = {}
+    for placement in placements:
+        node_ids = list(placement.node_ids)
+        node_ids += [""] * ((placement.replicas or 0) - len(node_ids))
+        slots = list(enumerate(node_ids, 1))
+        queues[placement.service_id] = slots[max(0, counts[placement.service_id] - 1) :]
+    while heads := [queue[0][1] for queue in queues.values() if queue]:
+        node_id = heads[0]
+        replicas = {}
+        for service_id, queue in queues.items():
+            while queue and queue[0][1] == node_id:
+                replicas[service_id] = queue.pop(0)[0]
+        yield node_id, replicas
+
+
+def has_strayed(placement: Placement, tasks: Sequence[Json]) -> bool:
+    """Whether Docker has sent a slot away from its data."""
+    nodes = {slot: node_id for slot, node_id in enumerate(placement.node_ids, 1) if node_id}
+    return placement.has_local_data and any(
+        task["NodeID"] != nodes.get(task["Slot"], task["NodeID"])
+        for task in tasks
+        if task.get("ServiceID") == placement.service_id and task.get("NodeID")
+    )
+
+
+def _set_constraint(spec: Json, prefix: str, constraint: str = "") -> None:
+    """Replace the constraints that begin with `prefix`."""
+    placement = spec["TaskTemplate"].setdefault("Placement", {})
+    others = [text for text in placement.get("Constraints") or () if not text.startswith(prefix)]
+    placement["Constraints"] = [*others, constraint] if constraint else others
+
+
+def _set_replicas(spec: Json, replicas: int) -> None:
+    spec["Mode"] = {"Replicated": {"Replicas": replicas}}
+
+
+class Placer:
+    """Steers Docker's scheduler.  All methods can be repeated, and raise SwarmError."""
+
+    def __init__(self, site: Site) -> None:
+        self._site = site
+        self._manager = connect_engine(site.record.managers[0].login)
+        self._singles = [p for p in site.record.placements if p.replicas == 1]
+        self._groups = [p for p in site.record.placements if (p.replicas or 0) > 1]
+        #: by service id, why it lacks slots
+        self._problems: dict[str, str] = {}
+
+    def activate(self, node_ids: Collection[str] | None = None) -> None:
+        """Let only these nodes take tasks; without any given, those that did before the move."""
+        nodes = retry(lambda: self._manager.list("/nodes"))
+        present = {node["ID"]: node["Spec"]["Availability"] for node in nodes}
+        changes = {}
+        for node in self._site.record.nodes:
+            wanted = node.availability
+            if node_ids is not None and node.id in node_ids:
+                wanted = "active"
+            elif node_ids is not None and wanted == "active":
+                wanted = "pause"
+            if present.get(node.id, wanted) != wanted:
+                changes[node.id] = wanted
+        run_on_each(lambda key: set_availability(self._manager, key, changes[key]), changes)
+
+    def hold(self) -> None:
+        """Give each service with a placement its mounts, and take its slots away."""
+
+        def hold_service(placement: Placement) -> None:
+            def change(spec: Json) -> None:
+                template = spec["TaskTemplate"]
+                template["ContainerSpec"]["Mounts"] = list(placement.mounts)
+                if placement.replicas is not None:
+                    _set_replicas(spec, 0)
+                elif placement.is_held:
+                    _set_constraint(spec, NOWHERE, NOWHERE)
+                elif not is_always_restarted(spec):
+                    template["ForceUpdate"] = template.get("ForceUpdate", 0) + 1
+
+            self._update(placement.service_id, change)
+
+        placements = self._site.record.placements
+        run_on_each(hold_service, placements)
+        self._await_removal([p.service_id for p in placements if p.replicas is not None])
+
+    def start(self) -> None:
+        """Add the slots, and give the nodes their former availability."""
+        for task in retry(self._list_wanted):
+            is_grouped = any(p.service_id == task.get("ServiceID") for p in self._groups)
+            if is_grouped and not task.get("NodeID"):  # an interrupted run has left it
+                self._scale(task["ServiceID"], task["Slot"] - 1)
+        wait(lambda: self._describe_pending([p.service_id for p in self._groups]))
+        run_on_each(self._start_single, self._singles)
+        nodes = self._site.record.nodes
+        needed = {node_id for placement in self._singles for node_id in placement.node_ids}
+        self.activate({node.id for node in nodes if node.availability == "active"} | needed)
+        try:
+            wait(lambda: self._describe_pending(self._site.record.running), _SPREAD_TIMEOUT_S)
+        except UnavailableError as error:
+            remote.say(f"Going on, although {error}.")
+        self._run_rounds(self._groups)
+
+    def finish(self) -> list[str]:
+        """Wait for the tasks, and remove the constraints.  Returns why services lack slots."""
+        if strayed := self._stop_strayed():
+            self._run_rounds(strayed)  # what their tasks had missed runs by now
+            for placement in self._stop_strayed():
+                self._problems[placement.service_id] = (
+                    f"{self._read_name(placement.service_id)} has 0 replicas, because its tasks fail, "
+                    "and Docker then starts them away from their data."
+                )
+        tasks = retry(self._list_wanted)
+        running = {task.get("ServiceID") for task in tasks if task["Status"]["State"] == "running"}
+        run_on_each(lambda p: self._unpin(p, is_running=p.service_id in running), self._singles)
+        # A rollback would undo the mounts or the last change, unless the previous spec is the same.
+        service_ids = (placement.service_id for placement in self._site.record.placements)
+        run_on_each(lambda key: self._update(key, lambda _spec: None), service_ids)
+        return list(self._problems.values())
+
+    def _start_single(self, placement: Placement) -> None:
+        def change(spec: Json) -> None:
+            _set_replicas(spec, 1)
+            if any(placement.node_ids):
+                _set_constraint(spec, _PIN, _PIN + placement.node_ids[0])
+
+        self._update(placement.service_id, change)
+
+    def _unpin(self, placement: Placement, *, is_running: bool) -> None:
+        """Docker leaves a task alone if only its constraints change, and its node meets the new ones."""
+        if is_running or not placement.has_local_data:
+            self._update(placement.service_id, lambda spec: _set_constraint(spec, _PIN))
+        elif any(placement.node_ids):
+            remote.say(
+                f"{self._read_name(placement.service_id)} does not run, so it keeps the constraint "
+                f"{_PIN}{placement.node_ids[0]}, which ties it to its data."
+            )
+
+    def _run_rounds(self, placements: Sequence[Placement]) -> None:
+        services = retry(lambda: self._manager.list("/services"))
+        modes = {service["ID"]: service["Spec"]["Mode"] for service in services}
+        counts = {p.service_id: modes[p.service_id]["Replicated"]["Replicas"] for p in placements}
+        for node_id, planned in plan_rounds(placements, counts):
+            replicas = {key: count for key, count in planned.items() if key not in self._problems}
+            self.activate([node_id] if node_id else None)
+            run_on_each(lambda item: self._scale(*item), replicas.items())
+            if node_id:
+                run_on_each(lambda item: self._await_assignment(*item), replicas.items())
+        self.activate()
+
+    def _await_assignment(self, service_id: str, count: int) -> None:
+        """A slot that stays pending is taken away, since the next active node would get it."""
+        tasks: list[Json] = []
+
+        def count_assigned() -> int:
+            return len({task["Slot"] for task in tasks if task.get("NodeID")})
+
+        def describe_trouble() -> str:
+            tasks[:] = (task for task in self._list_wanted() if task.get("ServiceID") == service_id)
+            errors = (task["Status"].get("Err", "") for task in tasks)
+            return (max(errors, default="") or "it waits") if count_assigned() < count else ""
+
+        try:
+            wait(describe_trouble, _PLACEMENT_TIMEOUT_S)
+        except UnavailableError as error:
+            self._scale(service_id, count_assigned())
+            wait(lambda: self._describe_pending([service_id]))
+            name = self._read_name(service_id)
+            self._problems[service_id] = f"Docker does not place {name} at its data: {error}."
+
+    def _stop_strayed(self) -> list[Placement]:
+        """Wait until the tasks have settled, but stop each service at once that leaves its data."""
+        strayed: list[Placement] = []
+        running: set[str] = set()
+        since = time.perf_counter()
+
+        def describe_trouble() -> str:
+            nonlocal running, since
+            tasks = self._list_wanted()
+            for placement in self._groups:
+                if placement not in strayed and has_strayed(placement, tasks):
+                    self._scale(placement.service_id, 0)
+                    strayed.append(placement)
+            current = {task["ID"] for task in tasks if task["Status"]["State"] == "running"}
+            if current != running:
+                running = current
+                since = time.perf_counter()
+            return "tasks still start" if time.perf_counter() - since < _SETTLING_S else ""
+
+        def describe_shortage() -> str:
+            describe_trouble()
+            return self._site.describe_shortage(self._manager, "docker")
+
+        # The caller's last wait names a service that does not run.
+        with contextlib.suppress(UnavailableError):
+            wait(describe_shortage, TASKS_TIMEOUT_S)
+            wait(describe_trouble, _SETTLING_TIMEOUT_S)
+        self._await_removal([placement.service_id for placement in strayed])
+        return strayed
+
+    def _await_removal(self, service_ids: Collection[str]) -> None:
+        def describe_trouble() -> str:
+            has_slots = any(task.get("ServiceID") in service_ids for task in self._list_wanted())
+            return "Docker has not removed the former slots" if has_slots else ""
+
+        wait(describe_trouble)
+
+    def _describe_pending(self, service_ids: Collection[str]) -> str:
+        tasks = (task for task in self._list_wanted() if task.get("ServiceID") in service_ids)
+        pending = [task for task in tasks if not task.get("NodeID")]
+        return f"Docker has not placed task {pending[0]['ID']}" if pending else ""
+
+    def _list_wanted(self) -> list[Json]:
+        return [task for task in self._manager.list("/tasks") if task["DesiredState"] in _WANTED]
+
+    def _read_name(self, service_id: str) -> str:
+        return str(retry(lambda: self._manager.get(path("services", service_id)))["Spec"]["Name"])
+
+    def _scale(self, service_id: str, replicas: int) -> None:
+        self._update(service_id, lambda spec: _set_replicas(spec, replicas))
+
+    def _update(self, service_id: str, change: Callable[[Json], None]) -> None:
+        def send() -> None:
+            service = self._manager.get(path("services", service_id))
+            change(service["Spec"])
+            version = {"version": str(service["Version"]["Index"])}
+            try:
+                self._manager.post(path("services", service_id, "update"), service["Spec"], version)
+            except ApiError as error:
+                if error.code is ErrorCode.OUT_OF_SEQUENCE:
+                    raise UnavailableError(str(error)) from error
+                raise
+
+        retry(send)
