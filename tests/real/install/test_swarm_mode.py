@@ -94,6 +94,8 @@ def test_a_swarm_moves_in_out_and_in_again(tmp_path, suite, managers):
         assert not swarm.is_swarmd()
         assert list_differences(before, swarm.inspect(), CHANGED_BY_RETURN) == {}
         check_data(swarm, slots)
+        task_id = swarm.docker("service", "ps", "-qf", "desired-state=running", "shop_db").strip()
+        assert "Node.ID==" in swarm.docker("inspect", task_id), "it has outlasted its constraint"
         for host, kernel in zip(hosts, kernels, strict=True):
             assert read_kernel(host) - kernel == set()
 

@@ -33,11 +33,12 @@ def check_older_image_is_refused(swarm):
 @pytest.mark.timeout(2400)
 def test_moved_and_mirrored_data_goes_back_and_no_old_copy_returns(tmp_path):
     with run_docker_swarm(tmp_path, "trixie", managers=1) as swarm:
-        protect = ("protect", "--yes", "--backup-to", serve_bucket(swarm.site), "--pool-size=2G")
+        bucket = serve_bucket(swarm.site)
+        protect = ("protect", "shop", "--yes", "--pool-size=2G", "--backup-to")
         first = locate_db(swarm)
         second = next(host.name for host in swarm.site.hosts if host.name != first)
         swarm.swarmd(*swarm.take_over, "--yes")
-        swarm.swarmd(*protect, "shop")
+        swarm.swarmd(*protect, f"{bucket}/first")
         move_db(swarm, second)
         check_older_image_is_refused(swarm)
 
@@ -51,5 +52,5 @@ def test_moved_and_mirrored_data_goes_back_and_no_old_copy_returns(tmp_path):
         swarm.swarmd(*swarm.take_over, "--yes")
         swarm.await_rows()
         assert locate_db(swarm) == second
-        swarm.swarmd(*protect, "shop")
+        swarm.swarmd(*protect, f"{bucket}/second")
         move_db(swarm, first)
