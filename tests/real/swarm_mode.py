@@ -12,6 +12,7 @@ import shlex
 import threading
 import time
 
+from tests.real.booted import FailedError
 from tests.real.debian_hosts import COMMAND_TIMEOUT_S, Site, boot_site
 from tests.real.packages import newest
 from tests.real.stacks.helpers.traefik import ENTRYPOINT, TRAEFIK_IMAGE, pack_traefik
@@ -85,7 +86,11 @@ services:
   shards:
     image: busybox
     init: true
-    command: [sh, -c, "[ -e /data/slot ] || echo $$SLOT $$HOSTNAME >/data/slot; exec sleep 1d"]
+    command:
+      - sh
+      - -ec
+      - nc db 5432 </dev/null; [ -e /data/slot ] || echo $$SLOT $$HOSTNAME >/data/slot; exec sleep 1d
+    networks: [back]
     environment: {{SLOT: "{{{{.Task.Slot}}}}"}}
     volumes: [/data]
     deploy: {{replicas: 3}}
@@ -128,6 +133,7 @@ docker node update --label-add edge=yes h1
 docker node update --label-add zone=b h2
 docker network create --driver overlay --subnet 10.90.0.0/20 --label owner=ops public
 docker network create --driver overlay --internal unused
+docker network create --driver macvlan --scope swarm --config-from lan-config lan
 printf {PASSWORD} | docker secret create --label rotated=2026 password -
 echo unused | docker secret create spare -
 printf 'for {{{{.Service.Name}}}}' | docker secret create --template-driver golang greeting -
@@ -135,7 +141,7 @@ printf 'on {{{{.Node.Hostname}}}}' | docker config create --template-driver gola
 create() {{ name=$1; shift; docker service create --detach --no-resolve-image --init --name $name "$@"; }}
 create plain --publish 80 --secret greeting --config place --reserve-memory 8M busybox httpd -f
 create job --mode replicated-job --mount type=bind,source=/var/log,target=/log busybox sh -c 'echo job >>/log/runs'
-create pinned --constraint node.id==$(docker node inspect --format {{{{.ID}}}} h3) busybox sleep 1d
+create pinned --network lan --constraint node.id==$(docker node inspect --format {{{{.ID}}}} h3) busybox sleep 1d
 create on-host --network host busybox sleep 1d
 create idle --replicas 0 --mount type=volume,source=idle,target=/data busybox sleep 1d
 create spread --replicas 3 --placement-pref spread=node.labels.zone --network public busybox sleep 1d
@@ -221,6 +227,10 @@ class DockerSwarm:
         for name, text in files.items():
             self.manager.write(f"/srv/{name}", text)
         self.manager.run("docker", "secret", "create", "binary", "-", data=BINARY_SECRET)
+        config = (
+            "docker network create --config-only --subnet 10.91.0.0/24 -o parent=host0 lan-config"
+        )
+        self.site.on_each(lambda host: host.run(*config.split()))
         self.manager.run("sh", "-ec", _OBJECTS)
         for stack in ("edge", "shop"):
             self.deploy(stack)
@@ -230,6 +240,14 @@ class DockerSwarm:
         self.manager.write("/etc/systemd/system/dependent.service", _DEPENDENT_UNIT)
         self.manager.run("systemctl", "start", "dependent.service")
         self.manager.eventually("both jobs have run", lambda: len(self.list_runs()) == 2)
+        has_written = ("sh", "-c", "cat /data/slot 2>/dev/null; true")
+
+        def count_shards() -> int:
+            with contextlib.suppress(FailedError):  # one has exited meanwhile
+                return sum(map(bool, self.run_in_tasks("shop_shards", *has_written).values()))
+            return 0
+
+        self.manager.eventually("the shards have found the database", lambda: count_shards() == 3)
 
     def deploy(self, stack: str) -> str:
         """The user's own file, unedited."""

@@ -20,6 +20,7 @@ from swarmd.api.writes import service as service_writes
 from swarmd.api.writes.transaction import Transaction
 from swarmd.dispatcher.control.addresses import subnet_config
 from swarmd.dispatcher.control.kept_settings import add_labels, add_named_volumes, put_at_home
+from swarmd.dispatcher.control.slot_volumes import record_former_run
 from swarmd.dispatcher.control.slots import new_task
 from swarmd.errors import (
     InvalidArgumentError,
@@ -201,8 +202,9 @@ def _add_service(write: Transaction, arriving: ArrivingService) -> None:
     if previous:
         write.add([PutSpec(record=previous)])
     write.add([PutSpec(record=stored), PutService(record=service)])
-    for task in arriving.tasks:
-        write.add([PutTask(record=_build_task(write.view, service, task, write.now))])
+    for slot in arriving.tasks:
+        task = _build_task(write.view, service, slot, write.now)
+        write.add([PutTask(record=task), *record_former_run(write.view, service, task, write.now)])
 
 
 def _read_spec(document: Mapping[str, Any]) -> ServiceSpec:

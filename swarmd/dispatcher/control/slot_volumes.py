@@ -63,6 +63,15 @@ def track_volumes(view: View, service: Service, now: Timestamp) -> Step:
     return replace(step, changes=(*step.changes, *_forget_removed_slots(view)))
 
 
+def record_former_run(view: View, service: Service, task: Task, now: Timestamp) -> list[Change]:
+    """Record that a new task's slot has written to its volumes on that node, in Docker's swarm."""
+    if not follows_volumes(view.spec(service)):
+        return []
+    is_single = view.spec(service).replicas == 1
+    as_started = replace(task, running_at=now)
+    return list(_update_record(view, service, [as_started], now, is_single=is_single))
+
+
 def _return_to_node(
     view: View, service: Service, record: SlotVolumes, wanted: Sequence[Task], now: Timestamp
 ) -> Iterator[Change]:

@@ -77,6 +77,7 @@ def check_refusals(swarm):
 def test_a_swarm_moves_in_out_and_in_again(tmp_path, suite, managers):
     with run_docker_swarm(tmp_path, suite, managers) as swarm:
         hosts = swarm.site.hosts
+        swarm.docker("node", "update", "--availability=pause", "h3")
         before = swarm.inspect()
         slots = swarm.read_slots()
         kernels = list(map(read_kernel, hosts))
@@ -101,6 +102,7 @@ def test_a_swarm_moves_in_out_and_in_again(tmp_path, suite, managers):
 
         swarm.swarmd(*swarm.take_over, "--yes")
         assert list_differences(before, swarm.inspect(), CHANGED_BY_MOVE + CHANGED_BY_RETURN) == {}
+        swarm.docker("node", "update", "--availability=active", "h3")
         swarm.deploy("shop")
         swarm.replace_tasks("shop_db", "shop_archive", "shop_notes", "shop_shards", "shop_agent")
         check_data(swarm, slots)

@@ -7,7 +7,14 @@ from swarmd.cli.commands.swarm_mode import _scripts, _secrets
 from swarmd.cli.commands.swarm_mode._engines import connect_engine
 from swarmd.cli.commands.swarm_mode._placing import Placer
 from swarmd.cli.commands.swarm_mode._record import FormerNode, Stage
-from swarmd.cli.commands.swarm_mode._site import Site, run_on_each, wait
+from swarmd.cli.commands.swarm_mode._site import (
+    TASKS_TIMEOUT_S,
+    Site,
+    run_on_each,
+    set_availability,
+    wait,
+)
+from swarmd.client.http import filters
 from swarmd.client.polling import retry
 
 
@@ -18,12 +25,36 @@ def pause(site: Site) -> None:
 
 def set_aside(site: Site) -> None:
     """Stop the tasks, then all engines together, and start those without their swarm."""
+    remote.say("Stopping Docker's tasks.")
+    _release_local_networks(site)
     _stop(site)
     site.run(lambda node, shutdown: _scripts.set_aside(site.record, node, shutdown))
 
 
+def _release_local_networks(site: Site) -> None:
+    """Drain the nodes with a macvlan or the like, and stop the others' tasks meanwhile.
+
+    An engine removes such a network only when its swarm stops the tasks.  Otherwise the driver keeps
+    the parent interface for good, where no command can free it.
+    """
+    shutdowns = site.record.shutdowns
+    drained = [node for node in site.record.nodes if shutdowns[node.id].has_local_networks]
+    if not drained:
+        return
+    manager = connect_engine(site.record.managers[0].login)
+    site.run(_scripts.name_volumes, drained)
+    run_on_each(lambda node: set_availability(manager, node.id, "drain"), drained)
+    site.run(_scripts.stop_tasks, [node for node in site.record.nodes if node not in drained])
+
+    def describe_trouble() -> str:
+        tasks = manager.list("/tasks", filters({"node": [node.id for node in drained]}))
+        running = [t for t in tasks if t["Status"]["State"] == "running" and t.get("ServiceID")]
+        return f"task {running[0]['ID']} has not stopped" if running else ""
+
+    wait(describe_trouble, TASKS_TIMEOUT_S)
+
+
 def _stop(site: Site) -> None:
-    remote.say("Stopping Docker's tasks.")
     site.run(_scripts.stop_tasks)
     remote.say("Setting Docker's swarm aside.")
     site.run(lambda _node, _shutdown: _scripts.STOP_ENGINE)

@@ -5,15 +5,13 @@ several are added slot by slot, each while only its node is active.  A task that
 starts again on any node, so those are checked at the end.
 """
 
-import contextlib
-import time
+from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 
 from swarmd.cli.commands.hosts import remote
 from swarmd.cli.commands.swarm_mode._engines import connect_engine
 from swarmd.cli.commands.swarm_mode._record import NOWHERE, Placement
 from swarmd.cli.commands.swarm_mode._site import (
-    TASKS_TIMEOUT_S,
     Site,
     run_on_each,
     set_availability,
@@ -27,9 +25,6 @@ from swarmd.errors import ErrorCode, UnavailableError
 #: For Docker to place the tasks without data.  Those that take longer may all go to one node.
 _SPREAD_TIMEOUT_S = 10.0
 _PLACEMENT_TIMEOUT_S = 30.0
-#: Tasks that have run for this long together no longer wait for each other.
-_SETTLING_S = 5.0
-_SETTLING_TIMEOUT_S = 60.0
 _WANTED = ("ready", "running")
 #: Docker ignores the case, by which this differs from a constraint of the user's.
 _PIN = "Node.ID=="
@@ -126,24 +121,22 @@ class Placer:
         self._await_removal([p.service_id for p in placements if p.replicas is not None])
 
     def start(self) -> None:
-        """Add the slots, and give the nodes their former availability."""
+        """Add the slots."""
         for task in retry(self._list_wanted):
             is_grouped = any(p.service_id == task.get("ServiceID") for p in self._groups)
             if is_grouped and not task.get("NodeID"):  # an interrupted run has left it
                 self._scale(task["ServiceID"], task["Slot"] - 1)
         wait(lambda: self._describe_pending([p.service_id for p in self._groups]))
         run_on_each(self._start_single, self._singles)
-        nodes = self._site.record.nodes
-        needed = {node_id for placement in self._singles for node_id in placement.node_ids}
-        self.activate({node.id for node in nodes if node.availability == "active"} | needed)
+        self._activate_all()
         try:
-            wait(lambda: self._describe_pending(self._site.record.running), _SPREAD_TIMEOUT_S)
+            wait(self._describe_unplaced, _SPREAD_TIMEOUT_S)
         except UnavailableError as error:
             remote.say(f"Going on, although {error}.")
         self._run_rounds(self._groups)
 
     def finish(self) -> list[str]:
-        """Wait for the tasks, and remove the constraints.  Returns why services lack slots."""
+        """Wait for the tasks, then restore the nodes and constraints.  Returns why services lack slots."""
         if strayed := self._stop_strayed():
             self._run_rounds(strayed)  # what their tasks had missed runs by now
             for placement in self._stop_strayed():
@@ -151,6 +144,7 @@ class Placer:
                     f"{self._read_name(placement.service_id)} has 0 replicas, because its tasks fail, "
                     "and Docker then starts them away from their data."
                 )
+        self.activate()
         tasks = retry(self._list_wanted)
         running = {task.get("ServiceID") for task in tasks if task["Status"]["State"] == "running"}
         run_on_each(lambda p: self._unpin(p, is_running=p.service_id in running), self._singles)
@@ -158,6 +152,22 @@ class Placer:
         service_ids = (placement.service_id for placement in self._site.record.placements)
         run_on_each(lambda key: self._update(key, lambda _spec: None), service_ids)
         return list(self._problems.values())
+
+    def _activate_all(self) -> None:
+        """Also the paused nodes with slots, whose first tasks may fail."""
+        record = self._site.record
+        needed = {node_id for placement in record.placements for node_id in placement.node_ids}
+        self.activate({node.id for node in record.nodes if node.availability == "active"} | needed)
+
+    def _describe_unplaced(self) -> str:
+        record = self._site.record
+        tasks = self._list_wanted()
+        placed = Counter(task.get("ServiceID") for task in tasks if task.get("NodeID"))
+        pending = {task.get("ServiceID") for task in tasks if not task.get("NodeID")}
+        for service in record.services:
+            if service.id in pending and placed[service.id] < record.running.get(service.id, 0):
+                return f"Docker has not placed {service.name}"
+        return ""
 
     def _start_single(self, placement: Placement) -> None:
         def change(spec: Json) -> None:
@@ -183,11 +193,14 @@ class Placer:
         counts = {p.service_id: modes[p.service_id]["Replicated"]["Replicas"] for p in placements}
         for node_id, planned in plan_rounds(placements, counts):
             replicas = {key: count for key, count in planned.items() if key not in self._problems}
-            self.activate([node_id] if node_id else None)
+            if node_id:
+                self.activate([node_id])
+            else:
+                self._activate_all()
             run_on_each(lambda item: self._scale(*item), replicas.items())
             if node_id:
                 run_on_each(lambda item: self._await_assignment(*item), replicas.items())
-        self.activate()
+        self._activate_all()
 
     def _await_assignment(self, service_id: str, count: int) -> None:
         """A slot that stays pending is taken away, since the next active node would get it."""
@@ -212,30 +225,14 @@ class Placer:
     def _stop_strayed(self) -> list[Placement]:
         """Wait until the tasks have settled, but stop each service at once that leaves its data."""
         strayed: list[Placement] = []
-        running: set[str] = set()
-        since = time.perf_counter()
 
-        def describe_trouble() -> str:
-            nonlocal running, since
-            tasks = self._list_wanted()
+        def watch(tasks: list[Json]) -> None:
             for placement in self._groups:
                 if placement not in strayed and has_strayed(placement, tasks):
                     self._scale(placement.service_id, 0)
                     strayed.append(placement)
-            current = {task["ID"] for task in tasks if task["Status"]["State"] == "running"}
-            if current != running:
-                running = current
-                since = time.perf_counter()
-            return "tasks still start" if time.perf_counter() - since < _SETTLING_S else ""
 
-        def describe_shortage() -> str:
-            describe_trouble()
-            return self._site.describe_shortage(self._manager, "docker")
-
-        # The caller's last wait names a service that does not run.
-        with contextlib.suppress(UnavailableError):
-            wait(describe_shortage, TASKS_TIMEOUT_S)
-            wait(describe_trouble, _SETTLING_TIMEOUT_S)
+        self._site.settle(self._manager, "docker", watch)
         self._await_removal([placement.service_id for placement in strayed])
         return strayed
 

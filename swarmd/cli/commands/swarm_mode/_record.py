@@ -78,6 +78,8 @@ class Shutdown(msgspec.Struct, frozen=True, kw_only=True):
     socket_holders: tuple[str, ...] = ()
     #: see `Inventory`
     dependent_units: tuple[str, ...] = ()
+    #: whether a task runs in a macvlan or another network of the swarm that each engine makes itself
+    has_local_networks: bool = False
 
 
 class FormerService(msgspec.Struct, frozen=True, kw_only=True):

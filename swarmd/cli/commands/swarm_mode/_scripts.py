@@ -158,6 +158,11 @@ def _name_volumes(shutdown: Shutdown) -> str:
     return "".join(lines)
 
 
+def name_volumes(node: FormerNode, shutdown: Shutdown) -> str:
+    """Give the anonymous volumes their names, before anything can remove their containers."""
+    return f"{_begin(node.engine_root)}{_START_ENGINE}{_name_volumes(shutdown)}"
+
+
 def stop_tasks(node: FormerNode, shutdown: Shutdown) -> str:
     """Name the anonymous volumes, and stop each task within its own grace period, which a stop of the engine ignores."""
     groups: dict[int, list[str]] = {}
@@ -167,7 +172,7 @@ def stop_tasks(node: FormerNode, shutdown: Shutdown) -> str:
         f"docker stop -t {seconds} {shlex.join(ids)} >/dev/null 2>&1 &\n"
         for seconds, ids in groups.items()
     )
-    return f"{_begin(node.engine_root)}{_START_ENGINE}{_name_volumes(shutdown)}{stops}wait"
+    return f"{name_volumes(node, shutdown)}{stops}wait"
 
 
 def _start_standalone(shutdown: Shutdown) -> str:

@@ -1,6 +1,8 @@
 """Runs the steps of a take-over or a hand-back on all hosts at once, and keeps its record."""
 
+import contextlib
 import sys
+import time
 from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, TypeVar
@@ -21,7 +23,7 @@ from swarmd.cli.commands.swarm_mode._record import (
     choose_record,
     digest_key,
 )
-from swarmd.client.http import Client, Json
+from swarmd.client.http import Client, Json, filters
 from swarmd.client.nodes import update_node
 from swarmd.client.polling import poll, retry
 from swarmd.errors import PreconditionError, SwarmError, UnavailableError
@@ -32,9 +34,15 @@ _R = TypeVar("_R")
 #: For tasks to stop, or to start and become healthy.
 TASKS_TIMEOUT_S = 600.0
 _PATIENCE_S = 120.0
+#: Tasks that have run for this long together no longer wait for each other.
+_SETTLING_S = 5.0
+#: A service that has always crashed never settles.
+_SETTLING_TIMEOUT_S = 60.0
+_NOTICE_AFTER_S = 30.0
 #: Docker's managers must stop within a heartbeat of each other, so this is above their number.
 _MAX_PARALLEL_HOSTS = 64
 _POLL_INTERVAL_S = 0.2
+_TASKS_INTERVAL_S = 1.0
 
 
 def run_on_each(action: Callable[[_T], _R], items: Iterable[_T]) -> list[_R]:
@@ -47,9 +55,13 @@ def run_on_each(action: Callable[[_T], _R], items: Iterable[_T]) -> list[_R]:
     return [future.result() for future in futures]
 
 
-def wait(describe_trouble: Callable[[], str], patience_s: float = _PATIENCE_S) -> None:
+def wait(
+    describe_trouble: Callable[[], str],
+    patience_s: float = _PATIENCE_S,
+    interval_s: float = _POLL_INTERVAL_S,
+) -> None:
     """Wait until the description is empty.  Raises UnavailableError with the last one."""
-    for trouble in poll(describe_trouble, interval_s=_POLL_INTERVAL_S, timeout_s=patience_s):
+    for trouble in poll(describe_trouble, interval_s=interval_s, timeout_s=patience_s):
         if not trouble:
             return
     raise UnavailableError(f"after {patience_s:g} seconds, {trouble}")
@@ -150,6 +162,41 @@ class Site:
                     remote.say(f"{node.login}: {name} does not start again")
 
         run_on_each(run_script, self.record.nodes if nodes is None else nodes)
+
+    def settle(
+        self, manager: Client, program: str, watch: Callable[[list[Json]], None] = lambda _: None
+    ) -> None:
+        """Wait a while for as many tasks as before, and until they keep running.
+
+        Many exit until their database is up.  `watch` gets the tasks at each look.
+        """
+        began = time.perf_counter()
+        changed_at = began
+        running: set[str] = set()
+        has_told = False
+
+        def describe_changes() -> str:
+            nonlocal running, changed_at
+            tasks = manager.list("/tasks", filters({"desired-state": ["ready", "running"]}))
+            watch(tasks)
+            current = {task["ID"] for task in tasks if task["Status"]["State"] == "running"}
+            if current != running or self.describe_shortage(manager, program):
+                running = current
+                changed_at = time.perf_counter()
+            return "tasks still start" if time.perf_counter() - changed_at < _SETTLING_S else ""
+
+        def describe_trouble() -> str:
+            nonlocal has_told
+            describe_changes()
+            shortage = self.describe_shortage(manager, program)
+            if shortage and not has_told and time.perf_counter() - began > _NOTICE_AFTER_S:
+                remote.say(f"Waiting for ten minutes at most, since {shortage}.")
+                has_told = True
+            return shortage
+
+        with contextlib.suppress(UnavailableError):  # the caller looks at the outcome
+            wait(describe_trouble, TASKS_TIMEOUT_S, _TASKS_INTERVAL_S)
+            wait(describe_changes, _SETTLING_TIMEOUT_S, _TASKS_INTERVAL_S)
 
     def describe_shortage(self, manager: Client, program: str) -> str:
         """Name a service that runs fewer tasks than before; empty if none does."""

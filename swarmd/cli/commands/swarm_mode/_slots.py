@@ -372,12 +372,20 @@ def plan_shutdown(
         if slot.node_id == node_id and mount["Target"] in slot.anonymous_volumes
     ]
     templates = {task["ID"]: task["Spec"].get("ContainerSpec") or {} for task in lists["tasks"]}
+    local_networks = {
+        network["Name"]
+        for network in lists["networks"]
+        if network["Scope"] == "swarm" and network["Driver"] != "overlay"
+        if not is_predefined(network)
+    }
+    joined: set[str] = set()
     grace_periods = {}
     for container in inventory.containers:
         task_id = _get_task_id(container)
         if task_id and container["State"] == "running":
             grace = templates.get(task_id, {}).get("StopGracePeriod", STOP_GRACE)
             grace_periods[container["Id"]] = math.ceil(grace / SECOND)
+            joined.update(_list_networks(container))
     standalone = list_standalone(inventory)
     return Shutdown(
         named_volumes=tuple(named),
@@ -385,7 +393,12 @@ def plan_shutdown(
         standalone=tuple(map(get_name, standalone)),
         socket_holders=tuple(holders(standalone)),
         dependent_units=tuple(inventory.dependent_units),
+        has_local_networks=bool(joined & local_networks),
     )
+
+
+def _list_networks(container: Json) -> list[str]:
+    return list((container.get("NetworkSettings") or {}).get("Networks") or ())
 
 
 def list_overlay_users(inventory: Inventory, lists: Lists) -> list[str]:
@@ -396,7 +409,7 @@ def list_overlay_users(inventory: Inventory, lists: Lists) -> list[str]:
         get_name(container)
         for container in inventory.containers
         if not _get_task_id(container)
-        if not names.isdisjoint((container.get("NetworkSettings") or {}).get("Networks") or ())
+        if not names.isdisjoint(_list_networks(container))
     ]
 
 

@@ -1,6 +1,5 @@
 """Forms the new swarm on the hosts of Docker's, and hands it the objects."""
 
-import contextlib
 from collections.abc import Iterator, Mapping, Sequence
 
 import msgspec
@@ -26,7 +25,7 @@ from swarmd.client.docker_swarm import read_objects
 from swarmd.client.http import ApiError, Client, Json, path
 from swarmd.client.polling import retry
 from swarmd.defaults import NODE_PORT
-from swarmd.errors import PreconditionError, SwarmError, UnavailableError
+from swarmd.errors import PreconditionError, SwarmError
 from swarmd.wire.arrival import Arrival
 
 _ARRIVAL = "/swarmd/arrival"
@@ -158,22 +157,24 @@ def _split(arrival: Arrival) -> Iterator[Arrival]:
 
 
 def finish(site: Site) -> None:
-    """Pause the nodes that Docker had paused, once they have their tasks.  Raises SwarmError."""
+    """Pause the nodes that Docker had paused, once their tasks keep running.  Raises SwarmError."""
     manager = connect_manager(site)
-    paused = [node.id for node in site.record.nodes if node.availability == "pause"]
-
-    def describe_trouble() -> str:
-        tasks = (task for task in manager.list("/tasks") if task.get("NodeID") in paused)
-        is_waiting = any(task["Status"]["State"] in ("new", "pending") for task in tasks)
-        return "a paused node lacks its tasks" if is_waiting else ""
-
-    if paused:
-        with contextlib.suppress(UnavailableError):  # the wait for all tasks names the service
-            wait(describe_trouble, _JOIN_TIMEOUT_S)
-    for node_id in paused:
-        set_availability(manager, node_id, "pause")
     site.run(lambda _node, shutdown: _scripts.show_swarm_to_others(shutdown))
+    site.settle(manager, "swarmd")
+    for node in site.record.nodes:
+        if node.availability == "pause":
+            set_availability(manager, node.id, "pause")
     site.advance(Stage.MOVED)
+
+
+def list_left_data(manager: Client) -> list[str]:
+    """Describe each slot that runs without its earlier data, with the remedies.  Raises SwarmError."""
+    problems = retry(lambda: manager.list("/swarmd/problems"))
+    return [
+        f"{problem['Title']}. {problem['Cause']}."
+        for problem in problems
+        if problem["Key"].startswith("left-data/")
+    ]
 
 
 def _steer_services(site: Site, verb: str) -> None:

@@ -31,6 +31,8 @@ from swarmd.model.storage.operation import Action
 
 #: These operations change no volume, so the hand-back may end them.
 _UPKEEP = (Action.BACKUP, Action.PRUNE)
+#: The placing of the slots has waited for the tasks already.
+_LAST_WAIT_S = 30.0
 _NO_RECORD = (
     "no Docker swarm was set aside here by `swarmd node add --take-over`. If that has run on another "
     "machine, name one of the former managers: `swarmd -H ssh://USER@HOST swarm hand-back`"
@@ -82,7 +84,7 @@ def return_to_docker(site: Site) -> None:
     _addressing.forget(site.record)
     remote.say("Docker's swarm is back.")
     manager = connect_engine(site.record.managers[0].login)
-    wait(lambda: site.describe_shortage(manager, "docker"))
+    wait(lambda: site.describe_shortage(manager, "docker"), _LAST_WAIT_S)
     remote.say("Its services run.")
 
 
@@ -117,6 +119,7 @@ def _plan(site: Site) -> BackPlan:
         for operation in retry(lambda: manager.get(OPERATIONS))["Operations"]
         if operation["Phase"] not in ("done", "failed") and operation["Action"] not in _UPKEEP
     ]
+    problems += _swarmd.list_left_data(manager)
     inventories = {node.id: host.inventory for node, host in zip(nodes, hosts, strict=True)}
     plan = plan_back(
         record, retry(lambda: manager.get("/swarm")), lists, inventories, time.time_ns()

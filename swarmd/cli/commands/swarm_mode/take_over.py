@@ -9,7 +9,7 @@ import click
 import msgspec
 
 import swarmd
-from swarmd.cli.command import Session
+from swarmd.cli.command import Session, SeveralError
 from swarmd.cli.commands.hosts import finishing, joining, remote
 from swarmd.cli.commands.hosts.facts import Facts, Package, package_for
 from swarmd.cli.commands.swarm_mode import (
@@ -26,18 +26,17 @@ from swarmd.cli.commands.swarm_mode._move_plan import MovePlan, plan_move
 from swarmd.cli.commands.swarm_mode._record import Record, Stage, digest_key
 from swarmd.cli.commands.swarm_mode._refusals import DockerHost
 from swarmd.cli.commands.swarm_mode._site import (
-    TASKS_TIMEOUT_S,
     Site,
     ask_for_key,
     confirm,
     read_newest_record,
     run_on_each,
-    wait,
 )
 from swarmd.cli.commands.swarm_mode._slots import Lists
 from swarmd.client import named_swarms
 from swarmd.client.docker_swarm import read_objects
 from swarmd.client.http import Client, Json
+from swarmd.client.polling import retry
 from swarmd.defaults import NODE_PORT, TUNNEL_PORT
 from swarmd.errors import InvalidArgumentError, PreconditionError, SwarmError
 from swarmd.lib.printable import in_lines
@@ -259,7 +258,11 @@ def _finish(site: Site, name: str) -> int:
     is_new = site.record.stage is Stage.STARTING
     if is_new:
         _swarmd.finish(site)
-    wait(lambda: site.describe_shortage(manager, "swarmd"), TASKS_TIMEOUT_S)
+    troubles = _swarmd.list_left_data(manager)
+    if shortage := retry(lambda: site.describe_shortage(manager, "swarmd")):
+        troubles.append(f"{shortage}.")
+    if troubles:
+        raise SeveralError([f"The swarm has moved. {destination}", *troubles])
     remote.say("The swarm has moved, and its services run.")
     remote.say(destination)
     node_ids = [node.id for node in site.record.nodes]

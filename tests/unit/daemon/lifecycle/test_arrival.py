@@ -243,6 +243,17 @@ def test_no_task_starts_before_the_end_and_then_each_on_its_host(hosts):
     assert len(list(hosts.view.tasks())) == 6
 
 
+def test_the_node_with_a_slots_volume_is_known_even_if_its_first_task_never_runs(hosts):
+    hosts.form(FOUNDER, node("h2"), node("h3"))
+    db = service("db", replicas(2), task(1, "h3"), task(2, "h2"))
+    mount = {"Type": "volume", "Source": "db-{{.Task.Slot}}", "Target": "/data"}
+    db.spec["TaskTemplate"]["ContainerSpec"]["Mounts"] = [mount]
+    hosts.add(services=(db,))
+    records = hosts.view.slot_volumes().values()
+    places = {record.slot: (record.hostname, record.names) for record in records}
+    assert places == {1: ("h3", ("db-1",)), 2: ("h2", ("db-2",))}
+
+
 def test_neither_the_founder_nor_an_uninvited_host_starts_a_task_early(hosts):
     hosts.found()
     hosts.join(hosts.swarm.second, hosts.connect().get("/swarm")["JoinTokens"]["Worker"])
