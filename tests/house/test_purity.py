@@ -52,7 +52,7 @@ IO = {
     "cli.commands.service": "create flags",
     "cli.commands.stack": "deploy files from_git",
     "cli.commands.swarm": "flags",
-    "cli.commands.swarm_mode": "_addressing _engines hand_back take_over",
+    "cli.commands.swarm_mode": "_addressing _engines _site hand_back take_over",
     "cli.commands.swarms": "remote",
     "cli.commands.volume": "copy pool protect",
     "cli.plan": "backup_client run",

@@ -118,6 +118,13 @@ def check_host(node: FormerNode, host: DockerHost) -> Iterator[str]:
         )
 
 
+def _advise_removal(name: str, change: str) -> str:
+    return (
+        f"run `swarmd service rm {name}`, which keeps its volumes. It then returns without tasks, and "
+        f"you give it {change} before you start it."
+    )
+
+
 def _advise_on_file(placed: PlacedService) -> Iterator[str]:
     for mount in placed.formerly_anonymous_mounts:
         source = mount["Source"]
@@ -259,9 +266,8 @@ class _Planner:
             if slot.number and has_data and slot.node_id in excluded:
                 self._refusals.append(
                     f"{placed.name}.{slot.former_number} has its data on "
-                    f"{self._hostnames[slot.node_id]}, which its former constraints exclude. Move it "
-                    f"back with `swarmd volume move`. Or run `swarmd service rm {placed.name}`, which "
-                    "keeps its volumes: it then returns without tasks, for you to change."
+                    f"{self._hostnames[slot.node_id]}, which its former constraints exclude. To keep it "
+                    f"there, {_advise_removal(placed.name, 'other constraints')} Or move it back first."
                 )
         node_ids = ("" if node_id in excluded else node_id for node_id in placement.node_ids)
         return msgspec.structs.replace(placement, node_ids=tuple(node_ids))
@@ -274,9 +280,9 @@ class _Planner:
         name = former.name
         self._refusals.append(
             f"{name} has run {short_image(image)} on its data, and Docker would start the former "
-            f"{short_image(former.image)} on it. To keep the new image, run `swarmd service rm {name}`, "
-            "which keeps its volumes. It then returns without tasks, and you give it that image "
-            "before you start it. Or go back to the former image first, with data that fits it."
+            f"{short_image(former.image)} on it. To keep the new image, "
+            f"{_advise_removal(name, 'that image')} Or go back to the former image first, with data "
+            "that fits it."
         )
 
     def _check_volumes(self, placed: PlacedService) -> None:
