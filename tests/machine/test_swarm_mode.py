@@ -1,5 +1,6 @@
 """A Docker swarm whose kernels have IPVS and IPsec moves in and out, on two machines."""
 
+import contextlib
 import os
 import shutil
 import sys
@@ -26,7 +27,7 @@ exec {shutil.which("ssh")} -F none -i {FILES}/key -oStrictHostKeyChecking=no \\
 DOCKERS_RULES = """ip xfrm state; ip xfrm policy | grep reqid
 iptables-save | grep -E 'DOCKER-INGRESS|--dport 4789 .*-m (u32|bpf)'; true"""
 ASK_PEERS = """docker exec $(docker ps --quiet --filter name=web) sh -c \\
-  'for i in 1 2 3 4 5 6; do wget -T5 -qO- web; done'; true"""
+  'for i in 1 2 3 4 5 6; do timeout 10 wget -qO- web; done'; true"""
 
 
 @pytest.fixture
@@ -57,11 +58,9 @@ def machines(lab):
 
 def eventually(what, check):
     for _ in attempts(SLOWLY_S):
-        try:
+        with contextlib.suppress(LabError):
             if check():
                 return
-        except LabError as error:
-            print(error)
     pytest.fail(f"not so in time: {what}")
 
 

@@ -43,6 +43,7 @@ class Machine:
             "systemd.mask=apparmor.service",  # profiles of other programs; the engine loads its own
             f"systemd.hostname={self.name} ip={self.ip}:::255.255.255.0::eth0:off",
         )
+        mac = "52:54:" + ":".join(f"{int(part):02x}" for part in self.ip.split("."))
         self._process = subprocess.Popen(
             [
                 *("nsenter", f"--net=/run/netns/{netns}", "setpriv", "--pdeathsig=KILL"),
@@ -50,7 +51,10 @@ class Machine:
                 *("-kernel", self._files / "kernel", "-initrd", self._files / "initrd"),
                 *("-append", " ".join(words), "-serial", f"file:{self._console}"),
                 *("-drive", f"file={self._files / 'disk'},format=raw,if=virtio,snapshot=on"),
-                *("-nic", f"tap,ifname={tap},script=no,downscript=no,model=virtio-net-pci"),
+                *(
+                    "-nic",
+                    f"tap,ifname={tap},script=no,downscript=no,model=virtio-net-pci,mac={mac}",
+                ),
             ],
             stdin=subprocess.DEVNULL,
         )
