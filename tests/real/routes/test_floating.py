@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 
 from swarmd.routes.haproxy.health import PATH
+from swarmd.routes.haproxy.program import find_program
 from tests.real.keepalived import BUILDS, NEWER, select_build
 from tests.real.routed import OUTSIDE, Client, create, swarmd
 from tests.real.swarm import DockerError
@@ -193,9 +194,14 @@ def test_no_request_fails_when_the_holder_reboots(site):
 
 
 def test_it_leaves_a_node_whose_proxy_hangs_and_the_node_recovers(site):
+    """No other proxy can start meanwhile.  One that did might answer before an election has ended."""
     old = site.await_holder()
-    site.shell(old, r"kill -STOP $(ss -Htlnp sport = :443 | grep -oP 'pid=\K\d+')")
-    site.await_holder(unless=old)
+    site.shell(old, f"mount --bind /bin/false {find_program()}")
+    try:
+        site.shell(old, r"kill -STOP $(ss -Htlnp sport = :443 | grep -oP 'pid=\K\d+')")
+        site.await_holder(unless=old)
+    finally:
+        site.shell(old, f"umount --lazy {find_program()}")
     site.await_ready(old)
 
 
