@@ -216,7 +216,7 @@ def _plan_protection(client: Client, chore: Chore) -> _Plan:
 
     def apply() -> list[str]:
         status = apply_protection(client, chore.stack, plan, Options(), SILENT.progress)
-        return [*status.outcomes, *status.exposures]
+        return [*status.outcomes, *status.details, *status.exposures]
 
     # A pool's size follows the free space, which changes all the time.
     terms = [[pool.node for pool in plan.pools], plan.new_homes, plan.moves, plan.settings]

@@ -7,7 +7,6 @@ _ports        what has the host port that a task could not get
 task          why a task is on its node, and the history of its slot
 forecast      predicts the effect of changes
 fast_forward  shortens long updates in a forecast
-host_failure  what the failure of one host would stop and lose
 differences   compares the states before and after, object by object
 fields        shows specs as Compose keys
 history       searches the history, and rebuilds past states

@@ -14,6 +14,7 @@ guards       pages that clients reach without their guard
 losses       slots that have lost their data, or may have old data
 left_data    data that slots without a home have left on other nodes
 failovers    slots that could not fail over, or have left writes behind
+host_failure  what the failure of one host would stop and lose
 protection   how well each service's data is protected
 floating     a floating address without a holder, or with several
 mirrors      mirrors without a recent copy, and pools that fill

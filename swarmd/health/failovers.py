@@ -4,10 +4,9 @@ from collections.abc import Iterator
 
 from msgspec.structs import replace
 
-from swarmd.dispatcher.control.homes import LEASE_MARGIN
 from swarmd.dispatcher.scheduler.reverted_data import find_mirror_conflict
 from swarmd.health.hosts import node_key
-from swarmd.health.problem import CERTAIN, PLANNED, Problem, Topic, of_service
+from swarmd.health.problem import BRIEF, CERTAIN, PLANNED, Problem, Topic, of_service
 from swarmd.lib.golang import duration_text
 from swarmd.lib.printable import quote_word
 from swarmd.model.faults import FaultKind, fault_key
@@ -18,10 +17,12 @@ from swarmd.model.spec import SECOND
 from swarmd.model.storage.failover import Failover, LostWrites
 from swarmd.model.storage.volumes import home_slot
 from swarmd.ports import Timestamp
+from swarmd.store.losses import find_newest_copy
 from swarmd.store.view import View
 from swarmd.volumes.down_hosts import advise_on_down_host
-from swarmd.volumes.failover import find_fence, find_restore, forecast, list_failover_slots
-from swarmd.volumes.lookups import has_enough_managers, name_of
+from swarmd.volumes.failover import find_restore, forecast, list_failover_slots
+from swarmd.volumes.lookups import has_enough_managers, is_lost, name_of
+from swarmd.volumes.recovery import Method, forecast_recovery
 from swarmd.volumes.status import status_text
 from swarmd.wire.times import rfc3339
 
@@ -55,13 +56,12 @@ def describe_failovers(view: View, service: Service, now: Timestamp) -> Iterator
     for problem in find_failover_problems(view, now):
         if (subject := view.service(problem.service_id)) and subject.name == owner:
             yield f"{problem.title}: {problem.cause}"
-    for record in view.failovers().values():
-        home = view.node(record.node_id)
-        if record.service == owner and record.lease and home and home.is_ready:
-            if record.is_revoked:
-                continue
-            delay = duration_text(record.lease.kill_after + LEASE_MARGIN)
-            yield f"{record.subject} fails over once {name_of(home)} has been down for {delay}"
+    for other, slot, home in list_failover_slots(view):
+        if other.name == owner and not is_lost(view, home, owner, slot):
+            recovery = forecast_recovery(view, other, slot, home, now)
+            if recovery.method is Method.FAILOVER:
+                delay = duration_text(recovery.delay)
+                yield f"{owner}.{slot} fails over once {name_of(home)} has been down for {delay}"
 
 
 def _format_time(time: Timestamp) -> str:
@@ -81,14 +81,24 @@ def _make_problem(service: Service, slot: int, title: str, cause: str) -> Proble
 def _describe_risk(
     view: View, service: Service, slot: int, home: Node, now: Timestamp
 ) -> Problem | None:
-    outlook = forecast(view, service, slot, home, now)
-    if not outlook.obstacle and find_fence(view, service, slot, home):
-        return _describe_few_managers(view, service, slot)
-    obstacle = outlook.obstacle or f"{name_of(home)} has not set its fence yet: see that node's log"
-    problem = _make_problem(service, slot, f"could not fail over if {name_of(home)} died", obstacle)
-    down = (node for node in view.nodes().values() if node.status.state is NodeState.DOWN)
-    causes = (node_key(node.id) for node in down if not node.status.has_left)
-    return replace(problem, grace=PLANNED, follows=next(causes, "") if outlook.lacks_nodes else "")
+    recovery = forecast_recovery(view, service, slot, home, now)
+    if recovery.obstacle:
+        title = f"could not fail over if {name_of(home)} died"
+        problem = _make_problem(service, slot, title, recovery.obstacle)
+        if not recovery.lacks_nodes:
+            return replace(problem, grace=_choose_grace(view, service, slot))
+        down = (node for node in view.nodes().values() if node.status.state is NodeState.DOWN)
+        causes = (node_key(node.id) for node in down if not node.status.has_left)
+        return replace(problem, grace=PLANNED, follows=next(causes, ""))
+    if recovery.risk:
+        title = f"may not come back if {name_of(home)} dies"
+        return _make_problem(service, slot, title, recovery.risk)
+    return _describe_few_managers(view, service, slot)
+
+
+def _choose_grace(view: View, service: Service, slot: int) -> int:
+    """First copies take their time.  Once the slot has a copy, a receiver hears of an obstacle soon."""
+    return BRIEF if find_newest_copy(view, (service.name, slot)) else PLANNED
 
 
 def _describe_few_managers(view: View, service: Service, slot: int) -> Problem | None:

@@ -372,6 +372,7 @@ OLD_NAMES = {
     "doctor.nftables": "health.doctor.nftables",
     "doctor.swarm_findings": "health.doctor.swarm_findings",
     "engine.observe:volume": "legacy.parsers:volume",
+    "explain.host_failure": "health.host_failure",
     "gossip.belief": "gossip.incarnations",
     "gossip.patience": "gossip.stall_clock",
     "gossip.patience:Patience": "gossip.stall_clock:StallClock",

@@ -10,6 +10,7 @@ Decide (no I/O):
     schedule    queues the backups, prunes and trial restores that are due
     passwords   saves generated secrets before the data that depends on them
     failover    grants leases, and queues the restore of a slot whose host has died
+    recovery    forecasts how a slot's data comes back after a disaster
     _outages    since when such a host cannot serve, and until when it has taken writes
     _leases     until when it may still run the slot, for which every restore waits
     down_hosts  the advice for its slots

@@ -49,19 +49,20 @@ from swarmd.store.losses import find_last_backup, find_mirror_copy
 from swarmd.store.view import Contact, View
 from swarmd.volumes._leases import find_confirmed_fence
 from swarmd.volumes._outages import find_last_write, find_outage_start, note_silence, track_pool
-from swarmd.volumes.lookups import absence, list_voters, name_of, sharers
-from swarmd.volumes.repository import last_good
+from swarmd.volumes.lookups import absence, has_quorum_without, name_of, sharers
+from swarmd.volumes.repository import is_damaged, last_good
 from swarmd.volumes.requests import queued
 from swarmd.volumes.slots import (
-    best_node,
     bound_slots,
     follows_schedule,
+    has_new_home,
     refusal,
     slot_volumes,
     slots_at_home,
     tasks_in,
 )
 
+NO_OTHER_NODE = "no other node can run it: add one, or check its constraints"
 _MINUTE = 60 * SECOND
 #: The delay of a fail-over from a backup, without `--move-after`.
 #: A short partition must not discard all writes since the last backup.
@@ -100,12 +101,16 @@ _FULL_CONTACT = Contact()
 
 
 def list_failover_slots(view: View) -> Iterator[tuple[Service, int, Node]]:
-    """Each slot that asks for a fail-over, with its home.  A drained home has stopped its slots."""
-    for service, slot, home in bound_slots(view):
-        if failover_max_loss(view.spec(service).labels) and follows_schedule(view, service, slot):
-            is_only_home = len(homes_of(view, home_label(service.name, slot))) == 1
-            if is_only_home and home.spec.availability is not Availability.DRAIN:
-                yield service, slot, home
+    """Each slot that asks for a fail-over, with its home."""
+    return (place for place in bound_slots(view) if asks_for_failover(view, *place))
+
+
+def asks_for_failover(view: View, service: Service, slot: int, home: Node) -> bool:
+    """Whether the slot is to leave this home if that dies.  A drained home has stopped its slots."""
+    if not (failover_max_loss(view.spec(service).labels) and follows_schedule(view, service, slot)):
+        return False
+    is_only_home = len(homes_of(view, home_label(service.name, slot))) == 1
+    return is_only_home and home.spec.availability is not Availability.DRAIN
 
 
 def plan_failovers(
@@ -273,28 +278,29 @@ def find_restore(view: View, service: Service, slot: int, home: Node) -> Operati
 
 def forecast(view: View, service: Service, slot: int, home: Node, now: Timestamp) -> Forecast:
     """Predict whether, when and from which copy a slot of `list_failover_slots` fails over."""
-    labels, mirror = view.spec(service).labels, view.mirrors().get(home_label(service.name, slot))
-    has_mirror = mirror is not None or mirror_interval(labels) is not None
-    backup_operation = view.operations().get(operation_id(service.name, slot, Action.BACKUP))
-    backup = last_good(view, backup_operation) if backup_operation else None
-    if backup:
-        from_backup = _forecast_copy(view, service, home, backup, now)
-    else:
-        from_backup = Forecast(f"it has no backup{_advise_backup(service, slot, home)}")
-    if not has_mirror:
-        return from_backup
-    record = view.failovers().get(home_label(service.name, slot))
-    if record and record.pool_failed_at and home.status.state is not NodeState.DOWN:
-        from_backup = Forecast("only its mirror replaces a failed pool")
+    label = home_label(service.name, slot)
+    mirror = view.mirrors().get(label)
+    operation = view.operations().get(operation_id(service.name, slot, Action.BACKUP))
+    backup = last_good(view, operation) if operation else None
+    if mirror is None and mirror_interval(view.spec(service).labels) is None:
+        if backup is None:
+            return Forecast(f"it has no backup{_advise_backup(service, slot, home)}")
+        return _forecast_copy(view, service, home, backup, now)
     copy = find_mirror_copy(view, (service.name, slot))
-    if mirror is None or copy is None:
+    if copy is None:
         from_mirror = Forecast("its mirror has no copy")
     else:
         from_mirror = _forecast_copy(view, service, home, copy, now)
-        # A backup takes far longer, which the writes of one round do not make up for.
-        is_outdated = backup is not None and mirror.is_late(backup.at)
-        if not (from_mirror.obstacle or is_outdated):
-            return from_mirror
+    record = view.failovers().get(label)
+    has_failed_pool = record and record.pool_failed_at and home.status.state is not NodeState.DOWN
+    if backup is None or has_failed_pool:  # only its mirror replaces a failed pool
+        return from_mirror
+    # A backup takes far longer, which the writes of one round do not make up for.
+    is_outdated = mirror is not None and mirror.is_late(backup.at)
+    prefers_backup = is_outdated and not is_damaged(view, service.name, slot)
+    if not (from_mirror.obstacle or prefers_backup):
+        return from_mirror
+    from_backup = _forecast_copy(view, service, home, backup, now)
     return from_mirror if from_backup.obstacle else from_backup
 
 
@@ -410,17 +416,13 @@ def _find_gap(view: View, service: Service, slot: int, home: Node, backup: Backu
 
 def _check_other_nodes(view: View, service: Service, slot: int, home: Node) -> Iterator[str]:
     """Yield reasons why the rest of the swarm could not go on without the home."""
-    voters = list_voters(view)
-    survivors = [
-        node for node in voters if node is not home and node.status.state is NodeState.READY
-    ]
-    if 2 * len(survivors) <= len(voters):
+    if not has_quorum_without(view, home):
         yield (
             f"the managers would have no quorum without {name_of(home)}: keep three managers up, "
             "or move the data to a worker"
         )
-    if best_node(view, service, slot, home) is None:
-        yield "no other node can run it: add one, or check its constraints"
+    if not has_new_home(view, service, slot, home):
+        yield NO_OTHER_NODE
 
 
 def _check_dead_home(view: View, service: Service, slot: int, home: Node) -> Iterator[str]:

@@ -50,6 +50,15 @@ def list_voters(view: View) -> list[Node]:
     return [node for node in view.nodes_marked(MANAGING) if node.is_voter]
 
 
+def has_quorum_without(view: View, node: Node) -> bool:
+    """Whether most managers would still be up if this node were down."""
+    voters = list_voters(view)
+    survivors = [
+        voter for voter in voters if voter.id != node.id and voter.status.state is NodeState.READY
+    ]
+    return 2 * len(survivors) > len(voters)
+
+
 def has_enough_managers(view: View) -> bool:
     """Whether the swarm outlives any one of its hosts."""
     return len(list_voters(view)) >= _MIN_VOTERS

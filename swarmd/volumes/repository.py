@@ -15,7 +15,7 @@ from typing import NamedTuple, Protocol
 from swarmd.errors import InvalidArgumentError, PreconditionError
 from swarmd.model.payload import Secret, unseal
 from swarmd.model.settings import BACKUP, BACKUP_SECRET, BACKUP_TO, value
-from swarmd.model.storage.operation import Action, Backup, Mode, Operation, operation_id
+from swarmd.model.storage.operation import Action, Backup, Mode, Operation, Phase, operation_id
 from swarmd.ports import Crypto, Timestamp
 from swarmd.ports.volumes import Progress, Repository, Snapshot
 from swarmd.store.entry import Kind
@@ -144,6 +144,12 @@ def last_good(view: View, operation: Operation) -> Backup | None:
     """The last good backup that a backup's record names, unless the swarm has another location now."""
     backup = operation.backup
     return backup if backup and backup.location == location_of(view) else None
+
+
+def is_damaged(view: View, service: str, slot: int) -> bool:
+    """Whether a check has found damage in the slot's repository, and none has passed since."""
+    prune = view.operations().get(operation_id(service, slot, Action.PRUNE))
+    return prune is not None and prune.has_found_damage and prune.phase is not Phase.DONE
 
 
 def find_twin_time(view: View) -> Timestamp:

@@ -258,6 +258,16 @@ def best_node(view: View, service: Service, slot: int, home: Node | None) -> Nod
     return next(list_new_homes(view, service, slot, home), None)
 
 
+def has_new_home(view: View, service: Service, slot: int, home: Node) -> bool:
+    """Whether `list_new_homes` has any.  It does not rank the nodes, which takes far longer."""
+    find_refusal = _make_placement_check(view, service, slot, None)
+    return any(not find_refusal(node) for node in _list_other_nodes(view, home))
+
+
+def _list_other_nodes(view: View, home: Node | None) -> Iterator[Node]:
+    return (node for node in view.nodes().values() if node is not home and not absence(node))
+
+
 def list_new_homes(view: View, service: Service, slot: int, home: Node | None) -> Iterator[Node]:
     """The nodes that could take the slot: its mirror's, a lost host's successor, those with least data.
 
@@ -278,7 +288,7 @@ def list_new_homes(view: View, service: Service, slot: int, home: Node | None) -
         load = slots + targets.count(node.id)
         return not has_copy, lacks_pool, not is_preferred, load, view.usage(node.id).active, node.id
 
-    others = (node for node in view.nodes().values() if node is not home and not absence(node))
+    others = _list_other_nodes(view, home)
     return (node for node in sorted(others, key=rank) if not find_refusal(node))
 
 

@@ -23,6 +23,7 @@ RUNS = {
     "log_search": ("--mib=1 --rounds=1", "POST: # lines in # s"),
     "plan_speed": ("--nodes=5 --tasks=1", "50 services of 1 # # #"),
     "plane_speed": ("--nodes=6 --services=5 --tasks=20", "goes down # # #"),
+    "forecasts": ("--nodes=4 --projects=3", "a page of any-down # #"),
     "question_speed": ("--nodes=10 --tasks=1 --full=0", "the oldest state # #"),
     "raft_commits": ("--members=3 --clients=2 --seconds=0.2 --failovers=1", "max # s, 1 kills"),
     "stack_speed": ("--nodes=5 --tasks=1 --updates=2", "in no stack #"),

@@ -1,5 +1,6 @@
 """`/swarmd/operations`: lists, queues and cancels moves, backups and restores; accepts losses."""
 
+import asyncio
 import contextlib
 from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
@@ -83,7 +84,11 @@ async def list_operations(call: Call) -> Response:
     now, view = await call.time(), call.view
     is_seen = partial(sees_named, view, call.rights, Kind.SERVICE)
     if call.request.flag("protection"):
-        protections = [found for found in list_protections(view, now) if is_seen(found.service)]
+        protections = []
+        for found in list_protections(view, now):
+            if is_seen(found.service):
+                protections.append(found)
+            await asyncio.sleep(0)  # the leader does its other work between the services
         return respond.json({"Protections": protections})
     operations = sorted(
         view.operations().values(), key=lambda operation: (operation.queued_at, operation.id)

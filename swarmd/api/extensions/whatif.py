@@ -16,11 +16,11 @@ from swarmd.dispatcher.scheduler.lost_data import advise_restore
 from swarmd.errors import BadRequestError
 from swarmd.explain.fast_forward import fast_forwarded
 from swarmd.explain.forecast import HORIZON, Forecast, Move, compared
-from swarmd.explain.host_failure import HostFailure, count_voters, mark_down, predict_failure
+from swarmd.health.host_failure import HostFailure, count_voters, mark_down, predict_failure
 from swarmd.lib.golang import duration_text
 from swarmd.model.ids import NodeID, id_from
 from swarmd.model.node import Availability, Node, NodeState, NodeStatus
-from swarmd.model.settings import autoscaled_hint, home_label, home_service, is_autoscaled
+from swarmd.model.settings import autoscaled_hint, home_service, is_autoscaled
 from swarmd.model.storage.homes import volumes_of
 from swarmd.model.storage.volumes import OLD_COPY
 from swarmd.ports import Timestamp
@@ -28,8 +28,8 @@ from swarmd.store.entry import Change, PutNode
 from swarmd.store.find import find_node, find_service
 from swarmd.store.losses import Slot, list_stranded_slots
 from swarmd.store.view import View
-from swarmd.volumes import failover
-from swarmd.volumes.slots import best_node
+from swarmd.volumes.failover import list_failover_slots
+from swarmd.volumes.recovery import Method, forecast_recovery
 
 #: The copy has a record for each task.
 _MAX_REPLICAS = 100_000
@@ -118,16 +118,17 @@ def _lost_data(view: View, after: View, now: Timestamp) -> Iterator[str]:
 
 
 def _describe_failovers(view: View, now: Timestamp) -> Iterator[tuple[Slot, str]]:
-    for service, slot, home in failover.list_failover_slots(view):
-        outlook = failover.forecast(view, service, slot, home, now)
-        if outlook.backup and best_node(view, service, slot, home):
+    for service, slot, home in list_failover_slots(view):
+        if home.status.state is not NodeState.DOWN:
+            continue
+        recovery = forecast_recovery(view, service, slot, home, now)
+        if recovery.method is Method.FAILOVER and recovery.copy:
             text = (
-                f"{service.name}.{slot} would be pending for {duration_text(outlook.delay)}, and "
-                f"then fail over to its {outlook.backup.kind}."
+                f"{service.name}.{slot} would be pending for {duration_text(recovery.delay)}, and "
+                f"then fail over to its {recovery.copy.kind}."
             )
-            mirror = view.mirrors().get(home_label(service.name, slot))
-            if outlook.backup.is_mirror and mirror and mirror.image_problem:
-                text += " It would start only if that node can fetch its image by then."
+            if recovery.risk:
+                text += f" It may not come back, because {recovery.risk}."
             yield (service.name, slot), text
 
 

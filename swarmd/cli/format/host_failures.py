@@ -67,6 +67,8 @@ def _name(effect: Json) -> str:
 
 
 def _describe_duration(effect: Json) -> str:
+    if effect.get("Risk") and effect["Outcome"] == "fails-over":
+        return "it may not come back: see below"
     seconds = effect["DelaySeconds"]
     delay = re.sub(r"(?<=[hm])0[ms]", "", duration_text(seconds * _NANO)) if seconds else "seconds"
     # A newer leader may know further outcomes.
@@ -99,6 +101,8 @@ def _list_notes(hosts: Sequence[Json]) -> Iterator[str]:
     for host, effect in effects:
         if effect["Reason"]:
             yield f"Without {host['Hostname']}, {effect['Service']} is pending: {effect['Reason']}"
+        if risk := effect.get("Risk"):
+            yield f"Without {host['Hostname']}, {effect['Slot']} may not come back: {risk}"
     if any(e["Outcome"] == "waits" and e["Loss"] == "since-backup" for _, e in effects):
         yield "To see how a waiting slot is restored: swarmd whatif --down HOST"
     if any(effect["Slot"] and effect["Loss"] == "all" for _, effect in effects):

@@ -224,3 +224,5 @@ class Status(_Message, frozen=True, kw_only=True):
     #: sentences for the user: what a dead host costs, and what is still exposed
     outcomes: Sequence[str] = ()
     exposures: Sequence[str] = ()
+    #: sentences that follow the outcomes: the limit of a fail-over, and the loss of all hosts
+    details: Sequence[str] = ()

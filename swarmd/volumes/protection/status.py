@@ -1,15 +1,18 @@
 """What a stack's first copies wait for, what a dead host costs it, and what is still exposed."""
 
 from collections.abc import Iterator, Sequence
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from swarmd.dispatcher.scheduler.lost_data import RESTORE_LOST
 from swarmd.dispatcher.scheduler.reverted_data import describe_mirror_conflict
 from swarmd.lib.golang import duration_text
 from swarmd.model.deployment.project import short_name
+from swarmd.model.node import Node
 from swarmd.model.routing.routes import routes_of
 from swarmd.model.settings import BACKUP, FLOATING_ADDRESS, home_label
-from swarmd.model.spec import ServiceSpec
+from swarmd.model.spec import SECOND, ServiceSpec
 from swarmd.model.storage.coverage import list_data_mounts, list_uncopied_mounts
 from swarmd.model.storage.mirror import Mirror
 from swarmd.model.storage.operation import Action, Operation, Phase, operation_id
@@ -18,14 +21,19 @@ from swarmd.model.storage.volumes import FAILOVER_MAX_LOSS, MIRROR, SHARED_HOME
 from swarmd.model.storage.writers import is_system_path
 from swarmd.ports import Timestamp
 from swarmd.store.view import View
-from swarmd.volumes.failover import find_fence, forecast
+from swarmd.volumes.failover import asks_for_failover, find_fence, forecast
 from swarmd.volumes.lookups import absence, has_enough_managers, name_of
 from swarmd.volumes.mirrors.plan import find_move_into_pool
 from swarmd.volumes.protection.homes import Home, list_homes, list_services, name_homes
+from swarmd.volumes.recovery import Disaster, Method, Recovery, forecast_recovery
 from swarmd.volumes.repository import last_good, location_of
-from swarmd.volumes.slots import best_node, list_read_only_volumes
+from swarmd.volumes.slots import has_new_home, list_read_only_volumes
 
 _WORK = {Action.MOVE: "moving the data", Action.BACKUP: "making a backup"}
+_COMMANDS = {
+    Method.RESTORE: RESTORE_LOST,
+    Method.REBUILD: "swarmd restore --from LOCATION --secret-file FILE --nodes 1",
+}
 _AGAIN = "and run this command again"
 
 
@@ -37,10 +45,12 @@ def assess(view: View, stack: str, now: Timestamp) -> Status:
     pairs = list(zip(homes, states, strict=True))
     exposures = [text for pair in pairs for text in _list_home_exposures(view, *pair)]
     exposures += _list_project_exposures(view, specs, homes)
+    by_home = [_forecast(view, home, now) for home in homes]
     return Status(
         is_protected=any(is_protected(spec.labels) for spec in specs),
         homes=states,
-        outcomes=[_describe_death(view, home, state, now) for home, state in pairs],
+        outcomes=[_describe_death(forecasts) for forecasts in by_home],
+        details=[text for forecasts in by_home for text in _list_details(view, forecasts)],
         exposures=list(dict.fromkeys(exposures)),
     )
 
@@ -81,7 +91,7 @@ def _lacks_second_host(view: View, home: Home) -> bool:
     """Whether no mirror can come about before a host is added or returns, as after a rebuild."""
     mirror = _find_mirror(view, home)
     has_target = mirror is not None and bool(mirror.target)
-    return not has_target and best_node(view, home.owner, home.slot, home.node) is None
+    return not has_target and not has_new_home(view, home.owner, home.slot, home.node)
 
 
 def _await_mirror(view: View, state: HomeStatus, mirror: Mirror | None) -> HomeStatus:
@@ -101,9 +111,9 @@ def _find_last_wait(view: View, home: Home, now: Timestamp) -> str:
     for member in home.members:
         if any(task.is_active and not task.is_ready for task in view.tasks_of(member.id).values()):
             return f"waiting for {short_name(view.spec(member))} to run"
-    place = view, home.owner, home.slot, home.node
-    wants_failover = view.spec(home.owner).labels.get(FAILOVER_MAX_LOSS)
-    if wants_failover and not (forecast(*place, now).obstacle or find_fence(*place)):
+    place = (view, home.owner, home.slot, home.node)
+    is_possible = asks_for_failover(*place) and not forecast(*place, now).obstacle
+    if is_possible and not find_fence(*place):
         return f"waiting for {name_of(home.node)} to prepare the fail-over"
     return ""
 
@@ -120,32 +130,63 @@ def _await_swarm_state(view: View, state: HomeStatus, backup: Operation) -> Home
     )
 
 
-def _describe_death(view: View, home: Home, state: HomeStatus, now: Timestamp) -> str:
-    start, mirror = f"If {name_of(home.node)} dies", _find_mirror(view, home)
-    if not (state.has_mirror or state.has_backup):
-        return f"{start}, the data of {state.title} is lost."
-    loss = "the writes since the last backup"
-    if mirror and state.has_mirror:
-        loss = f"the writes of the last {duration_text(2 * mirror.interval)} or so"
-    prediction = forecast(view, home.owner, home.slot, home.node, now)
-    if find_fence(view, home.owner, home.slot, home.node) and not prediction.obstacle:
-        delay = duration_text(prediction.delay)
-        return f"{start}, another host starts {state.title} after about {delay}, without {loss}."
-    if home.node.member and not has_enough_managers(view):
-        return f"{start}, the swarm stops with it. {_describe_rebuild(state)}"
-    text = f"{start}, `swarmd volume restore --lost` brings {state.title} back, without {loss}."
-    if view.spec(home.owner).labels.get(FAILOVER_MAX_LOSS) and prediction.obstacle:
-        return f"{text} That does not happen by itself, because {prediction.obstacle}."
+class _Forecasts(NamedTuple):
+    """What becomes of one home's services in each disaster."""
+
+    title: str
+    node: Node
+    death: Recovery
+    rebuild: Recovery
+
+
+def _forecast(view: View, home: Home, now: Timestamp) -> _Forecasts:
+    place = (view, home.owner, home.slot, home.node)
+    death = forecast_recovery(*place, now)
+    rebuild = forecast_recovery(*place, now, disaster=Disaster.ALL_HOSTS_LOST)
+    return _Forecasts(name_homes(view, [home]), home.node, death, rebuild)
+
+
+def _describe_death(forecasts: _Forecasts) -> str:
+    title, node, death, rebuild = forecasts
+    start = f"If {name_of(node)} {'dies' if node.is_ready else 'stays down'}"
+    if not (death.loses_quorum and death.copy):
+        return f"{start}, {_describe_recovery(title, death)}"
+    if rebuild.copy:
+        rest = f"On a new host, {_describe_recovery(title, rebuild)}"
+    else:
+        rest = f"The data of {title} is then only in the other host's pool."
+    return f"{start}, the swarm stops with it. {rest}"
+
+
+def _list_details(view: View, forecasts: _Forecasts) -> Iterator[str]:
+    title, _, death, rebuild = forecasts
+    if death.method is Method.FAILOVER:
+        limit = duration_text(death.max_loss)
+        yield f"A fail-over of {title} that would lose more than {limit} of writes waits for you."
+    if location_of(view) and not death.loses_quorum:
+        yield f"If all hosts are lost, {_describe_recovery(title, rebuild)}"
+
+
+def _describe_recovery(title: str, recovery: Recovery) -> str:
+    if recovery.copy is None:
+        return f"the data of {title} is lost."
+    if recovery.risk:
+        return f"{title} may not come back, because {recovery.risk}."
+    span = duration_text(max(recovery.expected_loss // SECOND, 1) * SECOND)
+    if recovery.copy.is_mirror:
+        loss = f"the writes of the last {span} or so"
+    else:
+        loss = f"the writes since the last backup, which is {span} old"
+    if recovery.method is Method.FAILOVER:
+        delay = duration_text(recovery.delay)
+        text = f"another host starts {title} after about {delay}, without {loss}."
+    else:
+        text = f"`{_COMMANDS[recovery.method]}` brings {title} back, without {loss}."
+    if recovery.obstacle:
+        text += f" That does not happen by itself, because {recovery.obstacle}."
+    if recovery.ageing:
+        text += f" The loss grows, because {recovery.ageing}."
     return text
-
-
-def _describe_rebuild(state: HomeStatus) -> str:
-    if state.has_backup:
-        return (
-            "On a new host, `swarmd restore --from LOCATION --secret-file FILE --nodes 1` brings "
-            f"{state.title} back as of the last backup."
-        )
-    return f"The data of {state.title} is then only in the other host's pool."
 
 
 def _list_home_exposures(view: View, home: Home, state: HomeStatus) -> Iterator[str]:

@@ -74,7 +74,7 @@ def test_the_mirror_keeps_the_image_so_that_a_fail_over_needs_no_registry(
     usual, engine.pulling = engine.pulling, registry
     story.user.wait(620 if registry == "refuses" else 1820)
     assert "db.1 could not start on its mirror: on h3: " in story.read_problems()
-    assert "only if that node can fetch its image" in story.run("swarmd whatif --down h2")
+    assert "It may not come back, because on h3" in story.run("swarmd whatif --down h2")
     engine.pulling = usual
     story.user.wait(620)
     assert story.read_problems() == ""

@@ -171,7 +171,7 @@ def _save_privately(file: Path, text: str) -> None:
 
 
 def _print_status(status: Status) -> None:
-    for line in status.outcomes:
+    for line in (*status.outcomes, *status.details):
         _say(line)
     _print_section("Still exposed:", status.exposures)
 

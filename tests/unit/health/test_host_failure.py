@@ -11,7 +11,7 @@ from swarmd.api.extensions import whatif
 from swarmd.cli.format.host_failures import format_failures
 from swarmd.client.http import Json
 from swarmd.explain import forecast
-from swarmd.explain.host_failure import DataLoss, Fate, Outcome, predict_stranded_slot
+from swarmd.health.host_failure import DataLoss, Fate, Outcome, predict_stranded_slot
 from swarmd.model.node import Member
 from swarmd.model.settings import MOVE_AFTER, PRIORITY, STICKY
 from swarmd.model.spec import SECOND, ContainerSpec, Mount, RestartCondition
@@ -47,7 +47,7 @@ def back_up(cluster: Cluster, name: str = "db") -> None:
         phase=Phase.DONE,
         queued_at=at,
         since=at,
-        backup=Backup(id="a" * 64, mode=Mode.LIVE, slot=1, at=at),
+        backup=Backup(id="a" * 64, mode=Mode.LIVE, slot=1, at=at, filled=("data",)),
     )
     cluster.commit(PutOperation(record=operation))
 
@@ -88,6 +88,7 @@ async def test_each_host_has_a_row_with_the_worst_first() -> None:
     assert format_failures((await ask(cluster))["Hosts"]) == TABLE
 
 
+#: The other nodes have a slot whose volume has the name of db's.
 TABLE = """\
 HOST      WHAT STOPS       FOR HOW LONG                         LOST WITH THE HOST
 host-n1   db.1             until the host is back, or you act   writes since its backup, 2 hours ago
@@ -103,6 +104,7 @@ host-n3   wiki.1           until the host is back, or you act   all its data: it
           agent (1 of 3)   until the host is back (global)      nothing
 host-n4   it is down already
 
+Without host-n1, db.1 may not come back: no other node can run it: add one, or check its constraints
 Without host-n3, gpu is pending: no suitable node (2 nodes not available for new tasks; scheduling constraints not satisfied on 2 nodes)
 To see how a waiting slot is restored: swarmd whatif --down HOST
 To back up a sticky service: swarmd service update --backup @daily SERVICE

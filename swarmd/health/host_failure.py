@@ -21,15 +21,10 @@ from swarmd.model.storage.homes import Lease, volumes_of
 from swarmd.model.task import Task
 from swarmd.ports import Timestamp
 from swarmd.store.entry import PutNode
-from swarmd.store.losses import (
-    Slot,
-    find_last_backup,
-    find_mirror_copy,
-    find_newest_copy,
-    keeps_data,
-    list_stranded_slots,
-)
+from swarmd.store.homes import homes_of
+from swarmd.store.losses import Slot, keeps_data, list_stranded_slots
 from swarmd.store.view import View
+from swarmd.volumes.recovery import Method, Recovery, forecast_recovery
 
 
 class Outcome(StrEnum):
@@ -70,20 +65,29 @@ class Fate(NamedTuple):
 
 def predict_stranded_slot(view: View, slot: Slot, now: Timestamp) -> Fate:
     """The fate of a slot of `list_stranded_slots`, if its home fails now and the quorum holds."""
+    return _find_fate(view, slot, _forecast_slot(view, slot, now), now)
+
+
+def _forecast_slot(view: View, slot: Slot, now: Timestamp) -> Recovery:
+    service = view.service_named(slot[0])
+    nodes = homes_of(view, home_label(*slot))
+    if service is None or not nodes:
+        return Recovery(Method.NONE)
+    return forecast_recovery(view, service, slot[1], nodes[0], now)
+
+
+def _find_fate(view: View, slot: Slot, recovery: Recovery, now: Timestamp) -> Fate:
+    copy = recovery.copy
+    age = max(now - copy.at, 0) if copy else None
+    is_mirrored = copy is not None and copy.is_mirror
+    loss = DataLoss.SINCE_BACKUP if copy else DataLoss.ALL
+    loss = loss if keeps_data(view, slot) else DataLoss.NONE
+    if recovery.method is Method.FAILOVER:
+        return Fate(Outcome.FAILS_OVER, recovery.delay, loss, age, is_mirrored)
     service = view.service_named(slot[0])
     lease = lease_of(view, service) if service else None
-    backup = find_newest_copy(view, slot)
-    age = max(now - backup.at, 0) if backup else None
-    loss = DataLoss.SINCE_BACKUP if backup else DataLoss.ALL
-    loss = loss if keeps_data(view, slot) else DataLoss.NONE
-    record = view.failovers().get(home_label(*slot))
-    home = view.node(record.node_id) if record else None
-    if record and home and (fence := record.find_enforced_lease(home)):
-        copy = (find_mirror_copy if record.is_for_mirror else find_last_backup)(view, slot)
-        age, delay = max(now - copy.at, 0) if copy else None, fence.kill_after + LEASE_MARGIN
-        return Fate(Outcome.FAILS_OVER, delay, loss, age, record.is_for_mirror)
     if lease is None:
-        return Fate(Outcome.WAITS, None, loss, age, backup is not None and backup.is_mirror)
+        return Fate(Outcome.WAITS, None, loss, age, is_mirrored)
     return Fate(Outcome.STARTS_EMPTY, lease.kill_after + LEASE_MARGIN, loss, age)
 
 
@@ -113,6 +117,8 @@ class Effect(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     paths: tuple[str, ...] = ()
     #: present only if the copy is a mirror's, and no backup
     is_mirrored: bool | msgspec.UnsetType = msgspec.UNSET
+    #: present only if the tasks may not come back from that copy
+    risk: str | msgspec.UnsetType = msgspec.UNSET
 
 
 class HostFailure(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
@@ -167,9 +173,13 @@ class _Failure:
 
     def __init__(self, settled: Forecast, node: Node, now: Timestamp) -> None:
         self._before, self._node, self._began = settled.view(), node, settled.now
-        self._fates = {
-            slot: predict_stranded_slot(self._before, slot, now)
+        self._recoveries = {
+            slot: _forecast_slot(self._before, slot, now)
             for slot in list_stranded_slots(self._before, node)
+        }
+        self._fates = {
+            slot: _find_fate(self._before, slot, recovery, now)
+            for slot, recovery in self._recoveries.items()
         }
         self._forecast = settled.fork()
         self._forecast.change(mark_down(node, self._began))
@@ -237,6 +247,8 @@ class _Failure:
         if slot not in self._fates:  # another node has its data too
             return effect
         fated = _describe(service, slot, self._fates[slot])
+        if risk := self._recoveries[slot].risk:
+            fated = replace(fated, risk=risk)
         # The policy may start no task, and a slot that has left its home may find no other.
         is_homeless = (
             effect.outcome is Outcome.PENDING and successor and not homes(self._after, successor)

@@ -1,0 +1,260 @@
+"""Forecasts how a slot's data comes back after a disaster.  Pure.
+
+`forecast_recovery` is the only judge of that.  `protect`, `status`, `whatif`, `service explain` and the
+console print its result.  Its invariant is:
+
+    If a forecast names a copy and no risk, the slot returns from that copy by the named method,
+    and lacks no more than `max_loss`.
+
+It promises a fail-over only if `failover.forecast` does, on which the leader acts.  A risk does not
+hold a fail-over back: a registry may answer again, and a failed trial may have been the trial's fault.
+"""
+
+import contextlib
+from collections.abc import Iterator
+from enum import Enum, auto
+from typing import NamedTuple
+
+from swarmd.dispatcher.control.homes import LEASE_MARGIN
+from swarmd.errors import PreconditionError
+from swarmd.model.cluster import to_logical_time
+from swarmd.model.node import Node, NodeState, PoolState
+from swarmd.model.service import Service
+from swarmd.model.settings import BACKUP, failover_max_loss, home_label
+from swarmd.model.storage.operation import Action, Backup, Operation, operation_id
+from swarmd.ports import Timestamp
+from swarmd.store.losses import describe_unreachable_mirror, find_newest_copy
+from swarmd.store.view import View
+from swarmd.volumes import failover
+from swarmd.volumes.lookups import has_quorum_without, name_of
+from swarmd.volumes.repository import is_damaged, last_good, location_of
+from swarmd.volumes.slots import has_new_home, list_read_only_volumes, slot_volumes
+from swarmd.volumes.status import overdue
+
+
+class Disaster(Enum):
+    """What happens to the hosts."""
+
+    #: or stays down, if it is down already
+    HOME_DIES = auto()
+    ALL_HOSTS_LOST = auto()
+
+
+class Method(Enum):
+    """What brings the data back."""
+
+    #: the leader does
+    FAILOVER = auto()
+    #: `swarmd volume restore --lost`
+    RESTORE = auto()
+    #: `swarmd restore --from`
+    REBUILD = auto()
+    #: there is no copy
+    NONE = auto()
+
+
+class Recovery(NamedTuple):
+    """The forecast for one slot.  Durations are in nanoseconds, and texts are empty if they do not apply."""
+
+    method: Method
+    copy: Backup | None = None
+    #: of a fail-over: from the moment at which the home is marked down
+    delay: int = 0
+    #: the span of writes that the copy lacks, and the most that the method accepts without a person
+    expected_loss: int = 0
+    max_loss: int = 0
+    #: why the method may not bring the services back with all their data
+    risk: str = ""
+    #: why the copies are getting older than they should
+    ageing: str = ""
+    #: why the slot does not fail over, although it asks to
+    obstacle: str = ""
+    #: the obstacle is that too few other nodes or managers are left
+    lacks_nodes: bool = False
+    #: the other managers could not go on, so the method has to wait for them
+    loses_quorum: bool = False
+
+
+class _Slot(NamedTuple):
+    """The arguments that the functions on slots take after the view."""
+
+    service: Service
+    number: int
+    home: Node
+
+    @property
+    def label(self) -> str:
+        return home_label(self.service.name, self.number)
+
+
+def forecast_recovery(
+    view: View,
+    service: Service,
+    slot: int,
+    home: Node,
+    now: Timestamp,
+    *,
+    disaster: Disaster = Disaster.HOME_DIES,
+) -> Recovery:
+    """Predict how a slot of `bound_slots` comes back if the disaster happens now."""
+    if disaster is Disaster.ALL_HOSTS_LOST:
+        return _forecast_rebuild(view, _Slot(service, slot, home), now)
+    return _forecast_death(view, _Slot(service, slot, home), now)
+
+
+# ---- the home dies
+
+
+def _forecast_death(view: View, slot: _Slot, now: Timestamp) -> Recovery:
+    if not failover.asks_for_failover(view, *slot):
+        return _forecast_restore(view, slot, now)
+    plan = failover.forecast(view, *slot, now)
+    fence = failover.find_fence(view, *slot)
+    if plan.backup is None or fence is None:
+        no_fence = f"{name_of(slot.home)} has not set its fence yet: see that node's log"
+        restore = _forecast_restore(view, slot, now)
+        return restore._replace(obstacle=plan.obstacle or no_fence, lacks_nodes=plan.lacks_nodes)
+    is_down = slot.home.status.state is NodeState.DOWN
+    risk = _describe_copy_risk(view, slot, plan.backup)
+    if is_down:  # while the home lives, that is an obstacle
+        risk = risk or _describe_lack_of_nodes(view, slot)
+    return Recovery(
+        Method.FAILOVER,
+        plan.backup,
+        # A live home may still enforce a longer lease than the one that it is to get.
+        delay=plan.delay if is_down else max(plan.delay, fence.kill_after + LEASE_MARGIN),
+        expected_loss=_estimate_loss(view, slot, plan.backup, now),
+        max_loss=failover_max_loss(view.spec(slot.service).labels) or 0,
+        risk=risk,
+        ageing=_describe_ageing(view, slot, plan.backup, now),
+    )
+
+
+def _forecast_restore(view: View, slot: _Slot, now: Timestamp) -> Recovery:
+    loses_quorum = not has_quorum_without(view, slot.home)
+    copy = find_newest_copy(view, (slot.service.name, slot.number))
+    if copy is None:
+        return Recovery(Method.NONE, loses_quorum=loses_quorum)
+    loss = _estimate_loss(view, slot, copy, now)
+    return Recovery(
+        Method.RESTORE,
+        copy,
+        expected_loss=loss,
+        max_loss=loss,
+        risk=_describe_copy_risk(view, slot, copy) or _describe_lack_of_nodes(view, slot),
+        ageing=_describe_ageing(view, slot, copy, now),
+        loses_quorum=loses_quorum,
+    )
+
+
+def _estimate_loss(view: View, slot: _Slot, copy: Backup, now: Timestamp) -> int:
+    """A round begins one interval after the last, and normally takes less than another."""
+    age = max(now - copy.at, 0)
+    mirror = view.mirrors().get(slot.label)
+    if copy.is_mirror and mirror and not (mirror.problem or mirror.is_late(now)):
+        return 2 * mirror.interval
+    return age
+
+
+def _describe_copy_risk(view: View, slot: _Slot, copy: Backup) -> str:
+    list_risks = _list_mirror_risks if copy.is_mirror else _list_backup_risks
+    return next(list_risks(view, slot, copy), "")
+
+
+def _describe_lack_of_nodes(view: View, slot: _Slot) -> str:
+    return "" if has_new_home(view, *slot) else failover.NO_OTHER_NODE
+
+
+def _list_mirror_risks(view: View, slot: _Slot, copy: Backup) -> Iterator[str]:
+    mirror = view.mirrors()[slot.label]
+    assert mirror.copy  # `copy` describes it
+    node = view.nodes()[mirror.copy.node_id]
+    if place := describe_unreachable_mirror(view, (slot.service.name, slot.number)):
+        yield f"its mirror is on {place}"
+    for name in _list_missing_volumes(view, slot, copy):
+        yield f"its mirror lacks volume {name}"
+    if mirror.image_problem and mirror.target == node.id:
+        yield f"on {name_of(node)}, which has its mirror, {mirror.image_problem}"
+    if node.pool is PoolState.FULL:
+        yield f"the pool of {name_of(node)} is full, and has its mirror"
+    trial = _find_operation(view, slot, Action.TRIAL)
+    if trial and trial.failure and trial.reads_mirror:
+        yield "the last trial of its mirror has failed"
+
+
+def _describe_ageing(view: View, slot: _Slot, copy: Backup, now: Timestamp) -> str:
+    mirror = view.mirrors().get(slot.label)
+    if mirror and mirror.is_late(now):
+        return "its mirror has no recent copy"
+    return "" if copy.is_mirror else _describe_backup_ageing(view, slot, now)
+
+
+# ---- all hosts are lost
+
+
+def _forecast_rebuild(view: View, slot: _Slot, now: Timestamp) -> Recovery:
+    operation = _find_operation(view, slot, Action.BACKUP)
+    backup = last_good(view, operation) if operation else None
+    if backup is None:
+        return Recovery(Method.NONE)
+    age = max(now - backup.at, 0)
+    return Recovery(
+        Method.REBUILD,
+        backup,
+        expected_loss=age,
+        max_loss=age,
+        risk=_describe_copy_risk(view, slot, backup) or _describe_state_risk(view, slot),
+        ageing=_describe_backup_ageing(view, slot, now),
+    )
+
+
+def _describe_state_risk(view: View, slot: _Slot) -> str:
+    """A rebuild finds the services in the backup of the swarm's state."""
+    operation = view.operations().get(operation_id("", 0, Action.BACKUP))
+    state = last_good(view, operation) if operation else None
+    if state is None or state.at < slot.service.meta.created_at:
+        return "no backup of the swarm's state has its service"
+    return "the backups of the swarm's state are damaged" if is_damaged(view, "", 0) else ""
+
+
+# ---- backups
+
+
+def _list_backup_risks(view: View, slot: _Slot, backup: Backup) -> Iterator[str]:
+    if backup.location != location_of(view):
+        yield "its last backup is at another location than the swarm's backups"
+    for name in _list_missing_volumes(view, slot, backup):
+        yield f"its last backup lacks volume {name}"
+    if is_damaged(view, slot.service.name, slot.number):
+        yield "its repository is damaged"
+    trial = _find_operation(view, slot, Action.TRIAL)
+    if trial and trial.failure:
+        yield "the last trial of its copies has failed"
+    for name in list_read_only_volumes(view, slot.service):
+        yield f"backups leave out volume {name}, which is only mounted read-only"
+    saved_at = to_logical_time(view.cluster, backup.at)
+    has_newer_volumes = any(
+        record.generation > saved_at for record in view.volumes_of_home(slot.label)
+    )
+    if backup.at < slot.service.meta.created_at and has_newer_volumes:
+        yield "its last backup may be of earlier volumes"
+
+
+def _describe_backup_ageing(view: View, slot: _Slot, now: Timestamp) -> str:
+    operation = _find_operation(view, slot, Action.BACKUP)
+    if operation and operation.failure:
+        return "its last backup has failed"
+    if operation and overdue(operation, now):
+        return "its last backup is overdue"
+    return "" if view.spec(slot.service).labels.get(BACKUP) else "no further backup is scheduled"
+
+
+def _list_missing_volumes(view: View, slot: _Slot, copy: Backup) -> list[str]:
+    with contextlib.suppress(PreconditionError):  # no copy can have such a volume
+        volumes = slot_volumes(view, *slot, writable_only=True, skip_binds=True)
+        return sorted({volume.name for volume in volumes} - {*copy.filled, *copy.empty})
+    return []
+
+
+def _find_operation(view: View, slot: _Slot, action: Action) -> Operation | None:
+    return view.operations().get(operation_id(slot.service.name, slot.number, action))

@@ -1,0 +1,177 @@
+"""One forecast for each state of a project's copies, and all who print it agree."""
+
+import json
+
+import pytest
+from msgspec.structs import replace
+
+from swarmd.cli.format.host_failures import format_failures
+from swarmd.health.failovers import find_failover_problems
+from swarmd.health.problem import BRIEF
+from swarmd.health.protection import Level, list_protections
+from swarmd.model.node import Availability, PoolState
+from swarmd.model.spec import SECOND
+from swarmd.model.storage.operation import Action, Phase
+from swarmd.volumes.failover import plan_failovers
+from swarmd.volumes.protection.status import assess
+from swarmd.volumes.recovery import Disaster, Method, Recovery, forecast_recovery
+from tests.unit.api.fake_cluster import Api, FakeCluster
+from tests.unit.volumes.protected_cluster import ProtectedCluster
+
+FAILED = {"phase": Phase.FAILED, "problem": "a pack is damaged"}
+PROMISE = "If host-n1 dies, another host starts db and web after about 30s"
+
+
+@pytest.fixture
+def cluster() -> ProtectedCluster:
+    return ProtectedCluster(nodes=4)
+
+
+def forecast(cluster: ProtectedCluster, disaster: Disaster = Disaster.HOME_DIES) -> Recovery:
+    view = cluster.tables.view()
+    place = (view.service_named("p1_db"), 1, view.node("n1"))
+    return forecast_recovery(view, *place, cluster.now, disaster=disaster)
+
+
+async def read_all(cluster: ProtectedCluster) -> dict[str, str]:
+    """What each command and the console say of the home's death."""
+    view = cluster.tables.view()
+    fake = FakeCluster()
+    await fake.found()
+    fake.tables = cluster.tables
+    fake.now = cluster.now
+    answer = await Api(fake).ask("whatif", query={"any-down": "1"})
+    problems = find_failover_problems(view, cluster.now)
+    protection = next(list_protections(view, cluster.now))
+    return {
+        "protect": assess(view, "p1", cluster.now).outcomes[0],
+        "status": "\n".join(f"{problem.title}: {problem.cause}" for problem in problems),
+        "whatif": format_failures(json.loads(answer.body)["Hosts"]),
+        "console": f"{protection.level}: {protection.reason}",
+    }
+
+
+async def test_a_sound_project_is_promised_everywhere(cluster: ProtectedCluster) -> None:
+    recovery = forecast(cluster)
+    assert (recovery.method, recovery.copy.kind) == (Method.FAILOVER, "mirror")
+    assert recovery[2:5] == (30 * SECOND, 20 * SECOND, 300 * SECOND)
+    said = await read_all(cluster)
+    assert said["protect"].startswith(PROMISE)
+    assert "30s, then it runs on its mirror" in said["whatif"]
+    assert (said["status"], said["console"]) == ("", "protected: ")
+    limit, rebuild = assess(cluster.tables.view(), "p1", cluster.now).details
+    assert "more than 5m0s of writes waits for you" in limit
+    assert rebuild.startswith("If all hosts are lost, `swarmd restore --from LOCATION")
+
+
+RISKS = {
+    "on host-n2, which has its mirror, image app is missing": lambda cluster: cluster.change_mirror(
+        image_problem="image app is missing"
+    ),
+    "the pool of host-n2 is full": lambda cluster: cluster.describe("n2", pool=PoolState.FULL),
+    "the last trial of its": lambda cluster: cluster.record(
+        Action.TRIAL, uses_snapshots=True, **FAILED
+    ),
+}
+
+
+@pytest.mark.parametrize("words", RISKS)
+async def test_a_risk_ends_the_promise_everywhere_but_not_the_lease(
+    cluster: ProtectedCluster, words: str
+) -> None:
+    RISKS[words](cluster)
+    said = await read_all(cluster)
+    assert [name for name, text in said.items() if words not in text] == []
+    assert PROMISE not in said["protect"]
+    assert "then it runs on its mirror" not in said["whatif"]
+    view = cluster.tables.view()
+    assert [problem.grace for problem in find_failover_problems(view, cluster.now)] == [BRIEF]
+    assert not plan_failovers(view, cluster.now).changes
+
+
+def age_backup(cluster: ProtectedCluster, seconds: int) -> None:
+    (backup,) = (op.backup for op in cluster.tables.operations().values() if op.service)
+    cluster.record(Action.BACKUP, backup=replace(backup, at=cluster.now - seconds * SECOND))
+
+
+def age_mirror(cluster: ProtectedCluster, seconds: int) -> None:
+    (mirror,) = cluster.tables.mirrors().values()
+    cluster.change_mirror(copy=replace(mirror.copy, at=cluster.now - seconds * SECOND))
+
+
+OBSTACLES = {
+    "has not set its fence": lambda cluster: cluster.describe("n1", fence_ids=()),
+    "cannot use its pool": lambda cluster: cluster.describe("n2", pool=PoolState.UNUSABLE),
+    "lacks more than the 5m0s": lambda cluster: age_mirror(cluster, 400),
+    "no quorum without host-n1": lambda cluster: cluster.down("n3"),
+}
+
+
+@pytest.mark.parametrize("words", OBSTACLES)
+async def test_an_obstacle_ends_the_promise_before_the_leader_has_withdrawn_the_lease(
+    cluster: ProtectedCluster, words: str
+) -> None:
+    age_backup(cluster, 600)
+    OBSTACLES[words](cluster)
+    assert words in forecast(cluster).obstacle
+    said = await read_all(cluster)
+    assert words in said["status"]
+    assert PROMISE not in said["protect"]
+    assert "then it runs on its mirror" not in said["whatif"]
+    assert not said["console"].startswith("protected")
+
+
+async def test_a_mirror_whose_rounds_fail_states_its_true_age(cluster: ProtectedCluster) -> None:
+    age_mirror(cluster, 45)
+    cluster.change_mirror(problem="no space left")
+    assert "the writes of the last 45s or so" in (await read_all(cluster))["protect"]
+
+
+def test_an_outdated_mirror_beats_a_damaged_backup(cluster: ProtectedCluster) -> None:
+    age_mirror(cluster, 120)
+    assert forecast(cluster).copy.kind == "backup"
+    cluster.record(Action.PRUNE, has_found_damage=True, **FAILED)
+    recovery = forecast(cluster)
+    assert (recovery.method, recovery.copy.kind, recovery.risk) == (Method.FAILOVER, "mirror", "")
+
+
+def test_a_restore_needs_a_node_that_can_run_the_slot(cluster: ProtectedCluster) -> None:
+    for name in ("n2", "n3", "n4"):
+        cluster.change_node(name, availability=Availability.PAUSE)
+    recovery = forecast(cluster)
+    assert recovery.method is Method.RESTORE
+    assert recovery.risk.startswith("no other node can run it")
+
+
+REBUILD_RISKS = {
+    "its repository is damaged": (Action.PRUNE, "p1_db", FAILED | {"has_found_damage": True}),
+    "the last trial of its copies has failed": (Action.TRIAL, "p1_db", FAILED),
+    "the backups of the swarm's state are damaged": (
+        Action.PRUNE,
+        "",
+        FAILED | {"has_found_damage": True},
+    ),
+    "no backup of the swarm's state has its service": (Action.BACKUP, "", {"backup": None}),
+}
+
+
+@pytest.mark.parametrize("words", REBUILD_RISKS)
+def test_a_doubtful_backup_ends_only_the_promise_of_a_rebuild(
+    cluster: ProtectedCluster, words: str
+) -> None:
+    action, service, parts = REBUILD_RISKS[words]
+    cluster.record(action, service, **parts)
+    view = cluster.tables.view()
+    status = assess(view, "p1", cluster.now)
+    assert status.outcomes[0].startswith(PROMISE)
+    assert status.details[-1].endswith(f"db and web may not come back, because {words}.")
+    marks = {(found.level, found.reason) for found in list_protections(view, cluster.now)}
+    assert marks == {(Level.UNSAVED, words)}
+
+
+def test_a_failed_backup_leaves_the_one_before(cluster: ProtectedCluster) -> None:
+    age_backup(cluster, 600)
+    cluster.record(Action.BACKUP, **FAILED)
+    recovery = forecast(cluster, Disaster.ALL_HOSTS_LOST)
+    assert (recovery.method, recovery.max_loss // SECOND) == (Method.REBUILD, 600)
+    assert recovery.ageing == "its last backup has failed"
