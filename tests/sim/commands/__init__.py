@@ -4,6 +4,7 @@ judge      reads the rows on the hosts, and never swarmd's records
 user       types one step's commands, and tells the judge what they have allowed
 ways       deploys by the console, a branch and an app
 arrival    brings the project from a Docker swarm
+disasters  ends a sequence with a disaster, and compares that with its forecast
 sequences  draws a sequence from a seed, runs it, and shrinks one that fails
 
 `python -m tests.sim.commands FIRST LAST` runs those seeds.

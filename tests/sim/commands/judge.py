@@ -1,4 +1,4 @@
-"""The clients of the project `blog`, and the three rules.
+"""The clients of the project `blog`, and three of the rules.  `disasters` has the fourth.
 
 1. Whatever serves has every confirmed row, unless the user has accepted or allowed that very loss.
 2. Nothing unasked deletes the last copy of a row.
@@ -55,7 +55,8 @@ class Judge:
         world.loop.call_soon(self._write_regularly)
 
     def list_writers(self, volume: str) -> Iterator[tuple[Machine, object]]:
-        for host in self._world.machines:
+        """A database whose pool has failed confirms no row."""
+        for host in (host for host in self._world.machines if not host.engine.pool_fault):
             for container in host.engine.containers.values():
                 if container.status == "running" and volume in _locate_data(host, container):
                     yield host, container

@@ -12,6 +12,7 @@ from collections.abc import Mapping, Sequence
 import pytest
 
 from tests import advice
+from tests.sim.commands.disasters import WarnedUser
 from tests.sim.commands.user import InterruptibleTerminal, User
 from tests.unit.daemon.swarm import Swarm
 
@@ -100,8 +101,28 @@ ARRIVED_STEPS = {
     "swarmd service scale --detach blog_{db}=0|blog_{db}=1": 1,
     "protect blog|blog_{db}|blog_web": 1,
 }
+#: After this step the database serves.  Then come some steps of wear, and one disaster.
+FINISH = "finish"
+WEAR_STEPS = {
+    "build db|web": 3,
+    "prune_images home|other|other image|system": 3,
+    "grow_data": 1,
+    "damage": 2,
+    "revoke rotate|rotate|ignore": 2,
+    "swarmd volume backup blog_{db}": 2,
+    "back_up_notes": 2,
+}
+DISASTERS = {
+    "disaster host db|db|web": 4,
+    "disaster pool": 1,
+    "disaster release": 1,
+    "disaster all": 3,
+}
 LENGTH = 16
+_WEAR_LENGTH = 3
 _MAX_TRIES = 10
+#: Other steps need these, so shrinking keeps them.
+_FRAME = (PLAIN, ARRIVED, FINISH, "free_placement")
 #: The commands that `User` types for the other steps, and when it follows advice.
 TYPED = (
     *("up", "backup", "restore", "swarm join", "swarm leave", "node drain", "node rm"),
@@ -111,6 +132,21 @@ TYPED = (
 
 
 def draw(seed: int) -> list[str]:
+    return [*_draw_life(seed), *draw_disaster(seed)]
+
+
+def draw_disaster(seed: int) -> list[str]:
+    """Most projects are protected by then, and two thirds of the swarms have three managers."""
+    chance = random.Random(f"disaster {seed}")
+    steps = [FINISH, "free_placement"]
+    if chance.random() < 2 / 3:
+        steps.append("promote")
+    if chance.random() < 5 / 6:
+        steps.append("protect")
+    return [*steps, *_choose(WEAR_STEPS, chance, _WEAR_LENGTH), *_choose(DISASTERS, chance, 1)]
+
+
+def _draw_life(seed: int) -> list[str]:
     if seed % 14 == 0:
         return [*_choose(UNPROTECTED_STEPS, random.Random(seed)), *draw_plain(seed)]
     if seed % 7 == 0:
@@ -155,8 +191,8 @@ def draw_commands(seed: int) -> list[str]:
     return _choose(STEPS, random.Random(seed))
 
 
-def _choose(weights: Mapping[str, float], chance: random.Random) -> list[str]:
-    patterns = chance.choices(list(weights), list(weights.values()), k=LENGTH)
+def _choose(weights: Mapping[str, float], chance: random.Random, count: int = LENGTH) -> list[str]:
+    patterns = chance.choices(list(weights), list(weights.values()), k=count)
     words = ([chance.choice(word.split("|")) for word in pattern.split()] for pattern in patterns)
     return [" ".join(step).strip() for step in words]
 
@@ -175,8 +211,9 @@ def run(seed: int, steps: Sequence[str], only: str = "") -> str:
             patch.setattr(advice, "Terminal", InterruptibleTerminal)
             patch.chdir(folder)
             patch.setenv("DOCKER_CONFIG", folder)
+            patch.setenv("XDG_CONFIG_HOME", folder)
             with advice.terminal(swarm) as terminal:
-                return _take_steps(User(terminal, has_mirror=has_mirror), steps, only)
+                return _take_steps(WarnedUser(terminal, has_mirror=has_mirror), steps, only)
     finally:
         gc.enable()
         swarm.end()
@@ -193,11 +230,14 @@ def _take_steps(user: User, steps: Sequence[str], only: str) -> str:
     for step in steps:
         if step == PLAIN:
             user.protect_plain_stack()
+        elif step == FINISH:
+            user.finish()
         elif step != ARRIVED:
             user.take(step)
         if failure := find_failure():
             return failure
-    user.finish()
+    if FINISH not in steps:
+        user.finish()
     return find_failure()
 
 
@@ -207,26 +247,28 @@ def run_quietly(seed: int, steps: Sequence[str], only: str = "") -> str:
 
 
 def search(pattern: str, only: str) -> str:
-    """The first such failure among the seeds whose steps, joined by `;`, match the pattern."""
-    seeds = (
-        seed for seed in itertools.count(1) if re.search(pattern, ";".join(draw_commands(seed)))
-    )
+    """The first such failure among the seeds whose steps, joined by `;`, match the pattern.
+
+    A pattern with a disaster stands for only the end of a sequence, and any other for its commands.
+    """
+    draw_part = draw_disaster if "disaster" in pattern else draw_commands
+    seeds = (seed for seed in itertools.count(1) if re.search(pattern, ";".join(draw_part(seed))))
     failures = (
-        run_quietly(seed, draw_commands(seed), only) for seed in itertools.islice(seeds, _MAX_TRIES)
+        run_quietly(seed, draw_part(seed), only) for seed in itertools.islice(seeds, _MAX_TRIES)
     )
     return next(filter(None, failures), "")
 
 
 def _classify(failure: str) -> str:
-    return re.search("lacks|deleted|two servers|advice|protection|$", failure)[0]
+    return re.search("lacks|deleted|two servers|advice|protection|forecast|$", failure)[0]
 
 
 def shrink(seed: int, steps: Sequence[str], failure: str) -> list[str]:
-    """Drop steps, many at first, for as long as the same rule breaks.  The beginning stays."""
+    """Drop steps, many at first, for as long as the same rule breaks."""
     steps, size = list(steps), len(steps) // 2
     while size:
         for start in reversed(range(0, len(steps), size)):
-            kept = [step for step in steps[start : start + size] if step in (PLAIN, ARRIVED)]
+            kept = [step for step in steps[start : start + size] if step in _FRAME]
             fewer = steps[:start] + kept + steps[start + size :]
             if _classify(run_quietly(seed, fewer)) == _classify(failure):
                 steps = fewer

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.house.tree import ROOT
-from tests.real.versions import LEVEL_9, SOURCE, unpacked
+from tests.real.versions import LATEST, LEVEL_9, SOURCE, unpacked
 from tests.sim.commands import sequences
 from tests.sim.commands.sequences import draw, draw_commands, run, shrink
 
@@ -25,6 +25,27 @@ RELEASED_FAULTS = {
         "lacks row 00000 of blog_data",
     ),
     "a preview writes to production's volume": ("-p pr-1", "two servers.*pr-1_db"),
+}
+
+#: The false promises of 0.5.0, likewise.  Its simulator knows no sizes and no keys.
+_OLD_WEAR = "(;(build|prune|damage|swarmd|back_up)[^;]*)"
+FALSE_PROMISES = {
+    "a rebuild leaves a mirrored project down": (
+        "protect(;(prune|swarmd|back_up)[^;]*)*;back_up_notes;disaster all",
+        "db has not returned .* all hosts",
+    ),
+    "a backup counts although its trial has failed": (
+        f"placement(;promote)?{_OLD_WEAR}*;swarmd volume backup[^;]*;damage;disaster host db",
+        "db has not returned .* its host's death",
+    ),
+    "a mirror lacks its image": (
+        f"promote;protect;build db{_OLD_WEAR}*;disaster host db",
+        "db has not returned .* its host's death",
+    ),
+    "the only copy of an image dies with its host": (
+        f"(placement|promote|protect);build web{_OLD_WEAR}*;disaster host web",
+        "web has not returned",
+    ),
 }
 
 _ROLLBACK = "swarmd stack rollback --no-resolve-image --detach blog"
@@ -166,7 +187,17 @@ def test_a_restored_swarm_has_missed_a_handover(steps: str) -> None:
 
 @pytest.mark.parametrize(("pattern", "words"), RELEASED_FAULTS.values(), ids=RELEASED_FAULTS)
 def test_the_seeds_find_a_fault_of_the_release(pattern: str, words: str, tmp_path: Path) -> None:
-    code = unpacked(LEVEL_9 / SOURCE, tmp_path)
+    assert "blog_data" in search_with(LEVEL_9, pattern, words, tmp_path)
+
+
+@pytest.mark.parametrize(("pattern", "words"), FALSE_PROMISES.values(), ids=FALSE_PROMISES)
+def test_the_disasters_find_a_false_promise(pattern: str, words: str, tmp_path: Path) -> None:
+    assert "has not returned as forecast" in search_with(LATEST, pattern, words, tmp_path)
+
+
+def search_with(version: Path, pattern: str, words: str, folder: Path) -> str:
+    """The first such failure with the code of that version, or the last line of an error."""
+    code = unpacked(version / SOURCE, folder)
     program = "import sys; from tests.sim.commands.sequences import search; sys.exit(search(*sys.argv[1:]) or 2)"
     done = subprocess.run(
         [sys.executable, "-c", program, pattern, words],
@@ -176,7 +207,8 @@ def test_the_seeds_find_a_fault_of_the_release(pattern: str, words: str, tmp_pat
         text=True,
         check=False,
     )
-    assert "blog_data" in done.stderr.splitlines()[-1], done.stderr
+    assert done.returncode == 1, "no seed has failed"
+    return done.stderr.splitlines()[-1]
 
 
 @pytest.mark.parametrize(("target", "bug", "seed", "words"), PLANTED.values(), ids=PLANTED)

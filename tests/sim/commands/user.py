@@ -55,6 +55,7 @@ class User:
         self.judge = Judge(self._world)
         self._has_mirror = has_mirror
         self._name, self._layout, self._edits = "db", "apart", 0
+        self._constraint = "node.role==worker"
         self._dead: set[str] = set()
         self._unnoticed_prunes: set[str] = set()
         self._steps_since_death = 0
@@ -188,7 +189,7 @@ class User:
     # ---- the project
 
     def _write_project(self) -> None:
-        placement = {"constraints": ["node.role==worker"]}
+        placement = {"constraints": [self._constraint]}
         copies = {"swarmd.mirror": "5s", "swarmd.failover-max-loss": f"{_MAX_LOSS_S}s"}
         if self._is_plain:
             copies["swarmd.sticky"] = "yes"
