@@ -123,6 +123,7 @@ class SimEngine:
             labels=parsed.labels,
             status="created",
             image=parsed.image,
+            image_id=state.image_ids.get(parsed.image, ""),
             addresses={
                 name: endpoint.ipam.ipv4 if endpoint.ipam else ""
                 for name, endpoint in networks.items()
@@ -242,10 +243,13 @@ class SimEngine:
     ) -> str:
         """As `Engine.pull_image`."""
         state = await self._call(0.01, 0.1)
+        state.pulls.append(reference)
         while state.pulling == "is silent":  # noqa: ASYNC110  nobody tells when it speaks again
             await asyncio.sleep(0.1)
         if not reference or state.pulling == "refuses":
             raise EngineError(500, f"the registry refuses {reference} ({registry_auth})")
+        if state.registry.lacks(reference):
+            raise EngineError(404, f"manifest for {reference} not found")
         if registry_of(reference) in state.registry.passwords:
             shown = json.loads(base64.urlsafe_b64decode(registry_auth) or "{}")
             state.registry.admit(registry_of(reference), shown.get("password", ""))
@@ -467,7 +471,7 @@ class SimEngine:
 
 
 def _load_built(state: EngineState, data: bytes) -> str:
-    """As the classic image store, which opens only the layers that it lacks.  Returns the tag."""
+    """As the classic image store, which opens only the layers that it lacks.  Returns the tag or id."""
     try:
         with tarfile.open(fileobj=io.BytesIO(data)) as archive:
             files = {
@@ -475,7 +479,11 @@ def _load_built(state: EngineState, data: bytes) -> str:
                 for member in archive
                 if (file := archive.extractfile(member))
             }
-        [image] = msgspec.json.decode(files["manifest.json"])
+        if files and all(name.startswith("blobs/") for name in files):  # from `save_image`
+            first, *rest = files
+            image = {"Config": first, "Layers": rest}
+        else:
+            [image] = msgspec.json.decode(files["manifest.json"])
         config, layers = files[image["Config"]], list[bytes]()
         present = [blobs[1:] for name, blobs in state.built.items() if name in state.images]
         for number, digest in enumerate(layers_of(config)):
@@ -486,6 +494,7 @@ def _load_built(state: EngineState, data: bytes) -> str:
             layers.append(layer or files[image["Layers"][number]])
     except (tarfile.TarError, KeyError) as error:
         raise EngineError(500, f"the archive is incomplete: {error}") from error
-    state.built[image["RepoTags"][0]] = (config, *layers)
+    name = str(image["RepoTags"][0]) if "RepoTags" in image else digest_of(config)
+    state.built[name] = (config, *layers)
     state.loaded.append(len(data))
-    return str(image["RepoTags"][0])
+    return name

@@ -17,7 +17,7 @@ import msgspec
 
 from swarmd.engine.archive import digest_of
 from swarmd.errors import EngineError, ProgramError
-from swarmd.model.names import familiar_image, registry_of
+from swarmd.model.names import familiar_image, registry_of, tagged_image
 from swarmd.model.storage.pool import POOL_NAME
 from swarmd.ports import (
     Container,
@@ -75,7 +75,7 @@ def volume_path(name: str) -> str:
 
 
 class Registry:
-    """The registry that all engines pull from.  It has every image; a push changes the digests."""
+    """The registry of all engines.  It has each image but `unknown`; a push changes the digests."""
 
     def __init__(self) -> None:
         self.pushes = 0
@@ -92,6 +92,8 @@ class Registry:
         #: the images that `fetch_digest` was asked for, and what it raises
         self.lookups: list[str] = []
         self.lookup_error: RegistryError | None = None
+        #: the tags and ids of images that were built by hand
+        self.unknown: set[str] = set()
 
     def push(self, tag: str, *, is_broken: bool = False) -> str:
         """Point one tag to a new image, and return its digest."""
@@ -128,11 +130,17 @@ class Registry:
         await asyncio.sleep(0.2)
         if self.lookup_error:
             raise self.lookup_error
+        if self.lacks(image):
+            raise RegistryError("manifest unknown")
         login = json.loads(base64.urlsafe_b64decode(auth) or "{}")
         try:
             self.admit(registry_of(image), login.get("password", ""))
         except EngineError as error:
             raise RegistryError(error.message) from error
+
+    def lacks(self, reference: str) -> bool:
+        """Whether the image was built by hand, and never pushed."""
+        return tagged_image(reference.partition("@")[0]) in self.unknown
 
     def admit(self, host: str, password: str) -> None:
         """Raises EngineError if the registry wants another password."""
@@ -220,6 +228,12 @@ class EngineState:
         self.digests: dict[str, str] = {}
         #: of those in `images` that were built: the config, and then the layers
         self.built: dict[str, tuple[bytes, ...]] = {}
+        #: the tag of an image that was built by hand → its id
+        self.image_ids: dict[str, str] = {}
+        #: the references of the images that have a holder
+        self.held_images: set[str] = set()
+        #: each reference that it has asked a registry for
+        self.pulls: list[str] = []
         #: the size of each archive of a built image that it has loaded
         self.loaded: list[int] = []
         self.registry = Registry()
@@ -242,6 +256,36 @@ class EngineState:
         """A new id of 64 hex digits."""
         self._count += 1
         return f"{self.name}-{self._count}".encode().hex().ljust(64, "0")
+
+    def build_image(self, tag: str) -> str:
+        """As `docker build --tag`.  Returns the id of the image, which no registry has."""
+        layer = f"{tag} {self.new_id()}".encode()
+        config = json.dumps({"rootfs": {"diff_ids": [digest_of(layer)]}}).encode()
+        image_id = digest_of(config)
+        for name in (image_id, tag, tagged_image(tag)):
+            self.images.add(name)
+            self.built[name] = (config, layer)
+            self.image_ids[name] = image_id
+            self.registry.unknown.add(name)
+        return image_id
+
+    def prune_images(self, *, with_containers: bool = False) -> None:
+        """As `docker image prune --all`, or as `system prune --all` if no holder is back in time."""
+        if with_containers:
+            for container in list(self.containers.values()):
+                if container.status != "running":
+                    self.lose(container.id)
+            if self.held_images:
+                self.tell(Container(id="holder", name="", labels={}, status=""), "destroy")
+            self.held_images = set()
+        used = self.held_images | {container.image for container in self.containers.values()}
+        kept = set(map(self._identify_image, used))
+        self.images = {name for name in self.images if self._identify_image(name) in kept}
+
+    def _identify_image(self, reference: str) -> str:
+        """What all names of one image have in common."""
+        digest = reference.partition("@")[2] or self.digests.get(reference)
+        return digest or self.image_ids.get(reference, reference)
 
     def volume(self, name: str, labels: Mapping[str, str]) -> Volume:
         """The volume of that name, made if there is none."""
