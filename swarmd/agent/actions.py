@@ -51,6 +51,8 @@ class Pull(_Tagged, frozen=True, kw_only=True):
     prune_at: int = 0
     #: a node below `ROLLOUT_LEVEL` ignores it
     policy: PullPolicy = PullPolicy.ALWAYS
+    #: see `StoredSpec.shared_image`; a node below `HELD_IMAGES_LEVEL` ignores it
+    shared_image: str = ""
 
     def __repr__(self) -> str:
         """Omit the credentials, because actions are logged."""

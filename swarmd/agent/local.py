@@ -135,6 +135,8 @@ class Local(msgspec.Struct, frozen=True, kw_only=True):
     retry_at: Timestamp = 0
     #: only for programs that use `Worker.signalled` of version 0.2.0
     is_signalled: bool = False
+    #: see `StoredSpec.shared_image`
+    shared_image: str = ""
 
     def __repr__(self) -> str:
         return redacted(self, "registry_auth")

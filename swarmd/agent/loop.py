@@ -477,6 +477,7 @@ async def leave(
     try:
         await _remove_containers(engine, cluster_id)
         await engine.hold_volumes(())
+        await engine.hold_images(())
         await LocalNetworks(engine).tidy()
     finally:
         await memory_files.clear()

@@ -9,6 +9,8 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable
 
+from msgspec.structs import replace
+
 from swarmd.agent.actions import Lost, Pull, Pulled
 from swarmd.agent.assigned import SpecKey
 from swarmd.config import AgentConfig
@@ -36,7 +38,13 @@ def make_pre_pull(stored: StoredSpec, image: str, registry_auth: str) -> Pull:
         is_pinned=bool(pinned_digest(stored.spec.image)),
         prune_at=prune_threshold(labels),
         policy=PullPolicy(value(labels, PULL_POLICY)),
+        shared_image=stored.shared_image,
     )
+
+
+def make_copy_request(pull: Pull) -> Pull:
+    """The request for a version's shared image, which asks no registry."""
+    return replace(pull, image=pull.shared_image, is_shared=True, is_pinned=True, shared_image="")
 
 
 class _ActivePull:

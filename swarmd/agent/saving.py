@@ -67,6 +67,7 @@ def restored(
             spec=stored.spec,
             digest=stored.digest,
             local_image=stored.local_images.get(task.node_id, ""),
+            shared_image=stored.shared_image,
             memory=memory,
             registry_auth=credentials.registry_auth(task.service_id, stored.spec.image),
             is_of_earlier_boot=has_started and boot not in ("", rules.boot),

@@ -187,6 +187,7 @@ def _plan_pull(local: Local) -> Pull | None:
         is_pinned=bool(pinned_digest(container_spec(local.spec).image)),
         prune_at=prune_threshold(local.spec.labels),
         policy=policy,
+        shared_image=local.shared_image,
     )
 
 

@@ -119,6 +119,7 @@ class Worker:
                 spec=stored.spec,
                 digest=stored.digest,
                 local_image=stored.local_images.get(task.node_id, ""),
+                shared_image=stored.shared_image,
                 memory=Memory(task_id=task.id, status=task.status),
                 sighting=Sighting(container=None) if is_fresh else None,
             )

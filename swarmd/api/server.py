@@ -10,7 +10,7 @@ import contextlib
 import logging
 import socket
 import sys
-from collections.abc import AsyncGenerator, Awaitable, Mapping, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Awaitable, Mapping, Sequence
 from http import HTTPStatus
 from typing import Any, NamedTuple, Self
 
@@ -87,7 +87,9 @@ class Server:
         guards: Guards,
         *,
         held: Sequence[Inherited] = (),
+        before_image_prune: Callable[[], Awaitable[None]] | None = None,
     ) -> None:
+        self._before_image_prune = before_image_prune
         self._guards = guards
         self._held = tuple(held)
         self._hosts = [
@@ -288,6 +290,8 @@ class Server:
         if match.kind is routes.Kind.MERGED:
             call = replace(call, target=path + mark + query, params=match.params)
             return await self._answer(request, match.name, self._for(match, asked, call))
+        if (request.method, path) == ("POST", "/images/prune") and self._before_image_prune:
+            await self._before_image_prune()  # `system prune` has just removed the holders
         target = f"/v{version}{path}{mark}{query}"
         return await self._pass(request, match.kind, target, self._upstream)
 

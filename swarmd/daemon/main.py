@@ -333,7 +333,10 @@ async def _serve(
     gate = Gate(daemon, front, deferred.forwarded)
     containers = CallerContainers(daemon, elsewhere, front, trace, daemon.crypto)
     guards = Guards(trace, None if config.allow_secret_copies else copies, gate, containers)
-    server = Server(config.hosts, front, upstream, elsewhere, guards, held=held)
+    hold = partial(_restore_image_holders, daemon)
+    server = Server(
+        config.hosts, front, upstream, elsewhere, guards, held=held, before_image_prune=hold
+    )
     follower.make_protocol = server.protocols.for_token
     remote = RemoteApi(daemon, gate, server.protocols, daemon.crypto, TLSNetwork().addresses)
     info.more_warnings = remote.warnings
@@ -365,6 +368,11 @@ async def _serve(
             listening.cancel()
         asked.cancel()
         running.cancel()
+
+
+async def _restore_image_holders(daemon: Daemon) -> None:
+    if daemon.node:
+        await daemon.node.images.held.restore_holders()
 
 
 def _cache_dir(config: DaemonConfig) -> str:

@@ -24,4 +24,5 @@ Pure:
     standalone     addresses of standalone containers
     swarm_logins   which of the swarm's logins an image gets
     images         which nodes get an image, and which images are needed
+    local_images   the images that no registry has, and where they are
 """

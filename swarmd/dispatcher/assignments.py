@@ -90,7 +90,7 @@ class AssignmentFeed:
             stored = view.stored_spec(*key)
             if stored is None:
                 continue
-            image = stored.digest or stored.local_images.get(self._node_id, "")
+            image = stored.digest or stored.local_images.get(self._node_id, stored.shared_image)
             if self._specs.get(key) != image:
                 self._specs[key] = image
                 new.append(stored)

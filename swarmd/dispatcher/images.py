@@ -28,7 +28,7 @@ from swarmd.store.entry import Change, PutService, level_of
 from swarmd.store.stacks import list_revised_specs
 from swarmd.store.view import View
 
-#: Nodes that keep each built image.
+#: Nodes that keep each image that no registry has.
 COPIES = 3
 #: Of a pre-pull that no label has asked for.
 DEFAULT_PRE_PULL_TIMEOUT = 1800 * SECOND
@@ -113,7 +113,8 @@ def list_moving_versions(view: View, operation: Operation) -> list[StoredSpec]:
 
 def list_mirrored_versions(view: View, mirror: Mirror, node_id: str) -> list[StoredSpec]:
     """The versions of the tasks that a fail-over to the mirror would start on this node."""
-    return _list_home_versions(view, mirror) if mirror.target == node_id else []
+    has_copy = mirror.copy is not None and mirror.copy.node_id == node_id
+    return _list_home_versions(view, mirror) if mirror.target == node_id or has_copy else []
 
 
 def _list_home_versions(view: View, work: Mirror | Operation) -> list[StoredSpec]:
@@ -147,7 +148,7 @@ def short_name(reference: str) -> str:
 
 
 def keepers(view: View) -> list[Node]:
-    """The nodes that can keep built images.  The first `COPIES` do: managers, since they get uploads.
+    """The nodes that can keep images.  The first `COPIES` do: managers, since they get uploads.
 
     Witnesses come last.  They get no copy, but may have an upload.
     """
@@ -189,6 +190,7 @@ def rank_images(view: View, short_names: Container[str]) -> ImageNeeds:
 
     specs = _list_spared_specs(view)
     spared = {stored.spec.image for stored in specs if stored.spec.image.startswith("sha256:")}
+    spared.update(stored.shared_image for stored in specs if stored.shared_image)
     expiring: set[str] = set()
     for stored in filter(is_asked, specs):
         has_ttl = stored.spec.labels.get(NAMESPACE_LABEL) in view.expiries()

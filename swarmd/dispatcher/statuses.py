@@ -107,7 +107,8 @@ def first_images(view: View, node_id: NodeID, images: Iterable[FoundImage]) -> I
         if stored is None or stored.digest or not is_assigned:
             continue
         if _DIGEST.fullmatch(image.digest):
-            yield PutSpec(record=msgspec.structs.replace(stored, digest=image.digest))
+            pinned = msgspec.structs.replace(stored, digest=image.digest)
+            yield PutSpec(record=msgspec.structs.replace(pinned, shared_image="", image_nodes=None))
         elif _DIGEST.fullmatch(image.image_id) and _can_pin_local_image(view, stored, node_id):
             ids = {**stored.local_images, node_id: image.image_id}
             yield PutSpec(record=msgspec.structs.replace(stored, local_images=ids))

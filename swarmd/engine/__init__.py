@@ -6,6 +6,7 @@ compares API versions.  The last four do no I/O.  `archive` verifies an image fr
 manifests that `content` reads from the engine's files.  `built` does so for the missing layers of
 an image that a client has built.
 `_incomplete_images` finds the volumes of an image that the engine shows without its configuration.
+`_image_holders` keeps images from prunes.
 `_removal` removes images and partial pulls from a full disk.
 `compose` reads what Docker Compose has made, and `_installed` asks for its files and images.
 `bridges` tells which networks an overlay can extend.

@@ -24,7 +24,7 @@ from urllib.parse import quote
 
 import msgspec
 
-from swarmd.engine import _installed, _removal, compose, observe, volumes
+from swarmd.engine import _image_holders, _installed, _removal, compose, observe, volumes
 from swarmd.engine._incomplete_images import IncompleteImages
 from swarmd.engine.archive import DIGEST
 from swarmd.engine.calls import CALL_S, NO_QUERY, EngineCalls, Query
@@ -308,6 +308,14 @@ class DockerEngine:
         query = {"repo": repository, "tag": image.id.partition(":")[2][:12]}
         await self._calls.call("POST", f"/images/{_quoted(image.id)}/tag", query)
         return f"{repository}:{query['tag']}"
+
+    async def hold_images(self, references: Collection[str]) -> None:
+        """Let exactly these images have a container that never runs, so that no prune takes them."""
+        await _image_holders.hold_images(self, self._calls, references)
+
+    async def list_held_images(self) -> Collection[str]:
+        """The references of the images that have such a container."""
+        return set((await _image_holders.list_holders(self._calls)).values())
 
     async def remove_image(self, image_id: str) -> bool:
         """Remove an image, but not its parents.  False if it is in use."""

@@ -27,6 +27,7 @@ expiries     stacks that do not expire as their TTL says
 writers      containers outside the swarm that write to a task's data
 writer_faults  what a node reports about them
 _handovers   projects that are down between Docker Compose and the swarm
+_image_copies  images that no registry and no second node has
 _docker_socket  services that do not find the swarm on Docker's socket
 shortages    names what waiting tasks lack
 survey       the leader's facts beside the records: disks, writers, and which managers answer

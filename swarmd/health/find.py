@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from swarmd.health import deployments, hosts, jobs, upkeep
 from swarmd.health._docker_socket import find_socket_problems
 from swarmd.health._handovers import find_stalled_handovers
+from swarmd.health._image_copies import find_single_images
 from swarmd.health.answers import find_failed_answers
 from swarmd.health.branches import find_branch_problems
 from swarmd.health.clocks import find_wrong_clocks
@@ -131,6 +132,7 @@ def _findings(view: View, facts: Facts, crypto: Crypto, now: Timestamp) -> Itera
             *find_stalled_update(view, service, now),  # a failure has the same key, and wins
             *deployments.of_update(service, judge),
             *_find_image_problems(view, service),
+            *find_single_images(view, service, now),
             *find_guard_gaps(view, service),
             *find_socket_problems(view, service, reported),
             *find_foreign_writers(view, service, facts),

@@ -135,8 +135,8 @@ def _describe_missing_image(view: View, mirror: Mirror) -> Problem | None:
         key=f"mirror-image/{mirror.id}",
         topic=Topic.MIRROR,
         title=f"{mirror.subject} could not start on its mirror",
-        cause=f"on {name_of(target)}: {mirror.image_problem}. Pull or load the image there; it is "
-        "looked for every ten minutes",
+        cause=f"on {name_of(target)}: {mirror.image_problem}. The node keeps trying; if that "
+        "fails, pull or load the image there",
         command=f"swarmd service explain {mirror.service}",
         grace=PLANNED,
     )

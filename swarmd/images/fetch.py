@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 import logging
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from http import HTTPStatus
 from weakref import WeakValueDictionary
@@ -12,6 +12,7 @@ import msgspec
 
 from swarmd.agent.actions import Pull, Pulled
 from swarmd.agent.assigned import SpecKey
+from swarmd.agent.pulls import make_copy_request
 from swarmd.dispatcher.swarm_logins import fallback_in, header
 from swarmd.engine.archive import pinned_digest
 from swarmd.errors import (
@@ -24,13 +25,14 @@ from swarmd.errors import (
 )
 from swarmd.images.built import BuiltImages
 from swarmd.images.copies import Copies, Offer
+from swarmd.images.holding import HeldImages
 from swarmd.images.keeping import Keeping
 from swarmd.images.on_nodes import NodeImage, list_digests
 from swarmd.images.prune import Pruner
 from swarmd.images.room import ArchiveTooLargeError, NoRoomError, PullGuard
 from swarmd.images.sources import Search, Source
 from swarmd.model.deployment.rollout import PullPolicy
-from swarmd.model.features import ROLLOUT_LEVEL
+from swarmd.model.features import HELD_IMAGES_LEVEL, ROLLOUT_LEVEL
 from swarmd.model.login import Login
 from swarmd.model.names import BUILT, is_mutable, is_refused_login
 from swarmd.model.node import Node
@@ -83,7 +85,12 @@ class Images:
         self._guard = PullGuard(self.built.measure_disk, self._pruner.free_for_pull)
         self.manage_logs = self._pruner.manage_logs
         self.list_unrecorded = self._pruner.list_unrecorded
-        self.keeping = Keeping(self.built, identity, peers, self.offer_on)
+        self.keeping = Keeping(
+            self.built, identity, peers, self.offer_on, (self._hold_on, self.pull_on)
+        )
+        self.held = HeldImages(ports.engine, self._locate, partial(needed, pack([])))
+        #: by service id and tag: the version for which a manager has sent it, and the copy's id
+        self._copied_tags: dict[tuple[str, str], tuple[SpecKey, str]] = {}
         #: on a manager: whether the swarm's backups have a built image.  Raises SwarmError
         self.is_backed_up: Callable[[str], Awaitable[bool]] | None = None
         #: the calls of other nodes
@@ -95,16 +102,43 @@ class Images:
             methods.SEND_LAYERS: self.copies.send_layers,
             methods.LIST_BUILT: self.keeping.answer_list,
             methods.KEEP_BUILT: self.keeping.answer_keep,
+            methods.HOLD_IMAGES: self.held.answer,
         }
 
     async def prune(self) -> None:
-        """Remove unneeded images, until cancelled."""
+        """Remove unneeded images, and hold those of fail-overs, until cancelled."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self._pruner.run())
             group.create_task(self.built.run())
+            group.create_task(self.held.run())
 
     async def fetch(self, pull: Pull, answered: Callable[[], None]) -> Pulled:
         """Pull or copy an image.  Raises EngineError with the registry's message."""
+        if pull.shared_image and not await self._engine.inspect_image(pull.image):
+            if image_id := await self._locate(make_copy_request(pull)):
+                return Pulled(image_id=image_id)
+            try:
+                return await self._fetch(make_copy_request(pull), answered)
+            except EngineError as error:
+                if pull.image == pull.shared_image:
+                    raise
+                extra = {"image": pull.image, "reason": error.message}
+                log.info("could not copy the image of a tag, asking its registry", extra=extra)
+        return await self._fetch(pull, answered)
+
+    async def _locate(self, pull: Pull) -> str:
+        """The reference under which the engine has the image for a task; empty if it lacks it."""
+        if await self._engine.inspect_image(pull.image):
+            return pull.image
+        if pull.shared_image:
+            return await self._locate(make_copy_request(pull))
+        if pull.is_shared and pull.is_pinned:
+            return await self.copies.find(pull.image)
+        version, image_id = self._copied_tags.get((pull.version[0], pull.image), (None, ""))
+        is_here = version == pull.version and await self._engine.inspect_image(image_id)
+        return image_id if is_here else ""
+
+    async def _fetch(self, pull: Pull, answered: Callable[[], None]) -> Pulled:
         if pull.image.startswith(BUILT):
             problems: list[str] = []
             # A stack's images take turns, so that a layer which they share travels once.
@@ -182,6 +216,8 @@ class Images:
             await self.copies.record(pull.image, image_id)
         elif pull.is_pinned:
             image_id = await self._from_any_node(pull, problems)
+        elif image_id:
+            self._copied_tags[pull.version[0], pull.image] = pull.version, image_id
         if image_id:
             return image_id
         advice = _NO_SOURCE if pull.is_pinned else _UNPINNED
@@ -307,6 +343,17 @@ class Images:
             return await self.pre_pull(pull)
         link = await self._peers.to_node(node, own.advertise_address)
         return unpack(await link.call(methods.PRE_PULL, pack(pull), timeout_s=None), str)
+
+    async def _hold_on(self, node: Node, pulls: Sequence[Pull]) -> list[bool]:
+        """See `survey.HoldOn`."""
+        own = self._identity()
+        if node.id == own.node_id:
+            return await self.held.hold_for_leader(pulls)
+        if node.feature_level < HELD_IMAGES_LEVEL:  # it only says what it has
+            questions = (msgspec.structs.replace(pull, policy=PullPolicy.NEVER) for pull in pulls)
+            return [bool((await self._ask_to_ensure(node, pull)).image_id) for pull in questions]
+        link = await self._peers.to_node(node, own.advertise_address)
+        return unpack(await link.call(methods.HOLD_IMAGES, pack(pulls), timeout_s=None), list[bool])
 
     async def answer(self, _peer: Peer, payload: bytes) -> bytes:
         """Answer a manager's `pull_on`."""

@@ -1,20 +1,26 @@
-"""Keeps built images on several nodes: when a client asks for it, and in a loop of the leader.
+"""Keeps the images that no registry has on several nodes: in a loop of the leader, or for a client.
 
-Nothing is stored.  A manager asks the nodes what they have, and has them copy what they lack.
+A manager asks the nodes what they have, and has them copy what they lack.
 """
 
 import asyncio
 import logging
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from functools import partial
 
 import msgspec
 
+from swarmd.agent.assigned import SpecKey
+from swarmd.agent.pulls import make_copy_request, make_pre_pull
 from swarmd.dispatcher.images import COPIES, is_fetching, keepers, list_spared_builds
 from swarmd.errors import PreconditionError, SwarmError
 from swarmd.images.built import BuiltImages
 from swarmd.images.copies import Offer
-from swarmd.images.sources import OfferOn, Source
+from swarmd.images.sources import OfferOn, PullOn, Source
+from swarmd.images.survey import HoldOn, ImageSurvey
+from swarmd.model.ids import NodeID
 from swarmd.model.node import Node
+from swarmd.model.service import StoredSpec
 from swarmd.peers import methods
 from swarmd.peers.fan_out import for_ready_nodes
 from swarmd.peers.identity import Identity
@@ -35,6 +41,9 @@ _COPY_S: Seconds = 3600.0
 _MAX_DELAY_S: Seconds = 300.0
 _PROBLEM_CHARS = 200
 
+#: Takes the nodes that have an image, and a receiver.  Returns why that still lacks it, or "".
+_Copy = Callable[[Sequence[Node], Node], Awaitable[str]]
+
 
 class _Keep(msgspec.Struct, frozen=True, kw_only=True):
     """A manager's request to copy an image."""
@@ -53,7 +62,10 @@ class Kept(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
 
 
 class Keeping:
-    """A manager's calls about built images, and each node's answers."""
+    """A manager's calls about kept images, and each node's answers.
+
+    Without `calls`, it keeps only built images, and no node holds them.
+    """
 
     def __init__(
         self,
@@ -61,11 +73,41 @@ class Keeping:
         identity: Callable[[], Identity],
         peers: ConnectionPool,
         offer_on: OfferOn,
+        calls: tuple[HoldOn, PullOn] | None = None,
     ) -> None:
+        self._calls = calls
         self._built, self._identity, self._peers, self._offer_on = built, identity, peers, offer_on
 
     async def run(self, store: Store) -> None:
         """As the leader, make the missing copies of all spared images, until cancelled."""
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._keep_builds(store))
+            if self._calls:
+                group.create_task(self._keep_shared_images(store, *self._calls))
+
+    async def _keep_shared_images(self, store: Store, hold_on: HoldOn, pull_on: PullOn) -> None:
+        """Copy what a survey has missed.  The surveys go on meanwhile, since a copy may be slow."""
+        survey = ImageSurvey(store, hold_on)
+        told: dict[SpecKey, list[str]] = {}
+        async with asyncio.TaskGroup() as group:
+            group.create_task(survey.run())
+            while True:
+                sightings = await survey.wait()
+                view = store.view()
+                problems = {}
+                for key, answers in sightings.items():
+                    stored = view.stored_spec(*key)
+                    if stored and stored.shared_image:
+                        copy = partial(_copy_shared_image, pull_on, stored)
+                        problems[key] = (await self._spread(keepers(view), answers, copy)).problems
+                        if problems[key] and problems[key] != told.get(key):
+                            extra = {"image": stored.spec.image, "reason": "; ".join(problems[key])}
+                            log.warning("an image has too few copies", extra=extra)
+                told = problems
+                if any(problems.values()):
+                    await asyncio.sleep(PERIOD_S)
+
+    async def _keep_builds(self, store: Store) -> None:
         told: dict[str, list[str]] = {}
         delay_s = 0.0
         while True:
@@ -90,7 +132,11 @@ class Keeping:
             return {}
         nodes = keepers(view)
         held = await self._held(view, images)
-        return {image: await self._spread(image, nodes, held) for image in images}
+        found = {}
+        for image in images:
+            answers = {NodeID(node_id): image in names for node_id, names in held.items()}
+            found[image] = await self._spread(nodes, answers, partial(self._copy_build, image))
+        return found
 
     async def holders(self, view: View, image: str) -> list[str]:
         """The host names of nodes that have the image."""
@@ -120,9 +166,10 @@ class Keeping:
         return held
 
     async def _spread(
-        self, image: str, nodes: Sequence[Node], held: dict[str, frozenset[str]]
+        self, nodes: Sequence[Node], answers: Mapping[NodeID, bool], copy: _Copy
     ) -> Kept:
-        having = [node for node in nodes if image in held.get(node.id, ())]
+        """Bring one image to its keepers.  `answers` says whether each node has it."""
+        having = [node for node in nodes if answers.get(node.id)]
         if not having:
             return Kept(nodes=[], problems=["no node that answers has it"])
         # The manager that took the upload has its archive, and need not export the image.
@@ -132,12 +179,12 @@ class Keeping:
 
         async def bring(node: Node) -> None:
             problem = "it does not answer"
-            if node.id in held:
-                for source in having[:COPIES]:
-                    if not (problem := await self._copy(image, source, node)):
-                        having.append(node)
-                        return
-            problems.append(f"{node.hostname}: {problem}"[:_PROBLEM_CHARS])
+            if node.id in answers:
+                problem = await copy(having[:COPIES], node)
+            if problem:
+                problems.append(f"{node.hostname}: {problem}"[:_PROBLEM_CHARS])
+            else:
+                having.append(node)
 
         async with asyncio.TaskGroup() as group:
             for node in nodes[:COPIES]:
@@ -168,6 +215,13 @@ class Keeping:
 
         await for_ready_nodes(view, ask, each_s=_LIST_S, all_s=_ALL_LISTS_S)
         return found
+
+    async def _copy_build(self, image: str, senders: Sequence[Node], receiver: Node) -> str:
+        problem = ""
+        for sender in senders:
+            if not (problem := await self._copy(image, sender, receiver)):
+                break
+        return problem
 
     async def _copy(self, image: str, sender: Node, receiver: Node) -> str:
         """Why the receiver still lacks the image, or ""."""
@@ -201,3 +255,15 @@ class Keeping:
         keep = unpack(payload, _Keep)
         await self._built.copy(keep.image, keep.source)
         return b""
+
+
+async def _copy_shared_image(
+    pull_on: PullOn, stored: StoredSpec, _senders: Sequence[Node], receiver: Node
+) -> str:
+    """The receiver finds its source as it would for a task."""
+    pull = make_copy_request(make_pre_pull(stored, stored.spec.image, ""))
+    try:
+        async with asyncio.timeout(_COPY_S):
+            return await pull_on(receiver, pull)
+    except (SwarmError, TimeoutError) as error:
+        return str(error) or "the copy took too long"

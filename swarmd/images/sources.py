@@ -1,7 +1,8 @@
 """A manager's answers about images: its own copies, other sources, and which are still needed.
 
 A manager's archive is saved by image id, so it contains no tags.  Nodes trust it.  Other nodes are
-sources only for an image that the spec pins: `StoredSpec.digest` may come from a worker.
+sources only for an image that the spec pins, or by `StoredSpec.shared_image`: `StoredSpec.digest` may
+come from a worker.
 """
 
 import asyncio
@@ -13,7 +14,9 @@ import msgspec
 from swarmd.agent.actions import Pull
 from swarmd.agent.assigned import SpecKey
 from swarmd.dispatcher.images import (
+    COPIES,
     is_pre_pulling,
+    keepers,
     list_mirrored_versions,
     list_moving_versions,
     needed,
@@ -21,6 +24,7 @@ from swarmd.dispatcher.images import (
     rank_images,
     references,
 )
+from swarmd.dispatcher.local_images import is_copied
 from swarmd.engine.archive import is_foreign, pinned_digest
 from swarmd.errors import NotFoundError, NotPermittedError, PreconditionError
 from swarmd.images.copies import Offer
@@ -63,6 +67,8 @@ class Source(msgspec.Struct, frozen=True, kw_only=True):
 
 #: Asks a node to offer an image.  None if it does not, or does not answer.
 OfferOn = Callable[[Node, Offer], Coroutine[None, None, Source | None]]
+#: Returns the id of this node's copy of a pinned image, or "".
+FindCopy = Callable[[str], Awaitable[str]]
 #: The ids of the nodes in the pre-pull of a spec.  Raises SwarmError.
 Planned = Callable[[SpecKey], Awaitable[Collection[str]]]
 
@@ -74,11 +80,26 @@ def answer_needed(view: View, payload: bytes) -> bytes:
 
 
 async def send_image(
-    engine: Engine, view: View, planned: Planned, peer: Peer, payload: bytes
+    engine: Engine,
+    view: View,
+    planned: Planned,
+    peer: Peer,
+    payload: bytes,
+    *,
+    find_copy: FindCopy | None = None,
 ) -> AsyncGenerator[bytes, None]:
     """A `Pull` → the id of its spec's image, then the archive in chunks."""
-    stored = await permitted_spec(view, planned, peer.node_id, unpack(payload, Pull).version)
-    for reference in references(stored):
+    pull = unpack(payload, Pull)
+    stored = await permitted_spec(view, planned, peer.node_id, pull.version)
+    wanted = list(references(stored))
+    if stored.shared_image and pull.image == stored.shared_image:
+        wanted = [stored.shared_image]
+        # A copy from another kind of image store has another id.
+        if find_copy and (copy_id := await find_copy(stored.shared_image)):
+            wanted.append(copy_id)
+    elif stored.shared_image and not shares_image(stored.spec.labels):
+        raise NotPermittedError("the service shares only the image that it has run")
+    for reference in wanted:
         if image := await engine.inspect_image(reference):
             await _check_architecture(engine, image, view.node(peer.node_id))
             yield image.id.encode()
@@ -101,9 +122,10 @@ async def find_source(
 ) -> Source | None:
     """A random node that offers the image.  Nodes with tasks of the service are asked first."""
     stored = await permitted_spec(view, planned, node_id, search.version)
-    if not (pinned_digest(stored.spec.image) or built_parts(stored.spec.image)):
+    image = stored.shared_image or stored.spec.image
+    if not (pinned_digest(image) or built_parts(image)):
         return None
-    offer, skipped = Offer(image=stored.spec.image, node_id=node_id), {node_id, *search.tried}
+    offer, skipped = Offer(image=image, node_id=node_id), {node_id, *search.tried}
     likely = {task.node_id for task in view.tasks_of(stored.service_id).values()}
     up = (node for node in view.nodes().values() if node.status.state is NodeState.READY)
     nodes = random.shuffled([node for node in up if node.id not in skipped])
@@ -118,10 +140,9 @@ async def find_source(
 
 
 async def permitted_spec(view: View, planned: Planned, node_id: str, key: SpecKey) -> StoredSpec:
-    """The spec whose image a node asks for.  Raises NotPermittedError unless it is to run it."""
+    """The spec whose image a node asks for.  Raises NotPermittedError unless it is to have it."""
     service, stored = view.service(key[0]), view.stored_spec(*key)
-    is_built = stored is not None and built_parts(stored.spec.image)
-    if service and stored and (is_built or shares_image(view.spec(service).labels)):
+    if service and stored and (is_copied(stored) or shares_image(view.spec(service).labels)):
         if node_id in nodes_of(view, stored):
             return stored
         for operation in view.open_operations().values():
@@ -132,5 +153,8 @@ async def permitted_spec(view: View, planned: Planned, node_id: str, key: SpecKe
                 return stored
         is_next = is_pre_pulling(service) and stored.version == service.spec_version
         if is_next and node_id in await planned(key):
+            return stored
+        # The later ones stand in for keepers that fail.
+        if stored.shared_image and any(node.id == node_id for node in keepers(view)[: 2 * COPIES]):
             return stored
     raise NotPermittedError("the node has no task that shares this image")

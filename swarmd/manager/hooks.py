@@ -6,7 +6,7 @@ import msgspec
 
 from swarmd.dispatcher.down_checks import Witness
 from swarmd.health.writer_faults import CollectWriters
-from swarmd.images.sources import EnsureOn, OfferOn, PullOn
+from swarmd.images.sources import EnsureOn, FindCopy, OfferOn, PullOn
 from swarmd.legacy.hook import keep_old_names
 from swarmd.manager.announce_leader import Announce
 from swarmd.model.assignment import ManagerAddress
@@ -53,7 +53,7 @@ class RoleWatcherHooks(msgspec.Struct, frozen=True, kw_only=True):
     samples: ReadSamples
     pull_on: PullOn
     offer_on: OfferOn
-    #: the leader's loop that keeps built images on several nodes
+    #: the leader's loop that keeps the images that no registry has on several nodes
     keep_built: Callable[[Store], Awaitable[None]]
     #: replaces a key that was on the disk unsealed
     renew_certificate: Callable[[], None]
@@ -64,6 +64,7 @@ class RoleWatcherHooks(msgspec.Struct, frozen=True, kw_only=True):
     ensure_on: EnsureOn | None = None
     #: the calls to the nodes, and `ApiHooks.forward`
     handovers: tuple[TakeOverCalls, Handler] | None = None
+    find_copy: FindCopy | None = None
 
 
 class ManagerHooks(msgspec.Struct, frozen=True, kw_only=True):

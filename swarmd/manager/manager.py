@@ -335,6 +335,7 @@ class Manager:
             methods.ORDER: self._operate(Operations.order),
             methods.REPORT_OPERATION: self._operate(Operations.report),
             methods.REPORT_ROUND: self._operate(Operations.report_round),
+            methods.REPORT_IMAGES: self._operate(Operations.report_images),
             methods.REPORT_STAMPS: self._operate(Operations.report_stamps),
             methods.DEPART: self._operate(Operations.depart),
             methods.EVACUATE: self._operate(Operations.evacuate),
@@ -422,7 +423,11 @@ class Manager:
         return answer_needed(self.store.view(), payload)
 
     def _copy_image(self, peer: Peer, payload: bytes) -> AsyncGenerator[bytes, None]:
-        return send_image(self._ports.engine, self.store.view(), self._planned, peer, payload)
+        view = self.store.view()
+        find_copy = self._hooks.node.find_copy
+        return send_image(
+            self._ports.engine, view, self._planned, peer, payload, find_copy=find_copy
+        )
 
     async def _find_image(self, peer: Peer, payload: bytes) -> bytes:
         view, search = self.store.view(), unpack(payload, Search)

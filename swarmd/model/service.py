@@ -364,6 +364,11 @@ class StoredSpec(Record, frozen=True, kw_only=True):
     migrated_by: str = ""
     #: of an untried version whose routes have traffic; from `features.ANSWER_CHECK_LEVEL` on
     answers: AnswerCheck | None = None
+    #: of an image that no registry has: the id by which nodes may copy it, unless `up` has built
+    #: it; from `features.HELD_IMAGES_LEVEL` on
+    shared_image: str = ""
+    #: the nodes on which the leader has last found such an image; None before that; likewise
+    image_nodes: tuple[NodeID, ...] | None = None
 
     @property
     def image_digest(self) -> str:

@@ -113,7 +113,13 @@ class Node:
         self.images = Images(ports, own, self.links, self.peers, self._ask_leader)
         self._artifacts = Artifacts(ports, own, self.links, self.peers, self.images, self._records)
         calls = own().node_id, self.peers, self._ask_leader, self._export, self.images.pre_pull
-        self._runner = Runner(ports, *calls, artifacts=self._artifacts, list_tasks=self._tasks)
+        self._runner = Runner(
+            ports,
+            *calls,
+            artifacts=self._artifacts,
+            list_tasks=self._tasks,
+            image_holder=self.images.held,
+        )
         self._mirrors, self.stamps = self._runner.mirrors, self._runner.stamps
         files, remove, slots = ports.volume_files, self.stamps.remove, self._mirrors.list_slots
         self.volumes = VolumeReports(ports.engine, own, self.peers, files, remove, slots)
@@ -198,6 +204,7 @@ class Node:
             pull_on=self.images.pull_on,
             ensure_on=self.images.ensure_on,
             offer_on=self.images.offer_on,
+            find_copy=self.images.copies.find,
             keep_built=self.images.keeping.run,
             renew_certificate=self.renewal.renew_now,
             on_change=self._hooks.on_change,
@@ -276,6 +283,7 @@ class Node:
     def _on_standalone(self) -> None:
         self.planes.on_standalone()
         self.stamps.on_containers_changed()
+        self.images.held.on_containers_changed()
         self.take_overs.own.on_containers_changed()
         self._listing.on_change()
 

@@ -40,6 +40,8 @@ LIST_BUILT = "images.built"
 #: Pull → NodeImage.  Pulls an image as its policy says, and tells what the node has then.
 ENSURE_IMAGE = "images.ensure"
 KEEP_BUILT = "images.keep"
+#: A list of Pull → for each, whether the node has the image.  It holds those against prunes.
+HOLD_IMAGES = "images.hold"
 SEND_LAYERS = "images.layers"
 SEND_FOLDER = "artifacts.send-folder"
 RESTORE_FOLDER = "artifacts.restore-folder"
@@ -47,6 +49,8 @@ RESTORE_IMAGE = "artifacts.restore-image"
 ORDER = "volumes.order"
 REPORT_OPERATION = "volumes.report"
 REPORT_ROUND = "volumes.round"
+#: ImageReport → an Order with the images of a mirror.
+REPORT_IMAGES = "volumes.images"
 REPORT_STAMPS = "volumes.stamps"
 #: The id of a forced leave, or nothing for a forecast → Departure.
 DEPART = "volumes.depart"
@@ -136,6 +140,7 @@ RULES: Mapping[str, Access] = {
     LIST_BUILT: Access.MANAGERS,
     ENSURE_IMAGE: Access.MANAGERS,
     KEEP_BUILT: Access.MANAGERS,
+    HOLD_IMAGES: Access.MANAGERS,
     SEND_LAYERS: Access.NODES,
     SEND_FOLDER: Access.MANAGERS,
     RESTORE_FOLDER: Access.NODES,
@@ -143,6 +148,7 @@ RULES: Mapping[str, Access] = {
     ORDER: Access.NODES,
     REPORT_OPERATION: Access.NODES,
     REPORT_ROUND: Access.NODES,
+    REPORT_IMAGES: Access.NODES,
     REPORT_STAMPS: Access.NODES,
     DEPART: Access.NODES,
     EVACUATE: Access.NODES,

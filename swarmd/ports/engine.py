@@ -312,6 +312,14 @@ class Engine(Protocol):
         """Give an image a second name, if it would be lost when its tag moves; that name or ""."""
         ...
 
+    async def hold_images(self, references: Collection[str]) -> None:
+        """Keep exactly these images from being pruned, as far as a stopped container can."""
+        ...
+
+    async def list_held_images(self) -> Collection[str]:
+        """The references that `hold_images` has kept."""
+        ...
+
     async def remove_image(self, image_id: str) -> bool:
         """Remove an image, but not its parents.  False if it is in use."""
         ...

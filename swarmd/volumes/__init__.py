@@ -34,7 +34,7 @@ Act:
     runner      a node runs the operations that its session names
     dump_errors  hides a task's secrets in the errors of its dump commands
     steps       its work in each phase
-    images      it fetches the images of a slot that may come to it
+    images      it fetches and holds the images of a slot that may come to it
     local       its volumes: checks, new ones, the switch
     anonymous   gives a task's anonymous volume a name
     transfer    copies volumes from one node to another

@@ -1,23 +1,43 @@
 """A node fetches the images of a slot that is moving to it, or that may fail over to it."""
 
 import asyncio
+import contextlib
 from collections.abc import Awaitable, Callable, Sequence
+from typing import Protocol
 
 from msgspec.structs import replace
 
 from swarmd.agent.actions import Pull
-from swarmd.errors import SwarmError
+from swarmd.errors import EngineError, SwarmError
 from swarmd.lib.bell import Bell
 from swarmd.model.deployment.rollout import PullPolicy
-from swarmd.model.names import short_image
+from swarmd.model.names import BUILT, short_image
 from swarmd.ports import Seconds
 
-#: Somebody may prune an image that no container uses.  Each attempt may cost a registry's quota.
-_CHECK_INTERVAL_S: Seconds = 600.0
+#: A check asks only the engine and the leader.
+_CHECK_INTERVAL_S: Seconds = 10.0
+#: The delay after a failed attempt doubles, because each may cost a registry's quota.
+_FIRST_RETRY_S: Seconds = 20.0
+_MAX_PULL_RETRY_S: Seconds = 600.0
+_MAX_COPY_RETRY_S: Seconds = 60.0
 _PULL_TIMEOUT_S: Seconds = 1200.0
 
 #: Returns why the node lacks the image, or "".  Raises SwarmError.
 PrePull = Callable[[Pull], Awaitable[str]]
+#: For each image, the pulls to try in turn.
+_Images = Sequence[Sequence[Pull]]
+
+
+class ImageHolder(Protocol):
+    """See `images.holding.HeldImages`."""
+
+    async def hold(self, owner: str, pulls: Sequence[Pull]) -> list[bool]:
+        """Replace the owner's images, and return which of them are here.  Raises EngineError."""
+        ...
+
+    def release(self, owner: str) -> None:
+        """Let go of the owner's images."""
+        ...
 
 
 async def fetch_images(pre_pull: PrePull | None, images: Sequence[Sequence[Pull]]) -> str:
@@ -32,32 +52,113 @@ async def fetch_images(pre_pull: PrePull | None, images: Sequence[Sequence[Pull]
 
 
 class StandbyImages:
-    """Keeps the images of a mirrored slot on this node, so that a fail-over needs no registry."""
+    """Keeps the images of a mirrored slot on this node, so that a fail-over needs no registry.
 
-    def __init__(self, pre_pull: PrePull | None) -> None:
-        self._pre_pull, self._bell = pre_pull, Bell()
-        self._images: Sequence[Sequence[Pull]] = ()
-        #: why the last attempt failed
+    Without a `holder`, only an attempt to fetch an image shows whether it is here.
+    """
+
+    def __init__(
+        self, pre_pull: PrePull | None, holder: ImageHolder | None = None, owner: str = ""
+    ) -> None:
+        self._pre_pull = pre_pull
+        self._holder = holder
+        self._owner = owner
+        #: None until the leader has named them
+        self._images: _Images | None = None
+        #: the first pulls of the images that the engine lacks under that reference
+        self._lacking: list[Pull] = []
+        #: why the last attempt at each pull's image failed
+        self._failures: dict[Pull, str] = {}
+        self._is_checked = False
+        self._fetch_bell = Bell()
+        self._report_bell = Bell()
+        self._checking = asyncio.Lock()
+        #: why a task of the slot would lack its image here
         self.problem = ""
 
     def update(self, images: Sequence[Sequence[Pull]]) -> None:
         """Set the images to keep, and schedule a pull if they have changed."""
         if images != self._images:
             self._images = images
-            self._bell.ring()
+            self._failures = {}
+            self._is_checked = False
+            self._fetch_bell.ring()
 
     async def run(self) -> None:
-        """Pull missing images after each update and at intervals, until cancelled."""
+        """Fetch the images after each update, and whenever one is lost, until cancelled."""
+        delay_s = _MAX_PULL_RETRY_S
+        retry_s = _FIRST_RETRY_S
+        try:
+            while True:
+                if await self._fetch_bell.wait(delay_s):
+                    retry_s = _FIRST_RETRY_S
+                await self._check()
+                for pulls in self._images or ():
+                    if self._holder is None or pulls[0] in self._lacking:
+                        self._failures |= dict.fromkeys(pulls, await self._fetch(pulls))
+                await self._check()
+                delay_s = retry_s if self._lacking else _MAX_PULL_RETRY_S
+                is_free = all(map(_needs_no_registry, self._lacking))
+                retry_s = min(2 * retry_s, _MAX_COPY_RETRY_S if is_free else _MAX_PULL_RETRY_S)
+        finally:
+            if self._holder:
+                self._holder.release(self._owner)
+
+    async def watch(self, report: Callable[[str | None], Awaitable[_Images]]) -> None:
+        """Look for lost images, and keep the leader informed, until cancelled.
+
+        `report` takes the problem, or None if it is unknown, and returns the images to keep.
+        """
         while True:
-            await self._bell.wait(_CHECK_INTERVAL_S)
-            images = [[_skip_if_present(pull) for pull in pulls] for pulls in self._images]
+            with contextlib.suppress(SwarmError):  # a leader before 0.6 hears it with the rounds
+                self.update(await report(self.problem if self._is_checked else None))
+            if not await self._report_bell.wait(_CHECK_INTERVAL_S):
+                known = self._lacking
+                await self._check()
+                if not set(self._lacking) <= set(known):
+                    self._fetch_bell.ring()
+
+    async def _fetch(self, pulls: Sequence[Pull]) -> str:
+        """Return why the image could not be fetched, or ""."""
+        try:
+            async with asyncio.timeout(_PULL_TIMEOUT_S):
+                return await fetch_images(self._pre_pull, [list(map(_skip_if_present, pulls))])
+        except TimeoutError:
+            return f"its images did not arrive in {_PULL_TIMEOUT_S / 60:.0f} minutes"
+        except SwarmError as error:
+            return str(error)
+
+    async def _check(self) -> None:
+        """Hold the images that are here, and note what lacks."""
+        async with self._checking:
+            images = self._images
+            if images is None:
+                return
             try:
-                async with asyncio.timeout(_PULL_TIMEOUT_S):
-                    self.problem = await fetch_images(self._pre_pull, images)
-            except TimeoutError:
-                self.problem = f"its images did not arrive in {_PULL_TIMEOUT_S / 60:.0f} minutes"
-            except SwarmError as error:
-                self.problem = str(error)
+                present = await self._list_present([pull for pulls in images for pull in pulls])
+            except EngineError as error:
+                problem = f"its engine did not list its images ({error.message})"
+            else:
+                self._lacking = [pulls[0] for pulls in images if pulls[0] not in present]
+                absent = (pulls[0] for pulls in images if present.isdisjoint(pulls))
+                problem = next(map(self._describe_absence, absent), "")
+            if problem != self.problem or not self._is_checked:
+                self._report_bell.ring()
+            self.problem = problem
+            self._is_checked = images is self._images
+
+    async def _list_present(self, pulls: Sequence[Pull]) -> set[Pull]:
+        if self._holder is None:
+            return {pull for pull in pulls if not self._failures.get(pull)}
+        answers = await self._holder.hold(self._owner, pulls)
+        return {pull for pull, is_here in zip(pulls, answers, strict=True) if is_here}
+
+    def _describe_absence(self, pull: Pull) -> str:
+        return self._failures.get(pull) or f"image {short_image(pull.image)} has not arrived yet"
+
+
+def _needs_no_registry(pull: Pull) -> bool:
+    return pull.image.startswith((BUILT, "sha256:"))
 
 
 def _skip_if_present(pull: Pull) -> Pull:

@@ -28,8 +28,8 @@ from swarmd.store.view import Contact, View
 from swarmd.volumes._leases import find_next_lease_end
 from swarmd.volumes.departure import plan_departure, plan_evacuation
 from swarmd.volumes.failover import plan_failovers
-from swarmd.volumes.messages import Departure, Report, Round
-from swarmd.volumes.mirrors.plan import accept_round, plan_mirrors
+from swarmd.volumes.messages import Departure, ImageReport, Report, Round
+from swarmd.volumes.mirrors.plan import accept_images, accept_round, plan_mirrors
 from swarmd.volumes.orders import accepted, make_mirror_order, order_for
 from swarmd.volumes.phases import advance
 from swarmd.volumes.renewals import grant_renewal
@@ -170,6 +170,13 @@ class Operations:
         """Commit a mirror's `Round`, and answer with an `Order` that lists its images."""
         report, arrived_at = unpack(payload, Round), self._store.now()
         await self._commit(lambda view, _: accept_round(view, peer.node_id, report, arrived_at))
+        return pack(make_mirror_order(self._store.glance(), self._crypto, peer.node_id, report.id))
+
+    async def report_images(self, peer: Peer, payload: bytes) -> bytes:
+        """Commit what an `ImageReport` changes, and answer with an `Order` that lists the images."""
+        report = unpack(payload, ImageReport)
+        if accept_images(self._store.glance(), peer.node_id, report):
+            await self._commit(lambda view, _: accept_images(view, peer.node_id, report))
         return pack(make_mirror_order(self._store.glance(), self._crypto, peer.node_id, report.id))
 
     async def report_stamps(self, peer: Peer, payload: bytes) -> bytes:

@@ -80,6 +80,7 @@ class Round(Record, frozen=True, kw_only=True):
     problem: str = ""
     is_refused: bool = False
     needs_move: bool = False
+    #: only for a leader that does not know `ImageReport`
     image_problem: str = ""
     #: the rounds have failed for so long that another node should try
     keeps_failing: bool = False
@@ -87,6 +88,14 @@ class Round(Record, frozen=True, kw_only=True):
     snapshot: str = ""
     #: the home sends this one: see `Mirror.has_conflict`
     has_conflict: bool = False
+
+
+class ImageReport(Record, frozen=True, kw_only=True):
+    """What a node with a mirror reports of its images, however seldom or slow its rounds are."""
+
+    id: str
+    #: see `Mirror.image_problem`; None if the node only asks for the images
+    problem: str | None = None
 
 
 class Departure(Record, frozen=True, kw_only=True):

@@ -104,7 +104,7 @@ def order_for(view: View, crypto: Crypto, node_id: str, report: Report) -> Order
 
 
 def make_mirror_order(view: View, crypto: Crypto, node_id: str, mirror_id: str) -> Order:
-    """The images that the node is to keep ready, if it is that mirror's target."""
+    """The images that the node is to keep ready, if it is that mirror's target or has its copy."""
     mirror = view.mirrors().get(mirror_id)
     versions = list_mirrored_versions(view, mirror, node_id) if mirror else ()
     return Order(images=tuple(_list_pulls(view, crypto, stored) for stored in versions))

@@ -29,7 +29,7 @@ from swarmd.ports import Seconds
 from swarmd.ports.bundle import Ports
 from swarmd.volumes.dump_errors import ListTasks, hide_task_secrets
 from swarmd.volumes.hosts import answer_host
-from swarmd.volumes.images import PrePull, fetch_images
+from swarmd.volumes.images import ImageHolder, PrePull, fetch_images
 from swarmd.volumes.local import LocalVolumes
 from swarmd.volumes.messages import Order
 from swarmd.volumes.mirrors.keeper import MirrorKeeper
@@ -65,6 +65,7 @@ class Runner:
         *,
         artifacts: ArtifactBackups | None = None,
         list_tasks: ListTasks = tuple,
+        image_holder: ImageHolder | None = None,
     ) -> None:
         self._pre_pull, self._artifacts, self._list_tasks = pre_pull, artifacts, list_tasks
         self._ports, self._node_id = ports, node_id
@@ -72,7 +73,7 @@ class Runner:
         #: None before the first session
         self._operations: Sequence[Operation] | None = None
         self.transfers = Transfers(ports, peers, lambda: self._operations or ())
-        self.mirrors = MirrorKeeper(ports, node_id, peers, ask_leader, pre_pull)
+        self.mirrors = MirrorKeeper(ports, node_id, peers, ask_leader, pre_pull, image_holder)
         self.stamps = StampKeeper(ports, self.mirrors.rearranging, ask_leader, list_tasks)
         self.handlers = {methods.PREPARE_HOST: partial(answer_host, ports)}
         #: by a connection's purpose: the permission that its peer needs, and what serves it

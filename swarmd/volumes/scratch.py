@@ -104,7 +104,12 @@ def create_copy(
         registry=service.registry,
         declined=service.declined,
     )
-    stored = replace(stored, digest=current.digest, local_images=current.local_images)
+    stored = replace(
+        stored,
+        digest=current.digest,
+        local_images=current.local_images,
+        shared_image=current.shared_image,
+    )
     return [PutSpec(record=stored), PutService(record=record)]
 
 

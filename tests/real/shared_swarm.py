@@ -82,4 +82,8 @@ def _state(hosts: RealSwarm) -> object:
 
 def _standalone_containers(hosts: RealSwarm, number: int) -> list[str]:
     listed: list[Any] = hosts.get(number, "/containers/json?all=1")
-    return [one["Id"] for one in listed if "com.docker.swarm.task.id" not in one["Labels"]]
+    own = {
+        "com.docker.swarm.task.id",
+        "swarmd.keeps-image",
+    }  # an image's holder outlasts its service
+    return [one["Id"] for one in listed if own.isdisjoint(one["Labels"])]

@@ -237,5 +237,7 @@ def with_image_of(source: StoredSpec, stored: StoredSpec) -> StoredSpec:
         stored,
         digest=source.digest,
         local_images=source.local_images,
+        shared_image=source.shared_image,
+        image_nodes=source.image_nodes,
         migrated_by=source.migrated_by,
     )

@@ -51,7 +51,7 @@ class Mirror(SlotRecord, frozen=True, kw_only=True):
     is_refused: bool = False
     #: that was because the volumes are not together in its pool
     needs_move: bool = False
-    #: why the target lacks an image of the slot's tasks
+    #: why the target lacks an image of the slot's tasks, or is not known to have them yet
     image_problem: str = ""
     #: the home lacks writes that `copy` has; from `features.MIRROR_CONFLICTS_LEVEL` on
     has_conflict: bool = False

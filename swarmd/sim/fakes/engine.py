@@ -285,9 +285,22 @@ class SimEngine:
         del reference
         return ""
 
+    async def hold_images(self, references: Collection[str]) -> None:
+        """As `Engine.hold_images`.  It takes no time, and no container stands for a holder."""
+        await self._reach()
+        self._state.held_images = self._state.images & set(references)
+
+    async def list_held_images(self) -> Collection[str]:
+        """As `Engine.list_held_images`.  It takes no time."""
+        await self._reach()
+        return set(self._state.held_images)
+
     async def remove_image(self, image_id: str) -> bool:
         """As `Engine.remove_image`."""
-        (await self._call()).images.discard(image_id)
+        state = await self._call()
+        if image_id in state.held_images:
+            return False
+        state.images.discard(image_id)
         return True
 
     async def save_image(self, image_id: str) -> AsyncGenerator[bytes, None]:

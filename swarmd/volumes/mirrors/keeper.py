@@ -12,6 +12,7 @@ from weakref import WeakValueDictionary
 
 from msgspec.structs import replace
 
+from swarmd.agent.actions import Pull
 from swarmd.agent.description import NodeFacts
 from swarmd.errors import PoolFullError, PreconditionError, ProgramError, SwarmError
 from swarmd.lib.bell import Bell, Broadcast
@@ -29,9 +30,9 @@ from swarmd.ports import Connection, Seconds
 from swarmd.ports.bundle import Ports
 from swarmd.ports.pool import PoolInfo
 from swarmd.ports.volumes import Progress
-from swarmd.volumes.images import PrePull, StandbyImages
+from swarmd.volumes.images import ImageHolder, PrePull, StandbyImages
 from swarmd.volumes.local import SPARE_BYTES, LocalVolumes
-from swarmd.volumes.messages import Order, Round
+from swarmd.volumes.messages import ImageReport, Order, Round
 from swarmd.volumes.mirrors._pool_health import PoolHealth, PoolScrubs
 from swarmd.volumes.mirrors._reverts import RevertCheck
 from swarmd.volumes.mirrors.pool import LocalPool, OutsidePoolError, inspect_pool
@@ -75,7 +76,9 @@ class MirrorKeeper:
         peers: ConnectionPool,
         ask_leader: Callable[[str, bytes], Awaitable[bytes]],
         pre_pull: PrePull | None = None,
+        image_holder: ImageHolder | None = None,
     ) -> None:
+        self._image_holder = image_holder
         self._ports, self._node_id, self._pre_pull = ports, node_id, pre_pull
         self._peers, self._ask_leader = peers, ask_leader
         #: None before the first session
@@ -178,16 +181,24 @@ class MirrorKeeper:
     async def run(self, on_pool_change: Callable[[], None]) -> None:
         """Run the mirrors until cancelled.  Calls `on_pool_change` when `pool_state` changes."""
         rounds: dict[tuple[str, str], asyncio.Task[None]] = {}
+        keeping: dict[str, tuple[StandbyImages, asyncio.Task[None]]] = {}
         async with asyncio.TaskGroup() as group:
             group.create_task(self._watch_pool(on_pool_change))
             group.create_task(self._health.run(on_pool_change))
             group.create_task(self._scrubs.run())
             while True:
+                standby = self._list_standby_mirrors()
+                for mirror_id in sorted(keeping.keys() - standby):
+                    keeping.pop(mirror_id)[1].cancel()
+                for mirror_id in sorted(standby - keeping.keys()):
+                    images = StandbyImages(self._pre_pull, self._image_holder, mirror_id)
+                    task = group.create_task(self._keep_images(mirror_id, images))
+                    keeping[mirror_id] = images, task
                 wanted = {(mirror.id, mirror.run) for mirror in self._list_incoming_mirrors()}
                 for key in [key for key in rounds if key not in wanted or rounds[key].done()]:
                     rounds.pop(key).cancel()
                 for key in sorted(wanted - rounds.keys()):
-                    rounds[key] = group.create_task(self._run_mirror(key[0]))
+                    rounds[key] = group.create_task(self._run_rounds(key[0], keeping[key[0]][0]))
                 await self._bell.wait()
 
     def _list_incoming_mirrors(self) -> list[Mirror]:
@@ -196,6 +207,14 @@ class MirrorKeeper:
         busy = {operation.subject for operation in own if not operation.starts_services}
         mirrors = (mirror for mirror in self._mirrors or () if mirror.target == self._node_id)
         return [mirror for mirror in mirrors if mirror.source and mirror.subject not in busy]
+
+    def _list_standby_mirrors(self) -> set[str]:
+        """The ids of the mirrors whose slots may fail over to this node, now or after a round."""
+        return {
+            mirror.id
+            for mirror in self._mirrors or ()
+            if self._node_id in (mirror.target, mirror.copy and mirror.copy.node_id)
+        }
 
     def _list_outgoing_mirrors(self) -> list[Mirror]:
         """The mirrors that have a copy of data whose home is this node."""
@@ -306,13 +325,16 @@ class MirrorKeeper:
 
     # ---- rounds
 
-    async def _run_mirror(self, mirror_id: str) -> None:
-        """Run a mirror's rounds and image pulls concurrently, so a slow pull delays no round."""
-        images = StandbyImages(self._pre_pull)
+    async def _keep_images(self, mirror_id: str, images: StandbyImages) -> None:
+        """Run beside the rounds, so that neither a slow pull nor a slow round delays the other."""
+
+        async def report(problem: str | None) -> Sequence[Sequence[Pull]]:
+            request = pack(ImageReport(id=mirror_id, problem=problem))
+            return unpack(await self._ask_leader(methods.REPORT_IMAGES, request), Order).images
+
         async with asyncio.TaskGroup() as group:
-            fetching = group.create_task(images.run())
-            await self._run_rounds(mirror_id, images)
-            fetching.cancel()
+            group.create_task(images.run())
+            group.create_task(images.watch(report))
 
     async def _run_rounds(self, mirror_id: str, images: StandbyImages) -> None:
         """Fetch and report a snapshot at each interval, while this node is the target."""

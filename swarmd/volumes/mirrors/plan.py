@@ -14,7 +14,7 @@ from swarmd.dispatcher.scheduler.reverted_data import find_mirror_conflict
 from swarmd.dispatcher.scheduler.stateful import doubt
 from swarmd.errors import PreconditionError
 from swarmd.lib.printable import one_line
-from swarmd.model.features import MIRROR_CONFLICTS_LEVEL, MIRROR_LEVEL
+from swarmd.model.features import HELD_IMAGES_LEVEL, MIRROR_CONFLICTS_LEVEL, MIRROR_LEVEL
 from swarmd.model.ids import NO_NODE, NodeID, id_from
 from swarmd.model.node import Availability, Node, NodeState, PoolState
 from swarmd.model.service import Service
@@ -30,7 +30,7 @@ from swarmd.store.homes import homes_of
 from swarmd.store.losses import find_mirror_node
 from swarmd.store.view import View
 from swarmd.volumes.lookups import absence
-from swarmd.volumes.messages import Round
+from swarmd.volumes.messages import ImageReport, Round
 from swarmd.volumes.requests import queued, sharer_names
 from swarmd.volumes.slots import (
     bound_slots,
@@ -48,6 +48,7 @@ _MOVE_RETRY_DELAY = 30 * _MINUTE
 _MAINTENANCE_TIME = 10 * _MINUTE
 _MAX_PROBLEM_CHARS = 600
 _MAX_FORMER_TARGETS = 3
+_AWAITS_IMAGES = "its images have not arrived yet"
 
 
 def plan_mirrors(view: View, now: Timestamp) -> list[Change]:
@@ -114,8 +115,7 @@ def _update_mirror(view: View, service: Service, slot: int, home: Node, now: Tim
         mirror = replace(mirror, copy=None, has_conflict=False)
     target = _choose_target(view, service, mirror, home, now) if home.pool else NO_NODE
     return replace(
-        mirror if target == mirror.target else _clear_problems(mirror),
-        target=target,
+        mirror if target == mirror.target else _set_target(mirror, target),
         source_address=address_of(home, f"0.0.0.0:{NODE_PORT}"),
         interval=mirror_interval(view.spec(service).labels) or 0,
         volumes=list_mirrored_volumes(view, service, slot, home),
@@ -125,7 +125,14 @@ def _update_mirror(view: View, service: Service, slot: int, home: Node, now: Tim
 
 def _clear_problems(mirror: Mirror) -> Mirror:
     """Clear the errors but `is_refused`: no backup may rely on a snapshot until a round works."""
-    return replace(mirror, problem="", needs_move=False, image_problem="")
+    return replace(mirror, problem="", needs_move=False)
+
+
+def _set_target(mirror: Mirror, target: NodeID) -> Mirror:
+    """Return the mirror with this target.  A new one lacks the images until it reports them."""
+    if target != mirror.target:
+        mirror = replace(mirror, target=target, image_problem=_AWAITS_IMAGES if target else "")
+    return _clear_problems(mirror)
 
 
 def list_mirrored_volumes(view: View, service: Service, slot: int, home: Node) -> tuple[str, ...]:
@@ -143,10 +150,9 @@ def _begin_run(mirror: Mirror, home_id: NodeID, now: Timestamp) -> Mirror:
     A former home shares a snapshot with the new one, so it is the preferred target.
     """
     return replace(
-        _clear_problems(mirror),
+        _set_target(mirror, mirror.source if mirror.target == home_id else mirror.target),
         run=id_from("mirror", mirror.run, now),
         source=home_id,
-        target=mirror.source if mirror.target == home_id else mirror.target,
         copy=None,
         is_refused=False,
         has_conflict=False,
@@ -246,12 +252,11 @@ def accept_round(view: View, node_id: str, report: Round, now: Timestamp) -> Seq
         return ()
     problem = one_line(report.problem)[:_MAX_PROBLEM_CHARS]
     changed = replace(
-        mirror,
-        problem=problem,
-        needs_move=report.needs_move,
-        is_refused=report.is_refused,
-        image_problem=one_line(report.image_problem)[:_MAX_PROBLEM_CHARS],
+        mirror, problem=problem, needs_move=report.needs_move, is_refused=report.is_refused
     )
+    target = view.node(mirror.target)
+    if target and target.feature_level < HELD_IMAGES_LEVEL:
+        changed = _set_image_problem(changed, report.image_problem)
     if not problem:
         copy = MirrorCopy(
             node_id=mirror.target,
@@ -263,8 +268,21 @@ def accept_round(view: View, node_id: str, report: Round, now: Timestamp) -> Seq
         )
         changed = _replace_copy(changed, copy)
     elif report.keeps_failing and (successor := _choose_next_target(view, mirror)):
-        changed = replace(_clear_problems(changed), target=successor)
+        changed = _set_target(changed, successor)
     return () if changed == mirror else [PutMirror(record=changed)]
+
+
+def accept_images(view: View, node_id: str, report: ImageReport) -> Sequence[Change]:
+    """The change that records whether a mirror's target has the images."""
+    mirror = view.mirrors().get(report.id)
+    if mirror is None or node_id != mirror.target or report.problem is None:
+        return ()
+    changed = _set_image_problem(mirror, report.problem)
+    return () if changed == mirror else [PutMirror(record=changed)]
+
+
+def _set_image_problem(mirror: Mirror, problem: str) -> Mirror:
+    return replace(mirror, image_problem=one_line(problem)[:_MAX_PROBLEM_CHARS])
 
 
 def _replace_copy(mirror: Mirror, copy: MirrorCopy) -> Mirror:

@@ -298,8 +298,8 @@ def test_a_built_image_travels_by_layers_and_outlives_its_node(
         current = swarm.docker(
             1, "service", "inspect", "-f", "{{.Spec.TaskTemplate.ContainerSpec.Image}}", "shop_web"
         ).strip()
-        swarm.engine_docker(1, "rmi", current)
-        swarm.engine_docker(2, "rmi", *names)
+        swarm.engine_docker(1, "rmi", "--force", current)  # it has a holder
+        swarm.engine_docker(2, "rmi", "--force", *names)
         swarm.docker(1, "node", "update", "--availability=active", swarm.host(2))
         swarm.docker(1, "service", "scale", "-d", "shop_web=2")
         swarm.settled("shop_web", 2)

@@ -340,6 +340,9 @@ class FakeEngine:
     async def hold_volumes(self, names) -> None:
         assert not names
 
+    async def hold_images(self, references) -> None:
+        assert not references
+
     async def remove_network(self, network_id: str) -> None:
         await self._enter("remove_network")
         del self.machine.networks[network_id]

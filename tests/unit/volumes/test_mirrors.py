@@ -72,11 +72,11 @@ def test_the_mirror_keeps_the_image_so_that_a_fail_over_needs_no_registry(
     assert engine.images
     engine.images.clear()
     usual, engine.pulling = engine.pulling, registry
-    story.user.wait(620 if registry == "refuses" else 1820)
+    story.user.wait(20)
     assert "db.1 could not start on its mirror: on h3: " in story.read_problems()
     assert "only if that node can fetch its image" in story.run("swarmd whatif --down h2")
     engine.pulling = usual
-    story.user.wait(620)
+    story.user.wait(30)
     assert story.read_problems() == ""
     engine.pulling = "refuses"
     story.lose(story.home)

@@ -1,0 +1,170 @@
+"""The images that no registry has: which may be copied, and what the death of a node would cost.
+
+Such an image is a build of `up`, an id, or a tag that a task has run without a registry's digest.
+"""
+
+from collections.abc import Iterator, Mapping
+
+from msgspec.structs import replace
+
+from swarmd.dispatcher.scheduler.constraints import matches
+from swarmd.engine.archive import pinned_digest
+from swarmd.model.features import HELD_IMAGES_LEVEL
+from swarmd.model.ids import NodeID, ServiceID, Version
+from swarmd.model.names import STACK_IMAGE_LABEL, built_parts, is_mutable, short_image
+from swarmd.model.node import Node, NodeState, Role
+from swarmd.model.service import Service, StoredSpec
+from swarmd.model.settings import SHARE_IMAGE, is_one_off, shares_image
+from swarmd.store.entry import Change, PutSpec, level_of
+from swarmd.store.view import View
+
+
+def _is_local(stored: StoredSpec) -> bool:
+    """Whether no registry is known to have the version's image."""
+    image = stored.spec.image
+    if is_mutable(image):
+        return bool(stored.local_images) and not stored.digest
+    return _is_id(image) or built_parts(image) is not None
+
+
+def _is_id(image: str) -> bool:
+    return bool(image) and image == pinned_digest(image)
+
+
+def list_local_specs(view: View) -> list[StoredSpec]:
+    """The versions from which a task could start next, if no registry has their image."""
+    if level_of(view.cluster) < HELD_IMAGES_LEVEL:
+        return []
+    return [stored for service in view.services().values() for stored in _list_own(view, service)]
+
+
+def _list_own(view: View, service: Service) -> list[StoredSpec]:
+    specs = list(filter(_is_local, view.specs_of(service.id).values()))
+    if not specs or is_one_off(view.spec(service).labels):
+        return []
+    used = {task.spec_version for task in view.tasks_of(service.id).values() if task.is_active}
+    return [stored for stored in specs if stored.version in (service.spec_version, *used)]
+
+
+def _choose_shared_image(view: View, stored: StoredSpec) -> str:
+    """The value of `StoredSpec.shared_image`.
+
+    Without `--share-image`, a service gets only copies of what it has run.  A worker's word on a tag
+    does not count, since it could name any code.  A job's run takes the newest image of its tag.
+    """
+    spec = stored.spec
+    if view.spec(view.services()[stored.service_id]).labels.get(SHARE_IMAGE) == "no":
+        return ""
+    if _is_id(spec.image):
+        return spec.image if shares_image(spec.labels) or _has_run(view, stored) else ""
+    if spec.mode.kind.is_job:
+        return ""
+    of_managers = (
+        image_id
+        for node_id, image_id in stored.local_images.items()
+        if (node := view.node(node_id)) and node.role is Role.MANAGER
+    )
+    return stored.shared_image or next(of_managers, "")
+
+
+def _has_run(view: View, stored: StoredSpec) -> bool:
+    """Whether any version of the service has run this image id."""
+    same = {other.version: other for other in _list_same_image(view, stored)}
+    tasks = view.tasks_of(stored.service_id).values()
+    return any(other.shared_image for other in same.values()) or any(
+        task.running_at and task.spec_version in same for task in tasks
+    )
+
+
+def _list_same_image(view: View, stored: StoredSpec) -> list[StoredSpec]:
+    """The version itself, and then the service's others that are known to have the same image."""
+    image = stored.spec.image
+    if is_mutable(image):
+        return [stored]
+    others = view.specs_of(stored.service_id).values()
+    return [stored, *(other for other in others if other.spec.image == image)]
+
+
+def plan_records(
+    view: View, found: Mapping[tuple[ServiceID, Version], tuple[NodeID, ...]]
+) -> list[Change]:
+    """The changes that say which images may be copied, and where they were found."""
+    changes: list[Change] = []
+    for stored in list_local_specs(view):
+        changed = replace(
+            stored,
+            shared_image=_choose_shared_image(view, stored),
+            image_nodes=found.get((stored.service_id, stored.version), stored.image_nodes),
+        )
+        if changed != stored:
+            changes.append(PutSpec(record=changed))
+    return changes
+
+
+def is_copied(stored: StoredSpec) -> bool:
+    """Whether a node that lacks the version's image can get it from another."""
+    return bool(stored.shared_image or built_parts(stored.spec.image))
+
+
+def is_useful_on(stored: StoredSpec, node: Node) -> bool:
+    """Whether a task could start because this node has the image."""
+    is_source = node.role is Role.MANAGER and shares_image(stored.spec.labels)
+    return is_source or is_copied(stored) or matches(stored.spec.constraints, node)
+
+
+def _list_running_nodes(view: View, stored: StoredSpec) -> set[NodeID]:
+    """The nodes that have the version's image because they run it."""
+    tasks = view.tasks_of(stored.service_id).values()
+    return {t.node_id for t in tasks if t.is_running and t.spec_version == stored.version}
+
+
+def locate_images(view: View, service: Service) -> Iterator[tuple[StoredSpec, list[Node] | None]]:
+    """Yield each version whose image no registry has, with the living nodes that have it.
+
+    That is None until the leader has looked.
+    """
+    if level_of(view.cluster) < HELD_IMAGES_LEVEL:
+        return
+    for stored in _list_own(view, service):
+        records = (other.image_nodes for other in _list_same_image(view, stored))
+        recorded = next((nodes for nodes in records if nodes is not None), None)
+        if recorded is None:
+            yield stored, None
+            continue
+        node_ids = sorted({*recorded, *_list_running_nodes(view, stored)})
+        nodes = filter(None, map(view.node, node_ids))
+        yield stored, [node for node in nodes if _is_alive(node) and is_useful_on(stored, node)]
+
+
+def _is_alive(node: Node) -> bool:
+    return node.status.state is NodeState.READY and node.status.engine_reachable
+
+
+def list_other_nodes(view: View, stored: StoredSpec, node_id: str) -> Iterator[Node]:
+    """The nodes to which a task of this version might go from that one."""
+    if stored.spec.mode.kind.is_per_node:
+        return
+    for node in view.nodes().values():
+        if node.id != node_id and node.is_ready and matches(stored.spec.constraints, node):
+            yield node
+
+
+def describe_missing_image(view: View, service: Service, node_id: str) -> str:
+    """Why the service's task would find no image elsewhere if this node died; empty if it would."""
+    for stored, nodes in locate_images(view, service):
+        image = stored.spec.image
+        if nodes is None:
+            # `up` copies a build itself, and other nodes may well have a tag.
+            is_missing = _is_id(image) and _list_running_nodes(view, stored) <= {node_id}
+        else:
+            is_missing = all(node.id == node_id for node in nodes)
+        if is_missing and any(list_other_nodes(view, stored, node_id)):
+            return f"no registry has its image {name_image(stored)}, and no other node has a copy"
+    return ""
+
+
+def name_image(stored: StoredSpec) -> str:
+    """The version's image for a message.  An id is called as the stack's file calls it."""
+    image = stored.spec.image
+    written = stored.spec.labels.get(STACK_IMAGE_LABEL, "") if _is_id(image) else ""
+    return short_image(written or image)

@@ -1,0 +1,127 @@
+"""Keeps the images that this node has for a fail-over from prunes, and lets go of the others."""
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable, Sequence
+
+from swarmd.agent.actions import Pull
+from swarmd.errors import EngineError, SwarmError
+from swarmd.lib.bell import Bell
+from swarmd.ports import Engine, Peer, Seconds
+from swarmd.wire.packed import pack, unpack
+
+log = logging.getLogger(__name__)
+
+#: The engine may drop the event of a holder's removal.
+_CHECK_INTERVAL_S: Seconds = 30.0
+#: A new leader does not know which nodes its predecessor has asked, so its orders expire.
+LEASE_S: Seconds = 300.0
+#: The owners beside mirrors.  No mirror has such an id.
+_LEADER = "the leader"
+_FORMER_PROCESS = "a former process"
+
+
+class HeldImages:
+    """One node's held images.
+
+    `locate` returns the reference under which the engine has an image, or "".  `reach_leader` raises
+    SwarmError without a leader.
+    """
+
+    def __init__(
+        self,
+        engine: Engine,
+        locate: Callable[[Pull], Awaitable[str]],
+        reach_leader: Callable[[], Awaitable[object]],
+    ) -> None:
+        self._engine = engine
+        self._locate = locate
+        self._reach_leader = reach_leader
+        #: by owner
+        self._references: dict[str, frozenset[str]] = {}
+        self._expires_at: dict[str, Seconds] = {}
+        self._has_adopted = False
+        self._may_have_holders = False
+        self._last_error = ""
+        self._bell = Bell()
+        self._lock = asyncio.Lock()
+
+    async def hold(self, owner: str, pulls: Sequence[Pull]) -> list[bool]:
+        """Replace the owner's images, and return which of them are here.  Raises EngineError."""
+        references = [await self._locate(pull) for pull in pulls]
+        wanted = frozenset(filter(None, references))
+        if wanted != self._references.get(owner, frozenset()):
+            self._references[owner] = wanted
+            self._bell.ring()
+        return list(map(bool, references))
+
+    def release(self, owner: str) -> None:
+        """Let go of the owner's images."""
+        if self._references.pop(owner, None):
+            self._bell.ring()
+
+    async def hold_for_leader(self, pulls: Sequence[Pull]) -> list[bool]:
+        """As `hold`, until the lease ends."""
+        self._expires_at[_LEADER] = asyncio.get_running_loop().time() + LEASE_S
+        return await self.hold(_LEADER, pulls)
+
+    async def answer(self, _peer: Peer, payload: bytes) -> bytes:
+        """A list of `Pull` → the result of `hold_for_leader`."""
+        return pack(await self.hold_for_leader(unpack(payload, list[Pull])))
+
+    def on_containers_changed(self) -> None:
+        """Look at once, because `docker system prune` takes the images right after the holders."""
+        if self._may_have_holders:
+            self._bell.ring()
+
+    async def run(self) -> None:
+        """Keep the holders as they are wanted, until cancelled."""
+        while True:
+            await self.restore_holders()
+            await self._expire()
+            is_idle = self._has_adopted and not self._may_have_holders
+            await self._bell.wait(None if is_idle else _CHECK_INTERVAL_S)
+
+    async def restore_holders(self) -> None:
+        """Create and remove holders now.  A failure is logged, and `run` tries again."""
+        try:
+            async with self._lock:
+                await self._adopt()
+                wanted = frozenset[str]().union(*self._references.values())
+                if wanted or self._may_have_holders:
+                    self._may_have_holders = True
+                    await self._engine.hold_images(wanted)
+                    self._may_have_holders = bool(wanted)
+        except EngineError as error:
+            if not error.is_unreachable and error.message != self._last_error:
+                extra = {"reason": error.message}
+                log.warning("could not protect an image from prunes", extra=extra)
+            self._last_error = error.message
+        else:
+            self._last_error = ""
+
+    async def _adopt(self) -> None:
+        """After a start, hold what was held, until the owners have had time to ask again."""
+        if self._has_adopted:
+            return
+        if references := await self._engine.list_held_images():
+            self._references[_FORMER_PROCESS] = frozenset(references)
+            self._expires_at[_FORMER_PROCESS] = asyncio.get_running_loop().time() + LEASE_S
+        self._has_adopted = True
+
+    async def _expire(self) -> None:
+        """Nothing expires without a leader, who alone could have renewed it."""
+        for owner in list(self._expires_at):
+            if self._is_expired(owner) and await self._has_leader() and self._is_expired(owner):
+                self.release(owner)
+
+    def _is_expired(self, owner: str) -> bool:
+        is_due = self._expires_at[owner] <= asyncio.get_running_loop().time()
+        return is_due and bool(self._references.get(owner))
+
+    async def _has_leader(self) -> bool:
+        try:
+            await self._reach_leader()
+        except SwarmError:
+            return False
+        return True

@@ -1,0 +1,164 @@
+"""The leader's loop that has nodes hold the images that no registry has, and records where they are."""
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+
+from swarmd.agent.actions import Pull
+from swarmd.agent.assigned import SpecKey
+from swarmd.agent.pulls import make_pre_pull
+from swarmd.dispatcher.images import COPIES, keepers
+from swarmd.dispatcher.local_images import (
+    is_useful_on,
+    list_local_specs,
+    plan_records,
+)
+from swarmd.dispatcher.statuses import MOST_LOCAL_IMAGES
+from swarmd.errors import SwarmError
+from swarmd.lib.bell import Bell
+from swarmd.model.ids import NodeID, RequestID
+from swarmd.model.node import Node
+from swarmd.model.service import StoredSpec
+from swarmd.peers.fan_out import for_ready_nodes
+from swarmd.ports import Seconds
+from swarmd.store.sequencer import Write
+from swarmd.store.store import Store
+from swarmd.store.view import View
+
+log = logging.getLogger(__name__)
+
+#: The nodes are asked at the first interval while something changes or lacks, else at the second.
+SHORT_INTERVAL_S: Seconds = 10.0
+_LONG_INTERVAL_S: Seconds = 30.0
+#: A new image is recorded once it is on two nodes, or after this time, in which its copies are made.
+_FIRST_COPIES_S: Seconds = 40.0
+#: Time limits: for one node to answer, and for all.
+_EACH_S: Seconds = 20.0
+_ALL_S: Seconds = 60.0
+
+#: Has a node hold those of the images that it has, and returns which these are.  Raises SwarmError.
+HoldOn = Callable[[Node, Sequence[Pull]], Awaitable[Sequence[bool]]]
+#: For each version, whether each node that has answered has its image.
+Sightings = Mapping[SpecKey, Mapping[NodeID, bool]]
+
+
+class ImageSurvey:
+    """Runs during one leadership term."""
+
+    def __init__(self, store: Store, hold_on: HoldOn) -> None:
+        self._store = store
+        self._hold_on = hold_on
+        self._sightings: Sightings = {}
+        self._bell = Bell()
+        #: the nodes that may hold something for this leader
+        self._holding: set[NodeID] = set()
+        self._first_seen_at: dict[SpecKey, Seconds] = {}
+
+    async def run(self) -> None:
+        """Run until cancelled."""
+        loop = asyncio.get_running_loop()
+        last_subjects: object = None
+        due_at = 0.0
+        while True:
+            await asyncio.sleep(SHORT_INTERVAL_S)
+            specs = list_local_specs(self._store.glance())
+            if not (specs or self._holding):
+                continue
+            nodes = keepers(self._store.glance())
+            subjects = list(map(_get_key, specs)), [node.id for node in nodes[:COPIES]]
+            if subjects != last_subjects or loop.time() >= due_at:
+                last_subjects = subjects
+                started_at = loop.time()
+                fewest = await self._survey()
+                due_at = started_at + _LONG_INTERVAL_S if fewest >= min(2, len(nodes)) else 0.0
+
+    async def wait(self) -> Sightings:
+        """Return the result of the newest round, once there is one that was not returned before."""
+        await self._bell.wait()
+        return self._sightings
+
+    async def _survey(self) -> int:
+        """Do one round.  Returns the least number of nodes on which it has found an image."""
+        await self._record({})  # which images may be copied
+        view = self._store.view()
+        specs = list_local_specs(view)
+        sightings = await self._ask_nodes(view, specs)
+        found = {
+            _get_key(stored): _list_nodes(view, stored, sightings[_get_key(stored)])
+            for stored in specs
+        }
+        now = asyncio.get_running_loop().time()
+        self._first_seen_at = {key: self._first_seen_at.get(key, now) for key in found}
+        for stored in specs:
+            key = _get_key(stored)
+            is_new = stored.image_nodes is None and now - self._first_seen_at[key] < _FIRST_COPIES_S
+            if is_new and len(found[key]) < 2:
+                del found[key]
+        await self._record(found)
+        self._sightings = sightings
+        self._bell.ring()
+        return min((sum(answers.values()) for answers in sightings.values()), default=COPIES)
+
+    async def _ask_nodes(self, view: View, specs: Sequence[StoredSpec]) -> Sightings:
+        """Ask the keepers about all images, and the other nodes about those that the keepers lack."""
+        sightings: dict[SpecKey, dict[NodeID, bool]] = {_get_key(stored): {} for stored in specs}
+
+        async def ask(node_ids: set[NodeID], asked: Sequence[StoredSpec]) -> None:
+            pulls = [make_pre_pull(stored, stored.spec.image, "") for stored in asked]
+
+            async def ask_node(node: Node) -> None:
+                self._holding.add(node.id)
+                answers = await self._hold_on(node, pulls)
+                for pull, has_image in zip(pulls, answers, strict=False):
+                    sightings[pull.version][node.id] = has_image
+                if not any(answers):
+                    self._holding.discard(node.id)
+
+            await for_ready_nodes(view, ask_node, each_s=_EACH_S, all_s=_ALL_S, among=node_ids)
+
+        nodes = keepers(view)
+        self._holding &= {node.id for node in nodes}  # the others let go by themselves
+        first = {node.id for node in nodes[:COPIES]}
+        await ask(first, specs)
+        lacking = [
+            stored
+            for stored in specs
+            if len(_list_useful(view, stored, sightings[_get_key(stored)])) < COPIES
+        ]
+        others = {node.id for node in nodes} if lacking else self._holding
+        await ask(others - first, lacking)
+        return sightings
+
+    async def _record(self, found: Mapping[SpecKey, tuple[NodeID, ...]]) -> None:
+        if not plan_records(self._store.glance(), found):
+            return
+        write = Write(
+            request_id=RequestID(""),
+            principal="image copies",
+            decide=lambda view, _: plan_records(view, found),
+        )
+        try:
+            await self._store.write(write)
+        except SwarmError as error:
+            extra = {"reason": str(error)}
+            log.info("could not record where images are, trying again", extra=extra)
+
+
+def _get_key(stored: StoredSpec) -> SpecKey:
+    return stored.service_id, stored.version
+
+
+def _list_useful(view: View, stored: StoredSpec, answers: Mapping[NodeID, bool]) -> list[NodeID]:
+    nodes = (view.node(node_id) for node_id, has_image in answers.items() if has_image)
+    return [node.id for node in nodes if node and is_useful_on(stored, node)]
+
+
+def _list_nodes(
+    view: View, stored: StoredSpec, answers: Mapping[NodeID, bool]
+) -> tuple[NodeID, ...]:
+    """The nodes to record.  While the others are too few, one that has not answered stays."""
+    nodes = _list_useful(view, stored, answers)
+    if len(nodes) < COPIES:
+        silent = (node_id for node_id in stored.image_nodes or () if node_id not in answers)
+        nodes += filter(view.node, silent)
+    return tuple(sorted(nodes)[:MOST_LOCAL_IMAGES])
