@@ -10,7 +10,7 @@ import contextlib
 import logging
 import socket
 import sys
-from collections.abc import AsyncGenerator, Awaitable, Callable, Awaitable, Mapping, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
 from http import HTTPStatus
 from typing import Any, NamedTuple, Self
 
@@ -78,7 +78,7 @@ class Server:
     `async with` serves; leaving it ends every connection.
     """
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - released callers pass the first five one by one
         self,
         hosts: Sequence[str],
         front: RequestRouter,

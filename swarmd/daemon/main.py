@@ -333,9 +333,14 @@ async def _serve(
     gate = Gate(daemon, front, deferred.forwarded)
     containers = CallerContainers(daemon, elsewhere, front, trace, daemon.crypto)
     guards = Guards(trace, None if config.allow_secret_copies else copies, gate, containers)
-    hold = partial(_restore_image_holders, daemon)
     server = Server(
-        config.hosts, front, upstream, elsewhere, guards, held=held, before_image_prune=hold
+        config.hosts,
+        front,
+        upstream,
+        elsewhere,
+        guards,
+        held=held,
+        before_image_prune=partial(_restore_image_holders, daemon),
     )
     follower.make_protocol = server.protocols.for_token
     remote = RemoteApi(daemon, gate, server.protocols, daemon.crypto, TLSNetwork().addresses)

@@ -494,9 +494,8 @@ def _load_built(state: EngineState, data: bytes) -> str:
             }
         if files and all(name.startswith("blobs/") for name in files):  # from `save_image`
             first, *rest = files
-            image = {"Config": first, "Layers": rest}
-        else:
-            [image] = msgspec.json.decode(files["manifest.json"])
+            files["manifest.json"] = msgspec.json.encode([{"Config": first, "Layers": rest}])
+        [image] = msgspec.json.decode(files["manifest.json"])
         config, layers = files[image["Config"]], list[bytes]()
         present = [blobs[1:] for name, blobs in state.built.items() if name in state.images]
         for number, digest in enumerate(layers_of(config)):
