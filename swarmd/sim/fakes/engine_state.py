@@ -171,7 +171,7 @@ class Registry:
 class EngineState:
     """An engine and its containers; belongs to the host."""
 
-    def __init__(
+    def __init__(  # noqa: PLR0915 - one for each part of the state
         self,
         name: str,
         clock: SimClock,
