@@ -285,9 +285,22 @@ class SimEngine:
         del reference
         return ""
 
+    async def hold_images(self, references: Collection[str]) -> None:
+        """As `Engine.hold_images`.  It takes no time, and no container stands for a holder."""
+        await self._reach()
+        self._state.held_images = self._state.images & set(references)
+
+    async def list_held_images(self) -> Collection[str]:
+        """As `Engine.list_held_images`.  It takes no time."""
+        await self._reach()
+        return set(self._state.held_images)
+
     async def remove_image(self, image_id: str) -> bool:
         """As `Engine.remove_image`."""
-        (await self._call()).images.discard(image_id)
+        state = await self._call()
+        if image_id in state.held_images:
+            return False
+        state.images.discard(image_id)
         return True
 
     async def save_image(self, image_id: str) -> AsyncGenerator[bytes, None]:
@@ -481,9 +494,8 @@ def _load_built(state: EngineState, data: bytes) -> str:
             }
         if files and all(name.startswith("blobs/") for name in files):  # from `save_image`
             first, *rest = files
-            image = {"Config": first, "Layers": rest}
-        else:
-            [image] = msgspec.json.decode(files["manifest.json"])
+            files["manifest.json"] = msgspec.json.encode([{"Config": first, "Layers": rest}])
+        [image] = msgspec.json.decode(files["manifest.json"])
         config, layers = files[image["Config"]], list[bytes]()
         present = [blobs[1:] for name, blobs in state.built.items() if name in state.images]
         for number, digest in enumerate(layers_of(config)):
