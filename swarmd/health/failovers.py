@@ -6,6 +6,7 @@ from msgspec.structs import replace
 
 from swarmd.dispatcher.scheduler.reverted_data import find_mirror_conflict
 from swarmd.health.hosts import node_key
+from swarmd.health.mirrors import format_image_key
 from swarmd.health.problem import BRIEF, CERTAIN, PLANNED, Problem, Topic, of_service
 from swarmd.lib.golang import duration_text
 from swarmd.lib.printable import quote_word
@@ -92,7 +93,8 @@ def _describe_risk(
         return replace(problem, grace=PLANNED, follows=next(causes, ""))
     if recovery.risk:
         title = f"may not come back if {name_of(home)} dies"
-        return _make_problem(service, slot, title, recovery.risk)
+        problem = _make_problem(service, slot, title, recovery.risk)
+        return replace(problem, follows=format_image_key(home_label(service.name, slot)))
     return _describe_few_managers(view, service, slot)
 
 

@@ -9,6 +9,7 @@ import msgspec
 from msgspec.structs import replace
 
 from swarmd.dispatcher.control.homes import LEASE_MARGIN, lease_of
+from swarmd.dispatcher.local_images import describe_missing_image
 from swarmd.dispatcher.scheduler.stateful import homes, slot_of
 from swarmd.explain.forecast import HORIZON, Forecast
 from swarmd.model.ids import ServiceID
@@ -268,6 +269,8 @@ class _Failure:
             return Effect(service=name, outcome=Outcome.ENDS)
         if not successor.is_running:
             return Effect(service=name, outcome=Outcome.PENDING, reason=successor.status.err)
+        if reason := describe_missing_image(self._before, service, self._node.id):
+            return Effect(service=name, outcome=Outcome.PENDING, reason=reason)
         delay = max(successor.status.timestamp - self._began, 0)
         return Effect(service=name, outcome=Outcome.MOVES, delay_seconds=delay // SECOND)
 

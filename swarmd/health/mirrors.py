@@ -128,17 +128,22 @@ def _describe_scrub(item: Reported) -> Problem:
     )
 
 
+def format_image_key(label: str) -> str:
+    """The key of the problem that the mirror of the slot with this home label lacks an image."""
+    return f"mirror-image/{label}"
+
+
 def _describe_missing_image(view: View, mirror: Mirror) -> Problem | None:
     if not (mirror.image_problem and (target := view.node(mirror.target))):
         return None
     return Problem(
-        key=f"mirror-image/{mirror.id}",
+        key=format_image_key(mirror.id),
         topic=Topic.MIRROR,
         title=f"{mirror.subject} could not start on its mirror",
         cause=f"on {name_of(target)}: {mirror.image_problem}. The node keeps trying; if that "
         "fails, pull or load the image there",
         command=f"swarmd service explain {mirror.service}",
-        grace=PLANNED,
+        grace=PLANNED if mirror.awaits_images else BRIEF,
     )
 
 

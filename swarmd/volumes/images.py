@@ -12,6 +12,7 @@ from swarmd.errors import EngineError, SwarmError
 from swarmd.lib.bell import Bell
 from swarmd.model.deployment.rollout import PullPolicy
 from swarmd.model.names import BUILT, short_image
+from swarmd.model.storage.mirror import NOT_ARRIVED
 from swarmd.ports import Seconds
 
 #: A check asks only the engine and the leader.
@@ -154,7 +155,7 @@ class StandbyImages:
         return {pull for pull, is_here in zip(pulls, answers, strict=True) if is_here}
 
     def _describe_absence(self, pull: Pull) -> str:
-        return self._failures.get(pull) or f"image {short_image(pull.image)} has not arrived yet"
+        return self._failures.get(pull) or f"image {short_image(pull.image)} has {NOT_ARRIVED}"
 
 
 def _needs_no_registry(pull: Pull) -> bool:

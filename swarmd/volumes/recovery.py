@@ -13,11 +13,14 @@ hold a fail-over back: a registry may answer again, and a failed trial may have 
 import contextlib
 from collections.abc import Iterator
 from enum import Enum, auto
+from itertools import chain
 from typing import NamedTuple
 
 from swarmd.dispatcher.control.homes import LEASE_MARGIN
+from swarmd.dispatcher.local_images import describe_missing_image, locate_images, name_image
 from swarmd.errors import PreconditionError
 from swarmd.model.cluster import to_logical_time
+from swarmd.model.names import built_parts
 from swarmd.model.node import Node, NodeState, PoolState
 from swarmd.model.service import Service
 from swarmd.model.settings import BACKUP, failover_max_loss, home_label
@@ -26,7 +29,7 @@ from swarmd.ports import Timestamp
 from swarmd.store.losses import describe_unreachable_mirror, find_newest_copy
 from swarmd.store.view import View
 from swarmd.volumes import failover
-from swarmd.volumes.lookups import has_quorum_without, name_of
+from swarmd.volumes.lookups import has_quorum_without, name_of, sharers
 from swarmd.volumes.repository import is_damaged, last_good, location_of
 from swarmd.volumes.slots import has_new_home, list_read_only_volumes, slot_volumes
 from swarmd.volumes.status import overdue
@@ -157,8 +160,11 @@ def _estimate_loss(view: View, slot: _Slot, copy: Backup, now: Timestamp) -> int
 
 
 def _describe_copy_risk(view: View, slot: _Slot, copy: Backup) -> str:
-    list_risks = _list_mirror_risks if copy.is_mirror else _list_backup_risks
-    return next(list_risks(view, slot, copy), "")
+    if copy.is_mirror:
+        return next(_list_mirror_risks(view, slot, copy), "")
+    members = sharers(view, slot.service, slot.number)
+    images = (describe_missing_image(view, member, slot.home.id) for member in members)
+    return next(filter(None, chain(_list_backup_risks(view, slot, copy), images)), "")
 
 
 def _describe_lack_of_nodes(view: View, slot: _Slot) -> str:
@@ -203,7 +209,7 @@ def _forecast_rebuild(view: View, slot: _Slot, now: Timestamp) -> Recovery:
         backup,
         expected_loss=age,
         max_loss=age,
-        risk=_describe_copy_risk(view, slot, backup) or _describe_state_risk(view, slot),
+        risk=next(_list_backup_risks(view, slot, backup), "") or _describe_state_risk(view, slot),
         ageing=_describe_backup_ageing(view, slot, now),
     )
 
@@ -215,6 +221,12 @@ def _describe_state_risk(view: View, slot: _Slot) -> str:
     if state is None or state.at < slot.service.meta.created_at:
         return "no backup of the swarm's state has its service"
     return "the backups of the swarm's state are damaged" if is_damaged(view, "", 0) else ""
+
+
+def list_unsaved_images(view: View, service: Service) -> list[str]:
+    """The images that the user has to load after a rebuild.  Backups have only the builds of `up`."""
+    versions = (stored for stored, _ in locate_images(view, service))
+    return sorted({name_image(stored) for stored in versions if not built_parts(stored.spec.image)})
 
 
 # ---- backups

@@ -10,6 +10,8 @@ from swarmd.ports import Timestamp
 
 #: What a round may take beyond its interval.
 _LATE_AFTER = 60 * SECOND
+#: Ends a `Mirror.image_problem` for as long as no attempt to fetch the image has failed.
+NOT_ARRIVED = "not arrived yet"
 
 
 class MirrorCopy(Record, frozen=True, kw_only=True):
@@ -62,6 +64,11 @@ class Mirror(SlotRecord, frozen=True, kw_only=True):
     def node_ids(self) -> tuple[NodeID, ...]:
         """The nodes that keep snapshots of the slot."""
         return self.source, self.target, self.copy.node_id if self.copy else NO_NODE
+
+    @property
+    def awaits_images(self) -> bool:
+        """Whether the target is still on its first attempt to fetch an image."""
+        return self.image_problem.endswith(NOT_ARRIVED)
 
     def without_snapshot(self) -> "Mirror":
         """Return the record without the name of its copy, which each round changes."""

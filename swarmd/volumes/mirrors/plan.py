@@ -20,7 +20,7 @@ from swarmd.model.node import Availability, Node, NodeState, PoolState
 from swarmd.model.service import Service
 from swarmd.model.settings import home_label, mirror_interval
 from swarmd.model.spec import SECOND
-from swarmd.model.storage.mirror import Mirror, MirrorCopy
+from swarmd.model.storage.mirror import NOT_ARRIVED, Mirror, MirrorCopy
 from swarmd.model.storage.operation import Action, Operation, Phase, operation_id
 from swarmd.model.storage.pool import VOLUME_ID, parse_snapshot
 from swarmd.peers.pool import address_of
@@ -48,7 +48,7 @@ _MOVE_RETRY_DELAY = 30 * _MINUTE
 _MAINTENANCE_TIME = 10 * _MINUTE
 _MAX_PROBLEM_CHARS = 600
 _MAX_FORMER_TARGETS = 3
-_AWAITS_IMAGES = "its images have not arrived yet"
+_AWAITS_IMAGES = f"its images have {NOT_ARRIVED}"
 
 
 def plan_mirrors(view: View, now: Timestamp) -> list[Change]:

@@ -24,8 +24,14 @@ from swarmd.store.view import View
 from swarmd.volumes.failover import asks_for_failover, find_fence, forecast
 from swarmd.volumes.lookups import absence, has_enough_managers, name_of
 from swarmd.volumes.mirrors.plan import find_move_into_pool
-from swarmd.volumes.protection.homes import Home, list_homes, list_services, name_homes
-from swarmd.volumes.recovery import Disaster, Method, Recovery, forecast_recovery
+from swarmd.volumes.protection.homes import Home, join_words, list_homes, list_services, name_homes
+from swarmd.volumes.recovery import (
+    Disaster,
+    Method,
+    Recovery,
+    forecast_recovery,
+    list_unsaved_images,
+)
 from swarmd.volumes.repository import last_good, location_of
 from swarmd.volumes.slots import has_new_home, list_read_only_volumes
 
@@ -40,17 +46,25 @@ _AGAIN = "and run this command again"
 def assess(view: View, stack: str, now: Timestamp) -> Status:
     """Judge by the copies that exist, whatever the labels ask for.  Raises PreconditionError."""
     homes = list_homes(view, stack)
-    specs = [view.spec(service) for service in list_services(view, stack)]
+    services = list_services(view, stack)
+    specs = list(map(view.spec, services))
     states = [_assess_home(view, home, now) for home in homes]
     pairs = list(zip(homes, states, strict=True))
     exposures = [text for pair in pairs for text in _list_home_exposures(view, *pair)]
     exposures += _list_project_exposures(view, specs, homes)
     by_home = [_forecast(view, home, now) for home in homes]
+    details = [text for forecasts in by_home for text in _list_details(view, forecasts)]
+    images = sorted({name for service in services for name in list_unsaved_images(view, service)})
+    if images and location_of(view):
+        details.append(
+            f"New hosts also need {join_words(images)}, which no backup has, and no registry is "
+            "known to have: push each image, or keep what `docker save` makes of it."
+        )
     return Status(
         is_protected=any(is_protected(spec.labels) for spec in specs),
         homes=states,
         outcomes=[_describe_death(forecasts) for forecasts in by_home],
-        details=[text for forecasts in by_home for text in _list_details(view, forecasts)],
+        details=details,
         exposures=list(dict.fromkeys(exposures)),
     )
 
@@ -79,7 +93,8 @@ def _assess_home(view: View, home: Home, now: Timestamp) -> HomeStatus:
         if operation.subject == home.subject and operation.action in _WORK:
             text = operation.problem or _WORK[operation.action]
             return replace(state, waits_for=text, is_busy=operation.is_under_way)
-    if labels.get(MIRROR) and not state.has_mirror and not _lacks_second_host(view, home):
+    is_mirror_ready = state.has_mirror and not (mirror and mirror.awaits_images)
+    if labels.get(MIRROR) and not is_mirror_ready and not _lacks_second_host(view, home):
         return _await_mirror(view, state, mirror)
     if labels.get(BACKUP) and location_of(view) and not state.has_backup:
         return replace(state, waits_for=_WORK[Action.BACKUP], next_action=Action.BACKUP)
@@ -102,6 +117,8 @@ def _await_mirror(view: View, state: HomeStatus, mirror: Mirror | None) -> HomeS
         action = Action.MOVE if find_move_into_pool(view, mirror) else ""
         text = "the data enters the pool once its services have run for a minute"
         return replace(state, waits_for=text, next_action=action)
+    if state.has_mirror:
+        return replace(state, waits_for="the mirror's host is fetching the images", is_busy=True)
     text = mirror.problem or "making the mirror's first copy"
     return replace(state, waits_for=text, is_busy=not mirror.problem)
 

@@ -9,11 +9,11 @@ This module also runs with the code of 0.5.0, whose simulator knows less of imag
 """
 
 import json
-import os
 import re
 from pathlib import Path
 from types import SimpleNamespace
-from unittest import mock
+
+import pytest
 
 from swarmd.cli.commands import rebuild
 from swarmd.client.http import Client
@@ -136,7 +136,9 @@ class WarnedUser(User):
         self.type(f"volume backup {self._name_service('db')}")
         if then == "rotate":
             self._was_protected = True
-            with mock.patch.dict(os.environ, self._keys):
+            with pytest.MonkeyPatch.context() as patch:
+                for name, key in self._keys.items():
+                    patch.setenv(name, key)
                 self.type(f"protect --yes --backup-to {LOCATION}")
 
     # ---- disasters
@@ -254,16 +256,15 @@ class WarnedUser(User):
             self._loop.call_soon(lambda host=host: self._world.kill(host, power=True))
         new = self._manager = self._world._machine(len(self._world.machines) + 1)
         self._world.machines.append(new)
+        if any(text.startswith("New hosts also need") for text in said):
+            for host in self._world.machines:
+                new.engine.images |= host.engine.images
         self._loop.call_soon(self._world.start, new)
         self._terminal.wait(5)
-        with (
-            mock.patch.object(
-                rebuild, "Restic", lambda: SimArchive(new.engine, lambda: True, self._world.storage)
-            ),
-            mock.patch.object(
-                rebuild, "asyncio", SimpleNamespace(run=self._loop.run_until_complete)
-            ),
-        ):
+        archive = SimArchive(new.engine, lambda: True, self._world.storage)
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(rebuild, "Restic", lambda: archive)
+            patch.setattr(rebuild, "asyncio", SimpleNamespace(run=self._loop.run_until_complete))
             self._run_promised(
                 f"restore --from {LOCATION} --secret-file {self._find_secret_file()} --nodes 1", new
             )
