@@ -1,8 +1,8 @@
-"""Says what a rollback with data costs, and follows it to its end."""
+"""Says what the rollbacks with and without data cost, and follows the former to its end."""
 
 from collections.abc import Callable, Sequence
 
-from swarmd.client.http import Client, Json, path
+from swarmd.client.http import ApiError, Client, Json, path
 from swarmd.client.operations import local_time
 from swarmd.client.polling import poll
 from swarmd.errors import PreconditionError
@@ -15,14 +15,40 @@ def describe_loss(plan: Json) -> str:
     """The writes that go.  Raises PreconditionError if the leader would leave the data alone."""
     if "Data" not in plan:
         raise PreconditionError("this swarm cannot roll back data: upgrade its managers")
-    spans = " and ".join(
-        f"to {home['Slot']} since its {home['Source']} of {local_time(home['Time'])}"
-        for home in plan["Data"]
-    )
     return (
-        f"the stack stops, and returns to revision {plan['To']} without all that was written "
-        f"{spans}. The present data is set aside"
+        f"the stack stops, and returns to revision {plan['To']} without {_describe_writes(plan)}. "
+        "The present data is set aside"
     )
+
+
+def _describe_writes(plan: Json) -> str:
+    spans = []
+    for home in plan["Data"]:
+        *others, last = home.get("Services") or [home["Slot"]]  # a leader before 0.6 names none
+        names = f"{', '.join(others)} and {last}" if others else last
+        copy = f"{'their' if others else 'its'} {home['Source']} of {local_time(home['Time'])}"
+        spans.append(f"to {names} since {copy}")
+    return f"all that was written {', and '.join(spans)}"
+
+
+def describe_ways_back(client: Client, stack: str, revision: int) -> list[str]:
+    """Lines with both rollbacks and their costs; none unless the one with data would begin now."""
+    query = {"to": str(revision), "with-data": "1"}
+    try:
+        plan = client.get(path("swarmd", "stacks", stack, "rollback"), query)
+    except ApiError:
+        return []
+    if "Data" not in plan:
+        return []
+    plain = (
+        f"`swarmd stack rollback {stack} {revision}` loses no writes, but the former images must be "
+        "able to use the data as it is now."
+    )
+    with_data = (
+        f"`swarmd stack rollback --with-data {stack} {revision}` also undoes a migration, but stops "
+        f"the whole stack, and sets aside {_describe_writes(plan)}."
+    )
+    return [f"There are two ways back to revision {revision}:", f"  {plain}", f"  {with_data}"]
 
 
 def await_undo(client: Client, stack: str, show: Callable[[Sequence[str]], None]) -> Sequence[str]:

@@ -336,6 +336,7 @@ class Manager:
             methods.REPORT_OPERATION: self._operate(Operations.report),
             methods.REPORT_ROUND: self._operate(Operations.report_round),
             methods.REPORT_STAMPS: self._operate(Operations.report_stamps),
+            methods.REPORT_LOST_SAVES: self._operate(Operations.report_lost_saves),
             methods.DEPART: self._operate(Operations.depart),
             methods.EVACUATE: self._operate(Operations.evacuate),
             methods.NEEDED_IMAGES: self._needed_images,

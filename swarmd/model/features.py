@@ -239,6 +239,8 @@ DOCKER_SOCKET_LEVEL = 11
 SWAP_LEVEL = 11
 #: Any stack or service can be protected, and the leader keeps that in a spec which lacks it.
 STACK_PROTECTION_LEVEL = 11
+#: Adds to a stack the data that an undo has set aside.  A node restores from old copies.
+REDO_LEVEL = 11
 
 
 keep_old_names(__name__)

@@ -48,6 +48,7 @@ ORDER = "volumes.order"
 REPORT_OPERATION = "volumes.report"
 REPORT_ROUND = "volumes.round"
 REPORT_STAMPS = "volumes.stamps"
+REPORT_LOST_SAVES = "volumes.lost-saves"
 #: The id of a forced leave, or nothing for a forecast → Departure.
 DEPART = "volumes.depart"
 #: The id of a shutdown → Departure, with the moves to mirrors that it waits for.
@@ -144,6 +145,7 @@ RULES: Mapping[str, Access] = {
     REPORT_OPERATION: Access.NODES,
     REPORT_ROUND: Access.NODES,
     REPORT_STAMPS: Access.NODES,
+    REPORT_LOST_SAVES: Access.NODES,
     DEPART: Access.NODES,
     EVACUATE: Access.NODES,
     COPY_VOLUME: Access.NODES,

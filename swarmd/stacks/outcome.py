@@ -1,6 +1,6 @@
 """What came of a stack's newest revision, read from the services that it changed."""
 
-from collections.abc import Container
+from collections.abc import Collection, Container
 
 import msgspec
 
@@ -78,6 +78,23 @@ def list_superseded(view: View, stack: str, number: int) -> list[str]:
             if not (is_aborted or (new and is_same_work(new.spec, sent.service.spec))):
                 names.add(written.name)
     return sorted(names)
+
+
+def find_working_revision(view: View, stack: str, last: int, names: Collection[str]) -> int:
+    """The newest revision up to `last` in which these services have worked; else `last`.
+
+    So the way back from a failed fix does not lead to the release that it was to fix.
+    """
+    for revision in reversed(revisions(view, stack)):
+        if revision.number > last or is_empty_at(view, stack, revision.number):
+            continue
+        members = content_at(view, stack, revision.number).values()
+        copies = (member.service for member in members if member.service and member.name in names)
+        # The revision's copy may be older than the proof.
+        versions = (view.stored_spec(copy.service_id, copy.version) or copy for copy in copies)
+        if not any(stored.is_untried for stored in versions):
+            return revision.number
+    return last
 
 
 class AllExcept(msgspec.Struct, frozen=True):

@@ -43,6 +43,7 @@ from swarmd.store.entry import (
     Kind,
     PutConfig,
     PutNetwork,
+    PutOperation,
     PutSecret,
     PutService,
     PutSpec,
@@ -98,7 +99,9 @@ def recorded(
     if not touched or level_of(view.cluster) < STACKS_LEVEL:
         return changes
     after = forked(view, changes, now)
-    stacks: dict[str, dict[Key, str]] = {}
+    # An undo always starts a revision, so that the data before and after it have other numbers.
+    is_undo = any(isinstance(change, PutOperation) and change.record.is_undo for change in changes)
+    stacks: dict[str, dict[Key, str]] = {stack: {} for stack, _ in touched if is_undo}
     for stack, key in dict.fromkeys(touched):
         old, new = live(view, key), live(after, key)
         if new != old and not all(found.is_one_off for found in (old, new) if found):

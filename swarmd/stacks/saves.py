@@ -51,11 +51,15 @@ def list_undone_images(view: View, stack: str) -> list[str]:
         return []
     undone, others = set[str](), set[str]()
     for member in view.stack_objects(stack).values():
-        if stored := member.service:
-            is_undone = undo.revision < member.number <= undo.former
-            names = (stored.spec.image, stored.image_digest, *stored.local_images.values())
-            (undone if is_undone else others).update(filter(None, names))
+        if member.service and member.number > undo.revision:
+            (undone if member.number <= undo.former else others).update(_name_image(member.service))
+    for stored in list_versions(view, stack, undo.revision).values():
+        others.update(_name_image(stored))
     return sorted(undone - others)
+
+
+def _name_image(stored: StoredSpec) -> set[str]:
+    return {stored.spec.image, stored.image_digest, *stored.local_images.values()} - {""}
 
 
 def has_other_image(new: StoredSpec, old: StoredSpec | None) -> bool:
@@ -124,7 +128,13 @@ def _find_undo(
         idle=tuple(service.name for service in view.services_in(stack) if service.is_stopped),
     )
     if last and last.holds_stack:
-        return replace(undo, former=last.former, idle=last.idle, has_switched=last.has_switched)
+        return replace(
+            undo,
+            former=last.former,
+            idle=last.idle,
+            has_switched=last.has_switched,
+            set_aside=last.set_aside,
+        )
     return undo
 
 

@@ -15,7 +15,7 @@ old_copies  matches the volumes of specs with the labels of old copies
 volume_records  finds the records of a slot's volumes, and where they say that its data is
 volume_requests  turns labels and other decisions of users into transitions of those
 stacks     copies objects into stack revisions
-saves      looks up what is saved of a stack's data
+saves      looks up what is saved of a stack's data, and which copy an undo takes
 history    a bounded log of events
 recording  derives those events from entries
 clock      cluster time

@@ -1,12 +1,24 @@
-"""Looks up what is saved of a stack's data.  Its newest revision with such a record counts."""
+"""Looks up what is saved of a stack's data, and decides which copy an undo takes.
+
+The stack's newest revision with such a record counts.
+"""
+
+from enum import StrEnum
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from swarmd.model.features import REDO_LEVEL
 from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.node import Availability, Node, NodeState, PoolState
 from swarmd.model.service import StoredSpec
+from swarmd.model.settings import BACKUP_TO, home_label, mirror_interval, value
 from swarmd.model.spec import ServiceSpec
-from swarmd.model.storage.saves import Save, StackData
+from swarmd.model.storage.saves import Save, SavedHome, StackData
+from swarmd.model.storage.volumes import old_copy_label
+from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, PutStackRevision
+from swarmd.store.homes import homes_of
 from swarmd.store.view import View
 
 NO_DATA = StackData()
@@ -45,15 +57,125 @@ def is_saving(view: View, spec: ServiceSpec) -> bool:
 def list_snapshots(view: View, node_id: str) -> tuple[str, ...]:
     """The saves that the node is to keep in its pool, oldest first."""
     records = (find_data(view, stack) for stack in view.stacks())
-    saves = (save for data in records for save in (*data.saves, data.pending) if save)
+    saves = (save for data in records for save in (*data.complete, data.pending) if save)
     homes = (home for save in saves for home in save.homes if home.node_id == node_id)
-    return tuple(home.snapshot for home in sorted(homes, key=lambda home: home.at))
+    by_age = sorted(homes, key=lambda home: home.at)
+    return tuple(home.snapshot for home in by_age if home.snapshot)
+
+
+class CopyKind(StrEnum):
+    """What an undo restores a home from, as users call it."""
+
+    SNAPSHOT = "snapshot"
+    OLD_COPY = "old copy"
+    BACKUP = "backup"
+
+
+class CopyChoice(NamedTuple):
+    """The copy that an undo would take now."""
+
+    #: None if none is in reach
+    kind: CopyKind | None
+    #: it has every write from before this time
+    at: Timestamp = 0
+    #: why it takes none, or a backup in place of the node's copy
+    problem: str = ""
+
+
+def choose_copy(view: View, home: SavedHome, refusal: str = "") -> CopyChoice:
+    """Decide from what a home is restored.  The undo, its question and all advice follow this.
+
+    `refusal` says why the restored services cannot run on the node that has the copy.
+    """
+    problem = ""
+    if home.node_id:
+        problem = _find_copy_obstacle(view, home) or refusal
+        if not problem:
+            return CopyChoice(CopyKind.SNAPSHOT if home.snapshot else CopyKind.OLD_COPY, home.at)
+    location = value(view.cluster.spec.labels, BACKUP_TO) if view.cluster else None
+    if home.backup is None or home.backup.location != location:
+        return CopyChoice(None, problem=problem or "it is in a former repository")
+    # A backup is restored at the present home, or on another node if that is down.
+    for node in homes_of(view, home_label(home.service, home.slot)):
+        obstacle = _describe_absence(node) or _find_pool_obstacle(view, home, node)
+        if obstacle and node.status.state is not NodeState.DOWN:
+            return CopyChoice(None, problem=obstacle)
+    return CopyChoice(CopyKind.BACKUP, home.backup.at, problem)
+
+
+def _find_copy_obstacle(view: View, home: SavedHome) -> str:
+    """Why the home cannot be restored from the copy on its node; empty if it can."""
+    node = view.node(home.node_id)
+    if node is None or node.status.has_left:
+        return "its host has left the swarm"
+    if not (home.snapshot or has_old_copies(view, home)):
+        return f"its copy on {node.hostname or node.id} is gone"
+    return _describe_absence(node) or _find_node_obstacle(view, home, node)
+
+
+def _find_node_obstacle(view: View, home: SavedHome, node: Node) -> str:
+    """Why a node that is up and has the copy cannot restore it; empty if it can."""
+    name = node.hostname or node.id
+    if home.snapshot and node.pool in (PoolState.NONE, PoolState.UNUSABLE):
+        return _describe_failed_pool(node)
+    if home.old_copies and node.feature_level < REDO_LEVEL:
+        return f"{name} runs an older swarmd: upgrade it"
+    is_home = home_label(home.service, home.slot) in node.spec.labels
+    if not is_home and node.spec.availability is not Availability.ACTIVE:
+        return f"{name} takes no tasks: run `swarmd node update --availability active {name}`"
+    return _find_pool_obstacle(view, home, node)
+
+
+def has_old_copies(view: View, home: SavedHome) -> bool:
+    """Whether what an undo has set aside is still there, and is not in use again.
+
+    An undo that has moved the home has left the volumes under their own names.
+    """
+    node = view.node(home.node_id)
+    if node is None or not home.old_copies:
+        return False
+    left = (name for name, old_copy in home.old_copies.items() if name == old_copy)
+    return all(old_copy_label(name) in node.spec.labels for name in left)
+
+
+def _describe_absence(node: Node) -> str:
+    name = node.hostname or node.id
+    if node.status.state is not NodeState.READY:
+        return f"{name} is {node.status.state}: bring it back"
+    return "" if node.status.engine_reachable else f"{name} cannot reach its engine: start that"
+
+
+def _find_pool_obstacle(view: View, home: SavedHome, node: Node) -> str:
+    """Why the node's pool cannot take the new volumes of a mirrored home; empty if it can."""
+    service = view.service_named(home.service)
+    if service is None or mirror_interval(view.spec(service).labels) is None:
+        return ""
+    if node.pool is PoolState.FULL:
+        return f"the pool of {node.hostname or node.id} is full: `swarmd status` says what to do"
+    return _describe_failed_pool(node) if node.pool is PoolState.UNUSABLE else ""
+
+
+def _describe_failed_pool(node: Node) -> str:
+    return f"{node.hostname or node.id} cannot use its pool: `swarmd status` says what to do"
+
+
+def list_restorable(view: View, stack: str) -> list[int]:
+    """The revisions whose data an undo could bring back now, oldest first."""
+    return [
+        save.revision
+        for save in find_data(view, stack).complete
+        if all(choose_copy(view, home).kind for home in save.homes)
+    ]
 
 
 def advise_undo(view: View, stack: str, revision: int = 0) -> str:
-    """A sentence to append, if the data of that revision is saved, or by default of any."""
-    saved = [save.revision for save in find_data(view, stack).saves]
-    if not saved or (revision and revision not in saved):
+    """A sentence to append, if that revision's data can come back; by default the last release's."""
+    saves = find_data(view, stack).saves
+    if saves and not revision:
+        revision = saves[-1].revision
+    if revision not in list_restorable(view, stack):
         return ""
-    target = stack if revision in (0, saved[-1]) else f"{stack} {revision}"
-    return f". To go back with the data, run `swarmd stack rollback --with-data {target}`"
+    return (
+        f". If the former version cannot use that data, `swarmd stack rollback --with-data {stack} "
+        f"{revision}` brings back its own, without the writes since"
+    )

@@ -9,6 +9,7 @@ Decide (no I/O):
     archive_requests  finds the volume and the node of an import or export
     schedule    queues the backups, prunes and trial restores that are due
     passwords   saves generated secrets before the data that depends on them
+    lost_saves  keeps the records of saves true when a node deletes or renames their copies
     failover    grants leases, and queues the restore of a slot whose host has died
     _outages    since when such a host cannot serve, and until when it has taken writes
     _leases     until when it may still run the slot, for which every restore waits

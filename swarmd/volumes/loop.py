@@ -28,7 +28,8 @@ from swarmd.store.view import Contact, View
 from swarmd.volumes._leases import find_next_lease_end
 from swarmd.volumes.departure import plan_departure, plan_evacuation
 from swarmd.volumes.failover import plan_failovers
-from swarmd.volumes.messages import Departure, Report, Round
+from swarmd.volumes.lost_saves import accept_lost_saves, accept_removals
+from swarmd.volumes.messages import Departure, LostSaves, Report, Round
 from swarmd.volumes.mirrors.plan import accept_round, plan_mirrors
 from swarmd.volumes.orders import accepted, make_mirror_order, order_for
 from swarmd.volumes.phases import advance
@@ -175,7 +176,18 @@ class Operations:
     async def report_stamps(self, peer: Peer, payload: bytes) -> bytes:
         """Commit what a node's `StampReport` changes, and return an empty response."""
         report, node_id = unpack(payload, StampReport), NodeID(peer.node_id)
-        await self._commit(lambda view, now: accept_stamps(view, node_id, report, now))
+
+        def decide(view: View, now: Timestamp) -> Sequence[Change]:
+            forgotten = accept_removals(view, node_id, report.removed)
+            return [*accept_stamps(view, node_id, report, now), *forgotten]
+
+        await self._commit(decide)
+        return b""
+
+    async def report_lost_saves(self, peer: Peer, payload: bytes) -> bytes:
+        """Commit a node's `LostSaves`, and return an empty response."""
+        report = unpack(payload, LostSaves)
+        await self._commit(lambda view, now: accept_lost_saves(view, peer.node_id, report, now))
         return b""
 
     async def renew_leases(self, node_id: NodeID, payload: bytes) -> bytes:

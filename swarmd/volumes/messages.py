@@ -89,6 +89,15 @@ class Round(Record, frozen=True, kw_only=True):
     has_conflict: bool = False
 
 
+class LostSaves(Record, frozen=True, kw_only=True):
+    """The saves that a node's pool lacks, or is about to delete."""
+
+    #: see `SavedHome.snapshot`
+    snapshots: tuple[str, ...]
+    #: the pool is full
+    is_for_room: bool = False
+
+
 class Departure(Record, frozen=True, kw_only=True):
     """What becomes of the data of a node that leaves the swarm."""
 

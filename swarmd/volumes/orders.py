@@ -82,7 +82,7 @@ def order_for(view: View, crypto: Crypto, node_id: str, report: Report) -> Order
     command = BACKUP_COMMAND if operation.action is Action.BACKUP else RESTORE_COMMAND
     last = find_last_backup(view, (operation.service, operation.slot))
     keep, stack = value(labels, BACKUP_KEEP), labels.get(NAMESPACE_LABEL, "")
-    if find_data(view, stack).saves and node.feature_level >= SAVES_LEVEL:
+    if find_data(view, stack).complete and node.feature_level >= SAVES_LEVEL:
         keep = {**keep, "within": KEPT_DAYS + 1}
     # An older manager would record no recovery, and then take marked backups for a twin's.
     has_ancestry = level_of(view.cluster) >= ANCESTRY_LEVEL
@@ -162,7 +162,7 @@ def _record_report(
 ) -> Sequence[Change]:
     if report.error:
         reason = f"on {name_of(node)}: {one_line(report.error)}"[:_MAX_PROBLEM_CHARS]
-        if report.has_found_damage and (operation.check_part or operation.snapshot):
+        if report.has_found_damage and (operation.check_part or operation.stays_on_node):
             operation = msgspec.structs.replace(operation, has_found_damage=True)
         if report.is_interrupted or _has_lost_task(view, operation):
             return retry_or_fail(view, operation, reason, now)

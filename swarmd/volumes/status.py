@@ -196,6 +196,8 @@ def status_text(operation: Operation) -> str:
         return "reading a part of the repository"
     if phase in (Phase.ONLINE, Phase.OFFLINE) and operation.stays_on_node:
         text = "reading the snapshot" if operation.snapshot else "saving in the pool"
+        if operation.old_copies:
+            text = "reading the old copy"
     if phase is Phase.ONLINE and operation.reads_mirror:
         return "taking the mirror's copy"
     if phase is Phase.ONLINE and operation.mode is Mode.STOPPED and not operation.has_archive:

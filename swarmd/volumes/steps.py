@@ -29,7 +29,12 @@ from swarmd.volumes.ancestry import Ancestry, list_deletable_snapshots, list_for
 from swarmd.volumes.local import LocalVolumes
 from swarmd.volumes.messages import Order, Report
 from swarmd.volumes.mirrors.pool import LocalPool, check_move_in_place
-from swarmd.volumes.mirrors.saves import omit_new_volumes, restore_from_pool, save_in_pool
+from swarmd.volumes.mirrors.saves import (
+    omit_new_volumes,
+    restore_from_pool,
+    restore_old_copies,
+    save_in_pool,
+)
 from swarmd.volumes.repository import (
     SNAPSHOT_TAG,
     WITH_FILES_TAG,
@@ -91,7 +96,7 @@ class Step:
         if operation.phase is Phase.SWITCHING:
             self.update(kept=await self._local.switch(operation))
         elif operation.stays_on_node:
-            await self._use_pool()
+            await self._save_or_restore_locally()
         elif operation.action is Action.IMPORT:
             await self._import_archive()
         elif operation.action is Action.EXPORT:
@@ -109,13 +114,14 @@ class Step:
         else:
             await self._restore(order)
 
-    async def _use_pool(self) -> None:
+    async def _save_or_restore_locally(self) -> None:
         operation, progress = self._operation, self._track_progress()
-        if not operation.snapshot:
+        if operation.action is Action.SNAPSHOT:
             await save_in_pool(self._ports, operation, progress)
             return
+        restore = restore_from_pool if operation.snapshot else restore_old_copies
         try:
-            self.update(warnings=await restore_from_pool(self._ports, operation, progress))
+            self.update(warnings=await restore(self._ports, operation, progress))
         except NotInBackupError:
             self.update(has_found_damage=True)
             raise

@@ -38,13 +38,18 @@ from swarmd.stacks.content import (
     open_deployment,
     revisions,
 )
-from swarmd.stacks.outcome import find_bystanders, list_superseded, shown_outcome
+from swarmd.stacks.outcome import (
+    find_bystanders,
+    find_working_revision,
+    list_superseded,
+    shown_outcome,
+)
 from swarmd.stacks.progress import judged
 from swarmd.stacks.recording import Author, catch_up, limit_files, limit_warnings, purged, recorded
 from swarmd.stacks.surplus import list_stopping_services
 from swarmd.stacks.uploads import find_unneeded, is_upload
 from swarmd.store.entry import Change, Kind, PutStackRevision
-from swarmd.store.saves import find_data
+from swarmd.store.saves import list_restorable
 from swarmd.store.view import View
 from swarmd.wire.codec import to_docker
 from swarmd.wire.templates import without_values
@@ -134,7 +139,9 @@ async def plan_rollback(call: Call) -> Response:
     now, view = await call.time(), call.view
     target, decision = _rollback(call, view, now)
     changes, data = call.permitted(view, decision.decide(), now), {}
+    warnings = decision.warnings
     if isinstance(decision, UndoDecision):
+        warnings = [*decision.hints, *warnings]
         changes, data = decision.lasting, {"Data": decision.restored}
     found, is_exact = await forecast_of(view, now, changes)
     return respond.json(
@@ -143,7 +150,7 @@ async def plan_rollback(call: Call) -> Response:
             "Differences": seen_differences(view, call.rights, found),
             "IsExact": is_exact,
             "Images": sorted(set(decision.images)),
-            "Warnings": decision.warnings,
+            "Warnings": warnings,
             **data,
         }
     )
@@ -291,6 +298,8 @@ async def progress(call: Call) -> Response:
     before = atomic.to if atomic else base - 1
     excused = find_bystanders(view, stack, before) if revision else ()
     services = judged(view, view.services_in(stack), now, 0 if atomic else int(timeout), excused)
+    failures = [service.name for service in services if service.has_failed]
+    way_back = find_working_revision(view, stack, before, failures) if revision and failures else 0
     return respond.json(
         {
             "Index": view.index,
@@ -299,6 +308,7 @@ async def progress(call: Call) -> Response:
             "Superseded": list_superseded(view, stack, base),
             "Stopping": list_stopping_services(view, stack),
             "Revision": revision and _summary(view, revision, call.rights),
+            **({"WayBack": way_back} if way_back else {}),
             **show_undo(view, stack),
         }
     )
@@ -354,7 +364,7 @@ def _made_by(view: View, stack: str, deployment: str) -> StackRevision | None:
 
 def _summary(view: View, revision: StackRevision, rights: Rights) -> Mapping[str, object]:
     changed = changed_in(view, revision)
-    saved = {save.revision for save in find_data(view, revision.stack).saves}
+    saved = list_restorable(view, revision.stack)
     return {
         "Number": revision.number,
         "CreatedAt": rfc3339(revision.created_at),

@@ -33,7 +33,6 @@ from swarmd.stacks.partial_rollback import PartialRollback
 from swarmd.stacks.progress import PATIENCE, Progress, State, judged
 from swarmd.stacks.recording import Author, recorded
 from swarmd.store.entry import Change, PutStackRevision
-from swarmd.store.saves import advise_undo
 from swarmd.store.view import View
 
 #: A client that sends nothing for this long, and has not reported its end, is gone.
@@ -123,7 +122,6 @@ def _roll_back(
     atomic = replace(atomic, is_guarded=True)  # clients look for a partial rollback only then
     revision = replace(revision, atomic=atomic)
     reason = f"not taken back, because {next(iter(risks.values()))[:_OUTCOME_CHARS]}"
-    reason += advise_undo(view, revision.stack, atomic.to)
     split = PartialRollback(view, after, revision.stack, now)
     kept = split.select_kept(risks)
     if undone := tuple(sorted(split.changed - kept)):

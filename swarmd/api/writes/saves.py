@@ -2,6 +2,7 @@
 
 import contextlib
 from collections.abc import Iterator
+from functools import partial
 
 from msgspec.structs import replace
 
@@ -26,6 +27,7 @@ from swarmd.store.losses import find_last_backup
 from swarmd.store.saves import find_data, put_data
 from swarmd.store.view import View
 from swarmd.volumes.lookups import homes_of, sharers
+from swarmd.volumes.lost_saves import follow_old_copies
 from swarmd.volumes.repository import location_of
 from swarmd.volumes.requests import queued
 from swarmd.volumes.slots import bound_slots, slot_volumes
@@ -36,14 +38,20 @@ def advance_saves(view: View, now: Timestamp) -> list[Change]:
     write = Transaction(view, now)
     for stack in view.stacks():
         data = find_data(view, stack)
+        if data.undo or data.undone:
+            followed = data.map_homes(partial(follow_old_copies, view))
+            if followed != data:
+                data = followed
+                write.add(put_data(view, stack, data))
         if data.undo and data.undo.state is UndoState.RESTORING:
             write.add(advance_undo(write.view, stack, data.undo, now))
         elif data.pending and not data.pending.problem:
             write.add(_advance_save(write.view, stack, data, data.pending, now))
         elif not (data.undo and data.undo.holds_stack):
             kept = tuple(save for save in data.saves if _is_kept(view, stack, save, now))
-            if kept != data.saves:
-                write.add(put_data(view, stack, replace(data, saves=kept)))
+            undone = tuple(save for save in data.undone if _is_kept(view, stack, save, now))
+            if (kept, undone) != (data.saves, data.undone):
+                write.add(put_data(view, stack, replace(data, saves=kept, undone=undone)))
     return list(write.changes)
 
 
@@ -105,7 +113,7 @@ def _advance_save(
 def _add_save(data: StackData, new: Save) -> tuple[Save, ...]:
     """The first save of the last day stays: attempts at a fix must not push out the good data."""
     saves = [*data.saves, new]
-    if len(saves) > KEPT_SAVES:
+    while len(saves) > KEPT_SAVES:
         del saves[1 if new.since - saves[0].since < 24 * HOUR else 0]
     return tuple(saves)
 

@@ -2,11 +2,12 @@
 
 One write stops the stack, gives it the former specs, and queues a restore of each home.  The leader
 starts it when all are done.  No home switches until all can, so after a failure the leader usually
-just returns to the later specs.
+just returns to the later specs.  What the restores set aside is the save of the later revision, so
+an undo is undone by another.
 """
 
 import contextlib
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 
 from msgspec.structs import replace
 
@@ -14,12 +15,13 @@ from swarmd.api.writes.rollback import RollbackDecision
 from swarmd.api.writes.transaction import Transaction
 from swarmd.dispatcher.control.restart import may_run
 from swarmd.errors import ConflictError, PreconditionError, SwarmError
+from swarmd.model.features import REDO_LEVEL
 from swarmd.model.ids import RequestID, id_from
 from swarmd.model.names import NAMESPACE_LABEL, short_image
-from swarmd.model.service import Order
+from swarmd.model.service import Order, Service
 from swarmd.model.settings import is_one_off
 from swarmd.model.storage.homes import volumes_of
-from swarmd.model.storage.operation import Action, Operation, Phase
+from swarmd.model.storage.operation import KEPT_SUFFIX, Action, Operation, Phase
 from swarmd.model.storage.saves import (
     KEPT_DAYS,
     KEPT_SAVES,
@@ -40,10 +42,11 @@ from swarmd.stacks.saves import (
     list_versions,
     resume_services,
 )
-from swarmd.store.entry import Change, PutOperation, PutService, PutSpec
-from swarmd.store.saves import find_data, put_data
+from swarmd.store.entry import Change, PutOperation, PutService, PutSpec, level_of
+from swarmd.store.saves import CopyKind, choose_copy, find_data, list_restorable, put_data
 from swarmd.store.view import View
 from swarmd.volumes.lookups import name_of, sharers
+from swarmd.volumes.lost_saves import forget_copies
 from swarmd.volumes.phases import failed
 from swarmd.volumes.repository import location_of
 from swarmd.volumes.requests import left_behind, planned, queued
@@ -62,20 +65,36 @@ def find_save(view: View, stack: str, revision: int = 0) -> Save:
             "the last release has not reached the data, which is not saved yet: leave out "
             "--with-data, or name a revision"
         )
-    if not data.saves:
+    if not data.complete:
         raise PreconditionError(
             f"stack {stack} has no data from before a release. A protected project keeps that of its "
             f"last {KEPT_SAVES} for {KEPT_DAYS} days. For backups, see `swarmd volume backups`"
         )
-    numbers = ", ".join(str(save.revision) for save in data.saves)
-    if not revision and _has_unsaved_release(view, stack, data.saves[-1]):
-        raise PreconditionError(
-            f"nothing was saved before the last release: to go further back, name one of {numbers}"
-        )
-    for save in reversed(data.saves):
-        if revision in (0, save.revision):
+    if not revision and data.saves and not _has_unsaved_release(view, stack, data.saves[-1]):
+        return data.saves[-1]
+    for save in data.complete:
+        if save.revision == revision:
             return save
-    raise PreconditionError(f"the data of revision {revision} is not saved: name one of {numbers}")
+    problem = "nothing was saved before the last release"
+    if revision:
+        problem = f"the data of revision {revision} is not saved"
+    raise PreconditionError(problem + _offer_revisions(stack, list_restorable(view, stack)))
+
+
+def _offer_revisions(stack: str, numbers: Sequence[int]) -> str:
+    """A sentence to append, which names the revisions whose data can come back instead."""
+    if not numbers:
+        return ""
+    if len(numbers) == 1:
+        return f". That of revision {numbers[0]} can come back: run {_command(stack, numbers[0])}"
+    return (
+        f". That of revisions {', '.join(map(str, numbers))} can come back: name one, as in "
+        f"{_command(stack, numbers[-1])}"
+    )
+
+
+def _command(stack: str, revision: int) -> str:
+    return f"`swarmd stack rollback --with-data {stack} {revision}`"
 
 
 def _has_unsaved_release(view: View, stack: str, last: Save) -> bool:
@@ -93,7 +112,9 @@ class UndoDecision(RollbackDecision):
     #: the changes without the stop and the restores
     lasting: Sequence[Change] = ()
     #: each home as the API describes it
-    restored: Sequence[dict[str, str]] = ()
+    restored: Sequence[dict[str, object]] = ()
+    #: other revisions that the user may mean; unlike the warnings, no revision keeps them
+    hints: Sequence[str] = ()
 
     def decide(self) -> Sequence[Change]:
         """The changes.  Raises SwarmError."""
@@ -106,47 +127,96 @@ class UndoDecision(RollbackDecision):
         members = list_members(view, stack)
         self._write.add([PutService(record=replace(s, order=Order.STOP)) for s in members])
         for home in (home for home in save.homes if view.service_named(home.service)):
-            restore = self._plan_restore(home)
-            self._write.add([PutOperation(record=restore)])
-            source, at = ("backup", restore.backup.at) if restore.backup else ("snapshot", home.at)
-            shown = {"Slot": restore.subject, "Time": rfc3339(at), "Source": source}
-            self.restored = [*self.restored, shown]
+            self._restore(home)
         if not self.restored:
             raise PreconditionError(
                 "the services with data have other names in that revision: for their backups, see "
                 "`swarmd volume backups`"
             )
         self.warnings += dict.fromkeys(self._describe_gaps(save))
+        self.hints = list(self._list_hints(save))
         return self._write.changes
 
     def _warn_of_migration(self, risk: str) -> None:
         """The data goes back too."""
 
-    def _plan_restore(self, home: SavedHome) -> Operation:
+    def _restore(self, home: SavedHome) -> None:
+        """Queue the home's restore, and describe that."""
         view, run = self._view, id_from(self._request_id, home.service, home.slot)
         restore = queued(view, Action.RESTORE, home.service, home.slot, run, self._write.now)
         restore = replace(restore, is_requested=True, revision=self._target.number)
         self._check_home(home, restore)
-        problem = "its snapshot is gone" if home.node_id else "it is in a former repository"
-        if home.snapshot:
-            from_pool = replace(restore, snapshot=home.snapshot, node_id=home.node_id)
-            try:
-                if planned(view, from_pool).source != home.node_id:
-                    node = name_of(view.nodes()[home.node_id])
-                    self.warnings.append(f"{restore.subject} returns to {node}, to its snapshot")
-            except PreconditionError as error:
-                problem = str(error)
-            else:
-                return from_pool
-        if home.backup is None or home.backup.location != location_of(view):
-            raise PreconditionError(
-                f"the saved data of {restore.subject} is out of reach: {problem}. Correct that, or "
-                f"choose from `swarmd volume backups {restore.subject}`"
+        from_node = replace(
+            restore, snapshot=home.snapshot, old_copies=home.old_copies, node_id=home.node_id
+        )
+        choice = choose_copy(view, home, _find_refusal(view, from_node))
+        if choice.kind is None:
+            raise PreconditionError(self._describe_unreachable(home, choice.problem))
+        if choice.kind is CopyKind.BACKUP:
+            restore = replace(restore, backup=home.backup)
+            planned(view, restore)
+            if choice.problem:
+                self.warnings.append(
+                    f"an earlier backup takes the place of the snapshot of {home.subject}, because "
+                    f"{choice.problem}"
+                )
+        else:
+            restore = from_node
+            if planned(view, restore).source != home.node_id:
+                node = name_of(view.nodes()[home.node_id])
+                self.warnings.append(f"{home.subject} returns to {node}, to its {choice.kind}")
+        self._write.add([PutOperation(record=restore)])
+        shown: dict[str, object] = {
+            "Slot": home.subject,
+            "Time": rfc3339(choice.at),
+            "Source": choice.kind.value,
+            "Services": self._list_losers(home),
+        }
+        self.restored = [*self.restored, shown]
+
+    def _describe_unreachable(self, home: SavedHome, problem: str) -> str:
+        stack, number = self._target.stack, self._target.number
+        others = [other for other in list_restorable(self._before, stack) if other != number]
+        text = (
+            f"nothing was changed, because the data of {home.subject} from revision {number} is out "
+            f"of reach: {problem}{_offer_revisions(stack, others)}"
+        )
+        if location_of(self._view):
+            text += f". For backups, see `swarmd volume backups {home.subject}`"
+        return text
+
+    def _list_losers(self, home: SavedHome) -> list[str]:
+        """The services that write to the restored volumes, also those that the rollback removes."""
+        before, after = self._before, self._view
+        owner, slot = find_slot(after, home.subject)
+        members = sharers(after, owner, slot)
+        if members == [owner] and (slot > 1 or after.spec(owner).replicas > 1):
+            return [home.subject]
+        restored = {name for member in members for name in _list_written(after, member)}
+        names = {member.name for member in members if _list_written(after, member)}
+        if present := before.service_named(home.service):
+            for member in sharers(before, present, slot):
+                if restored & _list_written(before, member):
+                    names.add(member.name)
+        return sorted(names) or [home.service]
+
+    def _list_hints(self, save: Save) -> Iterator[str]:
+        stack = self._target.stack
+        data, numbers = find_data(self._before, stack), list_restorable(self._before, stack)
+        undo = data.undo
+        is_repeated = undo and undo.state is UndoState.DONE and undo.revision == save.revision
+        if undo and is_repeated and undo.former in numbers:
+            yield (
+                f"the stack has gone back to revision {save.revision} before. To undo that instead, "
+                f"run {_command(stack, undo.former)}"
             )
-        if home.node_id:
-            self.warnings.append(f"an earlier backup takes the place of the snapshot: {problem}")
-        planned(view, restore := replace(restore, backup=home.backup))
-        return restore
+        earlier = [s.revision for s in data.saves if s.revision < save.revision]
+        earlier = [number for number in earlier if number in numbers]
+        if earlier and save in data.saves:
+            yield (
+                f"the data of revision {save.revision} may have the damage too, if an earlier "
+                f"release did it{_offer_revisions(stack, earlier)}"
+            )
 
     def _check_home(self, home: SavedHome, restore: Operation) -> None:
         view = self._view
@@ -167,10 +237,8 @@ class UndoDecision(RollbackDecision):
     def _describe_gaps(self, save: Save) -> Iterator[str]:
         view, stack = self._view, self._target.stack
         members, saved = list_members(view, stack), {(h.service, h.slot) for h in save.homes}
-        numbers = (other.revision for other in find_data(view, stack).saves)
-        if earlier := ", ".join(str(number) for number in numbers if number < save.revision):
-            yield f"if an earlier release did the damage, name one of the revisions {earlier}"
-        if self.restored[1:]:
+        # An undo has set all homes aside while the stack was stopped.
+        if self.restored[1:] and save.release:
             yield "the homes were not saved at one instant, so their data may not agree"
         for service, slot, _ in bound_slots(view):
             if service in members and (service.name, slot) not in saved:
@@ -180,6 +248,23 @@ class UndoDecision(RollbackDecision):
         for stored in list_versions(view, stack, save.revision).values():
             if image := stored.migrated_by:
                 yield f"a one-off command may have migrated the saved data with {short_image(image)}"
+
+
+def _find_refusal(view: View, restore: Operation) -> str:
+    """Why a restore from a node's own copy could not begin; empty if it could, or has no copy."""
+    try:
+        if restore.stays_on_node:
+            planned(view, restore)
+    except PreconditionError as error:
+        return str(error)
+    return ""
+
+
+def _list_written(view: View, service: Service) -> set[str]:
+    """The volumes that the service writes to, and that a restore replaces."""
+    spec = view.spec(service)
+    volumes = () if is_one_off(spec.labels) else volumes_of(spec)
+    return {v.name for v in volumes if v.keeps_data and v.is_local and not v.device}
 
 
 def _list_live_tasks(view: View, stack: str) -> Iterator[Task]:
@@ -194,7 +279,7 @@ def _list_live_tasks(view: View, stack: str) -> Iterator[Task]:
 def advance_undo(view: View, stack: str, undo: Undo, now: Timestamp) -> Sequence[Change]:
     """Note the restores that have ended, and after the last one start the stack."""
     write, data = Transaction(view, now), find_data(view, stack)
-    data, undo = _forget_lost_snapshots(view, data, undo), _note_restores(view, undo)
+    data, undo = _forget_lost_copies(view, data, undo), _note_restores(view, undo)
     for restore in (view.operations()[key] for key in undo.restores if undo.problem):
         if restore.phase is not Phase.SWITCHING:
             write.add(failed(view, restore, "another home of its stack cannot be restored", now))
@@ -204,24 +289,34 @@ def advance_undo(view: View, stack: str, undo: Undo, now: Timestamp) -> Sequence
         undo = replace(undo, state=UndoState.ABANDONED if is_back else UndoState.STUCK)
     elif not undo.restores and not any(_list_live_tasks(view, stack)):
         write.add(list(_forget_later_versions(view, stack, now)))
-        undo = replace(undo, state=UndoState.DONE)
-        data = replace(data, saves=tuple(s for s in data.saves if s.revision <= undo.revision))
+        data = _sort_saves(view, data, undo, now)
+        undo = replace(undo, state=UndoState.DONE, set_aside=())
     if not undo.holds_stack:
         write.add(resume_services(write.view, stack, undo))
     write.add(put_data(write.view, stack, replace(data, undo=undo)))
     return write.changes
 
 
-def _forget_lost_snapshots(view: View, data: StackData, undo: Undo) -> StackData:
+def _sort_saves(view: View, data: StackData, undo: Undo, now: Timestamp) -> StackData:
+    """The record after an undo.  Its default is then the last release up to that revision."""
+    saves = data.complete
+    if undo.set_aside:
+        saves.append(Save(revision=undo.former, since=now, homes=undo.set_aside))
+    # What an undo has set aside has no release, and is never the default.
+    earlier = [save for save in saves if save.release and save.revision <= undo.revision]
+    later = [save for save in saves if save not in earlier]
+    if level_of(view.cluster) < REDO_LEVEL:
+        later = []
+    return replace(data, saves=tuple(earlier), undone=tuple(later[-KEPT_SAVES:]))
+
+
+def _forget_lost_copies(view: View, data: StackData, undo: Undo) -> StackData:
     """Then the next attempt takes a backup, or is refused before it stops anything."""
-    restores = filter(None, map(view.operations().get, undo.restores))
-    lost = {restore.snapshot for restore in restores if restore.has_found_damage}
-
-    def forget(home: SavedHome) -> SavedHome:
-        return replace(home, snapshot="") if home.snapshot in lost else home
-
-    saves = (replace(save, homes=tuple(map(forget, save.homes))) for save in data.saves)
-    return replace(data, saves=tuple(saves))
+    for restore in filter(None, map(view.operations().get, undo.restores)):
+        if restore.has_found_damage:
+            names = list(restore.old_copies.values()) or [restore.snapshot]
+            data = forget_copies(data, restore.node_id, names)
+    return data
 
 
 def _note_restores(view: View, undo: Undo) -> Undo:
@@ -233,20 +328,49 @@ def _note_restores(view: View, undo: Undo) -> Undo:
         elif restore.phase is Phase.FAILED:
             problem = f"the {restore.title} failed: {restore.problem}"
             undo = replace(undo, problem=undo.problem or problem)
+            if undo.has_switched and restore.has_stopped:
+                # It may have switched some volumes, so a repetition sets aside a mix.
+                undo = _note_set_aside(view, undo, restore, {})
         elif restore.phase is Phase.DONE:
             notes = (*undo.notes, *_describe_kept(view, restore), *restore.warnings)
             undo = replace(undo, has_switched=True, notes=notes)
+            if old_copies := _find_old_copies(restore):
+                undo = _note_set_aside(view, undo, restore, old_copies)
         else:
             remaining[key] = run
             undo = replace(undo, has_switched=undo.has_switched or restore.must_finish)
     return replace(undo, restores=remaining)
 
 
+def _find_old_copies(restore: Operation) -> dict[str, str]:
+    """Each volume of a finished restore → the one on the former home that has its former files."""
+    if restore.source != restore.node_id:
+        return {volume.name: volume.name for volume in restore.volumes}
+    return {KEPT_SUFFIX.sub("", name): name for name in restore.kept}
+
+
+def _note_set_aside(
+    view: View, undo: Undo, restore: Operation, old_copies: Mapping[str, str]
+) -> Undo:
+    """The first attempt counts: a repetition only sets aside what that has restored."""
+    is_known = any(home.subject == restore.subject for home in undo.set_aside)
+    if is_known or not restore.source or level_of(view.cluster) < REDO_LEVEL:
+        return undo
+    home = SavedHome(
+        service=restore.service,
+        slot=restore.slot,
+        sharers=restore.sharers,
+        at=restore.queued_at,
+        node_id=restore.source,
+        old_copies=old_copies,
+    )
+    return replace(undo, set_aside=(*undo.set_aside, home))
+
+
 def _describe_kept(view: View, restore: Operation) -> Iterator[str]:
-    is_moved = restore.source != restore.node_id
-    names = [volume.name for volume in restore.volumes] if is_moved else restore.kept
+    names = _find_old_copies(restore).values()
     if names and (node := view.node(restore.source)):
-        yield f"The later data is set aside on {name_of(node)}, in {', '.join(names)}."
+        yield f"The replaced data is set aside on {name_of(node)}, in {', '.join(names)}."
 
 
 def _forget_later_versions(view: View, stack: str, now: Timestamp) -> Iterator[Change]:
@@ -274,6 +398,14 @@ def _roll_forward(write: Transaction, stack: str, undo: Undo) -> bool:
     return False
 
 
+def _advise_redo(view: View, stack: str, undo: Undo) -> Iterator[str]:
+    if undo.former in list_restorable(view, stack):
+        yield (
+            f"To undo this, run {_command(stack, undo.former)}. That needs these old copies, and "
+            f"works for up to {KEPT_DAYS} days."
+        )
+
+
 def show_undo(view: View, stack: str) -> dict[str, object]:
     """The stack's last undo as a part of the API's answer, if it had one."""
     if (undo := find_data(view, stack).undo) is None:
@@ -281,7 +413,7 @@ def show_undo(view: View, stack: str) -> dict[str, object]:
     restores = filter(None, map(view.operations().get, undo.restores))
     lines = {
         UndoState.RESTORING: [f"{op.subject}: {status_text(op)}" for op in restores],
-        UndoState.DONE: list(undo.notes),
+        UndoState.DONE: [*undo.notes, *_advise_redo(view, stack, undo)],
         UndoState.ABANDONED: [f"{undo.problem}. The stack keeps its release and its data"],
         UndoState.STUCK: [describe_hold(stack, undo)],
     }

@@ -68,8 +68,8 @@ export function Outcome({ revision: { Outcome: full }, isFull }) {
   return html`<div><${Badge} text=${text} tone=${tone} /> ${isFull && full !== text && full.replace(/^failed: /, "")}</div>`;
 }
 
-const drawLoss = ({ data }) => html`${data.map(({ Slot, Source, Time }) =>
-  html`<p class="alert">${Slot} will lack all that was written since its ${Source} of ${time(Time)}.</p>`)}
+const drawLoss = ({ data }) => html`${data.map(({ Slot, Services = [Slot], Source, Time }) =>
+  html`<p class="alert">${Services.join(", ")} will lack all that was written since the ${Source} of ${time(Time)}.</p>`)}
   <p>The stack stops meanwhile. The present data is set aside.</p>`;
 
 export function Revisions({ stack, stamp, may }) {

@@ -85,7 +85,7 @@ def describe_database_client(view: View, service: Service, former: StoredSpec) -
 def to_warning(risk: str, advice: str = "") -> str:
     """The warning of a rollback that goes on despite this risk."""
     usual = ". If the former version cannot use it, deploy the new one or restore a backup"
-    return risk + (advice or usual)
+    return f"{risk}. The data stays as it is{advice}" if advice else risk + usual
 
 
 def describe_service_risk(view: View, service: Service, target: StoredSpec) -> str:

@@ -96,9 +96,11 @@ def judge_rollback(
         risk = describe_service_risk(view, service, to)
     undo = advise_undo(view, view.spec(service).labels.get(NAMESPACE_LABEL, ""))
     if risk and (is_guarded or is_compose(view.spec(service))):
-        advice = ". Correct the cause and deploy again" + (
-            undo or ": the former image may need a backup"
-        )
+        advice = ". Correct the cause and deploy again"
+        if undo:
+            advice += ", or roll back with or without the data"
+        else:
+            advice += ": the former image may need a backup"
         return Ruling(objection=risk + advice if to else risk)
     return Ruling(warning=risk and to_warning(risk, undo), to=to)
 

@@ -196,7 +196,7 @@ class Operation(Record, frozen=True, kw_only=True):
     #: `features.REPOSITORY_CHECKS_LEVEL`
     check_part: int = 0
     #: a prune: a check has found damage, and no prune has succeeded since; likewise.
-    #: A restore: its `snapshot` is gone
+    #: A restore: its `snapshot`, or one of its `old_copies`, is gone
     has_found_damage: bool = False
     #: a prune: the slot has no schedule, so its backups are checked and all of them stay; likewise
     is_check_only: bool = False
@@ -204,6 +204,8 @@ class Operation(Record, frozen=True, kw_only=True):
     revision: int = 0
     #: a restore: the `run` of the snapshot that it takes from its node's pool; likewise
     snapshot: str = ""
+    #: a restore: the `SavedHome.old_copies` that it takes on its node; from `features.REDO_LEVEL` on
+    old_copies: Labels = NO_LABELS
 
     @property
     def is_undo(self) -> bool:
@@ -217,8 +219,8 @@ class Operation(Record, frozen=True, kw_only=True):
 
     @property
     def stays_on_node(self) -> bool:
-        """Whether it saves data in its node's pool, or takes it from there."""
-        return self.action is Action.SNAPSHOT or bool(self.snapshot)
+        """Whether it saves data in its node's pool, or restores what its node has saved."""
+        return self.action is Action.SNAPSHOT or bool(self.snapshot or self.old_copies)
 
     @property
     def reads_mirror(self) -> bool:

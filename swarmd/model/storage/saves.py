@@ -1,9 +1,11 @@
 """A stack's data as it was before its releases.  From `features.SAVES_LEVEL` on."""
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from enum import StrEnum
 
-from swarmd.model.base import Record
+from msgspec.structs import replace
+
+from swarmd.model.base import NO_LABELS, Labels, Record
 from swarmd.model.ids import NO_NODE, NodeID, ServiceID, Version
 from swarmd.model.storage.operation import Backup
 from swarmd.ports import Timestamp
@@ -26,6 +28,14 @@ class SavedHome(Record, frozen=True, kw_only=True):
     node_id: NodeID = NO_NODE
     #: beside a snapshot: the last one since the release before, in case that node is lost
     backup: Backup | None = None
+    #: of data that an undo has set aside on `node_id`: each volume → the old copy with its files.
+    #: Empty once one of them is gone; from `features.REDO_LEVEL` on
+    old_copies: Labels = NO_LABELS
+
+    @property
+    def subject(self) -> str:
+        """`db.1`."""
+        return f"{self.service}.{self.slot}"
 
 
 class Save(Record, frozen=True, kw_only=True):
@@ -33,7 +43,7 @@ class Save(Record, frozen=True, kw_only=True):
 
     revision: int
     since: Timestamp
-    #: the newest revision when it was complete
+    #: the newest revision when it was complete; 0 if an undo has set the data aside
     release: int = 0
     homes: tuple[SavedHome, ...] = ()
     #: until it is complete: the first version of each service that may not start
@@ -69,6 +79,8 @@ class Undo(Record, frozen=True, kw_only=True):
     #: what its user is told in the end
     notes: tuple[str, ...] = ()
     problem: str = ""
+    #: until it is done: the data of revision `former`; from `features.REDO_LEVEL` on
+    set_aside: tuple[SavedHome, ...] = ()
 
     @property
     def holds_stack(self) -> bool:
@@ -83,3 +95,26 @@ class StackData(Record, frozen=True, kw_only=True):
     saves: tuple[Save, ...] = ()
     pending: Save | None = None
     undo: Undo | None = None
+    #: those that undos have gone back behind, and what they have set aside; oldest first.  Only a
+    #: named revision leads to them.  From `features.REDO_LEVEL` on
+    undone: tuple[Save, ...] = ()
+
+    @property
+    def complete(self) -> list[Save]:
+        """All that a rollback can name, by revision."""
+        return sorted((*self.saves, *self.undone), key=lambda save: save.revision)
+
+    def map_homes(self, change: Callable[[SavedHome], SavedHome]) -> "StackData":
+        """The record with that change to each of its homes."""
+
+        def changed(save: Save) -> Save:
+            return replace(save, homes=tuple(map(change, save.homes)))
+
+        undo = self.undo
+        return replace(
+            self,
+            saves=tuple(map(changed, self.saves)),
+            undone=tuple(map(changed, self.undone)),
+            pending=self.pending and changed(self.pending),
+            undo=undo and replace(undo, set_aside=tuple(map(change, undo.set_aside))),
+        )

@@ -7,6 +7,6 @@ retention  deletes snapshots, and keeps a volume's last copy as an old copy
 _reverts   a home finds out that its disk lacks writes which its mirror has
 _pool_health  finds out whether a pool still takes writes, and scrubs it
 keeper     a node makes the rounds that its session names, and serves moves and restores from them
-saves      keeps a home's data from before a release
+saves      keeps a home's data from before a release, and restores it for an undo
 starts     small volumes enter the pool before a task starts with them
 """

@@ -1,19 +1,32 @@
-"""A node saves a home in its pool before a release, and fills new volumes from that.
+"""A node saves a home in its pool before a release, and fills new volumes from what it has saved.
 
 Every function raises SwarmError or OSError.
 """
 
+import asyncio
+import contextlib
+import logging
 import posixpath
+from collections.abc import Awaitable, Callable, Sequence
 
 from msgspec.structs import replace
 
-from swarmd.errors import NotInBackupError
+from swarmd.errors import NotInBackupError, PreconditionError, SwarmError
 from swarmd.model.storage.operation import Mode, Operation, Phase
-from swarmd.model.storage.pool import SUBVOLUME, make_volume_path
+from swarmd.model.storage.pool import SAVED, SUBVOLUME, make_volume_path
+from swarmd.peers import methods
+from swarmd.ports import Seconds
 from swarmd.ports.bundle import Ports
 from swarmd.ports.volumes import Progress
 from swarmd.volumes.local import LocalVolumes
-from swarmd.volumes.mirrors.pool import LocalPool
+from swarmd.volumes.messages import LostSaves
+from swarmd.volumes.mirrors.pool import LocalPool, describe_missing_files
+from swarmd.wire.packed import pack
+
+log = logging.getLogger(__name__)
+
+#: The longest that a full pool waits for the leader before it deletes a save.
+_REPORT_TIMEOUT_S: Seconds = 2.0
 
 
 async def omit_new_volumes(ports: Ports, save: Operation) -> Operation:
@@ -52,10 +65,7 @@ async def restore_from_pool(ports: Ports, undo: Operation, progress: Progress) -
     local, pool, files = LocalVolumes(ports), await LocalPool.open(ports), ports.volume_files
     tree = f"{pool.locate_save(undo.snapshot)}/{SUBVOLUME}"
     if not (saved := await pool.port.list_names(tree)):
-        raise NotInBackupError(
-            "the pool has given up the snapshot, as it does when it is full: another attempt "
-            "offers a backup, if one fits"
-        )
+        raise NotInBackupError("the pool no longer has the snapshot")
     names = [volume.name for volume in undo.volumes]
     # In the pool, the new volumes are clones.
     sources = {n: make_volume_path(tree, n) for n in names if n in saved and not undo.is_pooled}
@@ -79,3 +89,67 @@ async def restore_from_pool(ports: Ports, undo: Operation, progress: Progress) -
         for n in names
         if n not in saved
     )
+
+
+async def restore_old_copies(ports: Ports, undo: Operation, progress: Progress) -> tuple[str, ...]:
+    """Make the restore's new volumes from what an undo has set aside.  Returns warnings."""
+    files = ports.volume_files
+    present = {volume.name: volume for volume in await ports.engine.list_volumes()}
+    names = [volume.name for volume in undo.volumes]
+    sources = {}
+    for name in names:
+        # The undo has not touched a volume that only the later release mounts.
+        source = present.get(undo.old_copies.get(name, name))
+        if source is None:
+            if name in undo.old_copies:
+                raise NotInBackupError(f"the old copy {undo.old_copies[name]} was removed")
+            continue
+        if await files.has_files(source.path) is None:
+            raise PreconditionError(describe_missing_files(source))
+        if source.running and source.name != name:
+            raise PreconditionError(
+                f"container {source.running[0]} runs with volume {source.name}: stop it, and try again"
+            )
+        sources[name] = source.path
+    size = sum([await files.size(path) for path in sources.values()])
+    paths = await LocalVolumes(ports).prepare(undo, size, may_run=undo.task_prefixes)
+    for name, path in zip(names, paths, strict=True):
+        if name in sources:
+            await files.copy(sources[name], path, progress, is_live=False)
+    return tuple(f"Volume {n} was not set aside, and is empty." for n in names if n not in sources)
+
+
+async def tidy_saves(
+    ports: Ports,
+    wanted: Sequence[str],
+    operations: Sequence[Operation],
+    ask_leader: Callable[[str, bytes], Awaitable[bytes]],
+    *,
+    is_full: bool,
+) -> None:
+    """Delete the saves that are not `wanted`.  In a full pool the oldest of those gives way too.
+
+    The leader learns of that first, so that it never offers a deleted one.  If it does not answer,
+    the room matters more, and a later call reports the save as missing.
+    """
+
+    async def report(lost: LostSaves) -> None:
+        with contextlib.suppress(SwarmError, TimeoutError):
+            async with asyncio.timeout(_REPORT_TIMEOUT_S):
+                await ask_leader(methods.REPORT_LOST_SAVES, pack(lost))
+
+    pool = await LocalPool.open(ports)
+    names = await pool.port.list_names(f"{pool.path}/{SAVED}")
+    used = {run for operation in operations for run in (operation.run, operation.snapshot)}
+    idle = [name for name in names if name not in used]
+    deleted = [name for name in idle if name not in wanted]
+    if is_full and not deleted and (deleted := [run for run in wanted if run in idle][:1]):
+        log.warning("the pool is full, and gives up data from before a release")
+        await report(LostSaves(snapshots=tuple(deleted), is_for_room=True))
+    for name in deleted:
+        await pool.port.delete(f"{pool.path}/{SAVED}/{name}")
+        if is_full:
+            await pool.port.reclaim(pool.path)
+    if missing := tuple(run for run in wanted if run not in names):
+        await LocalPool.open(ports)  # a pool that was just unmounted has lost nothing
+        await report(LostSaves(snapshots=missing))

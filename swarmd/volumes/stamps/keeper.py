@@ -240,11 +240,11 @@ class StampKeeper:
         return is_present
 
     async def remove(self, name: str) -> None:
-        """Remove a volume on a user's request, so that no slot waits for it.  Raises EngineError."""
+        """Remove a volume on a user's request, so that no slot or undo counts on it.  Raises EngineError."""
         async with self._reporting:
             self._bell.ring()  # if the engine refuses, the volume needs its holder back
             await self._engine.remove_volume(name)
-            if name not in (self._expected or ()):
+            if name not in (self._expected or ()) and not KEPT_SUFFIX.search(name):
                 return
             self._removed[name] = None
         with contextlib.suppress(SwarmError, OSError):  # the loop goes on trying

@@ -10,6 +10,7 @@ import pytest
 from swarmd.api.message import Request
 from swarmd.api.writes.saves import advance_saves
 from swarmd.model.deployment.rollout import SAVE_BEFORE_RELEASE
+from swarmd.model.features import REDO_LEVEL
 from swarmd.model.names import APP_RECORD_LABEL, NAMESPACE_LABEL
 from swarmd.model.storage.saves import KEPT_SAVES, StackData, UndoState
 from swarmd.model.storage.volumes import PROTECTED
@@ -20,7 +21,7 @@ from swarmd.sim.workloads.client import Client
 from swarmd.sim.workloads.data import set_up_backups
 from swarmd.sim.world import Machine
 from swarmd.stacks.content import forked
-from swarmd.store.saves import find_data
+from swarmd.store.saves import find_data, list_restorable
 from swarmd.volumes.lookups import homes_of
 from tests.advice import find_commands, terminal
 from tests.unit.advice.conftest import Site
@@ -139,7 +140,7 @@ def test_one_command_undoes_a_release_and_sets_the_later_writes_aside(blog: Blog
     blog.release(2)
     blog.write("after")
     question = blog.run(f"{UNDO} blog", 1)
-    assert "without all that was written to blog_db.1 since its" in question
+    assert "without all that was written to blog_db since its" in question
     assert "add --yes" in question
     assert "app:1" in blog.run(f"{UNDO} --dry-run blog", 2)
     blog.expect(2, "app:2", "after")
@@ -153,6 +154,180 @@ def test_one_command_undoes_a_release_and_sets_the_later_writes_aside(blog: Blog
     blog.expect(3, "app:3")
 
 
+def undo_again(blog: Blog, printed: str) -> str:
+    """Follow the advice with which an undo has ended."""
+    return blog.run(
+        f"{find_commands(printed.partition('To undo this')[2])[0]} --yes --no-resolve-image"
+    )
+
+
+@given("mirror", "backup", "dump backup", "pool", "two mirrors")
+def test_an_undo_is_undone_with_all_that_it_has_set_aside(blog: Blog) -> None:
+    blog.release(2)
+    blog.write("after")
+    printed = blog.run(f"{UNDO} --yes blog")
+    blog.write("meanwhile")
+    printed = undo_again(blog, printed)
+    assert "to blog_db since its old copy of" in printed
+    assert "may not agree" not in printed
+    blog.expect(2, "app:2", "after")
+    undo_again(blog, printed)
+    blog.expect(1, "meanwhile")
+
+
+def test_a_repeated_undo_brings_no_release_back_and_hides_no_rows(blog: Blog) -> None:
+    blog.release(2)
+    blog.write("after")
+    first = blog.run(f"{UNDO} --yes blog")
+    blog.write("meanwhile")
+    assert find_commands(first)[-1] in blog.run(f"{UNDO} blog", 1)
+    second = blog.run(f"{UNDO} --yes blog")
+    blog.expect(1)
+    blog.run(f"{UNDO} --yes blog")
+    undo_again(blog, second)
+    blog.expect(1, "meanwhile")
+    undo_again(blog, first)
+    blog.expect(2, "app:2", "after")
+    assert "rollback to" in (history := blog.run("swarmd stack history blog"))
+    assert "--with-data" not in history
+    blog.lose(blog.find_home())
+    blog.user.wait(60)
+    blog.expect(2, "app:2", "after")
+
+
+def test_beside_an_older_manager_an_undo_stores_nothing_new(blog: Blog, monkeypatch) -> None:
+    monkeypatch.setattr("swarmd.api.writes.undo.REDO_LEVEL", REDO_LEVEL + 1)
+    blog.release(2)
+    blog.release(3)
+    assert not find_commands(blog.run(f"{UNDO} -y blog 1"))
+    assert (blog.data.undone, blog.data.undo.set_aside) == ((), ())
+
+
+def test_the_saves_behind_which_an_undo_has_gone_stay(blog: Blog) -> None:
+    blog.release(2)
+    blog.release(3)
+    printed = blog.run(f"{UNDO} -y blog 1")
+    assert "returns to revision 1 " in blog.run(f"{UNDO} blog", 1)
+    undo_again(blog, printed)
+    blog.run(f"{UNDO} -y blog")
+    blog.expect(2, "app:2")
+
+
+@pytest.mark.parametrize("moves", [0, 1, 2])
+def test_an_undo_that_has_moved_the_data_is_undone(blog: Blog, moves: int) -> None:
+    blog.release(2)
+    blog.run("swarmd volume move blog_db")
+    blog.write("after")
+    printed = blog.run(f"{UNDO} -y blog")
+    for _ in range(moves):  # each arrival gives the old copy's name to other data
+        blog.user.wait(30)
+        blog.run("swarmd volume move blog_db")
+    undo_again(blog, printed)
+    blog.expect(2, "app:2", "after")
+
+
+@given("mirror", "backup")
+def test_no_undo_is_offered_whose_old_copy_was_removed(blog: Blog) -> None:
+    blog.release(2)
+    (advice,) = find_commands(blog.run(f"{UNDO} -y blog"))
+    blog.user.wait(30)
+    blog.run("swarmd volume rm --old-copies --force")
+    database = blog.list_running("db")
+    assert "is gone" in blog.run(f"{advice} --yes", 1)
+    assert blog.list_running("db") == database
+    assert list_restorable(blog.swarm.first.daemon.view(), "blog") == [1]
+
+
+def test_an_old_copy_that_was_removed_by_hand_costs_no_data(blog: Blog) -> None:
+    blog.release(2)
+    printed = blog.run(f"{UNDO} -y blog")
+    (kept,) = re.findall(r"blog_db-before-\w+", printed)
+    del blog.find_home().engine.volumes[kept]
+    (advice,) = find_commands(printed)
+    assert "keeps its release and its data" in blog.run(f"{advice} --yes", 1)
+    assert "is gone" in blog.run(advice, 1)
+    blog.expect(1)
+
+
+def test_the_question_names_each_service_that_loses_writes(blog: Blog) -> None:
+    others = {
+        "cache": {"image": "busybox", "volumes": ["db:/d:ro", "new:/n"]},
+        "reader": {"image": "busybox", "volumes": ["db:/d:ro"]},
+    }
+    for version in (1, 2):
+        blog.declare(version, volumes=["db:/d:ro", "shop:/uploads"])
+        edit(lambda project: project["services"].update(others))
+        blog.run(f"{UP} --wait")
+    question = blog.run(f"{UNDO} blog", 1)
+    assert "written to blog_cache, blog_db and blog_web since their snapshot of" in question
+
+
+def fill_pool(blog: Blog) -> None:
+    """The home's pool is full until it has deleted a save."""
+    engine, saved = blog.find_home().engine, blog.list_saved()
+    engine.is_full = True
+    blog.user.wait_until(lambda: blog.list_saved() != saved)
+    engine.is_full = False
+
+
+def test_a_save_that_was_deleted_for_room_is_offered_nowhere(blog: Blog) -> None:
+    blog.release(2)
+    blog.release(3)
+    assert "--with-data blog 1" in blog.run(f"{UNDO} blog", 1)
+    fill_pool(blog)
+    assert 1 not in list_restorable(blog.swarm.first.daemon.view(), "blog")
+    blog.user.wait(30)
+    assert "--with-data blog 1" not in blog.run(f"{UNDO} blog", 1)
+    assert "--with-data" not in blog.run("swarmd stack rollback --dry-run blog 1", 2)
+    history = blog.run("swarmd stack history blog")
+    assert re.search(r"WARNING \(revision 1\): .* was full, and has deleted", history)
+    refusal = blog.run(f"{UNDO} -y blog 1", 1)
+    assert "nothing was changed" in refusal
+    (advice,) = find_commands(refusal)
+    blog.run(f"{advice} --yes")
+    blog.expect(2, "app:2")
+
+
+@given("mirror backup")
+@pytest.mark.parametrize("has_leader", [True, False])
+def test_the_first_question_names_the_backup_for_a_deleted_save(blog: Blog, has_leader) -> None:
+    blog.run("swarmd volume backup blog_db")
+    blog.release(2)
+    with pytest.MonkeyPatch.context() as patch:
+        if not has_leader:
+            patch.setattr("swarmd.peers.methods.REPORT_LOST_SAVES", "volumes.unknown")
+        fill_pool(blog)
+    blog.user.wait(30)
+    assert "since its backup of" in blog.run(f"{UNDO} -y blog")
+    blog.expect(1)
+
+
+@given("mirror backup")
+def test_a_backup_stands_in_for_a_snapshot_in_a_failed_pool(blog: Blog) -> None:
+    blog.run("swarmd volume backup blog_db")
+    blog.release(2)
+    home = blog.find_home()
+    blog.user.wait(30)
+    home.engine.pool_fault = "read-only"
+    blog.user.wait_until(lambda: blog.find_home() is not home, 120)
+    blog.user.wait(30)
+    printed = blog.run(f"{UNDO} -y blog")
+    assert f"{home.name} cannot use its pool" in printed
+    assert "since its backup of" in printed
+    assert blog.read() == ["before"]
+
+
+@given("mirror backup")
+def test_no_undo_stops_a_stack_whose_pool_has_no_room_for_it(blog: Blog) -> None:
+    blog.run("swarmd volume backup blog_db")
+    blog.release(2)
+    blog.find_home().engine.is_full = True
+    blog.user.wait(15)
+    database = blog.list_running("db")
+    assert "is full" in blog.run(f"{UNDO} -y blog", 1)
+    assert blog.list_running("db") == database
+
+
 def test_only_a_new_image_takes_a_snapshot_which_stops_nothing(blog: Blog) -> None:
     database = blog.list_running("db")
     blog.release(1, environment={"A": "b"})
@@ -164,21 +339,43 @@ def test_only_a_new_image_takes_a_snapshot_which_stops_nothing(blog: Blog) -> No
     assert (len(blog.data.saves), blog.list_running("db")) == (1, database)
 
 
-@given("mirror", "backup")
-def test_the_advice_of_a_failed_release_with_a_new_volume_undoes_it(blog: Blog) -> None:
-    blog.release(1, volumes=["db:/d"])
-    blog.declare(2, volumes=["db:/d", "new:/n"])
+def fail_releases(blog: Blog, *versions: int, **web: object) -> list[str]:
+    """Release images that crash, and return the ways back that the last `up` offers."""
 
     def crash(machine: Machine, what: str, container: Container) -> None:
         blog._migrate(machine, what, container)
-        if what == "start" and container.image.startswith("app:2"):
+        if what == "start" and container.image.startswith(("app:2", "app:3")):
             blog.swarm.loop.call_later(1, machine.engine.exited, container.id, 1)
 
+    blog.release(1, volumes=["db:/d"], **web)
     blog.world.on_act = crash
-    failure = blog.run(f"{UP} --wait", 1)
+    for version in versions:
+        failure = blog.release(version, 1, volumes=["db:/d", "new:/n"], **web)
     assert "app:2" in blog.read(), "nothing restores data by itself"
-    (advice,) = {command for command in find_commands(failure) if "rollback" in command}
-    blog.run(f"{advice} --yes")
+    assert "loses no writes" in failure
+    assert "sets aside all that was written to db and web since their" in failure
+    return [command for command in find_commands(failure) if "rollback" in command]
+
+
+@given("mirror", "backup")
+def test_the_advice_of_a_failed_release_with_a_new_volume_undoes_it(blog: Blog) -> None:
+    _, with_data = fail_releases(blog, 2)
+    blog.run(f"{with_data} --yes")
+    blog.expect(1)
+
+
+def test_the_first_way_back_from_a_failed_release_loses_no_writes(blog: Blog) -> None:
+    plain, _ = fail_releases(blog, 2)
+    blog.write("after")
+    assert "The data stays as it is" in blog.run(plain)
+    assert blog.misfits.pop() == "app:1"
+    blog.expect(1, "app:2", "after")
+
+
+@pytest.mark.parametrize("web", [{}, {"deploy": {"update_config": {"failure_action": "pause"}}}])
+def test_the_way_back_from_a_failed_fix_leads_to_what_has_worked(blog: Blog, web) -> None:
+    _, with_data = fail_releases(blog, 2, 3, **web)
+    blog.run(f"{with_data} --yes")
     blog.expect(1)
 
 
@@ -195,11 +392,11 @@ def test_saves_are_bounded_and_end_with_the_volumes(blog: Blog) -> None:
         blog.release(version)
     blog.user.wait(10)
     assert len(blog.list_saved()) == KEPT_SAVES
-    assert "name one of 1, 4, 5, 6, 7" in blog.run(f"{UNDO} -y blog 2", 1)
-    assert "name one of the revisions 1, 4, 5, 6" in blog.run(f"{UNDO} blog", 1)
+    assert "revisions 1, 4, 5, 6, 7 can come back" in blog.run(f"{UNDO} -y blog 2", 1)
+    assert "revisions 1, 4, 5, 6 can come back" in blog.run(f"{UNDO} blog", 1)
     blog.run(f"{UNDO} -y blog 1")
     blog.expect(1)
-    assert len(blog.list_saved()) == 1
+    assert len(blog.list_saved()) <= KEPT_SAVES
     blog.run("swarmd down --volumes --yes")
     blog.user.wait(90)
     assert blog.list_saved() == set()
@@ -270,7 +467,7 @@ def test_if_one_home_cannot_go_back_none_does(blog: Blog) -> None:
     for path in [path for path in directories if lost.snapshot in path]:
         del directories[path]
     assert "keeps its release and its data" in blog.run(f"{UNDO} -y blog", 1)
-    assert "its snapshot is gone" in blog.run(f"{UNDO} --dry-run blog", 1)
+    assert "is gone" in blog.run(f"{UNDO} --dry-run blog", 1)
     blog.expect(2, "app:2")
 
 
@@ -287,7 +484,7 @@ def test_after_a_broken_switch_nothing_starts_until_the_undo_is_repeated(blog: B
         blog.user.wait(10)
     assert (blog.data.undo.state, blog.list_running("web")) == (UndoState.STUCK, [])
     (advice,) = find_commands(blog.run("swarmd start web", 1))
-    blog.run(f"{advice} --yes")
+    assert not find_commands(blog.run(f"{advice} --yes")), "it may have set aside a mix"
     blog.expect(1)
 
 

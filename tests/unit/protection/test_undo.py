@@ -3,6 +3,7 @@
 import pytest
 
 from swarmd.model.deployment.rollout import SAVE_BEFORE_RELEASE
+from tests.advice import find_commands
 from tests.sim.commands import ways
 from tests.unit.protection.conftest import DB, PROTECT, WEB, Blog
 
@@ -22,7 +23,7 @@ def test_only_what_was_saved_since_the_homes_were_joined_goes_back(one_host: Blo
     assert "got one home" in blog.run(UNDO, 1)
     blog.up(db=db, web=WEB | {"image": "app:3"})
     blog.write("db", "data", "a later row")
-    assert "since its snapshot" in blog.run(UNDO)
+    assert "to blog_db and blog_web since their snapshot" in blog.run(UNDO)
     assert "a later row" not in blog.read("db", "data")
     assert "a row" in blog.read("db", "data")
     assert "an upload" in blog.read("web", "files")
@@ -54,7 +55,8 @@ def test_each_way_of_a_release_saves_the_data(one_host: Blog, way: str) -> None:
     assert {"a row", "damage"} & set(blog.read("db", "data")) == {"a row"}
 
 
-def test_a_plain_up_does_not_deploy_the_undone_image_again(one_host: Blog) -> None:
+@pytest.mark.parametrize("redos", [0, 1])
+def test_a_plain_up_does_not_deploy_the_undone_image_again(one_host: Blog, redos: int) -> None:
     blog, registry = one_host, one_host.world.registry
 
     def find_digest() -> str:
@@ -68,7 +70,9 @@ def test_a_plain_up_does_not_deploy_the_undone_image_again(one_host: Blog) -> No
     registry.push("mariadb:1")
     blog.run("swarmd pull")
     assert "gets the other" in blog.run("swarmd up")
-    blog.run("swarmd stack rollback --with-data --yes blog")
+    printed = blog.run(UNDO)
+    for _ in range(redos * 2):
+        printed = blog.run(f"{find_commands(printed.partition('To undo this')[2])[0]} --yes")
     for command in ("swarmd ps", "swarmd down"):
         blog.run(command)
         assert "was undone" in blog.run("swarmd up")

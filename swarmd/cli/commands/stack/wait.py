@@ -18,6 +18,7 @@ from swarmd.cli.format.tables import Json
 from swarmd.client.http import Client, path
 from swarmd.client.polling import Deadline, poll, retry
 from swarmd.client.services import is_scheduled
+from swarmd.client.undo import describe_ways_back
 from swarmd.deploy.revision import Deployment, fetch_progress
 from swarmd.deploy.wording import FileNames
 from swarmd.errors import PreconditionError, SwarmError
@@ -130,6 +131,8 @@ class _Wait:
         self._index = ""
         #: ids of the services whose first crash is still to be shown
         self._unexplained = set(() if is_quiet else sent.service_ids)
+        #: the last revision in which the failed services have worked, if the leader has named one
+        self._way_back = 0
         self._board = Board(is_quiet=is_quiet)
         #: None for the swarm's names
         self.names: FileNames | None = None
@@ -148,7 +151,7 @@ class _Wait:
             names = ", ".join(self._superseded)
             self._fail(f"{self._title()} was superseded by a later change of {names}.")
         elif self._failures:
-            self._fail(f"{self._title()} failed.")
+            self._fail(f"{self._title()} failed.", self._describe_ways_back())
         elif stopped := self._list_interrupted():
             self._fail(
                 f"{self._title()} is unfinished, because somebody has stopped {', '.join(stopped)}."
@@ -211,6 +214,7 @@ class _Wait:
             query["after"] = self._index
         found = self._client.get(path("swarmd", "stacks", self._sent.stack, "progress"), query)
         self._revision, self._index = found["Revision"], str(found.get("Index", ""))
+        self._way_back = found.get("WayBack", self._way_back)
         by_id = {service["ID"]: service for service in found["Services"]}
         self._services = [self._keep_ahead(by_id[i]) for i in self._sent.service_ids if i in by_id]
         self._shown.update(
@@ -314,14 +318,21 @@ class _Wait:
             to = self._revision["Atomic"]["To"]
             verb = "Taken" if self._is_settled() else "Still going"
             sentences.append(f"{verb} back to revision {to}: {', '.join(undone)}.")
-        advice = (
-            "Correct the cause, and deploy again.  If the new image has left the data as it was, "
-            f"`swarmd stack rollback {self._sent.stack}` brings the former one back.  Otherwise "
-            "that needs a backup of the data."
-        )
-        if "--with-data" in self._revision["Outcome"]:  # the leader has named that way back
-            advice = "Or correct the cause, and deploy again."
-        self._fail("  ".join((*sentences, advice)))
+        sentences.append("Correct the cause, and deploy again.")
+        ways_back = self._describe_ways_back()
+        if not ways_back:
+            sentences.append(
+                "If the new image has left the data as it was, "
+                f"`swarmd stack rollback {self._sent.stack}` brings the former one back.  Otherwise "
+                "that needs a backup of the data."
+            )
+        self._fail("  ".join(sentences), ways_back)
+
+    def _describe_ways_back(self) -> list[str]:
+        atomic = (self._revision or {}).get("Atomic") or {}
+        revision = self._way_back or atomic.get("To")
+        lines = describe_ways_back(self._client, self._sent.stack, revision) if revision else []
+        return [one_line(self._reword(line)) for line in lines]
 
     def _await_rollback(self) -> None:
         self._until = Deadline(self._timeout / 1e9 or math.inf)
@@ -403,10 +414,10 @@ class _Wait:
             return f"More: swarmd history {self._sent.stack}"
         return f"More: swarmd service explain {first['Name']}"
 
-    def _fail(self, sentence: str) -> None:
+    def _fail(self, sentence: str, advice: Sequence[str] = ()) -> None:
         self._board.finish(self._lines(), "")
         summary = self._summary(sentence, self._next_command())
-        raise PreconditionError("\n".join((*self._failure_lines(), summary)))
+        raise PreconditionError("\n".join((*self._failure_lines(), summary, *advice)))
 
 
 def _echo_error(lines: Collection[str]) -> None:

@@ -1,0 +1,84 @@
+"""Keeps the records of saves true when a node deletes or renames their copies.  Pure."""
+
+from collections.abc import Collection, Iterator, Sequence
+
+from msgspec.structs import replace
+
+from swarmd.model.storage.operation import Phase
+from swarmd.model.storage.saves import SavedHome, StackData
+from swarmd.ports import Timestamp
+from swarmd.stacks.content import forked
+from swarmd.store.entry import Change, PutStackRevision
+from swarmd.store.saves import find_data, has_old_copies, put_data
+from swarmd.store.view import View
+from swarmd.volumes.local import name_kept_copy
+from swarmd.volumes.lookups import name_of
+from swarmd.volumes.messages import LostSaves
+
+
+def forget_copies(data: StackData, node_id: str, names: Collection[str]) -> StackData:
+    """The record without the node's snapshots and old copies that have these names."""
+
+    def forget(home: SavedHome) -> SavedHome:
+        is_lost = any(name in names for name in (home.snapshot, *home.old_copies.values()))
+        if is_lost and home.node_id == node_id:
+            return replace(home, snapshot="", old_copies={})
+        return home
+
+    return data.map_homes(forget)
+
+
+def accept_removals(view: View, node_id: str, names: Collection[str]) -> list[Change]:
+    """The changes after which no undo counts on these snapshots or volumes of a node."""
+    if not names:
+        return []
+    changes: list[Change] = []
+    for stack in view.stacks():
+        data = find_data(view, stack)
+        if (remaining := forget_copies(data, node_id, names)) != data:
+            changes += put_data(view, stack, remaining)
+    return changes
+
+
+def accept_lost_saves(
+    view: View, node_id: str, report: LostSaves, now: Timestamp
+) -> Sequence[Change]:
+    """The changes that forget the snapshots, and say so in the history of their stacks."""
+    warnings = list(_add_warnings(view, node_id, report))
+    return [*warnings, *accept_removals(forked(view, warnings, now), node_id, report.snapshots)]
+
+
+def _add_warnings(view: View, node_id: str, report: LostSaves) -> Iterator[Change]:
+    node = view.node(node_id)
+    if node is None:
+        return
+    event = "was full, and has deleted" if report.is_for_room else "no longer has"
+    for stack, revisions in view.stacks().items():
+        homes = {save.revision: save.homes for save in find_data(view, stack).complete}
+        for revision in revisions.values():
+            lost = [
+                f"the pool of {name_of(node)} {event} the saved data of {home.subject}"
+                for home in homes.get(revision.number, ())
+                if home.node_id == node_id and home.snapshot in report.snapshots
+            ]
+            if lost:
+                warnings = (*revision.warnings, *lost)
+                yield PutStackRevision(record=replace(revision, warnings=warnings))
+
+
+def follow_old_copies(view: View, home: SavedHome) -> SavedHome:
+    """The home with the names that its old copies have now.  It must see each step of a switch.
+
+    A volume that an undo has left under its own name gets another when the slot returns there.
+    """
+    if not home.old_copies:
+        return home
+    renamed = {
+        volume.name: name_kept_copy(volume.name, operation.queued_at)
+        for operation in view.open_operations().values()
+        if operation.phase is Phase.SWITCHING and operation.node_id == home.node_id
+        for volume in operation.volumes
+    }
+    old_copies = {name: renamed.get(old, old) for name, old in home.old_copies.items()}
+    home = replace(home, old_copies=old_copies)
+    return home if has_old_copies(view, home) else replace(home, old_copies={})
