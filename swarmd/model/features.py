@@ -241,6 +241,8 @@ SWAP_LEVEL = 11
 STACK_PROTECTION_LEVEL = 11
 #: Adds to a spec where its image is, if no registry has it.  A node holds images against prunes.
 HELD_IMAGES_LEVEL = 11
+#: Adds to a stack the data that an undo has set aside.  A node restores from old copies.
+REDO_LEVEL = 11
 
 
 keep_old_names(__name__)

@@ -52,6 +52,7 @@ REPORT_ROUND = "volumes.round"
 #: ImageReport → an Order with the images of a mirror.
 REPORT_IMAGES = "volumes.images"
 REPORT_STAMPS = "volumes.stamps"
+REPORT_LOST_SAVES = "volumes.lost-saves"
 #: The id of a forced leave, or nothing for a forecast → Departure.
 DEPART = "volumes.depart"
 #: The id of a shutdown → Departure, with the moves to mirrors that it waits for.
@@ -150,6 +151,7 @@ RULES: Mapping[str, Access] = {
     REPORT_ROUND: Access.NODES,
     REPORT_IMAGES: Access.NODES,
     REPORT_STAMPS: Access.NODES,
+    REPORT_LOST_SAVES: Access.NODES,
     DEPART: Access.NODES,
     EVACUATE: Access.NODES,
     COPY_VOLUME: Access.NODES,

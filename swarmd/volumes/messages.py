@@ -98,6 +98,15 @@ class ImageReport(Record, frozen=True, kw_only=True):
     problem: str | None = None
 
 
+class LostSaves(Record, frozen=True, kw_only=True):
+    """The saves that a node's pool lacks, or is about to delete."""
+
+    #: see `SavedHome.snapshot`
+    snapshots: tuple[str, ...]
+    #: the pool is full
+    is_for_room: bool = False
+
+
 class Departure(Record, frozen=True, kw_only=True):
     """What becomes of the data of a node that leaves the swarm."""
 

@@ -23,7 +23,7 @@ from swarmd.model.node import PoolState
 from swarmd.model.spec import SECOND
 from swarmd.model.storage.mirror import Mirror
 from swarmd.model.storage.operation import Action, Operation, Phase
-from swarmd.model.storage.pool import SAVED, SNAPSHOTS, parse_snapshot
+from swarmd.model.storage.pool import SNAPSHOTS, parse_snapshot
 from swarmd.peers import methods
 from swarmd.peers.pool import ConnectionPool
 from swarmd.ports import Connection, Seconds
@@ -37,6 +37,7 @@ from swarmd.volumes.mirrors._pool_health import PoolHealth, PoolScrubs
 from swarmd.volumes.mirrors._reverts import RevertCheck
 from swarmd.volumes.mirrors.pool import LocalPool, OutsidePoolError, inspect_pool
 from swarmd.volumes.mirrors.retention import Retention
+from swarmd.volumes.mirrors.saves import tidy_saves
 from swarmd.volumes.mirrors.streams import (
     RefusedError,
     SnapshotAnswer,
@@ -266,26 +267,15 @@ class MirrorKeeper:
             if not self._get_lock(subject).locked():
                 async with self._get_lock(subject):
                     await self._end_mirror(pool, subject)
-        await self._delete_saves(pool)
+        if self.saves is not None:
+            is_full = self.pool_state is PoolState.FULL
+            await tidy_saves(
+                self._ports, self.saves, self._operations, self._ask_leader, is_full=is_full
+            )
         async with self.rearranging:
             await pool.tidy(
                 lambda subject: self.is_busy(subject) or self._get_lock(subject).locked()
             )
-
-    async def _delete_saves(self, pool: LocalPool) -> None:
-        """Delete those that the leader has forgotten.  In a full pool the oldest gives way too."""
-        names = await pool.port.list_names(f"{pool.path}/{SAVED}")
-        if self.saves is None:
-            return
-        used = {run for op in self._operations for run in (op.run, op.snapshot)}
-        idle = [name for name in names if name not in used]
-        is_full = self.pool_state is PoolState.FULL
-        obsolete = [name for name in idle if name not in self.saves]
-        for name in obsolete or [run for run in self.saves if is_full and run in idle][:1]:
-            await pool.port.delete(f"{pool.path}/{SAVED}/{name}")
-            if is_full:
-                log.warning("the pool is full, and gives up data from before a release")
-                await pool.port.reclaim(pool.path)
 
     async def _end_mirror(self, pool: LocalPool, subject: str) -> None:
         """Give up the slot's snapshots, unless this node still has a part in copying it."""

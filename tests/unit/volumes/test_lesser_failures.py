@@ -430,7 +430,9 @@ def test_lost_writes_are_not_said_to_be_in_the_live_volume(story: MirrorStory) -
     story.revive(story.home)
     story.await_copy(story.home)
     story.run("swarmd volume move db.1 h2")
-    assert "in its old copy of volume data-1-before-TIME" in story.read_problems()
+    assert (
+        "in its old copy of volume data-1 (its name now ends in -before-" in story.read_problems()
+    )
 
 
 def test_a_long_check_of_the_repository_does_not_delay_a_failover(
