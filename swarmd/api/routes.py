@@ -183,6 +183,7 @@ _OURS = """
     POST   /swarmd/stacks/{id}/protection/homes    protection_homes     administer  swarm
     POST   /swarmd/stacks/{id}/protection/repository protection_repository administer swarm
     POST   /swarmd/pools                           pool_create          administer  swarm
+    POST   /swarmd/pools/{id}/grow                 pool_grow            administer  swarm
     GET    /swarmd/stacks/{id}/hand-back           hand_back_plan       administer  swarm
     POST   /swarmd/stacks/{id}/hand-back           hand_back            administer  swarm
     GET    /swarmd/stacks/{id}/handover            handover_inspect     administer  swarm

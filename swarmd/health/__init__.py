@@ -17,6 +17,7 @@ failovers    slots that could not fail over, or have left writes behind
 protection   how well each service's data is protected
 floating     a floating address without a holder, or with several
 mirrors      mirrors without a recent copy, and pools that fill
+pools        the advice for such a pool, and the services that a full one harms
 deployments  failed updates and deployments
 branches     followed git branches that are suspended, unreachable or have a failed commit
 images       followed tags that cannot be checked, and new images that wait

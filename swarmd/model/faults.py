@@ -44,7 +44,8 @@ class FaultKind(StrEnum):
     COMPOSE_RUNS = "compose-runs"
     #: `TASK/CONTAINER`, by their ids; see `health.writers`
     FOREIGN_WRITER = "foreign-writer"
-    #: none; the count is how full the pool is, in percent, or 0 if it cannot be used
+    #: a `pool_growth.Shortage`, if any; the count is how full the pool is, in percent, or 0 if it
+    #: cannot be used
     POOL = "pool"
     #: what takes most of a filling disk: a key of `Engine.disk_usage`, or "other files"
     DISK = "disk"

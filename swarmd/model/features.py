@@ -235,6 +235,8 @@ ANCESTRY_LEVEL = 11
 SLOT_VOLUMES_LEVEL = 11
 #: Adds to a spec what its mount of Docker's socket shows.  A node mounts swarmd's in its place.
 DOCKER_SOCKET_LEVEL = 11
+#: A node sizes a pool that grows by itself, and enlarges any pool on request.
+POOL_GROWTH_LEVEL = 11
 #: Adds the swap limit and the swappiness of services.
 SWAP_LEVEL = 11
 #: Any stack or service can be protected, and the leader keeps that in a spec which lacks it.

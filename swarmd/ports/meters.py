@@ -22,6 +22,11 @@ class DiskSpace(msgspec.Struct, frozen=True, kw_only=True):
     #: used plus available; blocks reserved for root do not count, as in `df`
     total_bytes: int = 0
 
+    @property
+    def free_bytes(self) -> int:
+        """What can still be written."""
+        return self.total_bytes - self.used_bytes
+
 
 class Meters(Protocol):
     """Reads counters that the kernel keeps anyway."""

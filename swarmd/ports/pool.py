@@ -20,6 +20,18 @@ class MissingParentError(ProgramError):
     """A stream of differences refers to a snapshot that the receiver cannot find."""
 
 
+class PoolFile(msgspec.Struct, frozen=True, kw_only=True):
+    """The file of a pool that has no device."""
+
+    size_bytes: int = 0
+    #: it was made to grow by itself
+    grows: bool = False
+    #: the goal of a growth that has begun and not ended, and at least `size_bytes`; else 0
+    unfinished_bytes: int = 0
+    #: the file system that holds it
+    disk: DiskSpace = DiskSpace()
+
+
 class PoolInfo(msgspec.Struct, frozen=True, kw_only=True):
     """The state of a pool."""
 
@@ -29,6 +41,8 @@ class PoolInfo(msgspec.Struct, frozen=True, kw_only=True):
     #: it is a file system of its own, and not a part of the engine's disk
     is_separate: bool = True
     space: DiskSpace = DiskSpace()
+    #: a node before `features.POOL_GROWTH_LEVEL` reports none
+    file: PoolFile | None = None
 
 
 class Scrub(msgspec.Struct, frozen=True, kw_only=True):
@@ -47,8 +61,17 @@ class PoolMaker(Protocol):
         """Raise unless that can work, given room.  Returns the device's size in bytes."""
         ...
 
-    async def create(self, engine_root: str, device: str, size_bytes: int) -> None:
-        """Format and mount it, now and at each boot."""
+    async def create(
+        self, engine_root: str, device: str, size_bytes: int, *, grows: bool = False
+    ) -> None:
+        """Format and mount it, now and at each boot.  See `PoolFile.grows`."""
+        ...
+
+    async def grow(self, engine_root: str, size_bytes: int | None) -> None:
+        """Let a pool in use fill a file of at least that size, or with None its device.
+
+        If that is interrupted, `PoolFile.unfinished_bytes` tells, and it can be repeated.
+        """
         ...
 
 

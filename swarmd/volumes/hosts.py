@@ -1,4 +1,4 @@
-"""A manager has a node check its disk and a repository, or make its pool."""
+"""A manager has a node check its disk and a repository, or make or enlarge its pool."""
 
 import asyncio
 from collections.abc import Mapping, Sequence
@@ -8,14 +8,16 @@ import msgspec
 from swarmd.errors import PreconditionError, SwarmError
 from swarmd.model.features import PROTECTION_LEVEL
 from swarmd.model.node import Node
+from swarmd.model.storage.pool_growth import choose_first_size, choose_requested_size
 from swarmd.peers import methods
 from swarmd.peers.identity import Identity
 from swarmd.peers.pool import ConnectionPool
 from swarmd.ports import Peer, Seconds
 from swarmd.ports.bundle import Ports
 from swarmd.ports.meters import DiskSpace
-from swarmd.ports.pool import PoolInfo
+from swarmd.ports.pool import Pool, PoolInfo, PoolMaker
 from swarmd.ports.volumes import Repository
+from swarmd.volumes.mirrors.pool import NO_POOL
 from swarmd.wire.packed import pack, unpack
 
 #: restic would retry for many minutes.
@@ -30,10 +32,12 @@ class HostRequest(msgspec.Struct, frozen=True, kw_only=True):
     repository: Repository | None = None
     #: to be measured
     volumes: Sequence[str] = ()
-    #: the pool is made on the device, or else in a file of that size
+    #: the pool is made on the device, or in a file of that size, or else in one that grows
     creates_pool: bool = False
     device: str = ""
     size_bytes: int = 0
+    #: the pool is enlarged to that size, or else as it needs; from `POOL_GROWTH_LEVEL` on
+    grows_pool: bool = False
 
 
 class HostFacts(msgspec.Struct, frozen=True, kw_only=True):
@@ -43,9 +47,10 @@ class HostFacts(msgspec.Struct, frozen=True, kw_only=True):
     pool: PoolInfo | None = None
     device_bytes: int = 0
     sizes: Mapping[str, int] = {}
-    #: why it could make no pool, and why it cannot use the repository
+    #: why it could not make or enlarge a pool, and why it cannot use the repository
     pool_problem: str = ""
     repository_problem: str = ""
+    has_pool_grown: bool = False
 
 
 async def ask_host(
@@ -86,15 +91,39 @@ async def _prepare_pool(ports: Ports, request: HostRequest) -> HostFacts:
     disk = await ports.meters.disk(root)
     if not (ports.pool and ports.pool_maker):
         return HostFacts(disk=disk, pool_problem="its swarmd mirrors nothing")
+    if request.grows_pool:
+        try:
+            return await _grow_pool(ports.pool, ports.pool_maker, root, request.size_bytes or None)
+        except (SwarmError, OSError) as error:
+            return HostFacts(disk=disk, pool_problem=str(error))
     if pool := await ports.pool.inspect(root):
         return HostFacts(disk=disk, pool=pool, pool_problem=pool.problem)
     try:
         device_bytes = await ports.pool_maker.check(root, request.device)
         if request.creates_pool:
-            await ports.pool_maker.create(root, request.device, request.size_bytes)
+            grows = not (request.device or request.size_bytes)
+            size = choose_first_size(disk) if grows else request.size_bytes
+            await ports.pool_maker.create(root, request.device, size, grows=grows)
     except (SwarmError, OSError) as error:
         return HostFacts(disk=disk, pool_problem=str(error))
     return HostFacts(disk=disk, device_bytes=device_bytes)
+
+
+async def _grow_pool(pool: Pool, maker: PoolMaker, root: str, size_bytes: int | None) -> HostFacts:
+    before = await pool.inspect(root)
+    if before is None:
+        raise PreconditionError(NO_POOL)
+    if before.problem:
+        raise PreconditionError(before.problem)
+    size = choose_requested_size(before, size_bytes)
+    await maker.grow(root, size)
+    after = await pool.inspect(root) or before
+    if before.file:
+        has_grown = size != before.file.size_bytes or bool(before.file.unfinished_bytes)
+        return HostFacts(pool=after, has_pool_grown=has_grown)
+    if after.space.total_bytes <= before.space.total_bytes:
+        raise PreconditionError("it fills its device already: enlarge that first")
+    return HostFacts(pool=after, has_pool_grown=True)
 
 
 async def count_backups(ports: Ports, repository: Repository) -> int:

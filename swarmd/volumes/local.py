@@ -17,7 +17,7 @@ from swarmd.model.storage.pool import POOL_NAME, Snapshot
 from swarmd.model.storage.stamps import ExpectedCopy, admits, encode_stamp, parse_stamp
 from swarmd.ports import Timestamp, Volume
 from swarmd.ports.bundle import Ports
-from swarmd.volumes.mirrors.pool import LocalPool, describe_missing_files
+from swarmd.volumes.mirrors.pool import LocalPool, describe_missing_files, make_room
 
 #: What stays free on the disk for the node's other work.
 SPARE_BYTES = 256 << 20
@@ -117,13 +117,13 @@ class LocalVolumes:
         return paths
 
     async def check_room(self, path: str, size_bytes: int) -> None:
-        """Raise unless `size_bytes` and a reserve fit on the file system of `path`."""
-        space = await self._meters.disk(path)
-        free, needed = space.total_bytes - space.used_bytes, size_bytes + SPARE_BYTES
-        if free < needed:
-            place = "in the pool" if f"/{POOL_NAME}/" in path else "on the engine's disk"
+        """Raise unless `size_bytes` and a reserve fit on the file system of `path`, or can be made to."""
+        needed = size_bytes + SPARE_BYTES
+        if f"/{POOL_NAME}/" in path:
+            await make_room(self._ports, needed)
+        elif (free := (await self._meters.disk(path)).free_bytes) < needed:
             raise PreconditionError(
-                f"the data needs {size_text(size_bytes)} and a reserve of {size_text(SPARE_BYTES)}, and {place} "
+                f"the data needs {size_text(size_bytes)} and a reserve of {size_text(SPARE_BYTES)}, and on the engine's disk "
                 f"{size_text(free)} are free: make room. `swarmd volume ls --orphans` may help"
             )
 

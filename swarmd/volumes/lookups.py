@@ -1,7 +1,7 @@
 """Looks up homes and nodes in the records.  It needs none of the scheduler's code."""
 
 from swarmd.model.features import OPERATIONS_LEVEL
-from swarmd.model.node import Node, NodeState
+from swarmd.model.node import Node, NodeState, PoolState
 from swarmd.model.service import Service
 from swarmd.model.settings import home_label
 from swarmd.model.storage.volumes import SHARED_HOME
@@ -37,6 +37,12 @@ def absence(node: Node) -> str:
     if node.feature_level < OPERATIONS_LEVEL:
         return "runs an older swarmd: upgrade it"
     return "" if node.status.engine_reachable else "cannot reach its engine"
+
+
+def describe_full_pool(view: View, node_id: str) -> str:
+    """Why the node's pool takes no copy, and may refuse a task's writes; empty if it has room."""
+    node = view.node(node_id)
+    return f"the pool of {name_of(node)} is full" if node and node.pool is PoolState.FULL else ""
 
 
 def is_lost(view: View, home: Node, service: str, slot: int) -> bool:

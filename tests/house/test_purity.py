@@ -117,7 +117,7 @@ IO = {
     "store": "store",
     "usage": "collector",
     "volumes": "archives catalog hosts images local loop report runner steps transfer restic volume_files",
-    "volumes.mirrors": "_pool_health keeper pool streams",
+    "volumes.mirrors": "_pool_growth _pool_health keeper pool streams",
     "volumes.stamps": "keeper",
     "volumes.take_over": "_hand_back _site installation runner",
 }

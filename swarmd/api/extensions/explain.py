@@ -15,6 +15,7 @@ from swarmd.explain.service import explain, with_next_run
 from swarmd.explain.task import explain_task
 from swarmd.health.failovers import describe_failovers
 from swarmd.health.mirrors import describe_mirrors
+from swarmd.health.pools import describe_full_pools
 from swarmd.model.service import Service
 from swarmd.model.settings import home_label, is_sticky
 from swarmd.ports import Timestamp
@@ -40,6 +41,7 @@ async def service(call: Call) -> Response:
         explanation = with_next_run(explanation, view.spec(found).labels, now)
     data, routes = (
         (
+            *describe_full_pools(view, found),
             *describe_mirrors(view, found, now),
             *describe_failovers(view, found, now),
             *_describe_lost_data(view, found, now),

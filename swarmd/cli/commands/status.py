@@ -67,8 +67,13 @@ def _list_full_nodes(problems: Sequence[Json]) -> set[str]:
     """The nodes whose old copies may go.  Beside a failing pool, any may be the last good copy."""
     of_disks = [problem for problem in problems if problem["Kind"] == "disk"]
     if all(problem.get("IsFull") for problem in of_disks):
-        return {problem["NodeID"] for problem in of_disks}
+        return {problem["NodeID"] for problem in of_disks if not _can_grow(problem)}
     return set()
+
+
+def _can_grow(problem: Json) -> bool:
+    """Whether it is of a pool that one command enlarges, so that nothing need be deleted."""
+    return str(problem.get("Command")).startswith("swarmd volume pool grow ")
 
 
 def _describe_old_copies(volumes: Sequence[Json], *, is_whole: bool) -> Iterator[str]:

@@ -124,6 +124,7 @@ EXAMPLES: Mapping[str, tuple[str, ...]] = {
     "volume export": ("swarmd volume export web:/uploads uploads.tar",),
     "volume import": ("swarmd volume import web:/uploads ./uploads",),
     "volume pool create": ("swarmd volume pool create --size 20G",),
+    "volume pool grow": ("swarmd volume pool grow host2",),
     "route logs": ("swarmd route logs shop.example.com",),
     "user create": ("swarmd user create --role deploy --stack shop alice",),
     "user update": ("swarmd user update --stack-add blog alice",),

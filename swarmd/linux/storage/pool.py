@@ -33,10 +33,12 @@ from swarmd.model.storage.pool import (
 )
 from swarmd.ports import Connection, Volume
 from swarmd.ports.meters import DiskSpace
-from swarmd.ports.pool import MissingParentError, PoolInfo, Scrub
+from swarmd.ports.pool import MissingParentError, PoolFile, PoolInfo, Scrub
 from swarmd.ports.volumes import Progress
 
 NO_PROGRAM = "btrfs is not installed: install the package btrfs-progs"
+#: The label of a pool that grows by itself.  It has it from its first moment.
+GROWING_LABEL = "swarmd-growing"
 _BTRFS_MAGIC = 0x9123683E
 #: The root directory of every subvolume has this inode number.
 _SUBVOLUME_INODE = 256
@@ -54,6 +56,8 @@ _UUID, _PARENT_UUID, _CTRANSID = slice(296, 312), slice(312, 328), slice(344, 35
 _GENERATION, _OTRANSID = slice(280, 288), slice(352, 360)
 #: BTRFS_IOC_FS_INFO, and the file system's id in its answer.
 _GET_FS_INFO, _FS_INFO_BYTES, _FSID = 0x8400941F, 1024, slice(16, 32)
+#: FS_IOC_GETFSLABEL
+_GET_LABEL, _LABEL_BYTES = 0x81009431, 256
 _LOOP_SET_DIRECT_IO = 0x4C08
 _AT_FDCWD, _RENAME_EXCHANGE = -100, 2
 
@@ -73,10 +77,16 @@ def locate_file(engine_root: Path) -> Path:
     return engine_root / f"{POOL_NAME}.img"
 
 
-def allocate(file: Path, size_bytes: int) -> None:
+def locate_growth_note(engine_root: Path) -> Path:
+    """The file that has the goal of a growth, in bytes, from before its start until its end."""
+    return engine_root / f"{POOL_NAME}.growth"
+
+
+def allocate(file: Path, size_bytes: int, start: int = 0) -> None:
     """Reserve the file's blocks.  `posix_fallocate` may fall back to writes, which would damage it."""
+    span = ctypes.c_int64(start), ctypes.c_int64(size_bytes - start)
     with file.open("r+b") as opened:
-        if _libc.fallocate64(opened.fileno(), 0, ctypes.c_int64(0), ctypes.c_int64(size_bytes)):
+        if _libc.fallocate64(opened.fileno(), 0, *span):
             raise _make_os_error(file)
         os.fsync(opened.fileno())
 
@@ -101,11 +111,46 @@ def inspect_pool(engine_root: Path) -> PoolInfo | None:
         programs.find("btrfs")
     except ProgramError:
         return PoolInfo(path=str(path), problem=NO_PROGRAM) if place is path else None
-    usage = shutil.disk_usage(place)
-    return PoolInfo(
-        path=str(path),
-        is_separate=path.is_mount(),
-        space=DiskSpace(used_bytes=usage.used, total_bytes=usage.used + usage.free),
+    is_separate = path.is_mount()
+    # The file comes first, so that a concurrent growth is either unfinished, or shows in the space.
+    file = _inspect_file(engine_root) if is_separate else None
+    space = _measure(place)
+    if file and file.grows:
+        used = min(space.used_bytes + _count_unwritten(path), space.total_bytes)
+        space = DiskSpace(used_bytes=used, total_bytes=space.total_bytes)
+    return PoolInfo(path=str(path), is_separate=is_separate, space=space, file=file)
+
+
+def _measure(path: Path) -> DiskSpace:
+    usage = shutil.disk_usage(path)
+    return DiskSpace(used_bytes=usage.used, total_bytes=usage.used + usage.free)
+
+
+def _count_unwritten(pool: Path) -> int:
+    """The room of writes that are still in memory, which `statfs` takes for free."""
+    try:
+        return int((_locate_in_sysfs(pool) / "allocation/data/bytes_may_use").read_text())
+    except OSError:  # without /sys, they count once they are on the disk
+        return 0
+
+
+def _inspect_file(engine_root: Path) -> PoolFile | None:
+    try:
+        size = locate_file(engine_root).stat().st_size
+    except FileNotFoundError:
+        return None
+    try:
+        goal = locate_growth_note(engine_root).read_bytes()
+    except FileNotFoundError:
+        unfinished = 0
+    else:
+        unfinished = max(int(goal) if goal.isdigit() else 0, size)  # a crash may leave it empty
+    label = _ask(engine_root / POOL_NAME, _GET_LABEL, _LABEL_BYTES).partition(b"\0")[0]
+    return PoolFile(
+        size_bytes=size,
+        grows=label == GROWING_LABEL.encode(),
+        unfinished_bytes=unfinished,
+        disk=_measure(engine_root),
     )
 
 
@@ -331,12 +376,14 @@ class BtrfsPool:
         partial, is_full = await self._begin(snapshot), False
         directory = str(partial.parent)
         # The free space counts a write only once it has reached the disk.
-        budget = shutil.disk_usage(directory).free
+        before = shutil.disk_usage(directory)
 
         def check_room(done_bytes: int) -> None:
             nonlocal is_full
             progress(done_bytes)
-            free = min(shutil.disk_usage(directory).free, budget - done_bytes)
+            usage = shutil.disk_usage(directory)
+            grown_bytes = usage.total - before.total
+            free = min(usage.free, before.free + grown_bytes - done_bytes)
             if is_full := free < reserve_bytes:
                 raise ConnectionAbortedError  # a closed connection would still deliver its buffer
 

@@ -5,6 +5,7 @@ Every function needs root, and raises SwarmError or OSError.
 
 import asyncio
 import contextlib
+import fcntl
 import os
 import shutil
 import stat
@@ -16,7 +17,15 @@ from pathlib import Path
 
 from swarmd.errors import InvalidArgumentError, PreconditionError, ProgramError
 from swarmd.lib.golang import size_text
-from swarmd.linux.storage.pool import NO_PROGRAM, allocate, bypass_page_cache, is_btrfs, locate_file
+from swarmd.linux.storage.pool import (
+    GROWING_LABEL,
+    NO_PROGRAM,
+    allocate,
+    bypass_page_cache,
+    is_btrfs,
+    locate_file,
+    locate_growth_note,
+)
 from swarmd.model.storage.pool import (
     LIVE,
     POOL_NAME,
@@ -29,8 +38,10 @@ from swarmd.model.storage.saves import KEPT_DAYS
 
 FSTAB = Path("/etc/fstab")
 MIN_BYTES = 1 << 30
-#: What a pool's file leaves free on the engine's disk.
+#: What a file of a given size leaves free on the engine's disk.
 _RESERVE_BYTES = 1 << 30
+#: The pool's writes wait during an allocation, so a large one is made in parts.
+_ALLOCATION_BYTES = 1 << 30
 #: A host boots without its pool, and its engine starts after it.
 _OPTIONS = "noatime,nofail,x-systemd.before=docker.service"
 #: A discard would make the file sparse, and a pool whose disk is full then stops.
@@ -46,7 +57,7 @@ def check_programs() -> None:
         raise PreconditionError(NO_PROGRAM)
 
 
-def create_in_file(engine_root: Path, size_bytes: int) -> None:
+def create_in_file(engine_root: Path, size_bytes: int, *, grows: bool = False) -> None:
     """Make the pool of a new file, all of whose blocks are allocated."""
     _check_absent(engine_root)
     if is_btrfs(engine_root):
@@ -55,11 +66,13 @@ def create_in_file(engine_root: Path, size_bytes: int) -> None:
         raise InvalidArgumentError(f"a pool needs at least {size_text(MIN_BYTES)}")
     file = locate_file(engine_root)
     _check_room(engine_root, size_bytes)
+    locate_growth_note(engine_root).unlink(missing_ok=True)
     file.touch(0o600, exist_ok=False)
     with contextlib.ExitStack() as undo:
         undo.callback(file.unlink)
         allocate(file, size_bytes)
-        _run("mkfs.btrfs", "--nodiscard", file)
+        label = ("--label", GROWING_LABEL) if grows else ()
+        _run("mkfs.btrfs", "--nodiscard", *label, file)
         _mount(engine_root, str(file), _FILE_OPTIONS)
         undo.pop_all()
     bypass_page_cache(engine_root / POOL_NAME)
@@ -101,6 +114,8 @@ class HostPoolMaker:
     def __init__(self) -> None:
         #: A thread goes on when its caller is cancelled.
         self._lock = threading.Lock()
+        #: A pool that hangs must not hold a thread for each caller.
+        self._growing = asyncio.Lock()
 
     async def check(self, engine_root: str, device: str) -> int:
         """See `PoolMaker`."""
@@ -116,16 +131,23 @@ class HostPoolMaker:
         with Path(device).open("rb") as opened:
             return opened.seek(0, os.SEEK_END)
 
-    async def create(self, engine_root: str, device: str, size_bytes: int) -> None:
+    async def create(
+        self, engine_root: str, device: str, size_bytes: int, *, grows: bool = False
+    ) -> None:
         """See `PoolMaker`."""
-        await asyncio.to_thread(self._create, Path(engine_root), device, size_bytes)
+        await asyncio.to_thread(self._create, Path(engine_root), device, size_bytes, grows=grows)
 
-    def _create(self, engine_root: Path, device: str, size_bytes: int) -> None:
+    def _create(self, engine_root: Path, device: str, size_bytes: int, *, grows: bool) -> None:
         with self._lock:
             if device:
                 create_on_device(engine_root, Path(device))
             else:
-                create_in_file(engine_root, size_bytes)
+                create_in_file(engine_root, size_bytes, grows=grows)
+
+    async def grow(self, engine_root: str, size_bytes: int | None) -> None:
+        """See `PoolMaker`."""
+        async with self._growing:
+            await asyncio.to_thread(_enlarge, Path(engine_root), size_bytes)
 
 
 def grow(engine_root: Path, size_bytes: int | None) -> None:
@@ -139,16 +161,50 @@ def grow(engine_root: Path, size_bytes: int | None) -> None:
             if size_bytes is None
             else "this pool is on a device: enlarge that, and run this command without --size"
         )
-    if size_bytes is not None:
-        if size_bytes < (present := file.stat().st_size):
-            raise InvalidArgumentError(f"the pool has {size_text(present)}: it cannot shrink")
-        _check_room(engine_root, size_bytes - present)
-        allocate(file, size_bytes)
-        for device in _run(
-            "losetup", "--noheadings", "--output=NAME", "--associated", file
-        ).split():
+    if size_bytes is not None and size_bytes < (present := file.stat().st_size):
+        raise InvalidArgumentError(f"the pool has {size_text(present)}: it cannot shrink")
+    _enlarge(engine_root, size_bytes)
+
+
+def _enlarge(engine_root: Path, size_bytes: int | None) -> None:
+    """The file grows first, then its loop device, then btrfs.  So the pool is sound after each step."""
+    path, file = engine_root / POOL_NAME, locate_file(engine_root)
+    if not path.is_mount():  # the engine's disk may be btrfs too
+        raise PreconditionError(f"the pool is not mounted: run `mount {path}`")
+    if size_bytes is None:
+        _run("btrfs", "filesystem", "resize", "max", path)
+        return
+    note = locate_growth_note(engine_root)
+    with file.open("rb") as opened:
+        fcntl.flock(opened, fcntl.LOCK_EX)  # the daemon and a command may both be here
+        if (added_bytes := size_bytes - file.stat().st_size) > 0:
+            _check_room(engine_root, added_bytes)
+            _extend(file, size_bytes, note)
+        devices = _run("losetup", "--noheadings", "--output=NAME", "--associated", file)
+        for device in devices.split():
             _run("losetup", "--set-capacity", device)
-    _run("btrfs", "filesystem", "resize", "max", path)
+        _run("btrfs", "filesystem", "resize", "max", path)
+        note.unlink(missing_ok=True)
+
+
+def _write_note(note: Path, size_bytes: int) -> None:
+    with note.open("w") as opened:
+        opened.write(str(size_bytes))
+        opened.flush()
+        os.fsync(opened.fileno())
+
+
+def _extend(file: Path, size_bytes: int, note: Path) -> None:
+    """A failed allocation keeps what it has got, which may be the whole disk: give that back."""
+    present = file.stat().st_size
+    _write_note(note, size_bytes)
+    try:
+        for start in range(present, size_bytes, _ALLOCATION_BYTES):
+            allocate(file, min(start + _ALLOCATION_BYTES, size_bytes), start)
+    except OSError:
+        os.truncate(file, present)
+        _write_note(note, present)  # an earlier growth may still be unfinished
+        raise
 
 
 def remove(engine_root: Path, *, is_in_swarm: bool = True) -> None:
@@ -185,6 +241,7 @@ def remove(engine_root: Path, *, is_in_swarm: bool = True) -> None:
     _write_fstab(path, "")
     _remove_mount_point(path)
     locate_file(engine_root).unlink(missing_ok=True)
+    locate_growth_note(engine_root).unlink(missing_ok=True)
 
 
 def _unmount(path: Path) -> None:

@@ -14,6 +14,7 @@ Modules:
     mirror     a slot whose volumes a second node copies at an interval
     protection the labels of a protected project, and the messages of `swarmd protect`
     pool       the layout of the btrfs file system that holds such volumes
+    pool_growth  whether and how far its file grows
     writers    containers outside the swarm that write to a task's data
     operation  a move, backup or restore of a slot's data
     saves      a stack's data from before its releases

@@ -163,6 +163,17 @@ class Registry:
 class EngineState:
     """An engine and its containers; belongs to the host."""
 
+    #: the size of its pool, and what the pool's file or device has beyond that
+    pool_bytes = 100 << 30
+    pool_slack_bytes = 0
+    is_pool_device = False
+    #: see `PoolFile.grows` and `PoolFile.unfinished_bytes`
+    pool_grows = False
+    pool_goal_bytes = 0
+    #: the disk that holds a pool's file, and what else is on it
+    disk_bytes = 100 << 30
+    other_bytes = 0
+
     def __init__(
         self,
         name: str,

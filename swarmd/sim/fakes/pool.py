@@ -1,11 +1,11 @@
 """The simulated Pool port.  Trees and snapshots are prefixes of the engine's `directories`."""
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 import msgspec
 
-from swarmd.errors import ProgramError
+from swarmd.errors import PoolFullError, PreconditionError, ProgramError
 from swarmd.model.storage.pool import (
     PARTIAL_SUFFIX,
     RECEIVED,
@@ -15,13 +15,39 @@ from swarmd.model.storage.pool import (
 )
 from swarmd.ports import Connection
 from swarmd.ports.meters import DiskSpace
-from swarmd.ports.pool import MissingParentError, PoolInfo, Scrub
+from swarmd.ports.pool import MissingParentError, PoolFile, PoolInfo, Scrub
 from swarmd.ports.volumes import Progress
-from swarmd.sim.fakes.engine_state import POOL_PATH
-from swarmd.sim.fakes.volumes import Programs
+from swarmd.sim.fakes.engine_state import POOL_PATH, EngineState
+from swarmd.sim.fakes.volumes import Programs, make_large_write, measure
 
-_TOTAL_BYTES = 100 << 30
+_DEVICE_BYTES = 100 << 30
 _Files = dict[str, tuple[str, ...]]
+
+
+def write_data(state: EngineState, volume: str, text: str, size_bytes: int) -> str | None:
+    """Write to a volume as a task would.  Returns the write, or None if its pool lacks the room."""
+    path, write = state.locate(volume), make_large_write(text, size_bytes)
+    if path.startswith(POOL_PATH) and _count_used(state, [write]) > state.pool_bytes:
+        return None
+    state.directories[path] += (write,)
+    return write
+
+
+def _count_used(state: EngineState, added: Iterable[str] = ()) -> int:
+    """Equal writes share their blocks, as those of snapshots and clones do."""
+    contents = (writes for path, writes in state.directories.items() if path.startswith(POOL_PATH))
+    return measure(set(added).union(*contents))
+
+
+def _inspect_file(state: EngineState) -> PoolFile:
+    size = state.pool_bytes + state.pool_slack_bytes
+    used = state.disk_bytes if state.is_full else min(state.other_bytes + size, state.disk_bytes)
+    return PoolFile(
+        size_bytes=size,
+        grows=state.pool_grows,
+        unfinished_bytes=state.pool_goal_bytes,
+        disk=DiskSpace(used_bytes=used, total_bytes=state.disk_bytes),
+    )
 
 
 class SimPoolMaker(Programs):
@@ -30,13 +56,38 @@ class SimPoolMaker(Programs):
     async def check(self, engine_root: str, device: str) -> int:
         """See `PoolMaker`."""
         del engine_root
-        return _TOTAL_BYTES if device else 0
+        return _DEVICE_BYTES if device else 0
 
-    async def create(self, engine_root: str, device: str, size_bytes: int) -> None:
+    async def create(
+        self, engine_root: str, device: str, size_bytes: int, *, grows: bool = False
+    ) -> None:
         """See `PoolMaker`."""
-        del engine_root, device, size_bytes
+        del engine_root
         await self._work()
-        self._state.has_pool = True
+        state = self._state
+        state.has_pool = True
+        state.is_pool_device = bool(device)
+        state.pool_grows = grows
+        state.pool_bytes = _DEVICE_BYTES if device else size_bytes
+
+    async def grow(self, engine_root: str, size_bytes: int | None) -> None:
+        """See `PoolMaker`.  The process may die between the steps."""
+        del engine_root
+        state = self._state
+        await self._work()
+        file = _inspect_file(state)
+        if size_bytes and size_bytes > file.size_bytes:
+            if size_bytes - file.size_bytes > file.disk.free_bytes:
+                raise PreconditionError("the disk has no room for that: choose a smaller size")
+            state.pool_goal_bytes = size_bytes
+            await self._work(0.2)
+            state.pool_slack_bytes = max(size_bytes - state.pool_bytes, state.pool_slack_bytes)
+        await self._work(0.2)
+        if state.pool_fault:
+            raise ProgramError("btrfs failed: Read-only file system")
+        state.pool_bytes += state.pool_slack_bytes
+        state.pool_slack_bytes = 0
+        state.pool_goal_bytes = 0
 
 
 class SimPool(Programs):
@@ -45,10 +96,15 @@ class SimPool(Programs):
     async def inspect(self, engine_root: str) -> PoolInfo | None:
         """See `Pool`."""
         del engine_root
-        if not self._state.has_pool:
+        state = self._state
+        if not state.has_pool:
             return None
-        used = _TOTAL_BYTES if self._state.is_full else 0
-        return PoolInfo(path=POOL_PATH, space=DiskSpace(used_bytes=used, total_bytes=_TOTAL_BYTES))
+        used = state.pool_bytes if state.is_full else min(_count_used(state), state.pool_bytes)
+        return PoolInfo(
+            path=POOL_PATH,
+            space=DiskSpace(used_bytes=used, total_bytes=state.pool_bytes),
+            file=None if state.is_pool_device else _inspect_file(state),
+        )
 
     async def probe(self, path: str, *, should_write: bool) -> str:
         """See `Pool`.  A disk that hangs shows only in a write."""
@@ -167,13 +223,15 @@ class SimPool(Programs):
         reserve_bytes: int,
     ) -> None:
         """See `Pool`."""
-        del reserve_bytes
         parent, files = msgspec.json.decode(await connection.receive(), type=tuple[str, _Files])
         files = {f"{SUBVOLUME}/{path}": writes for path, writes in files.items()}
         if parent and not self._read(parent):
             raise MissingParentError("cannot find parent subvolume")
         if any(make_volume_path(SUBVOLUME, name) not in files for name in volumes):
             raise ProgramError("the snapshot lacks a volume")
+        writes = [write for content in files.values() for write in content]
+        if _count_used(self._state, writes) + reserve_bytes > self._state.pool_bytes:
+            raise PoolFullError("btrfs failed: too little is free in the pool: make room")
         await self._write(snapshot, files | {f"{RECEIVED}/{name}": () for name in volumes})
         progress(sum(map(len, files.values())))
 

@@ -1,14 +1,23 @@
 """The simulated VolumeFiles and Archive ports.
 
 A volume's content is the list of the writes that it has seen.  A copy takes time, and arrives write
-by write, so one that is interrupted leaves a part.
+by write, so one that is interrupted leaves a part.  A write takes one byte, unless it names its size.
 """
 
 import asyncio
 import contextlib
 import hashlib
 import itertools
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping, Sequence
+import re
+from collections.abc import (
+    AsyncGenerator,
+    AsyncIterator,
+    Awaitable,
+    Callable,
+    Iterable,
+    Mapping,
+    Sequence,
+)
 from typing import TypeVar
 
 import msgspec
@@ -29,6 +38,17 @@ _T = TypeVar("_T")
 _STAGED = ".swarmd-incoming/"
 _DUMP = "dump"
 _CHUNK_BYTES = 256 << 10
+_SIZE = re.compile(r" \(([0-9]+) bytes\)$")
+
+
+def make_large_write(text: str, size_bytes: int) -> str:
+    """A write that takes so much room, wherever it is copied to."""
+    return f"{text} ({size_bytes} bytes)"
+
+
+def measure(writes: Iterable[str]) -> int:
+    """The room that these writes take."""
+    return sum(int(size[1]) if (size := _SIZE.search(write)) else 1 for write in writes)
 
 
 class Storage:
@@ -114,7 +134,7 @@ class SimVolumeFiles(Programs):
 
     async def size(self, path: str) -> int:
         """See `VolumeFiles`."""
-        return len((await self._work()).get(path, ()))
+        return measure((await self._work()).get(path, ()))
 
     async def sync(self, path: str) -> None:
         """See `VolumeFiles`."""
@@ -276,7 +296,8 @@ class SimArchive(Programs):
                 else directories[self._volume_of(content)]
             }
         identity = hashlib.sha256(str(next(self._storage.numbers)).encode()).hexdigest()
-        size, now = sum(map(len, saved.values())), self._state.clock.wall()
+        size = sum(len(one) if isinstance(one, bytes) else measure(one) for one in saved.values())
+        now = self._state.clock.wall()
         self._storage.contents[identity] = saved
         volumes = tuple(saved) if isinstance(content, tuple) else ()
         listed.append(

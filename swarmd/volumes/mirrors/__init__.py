@@ -6,6 +6,7 @@ streams    both ends of the transfer of one snapshot
 retention  deletes snapshots, and keeps a volume's last copy as an old copy
 _reverts   a home finds out that its disk lacks writes which its mirror has
 _pool_health  finds out whether a pool still takes writes, and scrubs it
+_pool_growth  lets a pool grow with its data, and reports one that fills
 keeper     a node makes the rounds that its session names, and serves moves and restores from them
 saves      keeps a home's data from before a release
 starts     small volumes enter the pool before a task starts with them

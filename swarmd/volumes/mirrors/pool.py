@@ -2,10 +2,13 @@
 
 import asyncio
 import contextlib
+import logging
 import posixpath
 from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequence
 
 from swarmd.errors import PreconditionError
+from swarmd.lib.golang import size_text
+from swarmd.lib.printable import quote_word
 from swarmd.model.ids import id_of
 from swarmd.model.storage.mirror import Mirror
 from swarmd.model.storage.operation import Operation
@@ -25,10 +28,13 @@ from swarmd.model.storage.pool import (
     parse_tree,
     split_volume_path,
 )
+from swarmd.model.storage.pool_growth import advise_on_room, choose_size
 from swarmd.model.storage.volumes import FAILOVER_MAX_LOSS, MIRROR
 from swarmd.ports import Seconds, Volume
 from swarmd.ports.bundle import Ports
 from swarmd.ports.pool import Pool, PoolInfo
+
+log = logging.getLogger(__name__)
 
 NO_POOL = "it has no pool: run `swarmd volume pool create` there"
 #: A volume that takes longer to measure and copy enters the pool by a move.
@@ -43,6 +49,42 @@ class OutsidePoolError(PreconditionError):
 async def inspect_pool(ports: Ports) -> PoolInfo | None:
     """The state of the node's pool; None if it has none.  Raises SwarmError or OSError."""
     return await ports.pool.inspect((await ports.engine.info()).root_dir) if ports.pool else None
+
+
+async def grow_if_due(ports: Ports, path: str, incoming_bytes: int = 0) -> None:
+    """Give the pool at this path the size that `choose_size` says.  Raises SwarmError or OSError."""
+    if not (ports.pool and ports.pool_maker):
+        return
+    engine_root = posixpath.dirname(path)
+    info = await ports.pool.inspect(engine_root)
+    if info and info.file and info.file.unfinished_bytes:
+        await ports.pool_maker.grow(engine_root, choose_size(info.file, info.space))
+        info = await ports.pool.inspect(engine_root)
+    if info and info.file:
+        size = choose_size(info.file, info.space, incoming_bytes)
+        if size > info.file.size_bytes:
+            await ports.pool_maker.grow(engine_root, size)
+            log.info("the pool has grown", extra={"size": size_text(size)})
+
+
+async def make_room(ports: Ports, needed_bytes: int) -> None:
+    """Let the pool grow until so much is free, if it may.  Else raises SwarmError or OSError."""
+    pool = await LocalPool.open(ports)
+
+    async def inspect() -> PoolInfo:
+        return await pool.port.inspect(posixpath.dirname(pool.path)) or PoolInfo(path=pool.path)
+
+    if (await inspect()).space.free_bytes >= needed_bytes:
+        return
+    await pool.port.reclaim(pool.path)
+    await grow_if_due(ports, pool.path, needed_bytes)
+    info = await inspect()
+    if info.space.free_bytes < needed_bytes:
+        node = quote_word((await ports.engine.info()).hostname)
+        raise PreconditionError(
+            f"the data needs {size_text(needed_bytes)} with a reserve, and in the pool "
+            f"{size_text(info.space.free_bytes)} are free: {advise_on_room(info, node, needed_bytes)}"
+        )
 
 
 class LocalPool:

@@ -13,7 +13,6 @@ from typing import NamedTuple
 from weakref import WeakValueDictionary
 
 from swarmd.errors import PreconditionError, SwarmError, UnavailableError
-from swarmd.lib.golang import size_text
 from swarmd.model.base import Record
 from swarmd.model.ids import NodeID
 from swarmd.model.spec import SECOND
@@ -32,7 +31,7 @@ from swarmd.volumes.mirrors.pool import (
     LocalPool,
     OutsidePoolError,
     describe_removed_volumes,
-    inspect_pool,
+    make_room,
 )
 from swarmd.volumes.mirrors.retention import Retention
 from swarmd.wire.packed import pack, unpack
@@ -308,7 +307,7 @@ async def _fetch(
                 await retention.prune(
                     [*known[-1:], *(old for old in known if str(old) == answer.parent)]
                 )
-                await _check_free_space(ports, pool, answer.size_bytes)
+                await make_room(ports, answer.size_bytes + SPARE_BYTES)
                 path = pool.locate_snapshot(source.subject, snapshot)
                 await pool.port.receive(
                     path, answer.present, connection, on_progress, reserve_bytes=SPARE_BYTES
@@ -345,18 +344,3 @@ def _check_answer(source: Source, answer: SnapshotAnswer, known: Sequence[Snapsh
     if others := sorted({*answer.present, *answer.absent} - {*source.volumes}):
         raise PreconditionError(f"the data's home has offered another volume, {others[0]}")
     return snapshot
-
-
-async def _check_free_space(ports: Ports, pool: LocalPool, size_bytes: int) -> None:
-    async def measure_free() -> int:
-        info = await inspect_pool(ports)
-        return info.space.total_bytes - info.space.used_bytes if info else 0
-
-    if await measure_free() >= size_bytes + SPARE_BYTES:
-        return
-    await pool.port.reclaim(pool.path)
-    if (free := await measure_free()) < size_bytes + SPARE_BYTES:
-        raise PreconditionError(
-            f"the copy needs {size_text(size_bytes + SPARE_BYTES)} with a reserve, and in the pool "
-            f"{size_text(free)} are free: make room, or run `swarmd volume pool grow` there"
-        )

@@ -6,14 +6,23 @@ from typing import NamedTuple
 
 from swarmd.errors import PreconditionError
 from swarmd.lib.golang import size_text
+from swarmd.lib.printable import quote_word
+from swarmd.model.features import POOL_GROWTH_LEVEL
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Node
 from swarmd.model.settings import BACKUP, home_label
 from swarmd.model.storage.homes import describe_failover_cost
 from swarmd.model.storage.operation import Mode
+from swarmd.model.storage.pool_growth import (
+    MIN_RESERVE_BYTES,
+    advise_on_room,
+    count_available,
+    count_reserve,
+)
 from swarmd.model.storage.protection import NewPool, Options, Plan, Settings, format_policy
 from swarmd.model.storage.volumes import FAILOVER_MAX_LOSS, MIRROR
-from swarmd.ports.meters import DiskSpace
+from swarmd.ports.pool import PoolInfo
+from swarmd.store.find import refer_to_node
 from swarmd.store.losses import find_last_backup
 from swarmd.store.view import View
 from swarmd.volumes.hosts import HostFacts
@@ -37,8 +46,6 @@ _POOLS_PER_UNIT = 3
 #: A pool needs room for a restore beside the data, and should have some to grow.
 _NEEDED_COPIES, _WANTED_COPIES = 2, 4
 _USUAL_POOL_BYTES = 10 * _GIB
-#: A pool's file leaves the engine at least this much.
-_DISK_RESERVE_BYTES = 2 * _GIB
 
 
 class Survey(NamedTuple):
@@ -58,10 +65,6 @@ class _Unit(NamedTuple):
     pools: Sequence[Node]
     #: why it does not fit
     problem: str = ""
-
-
-def _count_free(space: DiskSpace) -> int:
-    return space.total_bytes - space.used_bytes
 
 
 class Planner:
@@ -91,11 +94,7 @@ class Planner:
         lines = list(_describe_repository(self._location)) if is_first else []
         lines += _describe_pools(pools)
         costs = [cost for unit in units for cost in self._describe_costs(unit)]
-        if any(not pool.device for pool in pools):
-            costs.append(
-                "A pool's file takes its whole --pool-size now, and the data cannot outgrow it. A database's "
-                "commits take about three times as long in it; --pool-device avoids that."
-            )
+        costs += _describe_pool_costs(pools)
         return Plan(
             lines=[*lines, *(line for unit in units for line in self._describe(unit))],
             costs=costs,
@@ -111,7 +110,7 @@ class Planner:
         while waiting:
             unit = self._place([waiting.pop(0)])
             if unit.problem:
-                raise PreconditionError(f"{unit.problem} (--pool-size 0 does without new pools)")
+                raise PreconditionError(unit.problem)
             for home in list(waiting):
                 if can_join(self._view, unit.homes, home):
                     joined = self._place([*unit.homes, home])
@@ -166,21 +165,52 @@ class Planner:
 
     def _check_room(self, node: Node, size: int, arriving: int) -> str:
         """Why the node cannot take so much more into a pool; `arriving` comes by way of its disk."""
-        facts, name = self._survey.hosts[node.id], name_of(node)
+        facts = self._survey.hosts[node.id]
         needed = _NEEDED_COPIES * (size + self._planned[node.id]) + SPARE_BYTES
+        if facts.pool and not facts.pool_problem:
+            return self._check_pool(node, facts.pool, needed, arriving)
+        problem = self._check_new_pool(node, needed, arriving)
+        return problem and f"{problem} (--pool-size 0 does without new pools)"
+
+    def _check_pool(self, node: Node, pool: PoolInfo, needed: int, arriving: int) -> str:
+        room = pool.space.free_bytes
+        if pool.file and pool.file.grows:
+            room += max(count_available(pool.file.disk) - arriving, 0)
+        if room >= needed:
+            return ""
+        if node.feature_level < POOL_GROWTH_LEVEL:
+            remedy = "run `sudo swarmd volume pool grow` there, with --size for a file"
+        else:
+            word = quote_word(refer_to_node(self._view, node))
+            remedy = advise_on_room(pool, word, needed + arriving)
+        title = f"the pool in which {name_of(node)} keeps mirrored data"
+        if pool.space.free_bytes < SPARE_BYTES:
+            return f"{title} is full, so writes to it may fail, and it takes no copies: {remedy}"
+        return (
+            f"{title} has room for {size_text(room)}, and needs {size_text(needed)} for this data "
+            f"and a restore of it: {remedy}"
+        )
+
+    def _would_grow(self, node: Node) -> bool:
+        """Whether a new file of this node would grow by itself."""
+        return self._options.pool_bytes is None and node.feature_level >= POOL_GROWTH_LEVEL
+
+    def _check_new_pool(self, node: Node, needed: int, arriving: int) -> str:
+        facts, name = self._survey.hosts[node.id], name_of(node)
         if facts.pool_problem:
             return f"{name} can have no pool: {facts.pool_problem}"
-        if facts.pool:
-            room = _count_free(facts.pool.space)
-            remedy = "run `sudo swarmd volume pool grow` there"
-        elif node.id in self._options.devices:
+        if node.id in self._options.devices:
             room, remedy = facts.device_bytes, "name a larger device"
         elif self._options.pool_bytes and self._options.pool_bytes < max(needed, _GIB):
             return f"a pool needs {size_text(max(needed, _GIB))} for this data: raise --pool-size"
         else:
             needed = max(needed, _GIB, self._options.pool_bytes or 0)
-            room = max(_count_free(facts.disk) - _DISK_RESERVE_BYTES - arriving, 0)
+            room = max(facts.disk.free_bytes - MIN_RESERVE_BYTES - arriving, 0)
             remedy = f"free some space, or give it an empty disk with --pool-device {name}=DEVICE"
+            if self._would_grow(node) and room >= needed:
+                room = max(count_available(facts.disk) - arriving, 0)
+                reserve = size_text(count_reserve(facts.disk))
+                remedy += f". Only with --pool-size does a pool take of the last {reserve}"
         if room >= needed:
             return ""
         return f"{name} has {size_text(room)} for a pool, and needs {size_text(needed)}: {remedy}"
@@ -189,7 +219,9 @@ class Planner:
         facts, data = self._survey.hosts[node.id], self._planned[node.id]
         if device := self._options.devices.get(node.id):
             return NewPool(node=node.id, hostname=name_of(node), device=device)
-        free = _count_free(facts.disk)
+        if self._would_grow(node):
+            return NewPool(node=node.id, hostname=name_of(node))
+        free = facts.disk.free_bytes
         wanted = max(_WANTED_COPIES * data + _GIB, min(_USUAL_POOL_BYTES, free // 4))
         size = min(wanted, (free - data) // 2) // _GIB * _GIB
         size = self._options.pool_bytes or max(size, _NEEDED_COPIES * data + SPARE_BYTES, _GIB)
@@ -264,8 +296,25 @@ def _describe_repository(location: str) -> Iterator[str]:
         yield "Give the hosts the key in $AWS_ACCESS_KEY_ID, which should open only that bucket."
 
 
+def _describe_pool_costs(pools: Sequence[NewPool]) -> Iterator[str]:
+    files = [pool for pool in pools if not pool.device]
+    if any(not pool.size_bytes for pool in files):
+        yield (
+            "A pool's file grows by itself to 2.5 times its data and about 3GiB, and never shrinks. "
+            f"It leaves a fifth of its disk free, and at least {size_text(MIN_RESERVE_BYTES)}."
+        )
+    if any(pool.size_bytes for pool in files):
+        yield "A file of a fixed size takes all of it now, and grows only by `swarmd volume pool grow`."
+    if files:
+        yield "A database's commits take about three times as long in a file; --pool-device avoids that."
+
+
 def _describe_pools(pools: Sequence[NewPool]) -> Iterator[str]:
-    files = [f"{pool.hostname} ({size_text(pool.size_bytes)})" for pool in pools if not pool.device]
+    files = [
+        f"{pool.hostname} ({size_text(pool.size_bytes)})" if pool.size_bytes else pool.hostname
+        for pool in pools
+        if not pool.device
+    ]
     if files:
         yield f"Make a pool for mirrored data in a new file on {join_words(files)}."
     for pool in pools:

@@ -2,17 +2,21 @@
 
 import asyncio
 import contextlib
+import errno
 import json
 import mmap
 import os
 import shutil
 import struct
 import subprocess
+import threading
 from functools import partial
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
+from swarmd.cli.main import run as run_command
 from swarmd.engine.client import DockerEngine
 from swarmd.errors import PoolFullError, PreconditionError, ProgramError
 from swarmd.linux.log_files import HostLogFiles
@@ -20,6 +24,7 @@ from swarmd.linux.storage import pool_setup
 from swarmd.linux.storage.pool import follow_link, inspect_pool
 from swarmd.ports import Volume
 from swarmd.ports.pool import Scrub
+from swarmd.volumes.mirrors.pool import grow_if_due
 from swarmd.volumes.volume_files import HostVolumeFiles
 from tests.real.linux.helpers.pool import POOL, Host, fill, transfer
 from tests.real.linux.helpers.pool import hosts as hosts
@@ -27,6 +32,8 @@ from tests.real.linux.helpers.volume_files import End
 from tests.unit.engine.fake import FakeEngine, says
 
 pytestmark = pytest.mark.real
+
+GIB = 1 << 30
 
 
 async def test_a_scrub_finds_a_damaged_block_and_the_pool_remembers_it(
@@ -290,6 +297,11 @@ def test_a_pool_takes_only_an_empty_device(hosts: tuple[Host, Host], tmp_path: P
         pool_setup.create_on_device(host.root, device)
         assert inspect_pool(host.root).is_separate
         assert pool_setup.FSTAB.read_text().splitlines()[-1].startswith("UUID=")
+        assert inspect_pool(host.root).file is None
+        os.truncate(disk, 2 * GIB)
+        subprocess.run(["losetup", "--set-capacity", device], check=True)
+        pool_setup.grow(host.root, None)
+        assert inspect_pool(host.root).space.total_bytes > 1.5 * GIB
         pool_setup.remove(host.root)
     finally:
         subprocess.run(["losetup", "--detach", device], check=True)
@@ -331,6 +343,156 @@ async def test_a_trimmed_file_is_reserved_again(hosts: tuple[Host, Host]) -> Non
     assert file.stat().st_blocks * 512 < file.stat().st_size
     assert not (await POOL.inspect(str(home.root))).problem
     assert file.stat().st_blocks * 512 >= file.stat().st_size
+
+
+def make_ports(monkeypatch: pytest.MonkeyPatch) -> SimpleNamespace:
+    """What a growth needs.  It must not depend on how full this machine's disk is."""
+    monkeypatch.setattr("swarmd.model.storage.pool_growth.count_reserve", lambda _disk: 2 * GIB)
+    return SimpleNamespace(pool=POOL, pool_maker=pool_setup.HostPoolMaker())
+
+
+async def test_a_pool_grows_by_itself_under_a_writer(
+    hosts: tuple[Host, Host], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The writer syncs rows, and reserves more room than the pool has at first."""
+    (home, fixed), ports = hosts, make_ports(monkeypatch)
+    file, rows, is_done = pool_setup.locate_file(home.root), list[bytes](), threading.Event()
+    pool_setup.remove(home.root)
+    await ports.pool_maker.create(str(home.root), "", GIB, grows=True)
+
+    def write_rows() -> None:
+        with (home.pool / "ledger").open("wb", buffering=0) as ledger:
+            while not is_done.wait(0.01):
+                ledger.write(row := os.urandom(4096))
+                os.fsync(ledger.fileno())
+                rows.append(row)
+
+    sizes = {GIB}
+    async with asyncio.TaskGroup() as tasks:
+        tasks.create_task(asyncio.to_thread(write_rows))
+        try:
+            for number in range(4):
+                await asyncio.to_thread(allocate, home.pool / f"table{number}", 600 << 20)
+                await grow_if_due(ports, str(home.pool))
+                sizes.add(file.stat().st_size)
+        finally:
+            is_done.set()
+    assert len(sizes) >= 3
+    assert file.stat().st_blocks * 512 >= file.stat().st_size
+    await reboot(home)
+    info = inspect_pool(home.root)
+    assert (info.file.grows, info.file.unfinished_bytes) == (True, 0)
+    assert info.space.free_bytes > info.space.used_bytes > 2 * GIB
+    assert (home.pool / "ledger").read_bytes() == b"".join(rows) != b""
+    await grow_if_due(ports, str(fixed.pool))
+    assert inspect_pool(fixed.root).file.size_bytes == GIB
+
+
+async def test_writes_in_memory_count_for_a_pool_that_grows(hosts: tuple[Host, Host]) -> None:
+    home = hosts[0]
+    pool_setup.remove(home.root)
+    pool_setup.create_in_file(home.root, GIB, grows=True)
+    (home.pool / "table").write_bytes(bytes(64 << 20))
+    assert inspect_pool(home.root).space.used_bytes >= 64 << 20
+
+
+async def reboot(host: Host) -> None:
+    run = partial(asyncio.to_thread, subprocess.run, check=True)
+    await run(["umount", host.pool])
+    await run(["mount", "--fstab", pool_setup.FSTAB, host.pool])
+
+
+class Crash(BaseException):
+    """No handler of errors sees it."""
+
+
+@pytest.mark.parametrize(
+    ("step", "calls", "reboots"),
+    [("allocate", 0, True), ("allocate", 1, False), ("_run", 1, False), ("_run", 2, True)],
+)
+async def test_a_growth_is_finished_after_a_crash(
+    hosts: tuple[Host, Host], monkeypatch: pytest.MonkeyPatch, step: str, calls: int, reboots: bool
+) -> None:
+    home, real_step, passed = hosts[0], getattr(pool_setup, step), iter(range(calls))
+
+    def crash(*args: object) -> object:
+        if next(passed, None) is None:
+            raise Crash
+        return real_step(*args)
+
+    (home.pool / "table").write_bytes(rows := os.urandom(1 << 20))
+    with monkeypatch.context() as patch:
+        patch.setattr(pool_setup, step, crash)
+        with pytest.raises(Crash):
+            pool_setup.grow(home.root, 3 * GIB)
+    if reboots:
+        await reboot(home)
+    assert inspect_pool(home.root).space.total_bytes < GIB
+    await grow_if_due(make_ports(monkeypatch), str(home.pool))
+    info = inspect_pool(home.root)
+    assert (info.file.size_bytes, info.file.unfinished_bytes) == (3 * GIB, 0)
+    assert info.space.total_bytes > 2.5 * GIB
+    assert (home.pool / "table").read_bytes() == rows
+
+
+async def test_a_failed_growth_gives_its_room_back(
+    hosts: tuple[Host, Host], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    home, real_allocate = hosts[0], pool_setup.allocate
+
+    def run_out(file: Path, size_bytes: int, start: int) -> None:
+        real_allocate(file, size_bytes, start)
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    monkeypatch.setattr(pool_setup, "allocate", run_out)
+    with pytest.raises(OSError, match="No space"):
+        pool_setup.grow(home.root, 3 * GIB)
+    await grow_if_due(make_ports(monkeypatch), str(home.pool))
+    file = inspect_pool(home.root).file
+    assert (file.size_bytes, file.unfinished_bytes) == (GIB, 0)
+
+
+def test_the_command_on_a_host_chooses_a_size(
+    hosts: tuple[Host, Host], monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    make_ports(monkeypatch)
+    info = {"DockerRootDir": str(hosts[0].root)}
+    monkeypatch.setattr("swarmd.client.http.Client.get", lambda *_: info)
+    command = ["-H", f"unix://{hosts[0].root}/unused", "volume", "pool", "grow"]
+    for has_room in (False, True):
+        assert run_command(command) == 0
+        assert ("has not grown" in capsys.readouterr().out) == has_room
+    assert run_command([*command, "--size", "2G"]) == 1
+    assert "the pool has 4GiB: it cannot shrink" in capsys.readouterr().err
+
+
+def test_a_pool_without_a_free_byte_grows(hosts: tuple[Host, Host]) -> None:
+    home, size = hosts[0], 0
+    with (home.pool / "table").open("wb", buffering=0) as table:
+        for step in (64 << 20, 1 << 20, 4096):
+            with contextlib.suppress(OSError):
+                while True:
+                    os.posix_fallocate(table.fileno(), size, step)
+                    size += step
+        assert inspect_pool(home.root).space.free_bytes < 2 << 20
+        pool_setup.grow(home.root, 2 * GIB)
+        os.posix_fallocate(table.fileno(), size, 512 << 20)
+
+
+async def test_a_stream_may_use_the_room_that_its_pool_gains(hosts: tuple[Host, Host]) -> None:
+    (home, other), sender, receiver = hosts, End(), End()
+    sender.other, receiver.other = receiver, sender
+    await fill(home)
+    await POOL.take_snapshot(str(home.tree), home.locate("1"))
+    await POOL.send(home.locate("1"), "", sender)
+
+    def grow_once(_done_bytes: int) -> None:
+        if pool_setup.locate_file(other.root).stat().st_size == GIB:
+            pool_setup.grow(other.root, 2 * GIB)
+
+    reserve = shutil.disk_usage(other.pool).free - (16 << 20)
+    await POOL.receive(other.locate("1"), ["data"], receiver, grow_once, reserve_bytes=reserve)
+    assert other.list_snapshots() == ["1"]
 
 
 async def test_an_engines_own_btrfs_is_the_pool(hosts: tuple[Host, Host]) -> None:

@@ -12,6 +12,7 @@ import msgspec
 from swarmd.api import routes
 from swarmd.api.cluster import SelectTasks
 from swarmd.api.dispatch import RequestRouter
+from swarmd.api.extensions._pools import PoolHandlers
 from swarmd.api.extensions._protection import ProtectionHandlers
 from swarmd.api.extensions.backup import Backups
 from swarmd.api.extensions.http_routes import RouteHandlers
@@ -390,6 +391,7 @@ class Api:
             send=lambda *_: asyncio.sleep(0, take_over.Status(phase=take_over.Phase.NONE)),
         )
         handlers |= TakeOverHandlers(cluster.view, lambda: nodes).handlers()
+        handlers |= PoolHandlers(cluster.view, None).handlers()
         handlers |= ProtectionHandlers(
             None, cluster.view, None, None
         ).handlers()  # they only refuse

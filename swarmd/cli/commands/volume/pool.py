@@ -1,25 +1,29 @@
-"""`swarmd volume pool`: the btrfs file system in which this host keeps mirrored volumes."""
+"""`swarmd volume pool`: the btrfs file system in which a host keeps mirrored volumes."""
 
 import contextlib
 import os
 import shlex
 from collections.abc import Iterator
 from pathlib import Path
+from typing import cast
 
 import click
 
 from swarmd.cli.command import LazyGroup, Parsed, Session, command
+from swarmd.client import http
 from swarmd.errors import InvalidArgumentError, NotPermittedError, PreconditionError
 from swarmd.lib.golang import size_bytes, size_text
 from swarmd.lib.printable import one_line
 from swarmd.linux.storage import pool_setup
 from swarmd.linux.storage.pool import inspect_pool
+from swarmd.model.storage.pool_growth import choose_requested_size, count_reserve
+from swarmd.ports.pool import PoolInfo
 
 pool = LazyGroup(
     "pool",
     {
         "create": ("swarmd.cli.commands.volume.pool:create", "Make the pool of a device or a file"),
-        "grow": ("swarmd.cli.commands.volume.pool:grow", "Enlarge the pool"),
+        "grow": ("swarmd.cli.commands.volume.pool:grow", "Enlarge the pool, or that of any node"),
         "rm": ("swarmd.cli.commands.volume.pool:rm", "Remove an empty pool"),
         "show": ("swarmd.cli.commands.volume.pool:show", "Show the pool, and what it holds"),
     },
@@ -29,6 +33,10 @@ pool = LazyGroup(
 _FILE_COST = (
     "The file's space is taken from the engine's disk now. In it, a database's commits take about "
     "three times as long, so prefer a device of its own."
+)
+_NAME_NODE = "name the node, as in `swarmd volume pool grow NODE`"
+_HAS_ROOM = (
+    "It has room for its data and a restore, so it has not grown. Give --size to enlarge it."
 )
 _size_option = click.option(
     "--size", type=Parsed("bytes", size_bytes), help='Size of the pool\'s file ("20G")'
@@ -44,13 +52,18 @@ def _open_engine_root(session: Session, *words: str, size: int | None = None) ->
     session.pin_host()
     flags = () if size is None else ("--size", _format_size(size))
     line = one_line(shlex.join(("sudo", "swarmd", "volume", "pool", *words, *flags)))
+    other_way = f", or {_NAME_NODE}" if words == ("grow",) else ""
     if not session.client.host.startswith("unix://"):
-        raise PreconditionError(f"a pool belongs to one host: log in there, and run `{line}`")
+        raise PreconditionError(
+            f"a pool belongs to one host: log in there, and run `{line}`{other_way}"
+        )
     if os.geteuid():
-        raise NotPermittedError(f"only root can see or change the pool: run `{line}`")
+        raise NotPermittedError(f"only root can see or change the pool: run `{line}`{other_way}")
     root = Path(session.client.get("/info")["DockerRootDir"])
     if not (root / "volumes").is_dir():
-        raise PreconditionError(f"the engine's directory {root} is not here: run this on its host")
+        raise PreconditionError(
+            f"the engine's directory {root} is not here: run this on its host{other_way}"
+        )
     try:
         yield root
     except OSError as error:
@@ -95,13 +108,46 @@ def show(session: Session, _args: list[str]) -> None:
             click.echo(one_line(f"No volume leads to {path}."))
 
 
-@command("grow")
+@command("grow", "[NODE]", count=(0, 1))
 @_size_option
-def grow(session: Session, _args: list[str], *, size: int | None) -> None:
-    """Enlarge this host's pool while it is in use: its file to --size, or else to its whole device."""
+def grow(session: Session, args: list[str], *, size: int | None) -> None:
+    """Enlarge the pool of a node, or else that of this host, while it is in use.
+
+    A file grows to --size.  Without that, it gets room for its data and a restore, and leaves a
+    fifth of its disk free.  A pool on a device fills that, once you have enlarged it.
+    """
+    if args:
+        _grow_on_node(session.client, args[0], size)
+        return
     with _open_engine_root(session, "grow", size=size) as root:
-        pool_setup.grow(root, size)
+        info = inspect_pool(root)
+        if info is None:
+            raise PreconditionError(f"this host has no pool: {_NAME_NODE}")
+        _check_usable(info)
+        pool_setup.grow(root, chosen := choose_requested_size(info, size))
         _print_state(root)
+    file = info.file
+    if size is None and file and chosen == file.size_bytes and not file.unfinished_bytes:
+        click.echo(_HAS_ROOM)
+
+
+def _grow_on_node(client: http.Client, node: str, size: int | None) -> None:
+    if size == 0:
+        raise InvalidArgumentError("a pool cannot shrink: give a larger --size, or none")
+    try:
+        answer = client.post(http.path("swarmd", "pools", node, "grow"), {"SizeBytes": size})
+    except http.ApiError as error:
+        if error.is_too_old:
+            raise PreconditionError(
+                "this needs swarmd 0.6: run `swarmd node upgrade --all`, or run "
+                "`sudo swarmd volume pool grow` on that host, with --size for a file"
+            ) from error
+        raise
+    grown = cast("http.Json", answer)
+    free, total = size_text(grown["FreeBytes"]), size_text(grown["TotalBytes"])
+    click.echo(one_line(f"In the pool of {grown['Hostname']}, {free} of {total} are free."))
+    if size is None and not grown["HasGrown"]:
+        click.echo(_HAS_ROOM)
 
 
 @command("rm")
@@ -113,15 +159,22 @@ def rm(session: Session, _args: list[str]) -> None:
     click.echo("This host has no pool now.")
 
 
+def _check_usable(info: PoolInfo) -> None:
+    if info.problem:
+        raise PreconditionError(f"this host cannot mirror: {info.problem.removesuffix(' there')}")
+
+
 def _print_state(root: Path) -> None:
     info = inspect_pool(root)
     if info is None:
         pool_setup.check_programs()
         raise PreconditionError("this host has no pool: run `swarmd volume pool create --size 20G`")
-    if info.problem:
-        raise PreconditionError(f"this host cannot mirror: {info.problem.removesuffix(' there')}")
+    _check_usable(info)
     used, total = info.space.used_bytes, info.space.total_bytes
     place = info.path if info.is_separate else f"{info.path}, on the engine's own disk"
     click.echo(
         one_line(f"The pool is {place}: {size_text(total - used)} of {size_text(total)} are free.")
     )
+    if info.file and info.file.grows:
+        reserve = size_text(count_reserve(info.file.disk))
+        click.echo(f"It grows by itself, and leaves {reserve} of its disk free.")

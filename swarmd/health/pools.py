@@ -1,0 +1,45 @@
+"""What to do about a pool that fills, and which services a full one harms.  Pure."""
+
+from collections.abc import Iterator
+
+from swarmd.lib.printable import quote_word
+from swarmd.model.node import Node
+from swarmd.model.service import Service
+from swarmd.model.storage.pool_growth import Shortage
+from swarmd.model.storage.volumes import home_slot
+from swarmd.store.find import refer_to_node
+from swarmd.store.view import View
+from swarmd.volumes.lookups import describe_full_pool, name_of
+
+
+def advise_on_filling_pool(view: View, node: Node, shortage: str) -> tuple[str, str]:
+    """A sentence, and the command to run next.  An older node names no `Shortage`."""
+    grow = f"swarmd volume pool grow {quote_word(refer_to_node(view, node))}"
+    on_host = f"    # on {quote_word(name_of(node))}"
+    match shortage:
+        case Shortage.FIXED_FILE:
+            return "It does not grow by itself, but can be enlarged while it is in use", grow
+        case Shortage.DEVICE:
+            return f"Enlarge its device, and then run `{grow}`", f"lsblk{on_host}"
+        case Shortage.RESERVE:
+            return "Free space on that disk, or enlarge it", f"docker system df{on_host}"
+        case Shortage.ERROR:
+            return "The node keeps trying", f"swarmd node logs --tail 50 {node.id[:12]}"
+    advice = (
+        "Enlarge it with `sudo swarmd volume pool grow --size SIZE` there, or without --size once "
+        "you have enlarged its device"
+    )
+    return advice, f"sudo swarmd volume pool show{on_host}"
+
+
+def describe_full_pools(view: View, service: Service) -> Iterator[str]:
+    """For `service explain`: the full pools that have the data of its home, or the mirror."""
+    owner, _ = home_slot(view.spec(service).labels, service.name, 1)
+    remedy = "`swarmd status` says how to give it room"
+    for mirror in view.mirrors().values():
+        if mirror.service != owner:
+            continue
+        if reason := describe_full_pool(view, mirror.source):
+            yield f"the writes of {mirror.subject} may fail, because {reason}: {remedy}"
+        if reason := describe_full_pool(view, mirror.target):
+            yield f"the mirror of {mirror.subject} gets no copies, because {reason}: {remedy}"

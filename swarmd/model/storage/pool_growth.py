@@ -1,0 +1,133 @@
+"""Decides whether and how far a pool's file grows, and what it leaves to the engine."""
+
+from enum import StrEnum
+
+from swarmd.errors import InvalidArgumentError, PreconditionError
+from swarmd.lib.golang import size_text
+from swarmd.ports.meters import DiskSpace
+from swarmd.ports.pool import PoolFile, PoolInfo
+
+_GIB = 1 << 30
+#: A file leaves a fifth of its disk free, so no image is pruned for it; and at least this much.
+MIN_RESERVE_BYTES = 2 * _GIB
+_RESERVE_DIVISOR = 5
+#: What stays free beside the room for a restore, for the writes between two inspections.
+_HEADROOM_BYTES = 2 * _GIB
+#: Less is not worth a growth.
+_MIN_STEP_BYTES = 256 << 20
+
+
+class Shortage(StrEnum):
+    """Why a pool that fills does not grow.  It is the subject of its node's fault."""
+
+    #: nobody has asked for it
+    FIXED_FILE = "fixed-file"
+    DEVICE = "device"
+    #: its disk has no room beyond the reserve
+    RESERVE = "reserve"
+    #: the last attempt has failed, or does not end
+    ERROR = "error"
+
+
+def count_reserve(disk: DiskSpace) -> int:
+    """The bytes that stay free on the engine's disk."""
+    return max(disk.total_bytes // _RESERVE_DIVISOR, MIN_RESERVE_BYTES)
+
+
+def count_available(disk: DiskSpace) -> int:
+    """The bytes that a pool's file may still take of this disk."""
+    beyond_reserve = max(disk.free_bytes - count_reserve(disk), 0)
+    return beyond_reserve // _MIN_STEP_BYTES * _MIN_STEP_BYTES
+
+
+def choose_size(
+    file: PoolFile, space: DiskSpace, incoming_bytes: int = 0, *, is_requested: bool = False
+) -> int:
+    """The size that the file of a pool with this space is to have; never less than it has.
+
+    A pool has room if it could hold its data twice, as a restore needs, and some more.  One that
+    lacks room grows beyond that by half of its data, so that it rarely has to.
+    """
+    available = count_available(file.disk)
+    if file.unfinished_bytes:  # `space` does not show yet what the file has gained
+        return min(file.unfinished_bytes, file.size_bytes + available)
+    data = space.used_bytes
+    if incoming_bytes <= space.free_bytes + available:  # a file never shrinks again
+        data += incoming_bytes
+    lacking = 2 * data + _HEADROOM_BYTES - space.total_bytes
+    if lacking <= 0 or not (file.grows or is_requested):
+        return file.size_bytes
+    wanted = file.size_bytes + lacking + max(data // 2, _GIB)
+    return min(_round_up(wanted), file.size_bytes + available)
+
+
+def choose_first_size(disk: DiskSpace) -> int:
+    """The size of a new pool that grows by itself.  Raises PreconditionError if none fits."""
+    if count_available(disk) < _GIB:
+        raise PreconditionError(_describe_reserve(disk))
+    return choose_size(PoolFile(grows=True, disk=disk), DiskSpace())
+
+
+def choose_requested_size(info: PoolInfo, size_bytes: int | None) -> int | None:
+    """The size for `volume pool grow`, or None for a device.  Raises SwarmError with the remedy."""
+    if not info.is_separate:
+        raise PreconditionError(
+            "the engine's own disk is the pool: free space on it, or enlarge it"
+        )
+    file = info.file
+    if file is None:
+        if size_bytes is not None:
+            raise InvalidArgumentError(
+                "this pool is on a device: enlarge that, and run this command without --size"
+            )
+        return None
+    if size_bytes is not None:
+        if size_bytes < file.size_bytes:
+            raise InvalidArgumentError(
+                f"the pool has {size_text(file.size_bytes)}: it cannot shrink"
+            )
+        return size_bytes
+    if not (count_available(file.disk) or file.unfinished_bytes):
+        raise PreconditionError(
+            f"{_describe_reserve(file.disk)}. Only with --size does the pool take of that reserve"
+        )
+    return choose_size(file, info.space, is_requested=True)
+
+
+def _describe_reserve(disk: DiskSpace) -> str:
+    return (
+        f"the disk has {size_text(disk.free_bytes)} free, and keeps "
+        f"{size_text(count_reserve(disk))} for the engine: free space on it, or enlarge it"
+    )
+
+
+def find_shortage(info: PoolInfo) -> Shortage | None:
+    """What keeps a pool of its own from growing by itself; None if nothing should."""
+    if info.file is None:
+        return Shortage.DEVICE
+    if not count_available(info.file.disk):
+        return Shortage.RESERVE
+    return None if info.file.grows else Shortage.FIXED_FILE
+
+
+def advise_on_room(info: PoolInfo, node: str, incoming_bytes: int) -> str:
+    """How a pool gets room for so much more.  `node` is the word for its node in a command."""
+    if not info.is_separate:
+        return "free space on the engine's disk, or enlarge it"
+    command = f"swarmd volume pool grow {node}"
+    file = info.file
+    if file is None:
+        return f"enlarge the pool's device, and then run `{command}`"
+    if info.space.free_bytes + count_available(file.disk) < incoming_bytes:
+        return (
+            "free space on the pool's disk, or enlarge it, since it keeps "
+            f"{size_text(count_reserve(file.disk))} for the engine"
+        )
+    size = choose_size(file, info.space, incoming_bytes, is_requested=True)
+    exact = f"{size // _GIB}G" if size % _GIB == 0 else str(size)
+    return f"run `{command} --size {exact}`"
+
+
+def _round_up(size_bytes: int) -> int:
+    """To whole GiB."""
+    return -(-size_bytes // _GIB) * _GIB
