@@ -8,6 +8,7 @@ from swarmd.dispatcher.scheduler.reverted_data import describe_mirror_conflict
 from swarmd.dispatcher.scheduler.stateful import doubt
 from swarmd.health.hosts import node_key
 from swarmd.health.node_faults import REPORTED, Reported
+from swarmd.health.pools import advise_on_filling_pool
 from swarmd.health.problem import BRIEF, PLANNED, SLOW, Problem, Topic, of_service
 from swarmd.lib.golang import duration_text
 from swarmd.lib.printable import quote_word
@@ -36,7 +37,9 @@ def find_mirror_problems(
     view: View, reported: Sequence[Reported], now: Timestamp
 ) -> Iterator[Problem]:
     """A mirror whose home is away has no problem of its own, unless the slot still takes writes."""
-    yield from (_describe_pool(item) for item in reported if item.fault.kind == FaultKind.POOL)
+    yield from (
+        _describe_pool(view, item) for item in reported if item.fault.kind == FaultKind.POOL
+    )
     yield from (
         _describe_scrub(item) for item in reported if item.fault.kind == FaultKind.POOL_SCRUB
     )
@@ -84,23 +87,24 @@ def _is_behind(view: View, service: Service, mirror: Mirror, now: Timestamp) -> 
     return mirror.is_late(now) and (not is_away or is_home_serving(view, service, mirror.slot))
 
 
-def _describe_pool(item: Reported) -> Problem:
+def _describe_pool(view: View, item: Reported) -> Problem:
     node, fault, since = item
     name, percent = name_of(node), min(fault.count, 100)
     title = f"the pool of {name} is {percent}% full" if percent else f"{name} cannot use its pool"
-    advice = ". Enlarge it with `swarmd volume pool grow`, or remove old copies" if percent else ""
-    command = "swarmd volume pool show"
+    advice, command = "", f"swarmd volume pool show    # on {quote_word(name)}"
     has_failed = bool(node.description and node.description.pool_failure)
     if has_failed:
-        command = "journalctl --grep BTRFS _TRANSPORT=kernel"
-        advice = ". If the pool stays read-only after a repair, reboot that host"
+        command = f"journalctl --grep BTRFS _TRANSPORT=kernel    # on {quote_word(name)}"
+        advice = "If the pool stays read-only after a repair, reboot that host"
+    elif percent:
+        advice, command = advise_on_filling_pool(view, node, fault.subject)
     return Problem(
         key=fault_key(FaultKind.POOL, node.id),
         topic=Topic.DISK,
         severity=Severity.WARNING if 0 < percent < _FULL_PERCENT else Severity.CRITICAL,
         title=title,
-        cause=fault.detail + advice,
-        command=f"{command}    # on {quote_word(name)}",
+        cause=f"{fault.detail}. {advice}" if advice else fault.detail,
+        command=command,
         since=since,
         grace=REPORTED,
         node_id=node.id,

@@ -15,7 +15,6 @@ from msgspec.structs import replace
 from swarmd.agent.description import NodeFacts
 from swarmd.errors import PoolFullError, PreconditionError, ProgramError, SwarmError
 from swarmd.lib.bell import Bell, Broadcast
-from swarmd.lib.golang import size_text
 from swarmd.model.faults import Fault, FaultKind
 from swarmd.model.ids import NodeID
 from swarmd.model.node import PoolState
@@ -32,6 +31,7 @@ from swarmd.ports.volumes import Progress
 from swarmd.volumes.images import PrePull, StandbyImages
 from swarmd.volumes.local import SPARE_BYTES, LocalVolumes
 from swarmd.volumes.messages import Order, Round
+from swarmd.volumes.mirrors._pool_growth import PoolGrowth
 from swarmd.volumes.mirrors._pool_health import PoolHealth, PoolScrubs
 from swarmd.volumes.mirrors._reverts import RevertCheck
 from swarmd.volumes.mirrors.pool import LocalPool, OutsidePoolError, inspect_pool
@@ -49,8 +49,6 @@ log = logging.getLogger(__name__)
 
 _INSPECT_INTERVAL_S: Seconds = 5.0
 _RETRY_INTERVAL_S: Seconds = 5.0
-#: A pool that is this full is reported as a fault of its node.
-_POOL_FAULT_PERCENT = 85
 #: While a move's copy takes longer than this, another one follows before the slot stops.
 _SHORT_COPY_S: Seconds = 5.0
 _MAX_COPIES = 3
@@ -90,6 +88,7 @@ class MirrorKeeper:
         )
         self._health = PoolHealth(ports, self._find_used_pool, self._sender.is_struggling)
         self._scrubs = PoolScrubs(ports, lambda: self._info)
+        self._growth = PoolGrowth(ports, lambda: self._info)
         self._bell, self._cleanup_bell = Bell(), Bell()
         self._session_changed = Broadcast()
         #: by slot, held while its snapshots are received or read
@@ -158,15 +157,10 @@ class MirrorKeeper:
         if (info := self._info) is None:
             return
         yield from self._scrubs.list_faults()
-        used, total = info.space.used_bytes, info.space.total_bytes
-        is_filling = 100 * used >= _POOL_FAULT_PERCENT * total or total - used < SPARE_BYTES
         if problem := info.problem or self._health.problem:
             yield Fault(kind=FaultKind.POOL, detail=problem)
-        elif info.is_separate and is_filling:
-            detail = f"{size_text(total - used)} are free"
-            yield Fault(
-                kind=FaultKind.POOL, detail=detail, count=max(100 * used // (total or 1), 1)
-            )
+        else:
+            yield from self._growth.list_faults(info)
 
     async def serve(self, connection: Connection) -> None:
         """Send a snapshot to the node that has opened this connection."""
@@ -182,6 +176,7 @@ class MirrorKeeper:
             group.create_task(self._watch_pool(on_pool_change))
             group.create_task(self._health.run(on_pool_change))
             group.create_task(self._scrubs.run())
+            group.create_task(self._growth.run())
             while True:
                 wanted = {(mirror.id, mirror.run) for mirror in self._list_incoming_mirrors()}
                 for key in [key for key in rounds if key not in wanted or rounds[key].done()]:
