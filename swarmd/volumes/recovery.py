@@ -21,7 +21,7 @@ from swarmd.dispatcher.local_images import describe_missing_image, locate_images
 from swarmd.errors import PreconditionError
 from swarmd.model.cluster import to_logical_time
 from swarmd.model.names import built_parts
-from swarmd.model.node import Node, NodeState, PoolState
+from swarmd.model.node import Node, NodeState
 from swarmd.model.service import Service
 from swarmd.model.settings import BACKUP, failover_max_loss, home_label
 from swarmd.model.storage.operation import Action, Backup, Operation, operation_id
@@ -29,7 +29,7 @@ from swarmd.ports import Timestamp
 from swarmd.store.losses import describe_unreachable_mirror, find_newest_copy
 from swarmd.store.view import View
 from swarmd.volumes import failover
-from swarmd.volumes.lookups import has_quorum_without, name_of, sharers
+from swarmd.volumes.lookups import describe_full_pool, has_quorum_without, name_of, sharers
 from swarmd.volumes.repository import is_damaged, last_good, location_of
 from swarmd.volumes.slots import has_new_home, list_read_only_volumes, slot_volumes
 from swarmd.volumes.status import overdue
@@ -181,8 +181,8 @@ def _list_mirror_risks(view: View, slot: _Slot, copy: Backup) -> Iterator[str]:
         yield f"its mirror lacks volume {name}"
     if mirror.image_problem and mirror.target == node.id:
         yield f"on {name_of(node)}, which has its mirror, {mirror.image_problem}"
-    if node.pool is PoolState.FULL:
-        yield f"the pool of {name_of(node)} is full, and has its mirror"
+    if full_pool := describe_full_pool(view, node.id):
+        yield f"{full_pool}, and has its mirror"
     trial = _find_operation(view, slot, Action.TRIAL)
     if trial and trial.failure and trial.reads_mirror:
         yield "the last trial of its mirror has failed"

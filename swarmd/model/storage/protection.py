@@ -141,7 +141,7 @@ class Options(_Message, frozen=True, kw_only=True):
 
 
 class NewPool(_Message, frozen=True, kw_only=True):
-    """A pool on an empty device, or else in a file."""
+    """A pool on an empty device, in a file of that size, or else in a file that grows by itself."""
 
     node: str = ""
     hostname: str = ""
