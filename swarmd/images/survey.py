@@ -9,11 +9,11 @@ from swarmd.agent.assigned import SpecKey
 from swarmd.agent.pulls import make_pre_pull
 from swarmd.dispatcher.images import COPIES, keepers
 from swarmd.dispatcher.local_images import (
+    is_copied,
     is_useful_on,
     list_local_specs,
     plan_records,
 )
-from swarmd.dispatcher.statuses import MOST_LOCAL_IMAGES
 from swarmd.errors import SwarmError
 from swarmd.lib.bell import Bell
 from swarmd.model.ids import NodeID, RequestID
@@ -28,13 +28,14 @@ from swarmd.store.view import View
 log = logging.getLogger(__name__)
 
 #: The nodes are asked at the first interval while something changes or lacks, else at the second.
-SHORT_INTERVAL_S: Seconds = 10.0
+_SHORT_INTERVAL_S: Seconds = 10.0
 _LONG_INTERVAL_S: Seconds = 30.0
 #: A new image is recorded once it is on two nodes, or after this time, in which its copies are made.
 _FIRST_COPIES_S: Seconds = 40.0
 #: Time limits: for one node to answer, and for all.
 _EACH_S: Seconds = 20.0
 _ALL_S: Seconds = 60.0
+_MAX_RECORDED_NODES = 32
 
 #: Has a node hold those of the images that it has, and returns which these are.  Raises SwarmError.
 HoldOn = Callable[[Node, Sequence[Pull]], Awaitable[Sequence[bool]]]
@@ -60,7 +61,7 @@ class ImageSurvey:
         last_subjects: object = None
         due_at = 0.0
         while True:
-            await asyncio.sleep(SHORT_INTERVAL_S)
+            await asyncio.sleep(_SHORT_INTERVAL_S)
             specs = list_local_specs(self._store.glance())
             if not (specs or self._holding):
                 continue
@@ -69,16 +70,16 @@ class ImageSurvey:
             if subjects != last_subjects or loop.time() >= due_at:
                 last_subjects = subjects
                 started_at = loop.time()
-                fewest = await self._survey()
-                due_at = started_at + _LONG_INTERVAL_S if fewest >= min(2, len(nodes)) else 0.0
+                awaits_copy = await self._survey()
+                due_at = 0.0 if awaits_copy and len(nodes) > 1 else started_at + _LONG_INTERVAL_S
 
     async def wait(self) -> Sightings:
         """Return the result of the newest round, once there is one that was not returned before."""
         await self._bell.wait()
         return self._sightings
 
-    async def _survey(self) -> int:
-        """Do one round.  Returns the least number of nodes on which it has found an image."""
+    async def _survey(self) -> bool:
+        """Do one round.  Returns whether an image waits for its first record or its second node."""
         await self._record({})  # which images may be copied
         view = self._store.view()
         specs = list_local_specs(view)
@@ -97,7 +98,8 @@ class ImageSurvey:
         await self._record(found)
         self._sightings = sightings
         self._bell.ring()
-        return min((sum(answers.values()) for answers in sightings.values()), default=COPIES)
+        copied = (sightings[_get_key(stored)] for stored in specs if is_copied(stored))
+        return len(found) < len(specs) or any(sum(answers.values()) < 2 for answers in copied)
 
     async def _ask_nodes(self, view: View, specs: Sequence[StoredSpec]) -> Sightings:
         """Ask the keepers about all images, and the other nodes about those that the keepers lack."""
@@ -125,8 +127,8 @@ class ImageSurvey:
             for stored in specs
             if len(_list_useful(view, stored, sightings[_get_key(stored)])) < COPIES
         ]
-        others = {node.id for node in nodes} if lacking else self._holding
-        await ask(others - first, lacking)
+        others = {n.id for n in nodes if any(is_useful_on(stored, n) for stored in lacking)}
+        await ask((others | self._holding) - first, lacking)
         return sightings
 
     async def _record(self, found: Mapping[SpecKey, tuple[NodeID, ...]]) -> None:
@@ -161,4 +163,4 @@ def _list_nodes(
     if len(nodes) < COPIES:
         silent = (node_id for node_id in stored.image_nodes or () if node_id not in answers)
         nodes += filter(view.node, silent)
-    return tuple(sorted(nodes)[:MOST_LOCAL_IMAGES])
+    return tuple(sorted(nodes)[:_MAX_RECORDED_NODES])

@@ -118,7 +118,7 @@ def test_a_workers_tag_is_not_copied_but_named_until_it_is_loaded(one_host: Blog
     assert "docker save by-hand" in " ".join(status.split())
 
     other.engine.build_image("by-hand")
-    blog.user.wait(15)
+    blog.user.wait(45)
     other.engine.prune_images()
     assert (describe(blog, origin), "by-hand" in other.engine.images) == ("", True)
     assert "has the image" not in blog.user.run(manager, "swarmd status").out
