@@ -47,6 +47,41 @@ class Storage:
         self.contents: dict[str, dict[str, tuple[str, ...] | bytes]] = {}
         #: from which the ids of snapshots are made
         self.numbers = itertools.count()
+        #: the ids of the keys that cannot write to a bucket
+        self.read_only_keys: set[str] = set()
+        self._issued_keys: list[Mapping[str, str]] = []
+        #: None until a revocation: any keys open a bucket
+        self._valid_keys: list[Mapping[str, str]] | None = None
+
+    def issue_keys(self) -> dict[str, str]:
+        """Return new keys for all buckets, as variables.  The earlier ones stay valid."""
+        number = len(self._issued_keys) + 1
+        keys = {"AWS_ACCESS_KEY_ID": f"key-{number}", "AWS_SECRET_ACCESS_KEY": f"secret-{number}"}
+        self._issued_keys.append(keys)
+        if self._valid_keys is not None:
+            self._valid_keys.append(keys)
+        return dict(keys)
+
+    def revoke_keys(self, *, keep: Mapping[str, str] | None = None) -> None:
+        """Refuse all keys but `keep` and those that are issued later."""
+        self._valid_keys = [keep] if keep else []
+
+    def check_access(self, repository: Repository, *, writes: bool = False) -> None:
+        """Raise ProgramError, in restic's words, unless the storage serves these credentials."""
+        if not self.is_reachable:
+            raise ProgramError(f"{repository.location} cannot be reached")
+        if not repository.location.startswith("s3:"):
+            return
+        given = repository.environment
+        if self._valid_keys is not None and not any(
+            keys.items() <= given.items() for keys in self._valid_keys
+        ):
+            cause = "Stat: The Access Key Id you provided does not exist in our records."
+        elif writes and given.get("AWS_ACCESS_KEY_ID") in self.read_only_keys:
+            cause = "client.PutObject: Access Denied."
+        else:
+            return
+        raise ProgramError(f"{repository.location} cannot be reached ({cause})")
 
 
 class Programs:
@@ -222,8 +257,7 @@ class SimArchive(Programs):
     async def _opened(self, repository: Repository, *, creates: bool = False) -> list[Snapshot]:
         await self._work(0.3)
         storage, password = self._storage, repository.environment["RESTIC_PASSWORD"]
-        if not storage.is_reachable:
-            raise ProgramError(f"{repository.location} cannot be reached")
+        storage.check_access(repository)
         if creates:
             storage.passwords.setdefault(repository.location, password)
         if storage.passwords.get(repository.location) != password:
@@ -233,15 +267,16 @@ class SimArchive(Programs):
     async def open(self, repository: Repository, *, creates: bool) -> None:
         """See `Archive`."""
         await self._opened(repository, creates=creates)
+        self._storage.check_access(repository, writes=True)
 
     async def snapshots(
         self, repository: Repository, *, skips_unreadable: bool = False
     ) -> Sequence[Snapshot]:
         """See `Archive`."""
-        is_missing = (
-            self._storage.is_reachable and repository.location not in self._storage.passwords
-        )
-        listed = [] if is_missing else await self._opened(repository)
+        if self._storage.is_reachable and repository.location not in self._storage.passwords:
+            self._storage.check_access(repository)
+            return []
+        listed = await self._opened(repository)
         readable = [snapshot for snapshot in listed if snapshot.id not in self._storage.unreadable]
         if len(readable) < len(listed) and not skips_unreadable:
             raise UnreadableSnapshotError(f"a snapshot in {repository.location} cannot be read")
