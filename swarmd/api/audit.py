@@ -26,6 +26,7 @@ log = logging.getLogger(__name__)
 #: Route → what its client gets.
 _ROUTES = {
     "backup": "a client took a backup",
+    "backup_keys_reveal": "a client read the password of the backups",
     "secret_reveal": "a client read a generated secret",
     "swarm_unlock_key": "a client read the unlock key",
     "user_list": "a client read the users and their password hashes",

@@ -11,6 +11,7 @@ from swarmd.api.docker.networks import ForwardedNetworks
 from swarmd.api.docker.payloads import Payloads
 from swarmd.api.docker.swarm_settings import Settings
 from swarmd.api.extensions import (
+    _backup_keys,
     _left_data,
     _protection,
     explain,
@@ -117,6 +118,7 @@ class ClusterHandlers:
             **HandoverHandlers(crypto, get_take_overs).handlers(),
             **ArrivalHandlers(crypto).handlers(),
             **TimeResets(crypto).handlers(),
+            **_backup_keys.make_handlers(crypto),
             **payloads,
             "loss_return": partial(_left_data.return_to_data, volumes),
             "secret_reveal": partial(reveal_secret, crypto),

@@ -114,6 +114,10 @@ _OURS = """
     DELETE /swarmd/volumes/{id}                    swarm_volume_remove  administer  swarm
     GET    /swarmd/backups                         backup_list          deploy      own
     POST   /swarmd/backups/repository              backup_repository    administer  swarm
+    POST   /swarmd/backups/keys                    backup_keys_update   administer  swarm
+    POST   /swarmd/backups/keys/compare            backup_keys_compare  administer  swarm
+    POST   /swarmd/backups/keys/check              backup_keys_check    administer  swarm
+    POST   /swarmd/backups/keys/reveal             backup_keys_reveal   administer  swarm
     GET    /swarmd/operations                      operation_list       read        own
     POST   /swarmd/operations                      operation_create     deploy      own
     DELETE /swarmd/operations/{id}                 operation_cancel     deploy      own

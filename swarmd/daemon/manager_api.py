@@ -6,6 +6,7 @@ from typing import Protocol
 
 from swarmd.api.cluster import Cluster
 from swarmd.api.docker.events import EventLog
+from swarmd.api.extensions._backup_keys import KeyCheckHandlers
 from swarmd.api.extensions._protection import ProtectionHandlers
 from swarmd.api.extensions.http_routes import RouteHandlers
 from swarmd.api.extensions.images import ImageHandlers
@@ -17,6 +18,7 @@ from swarmd.api.leader import Leadership
 from swarmd.api.message import Handler
 from swarmd.daemon.lifecycle.leave import depart
 from swarmd.model.ids import NodeID
+from swarmd.model.node import Node as NodeRecord
 from swarmd.node.node import Node
 from swarmd.ports import Timestamp
 from swarmd.ports.bundle import Ports
@@ -25,7 +27,7 @@ from swarmd.routes.report import collect
 from swarmd.routes.samples import ProxyCalls
 from swarmd.store.view import View
 from swarmd.volumes.catalog import Catalog
-from swarmd.volumes.hosts import ask_host
+from swarmd.volumes.hosts import HostFacts, HostRequest, ask_host
 
 
 class _Daemon(Cluster, Leadership, Protocol):
@@ -57,14 +59,11 @@ class ManagerApi:
             depart=partial(depart, lambda: daemon.node),
             get_take_overs=lambda: managing().take_overs,
         )
+        self._ports = ports
         self._protection = ProtectionHandlers(
-            ports,
-            daemon.view,
-            lambda node, request: ask_host(
-                ports, managing().identity, managing().peers, node, request
-            ),
-            self.volumes.collect,
+            ports, daemon.view, self._ask_host, self.volumes.collect
         )
+        self._key_checks = KeyCheckHandlers(ports, daemon.view, self._ask_host)
         self.images = ImageHandlers(daemon.view, lambda: managing().images)
         self.routes = RouteHandlers(
             daemon.view, daemon.now, self._proxy_reports, ports.crypto, self._make_proxy_calls
@@ -73,7 +72,11 @@ class ManagerApi:
     def list_handlers(self) -> list[Mapping[str, Handler]]:
         """The handlers of each group, by route name."""
         groups = self.usage, self.volumes, self.take_overs, self.images, self.routes, self.nouns
-        return [group.handlers() for group in (*groups, self._protection)]
+        return [group.handlers() for group in (*groups, self._protection, self._key_checks)]
+
+    async def _ask_host(self, host: NodeRecord, request: HostRequest) -> HostFacts:
+        node = self._managing()
+        return await ask_host(self._ports, node.identity, node.peers, host, request)
 
     def _make_proxy_calls(self) -> ProxyCalls:
         node = self._managing()

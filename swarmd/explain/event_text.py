@@ -92,7 +92,7 @@ REASONS: Mapping[Cause, str] = {
     Cause.TERMINAL: "a user opened a terminal in {0}",
     Cause.EXEC: "a client ran a command in {0}",
     Cause.BACKUP: "a client took a backup on {0}",
-    Cause.REVEAL: "a client read the generated secret {0}",
+    Cause.REVEAL: "a client read the secret {0}",
     Cause.VOLUME: "an operation worked on the data of {0}",
     Cause.REFUSAL: "a request was refused: {0}",
     Cause.TIME_RESET: "a client set the swarm's time {0}",

@@ -11,6 +11,7 @@ from swarmd.health.hosts import node_key
 from swarmd.health.problem import CERTAIN, DAY, SLOW, Problem, Topic, of_service
 from swarmd.lib.printable import quote_word
 from swarmd.model.receiver import Severity
+from swarmd.model.storage.credentials import format_key_command, is_key_refusal
 from swarmd.model.storage.operation import Action, Operation
 from swarmd.ports import Crypto, Timestamp
 from swarmd.routes.dns_settings import find_refusals
@@ -19,7 +20,7 @@ from swarmd.routes.table import all_routes
 from swarmd.store.view import View
 from swarmd.volumes import status
 from swarmd.volumes.lookups import homes_of
-from swarmd.volumes.repository import find_twin_time
+from swarmd.volumes.repository import find_twin_time, location_of
 from swarmd.wire.times import rfc3339
 
 #: A certificate that expires within this time needs the operator.
@@ -44,6 +45,8 @@ def backups(view: View, now: Timestamp) -> Iterator[Problem]:
             grace=CERTAIN,
             follows=node_key(operation.node_id or next((home.id for home in homes), "")),
         )
+        if is_key_refusal(location_of(view), operation.failure):
+            problem = replace(problem, command=format_key_command(location_of(view)))
         if operation.has_found_damage:
             problem = _describe_damage(operation, problem)
         service = view.service_named(operation.service)

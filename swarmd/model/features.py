@@ -239,6 +239,8 @@ DOCKER_SOCKET_LEVEL = 11
 SWAP_LEVEL = 11
 #: Any stack or service can be protected, and the leader keeps that in a spec which lacks it.
 STACK_PROTECTION_LEVEL = 11
+#: A manager changes the keys of the backups, and plans a protection without asking the repository.
+BACKUP_KEYS_LEVEL = 11
 
 
 keep_old_names(__name__)

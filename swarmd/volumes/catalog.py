@@ -5,10 +5,11 @@ from collections.abc import Sequence
 
 import msgspec
 
-from swarmd.errors import InvalidArgumentError, NotFoundError, PreconditionError
+from swarmd.errors import InvalidArgumentError, NotFoundError, PreconditionError, ProgramError
 from swarmd.model.names import dns_name_problem
 from swarmd.model.setting_types import LOCATION
 from swarmd.model.settings import BACKUP_TO
+from swarmd.model.storage.credentials import add_key_advice
 from swarmd.model.storage.operation import Backup
 from swarmd.model.storage.volumes import home_slot
 from swarmd.ports import Timestamp
@@ -21,6 +22,7 @@ from swarmd.volumes.repository import (
     backups_among,
     credentials_in,
     list_backups_until,
+    location_of,
     repository_of,
     state_repository,
 )
@@ -78,7 +80,10 @@ class Catalog:
     async def _list_snapshots(self, view: View, service: str) -> Sequence[Snapshot]:
         async with self._restic_limit:
             repository = repository_of(view, self._crypto, service)
-            return await self._archive.snapshots(repository, skips_unreadable=True)
+            try:
+                return await self._archive.snapshots(repository, skips_unreadable=True)
+            except ProgramError as error:
+                raise ProgramError(add_key_advice(location_of(view), str(error))) from error
 
 
 def _find_slot_by_volume(view: View, reference: str) -> tuple[str, int] | None:

@@ -27,6 +27,7 @@ from swarmd.model.names import NAMESPACE_LABEL, registry_of
 from swarmd.model.node import Node, Role
 from swarmd.model.service import StoredSpec
 from swarmd.model.settings import BACKUP_COMMAND, BACKUP_KEEP, RESTORE_COMMAND, value
+from swarmd.model.storage.credentials import add_key_advice
 from swarmd.model.storage.operation import Action, Backup, Mode, Operation, Phase
 from swarmd.model.storage.saves import KEPT_DAYS
 from swarmd.peers.pool import address_of
@@ -162,6 +163,7 @@ def _record_report(
 ) -> Sequence[Change]:
     if report.error:
         reason = f"on {name_of(node)}: {one_line(report.error)}"[:_MAX_PROBLEM_CHARS]
+        reason = add_key_advice(location_of(view), reason)
         if report.has_found_damage and (operation.check_part or operation.snapshot):
             operation = msgspec.structs.replace(operation, has_found_damage=True)
         if report.is_interrupted or _has_lost_task(view, operation):

@@ -15,6 +15,7 @@ from typing import NamedTuple, Protocol
 from swarmd.errors import InvalidArgumentError, PreconditionError
 from swarmd.model.payload import Secret, unseal
 from swarmd.model.settings import BACKUP, BACKUP_SECRET, BACKUP_TO, value
+from swarmd.model.storage.credentials import PASSWORD, read_credentials
 from swarmd.model.storage.operation import Action, Backup, Mode, Operation, operation_id
 from swarmd.ports import Crypto, Timestamp
 from swarmd.ports.volumes import Progress, Repository, Snapshot
@@ -23,16 +24,8 @@ from swarmd.store.find import find_newest
 from swarmd.store.view import View
 from swarmd.volumes.ancestry import MODE_TAG, read_mark
 
-_PASSWORD = "RESTIC_PASSWORD"  # noqa: S105  a name
-#: A worker could brute-force a short password from the derived one that it gets.
-_MIN_PASSWORD_CHARS = 20
-#: Any other variable could make restic run a program.
-_VARIABLES = (
-    _PASSWORD,
-    *("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN", "AWS_DEFAULT_REGION"),
-)
-_ASSIGNMENT = re.compile(r"(?:export\s+)?([A-Z][A-Z0-9]*_[A-Z0-9_]+)\s*=\s*(.*)")
-_QUOTED = re.compile(r"""(["'])(.*)\1""")
+#: No service has this name, so the password that a node gets for it opens nothing.
+PROBE = ".probe"
 #: The tag of a dump that has a second snapshot.
 WITH_FILES_TAG = "with-files"
 #: The tag of a live backup that has read a snapshot of its volumes.
@@ -83,41 +76,6 @@ class ArtifactBackups(Protocol):
         ...
 
 
-def read_credentials(data: bytes, what: str) -> dict[str, str]:
-    """Parse lines of `NAME=value`, or a bare password.  Raises InvalidArgumentError.
-
-    Values are literal but for quotes around them.  No error quotes the text.
-    """
-    try:
-        text = data.decode("utf-16" if data[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig")
-    except UnicodeDecodeError:
-        text = "\0"
-    if "\0" in text:
-        raise InvalidArgumentError(f"{what} is not text: write {_PASSWORD}=… into it")
-    lines = [line.strip() for line in text.strip().split("\n")]
-    is_bare = len(lines) == 1 and not _ASSIGNMENT.fullmatch(lines[0])
-    variables = {_PASSWORD: lines[0]} if is_bare else dict(_parse_assignments(lines, what))
-    if len(variables.get(_PASSWORD, "")) < _MIN_PASSWORD_CHARS:
-        raise InvalidArgumentError(
-            f"{what} needs a {_PASSWORD} of at least {_MIN_PASSWORD_CHARS} characters: make one with "
-            "`openssl rand -hex 32`, and keep a copy outside the swarm"
-        )
-    return variables
-
-
-def _parse_assignments(lines: Sequence[str], source: str) -> Iterator[tuple[str, str]]:
-    for number, line in enumerate(lines, 1):
-        if not line or line.startswith("#"):
-            continue
-        match = _ASSIGNMENT.fullmatch(line)
-        if match is None or match[1] not in _VARIABLES:
-            raise InvalidArgumentError(
-                f"line {number} of {source}: write NAME=value, with one of {', '.join(_VARIABLES)}"
-            )
-        quoted = _QUOTED.fullmatch(match[2])
-        yield match[1], quoted[2] if quoted else match[2]
-
-
 def state_repository(location: str, credentials: Mapping[str, str]) -> Repository:
     """The repository of the swarm's own state."""
     return Repository(location=f"{location}/swarm", environment=credentials)
@@ -162,12 +120,27 @@ def has_only_manual_backups(view: View, service: str, slot: int) -> bool:
     return last_good(view, last) is not None
 
 
+def find_secret_name(view: View) -> str:
+    """The secret with the credentials of the swarm's location; empty if none is named."""
+    return view.cluster.spec.labels.get(BACKUP_SECRET, "") if view.cluster else ""
+
+
+def find_credentials(view: View, crypto: Crypto) -> dict[str, str]:
+    """The password and the keys of the swarm's location.  Raises SwarmError."""
+    if not location_of(view):
+        raise PreconditionError(NO_REPOSITORY)
+    return credentials_in(view, crypto, find_secret_name(view))
+
+
+def find_credentials_time(view: View) -> Timestamp:
+    """When the secret with those was made; 0 if there is none."""
+    secret = find_newest(view, Kind.SECRET, find_secret_name(view))
+    return secret.meta.created_at if secret else 0
+
+
 def repository_of(view: View, crypto: Crypto, service: str) -> Repository:
     """The repository of a service; of the swarm's state if that is empty.  Raises SwarmError."""
-    if view.cluster is None or not (location := location_of(view)):
-        raise PreconditionError(NO_REPOSITORY)
-    credentials = credentials_in(view, crypto, view.cluster.spec.labels.get(BACKUP_SECRET, ""))
-    return make_repository(location, credentials, service)
+    return make_repository(location_of(view), find_credentials(view, crypto), service)
 
 
 def make_repository(location: str, credentials: Mapping[str, str], service: str) -> Repository:
@@ -177,10 +150,10 @@ def make_repository(location: str, credentials: Mapping[str, str], service: str)
     landmark = f"{state.location}/config" if location.startswith("/") else ""
     if not service:
         return Repository(location=state.location, environment=credentials, landmark=landmark)
-    password = hmac.digest(credentials[_PASSWORD].encode(), service.encode(), "sha256").hex()
+    password = hmac.digest(credentials[PASSWORD].encode(), service.encode(), "sha256").hex()
     return Repository(
         location=f"{location}/services/{service}",
-        environment={**credentials, _PASSWORD: password},
+        environment={**credentials, PASSWORD: password},
         landmark=landmark,
     )
 

@@ -13,6 +13,7 @@ from swarmd.model.ids import id_from
 from swarmd.model.scheduling.schedule import backup_schedule
 from swarmd.model.service import Service
 from swarmd.model.settings import BACKUP, BACKUP_TRIAL, home_label
+from swarmd.model.storage.credentials import is_key_refusal
 from swarmd.model.storage.loss import Loss
 from swarmd.model.storage.operation import Action, Operation, Phase, operation_id
 from swarmd.ports import Timestamp
@@ -21,7 +22,12 @@ from swarmd.store.homes import homes_of
 from swarmd.store.marks import former_home_mark
 from swarmd.store.view import View
 from swarmd.volumes.passwords import are_passwords_due
-from swarmd.volumes.repository import has_only_manual_backups, last_good, location_of
+from swarmd.volumes.repository import (
+    find_credentials_time,
+    has_only_manual_backups,
+    last_good,
+    location_of,
+)
 from swarmd.volumes.requests import queued
 from swarmd.volumes.slots import bound_slots, follows_schedule
 from swarmd.volumes.trial import delete_unused_networks
@@ -110,6 +116,7 @@ def _list_due_for_slot(view: View, service: Service, slot: int, now: Timestamp) 
             trial is None
             or trials.last_due(now) > trial.queued_at
             or (trial.phase is Phase.FAILED and backup.since > trial.since + RETRY)
+            or _has_failed_for_former_keys(view, trial)
         ):
             yield Action.TRIAL
         if _needs_prune(view, backup, now):
@@ -125,6 +132,7 @@ def _list_due_for_state(view: View, now: Timestamp) -> Iterator[Action]:
         state is None
         or now - state.queued_at > _DAY
         or _is_of_former_epoch(view, state)
+        or state.queued_at < find_credentials_time(view)
         or _is_retry_due(view, state, now)
         or are_passwords_due(view, state)
     ):
@@ -166,20 +174,40 @@ def _is_retry_due(view: View, backup: Operation | None, now: Timestamp) -> bool:
     if backup is None or backup.phase is not Phase.FAILED or backup.has_stopped:
         return False
     is_of_earlier_epoch = view.cluster is not None and backup.queued_at < view.cluster.restored_at
-    return is_of_earlier_epoch or now - backup.since > RETRY
+    return (
+        is_of_earlier_epoch
+        or now - backup.since > RETRY
+        or _has_failed_for_former_keys(view, backup)
+    )
+
+
+def _has_failed_for_former_keys(view: View, operation: Operation) -> bool:
+    """Whether the bucket has refused it, and the swarm has other keys by now."""
+    return (
+        operation.phase is Phase.FAILED
+        and is_key_refusal(location_of(view), operation.problem)
+        and operation.queued_at < find_credentials_time(view)
+    )
 
 
 def _needs_check(view: View, service: str, slot: int, now: Timestamp) -> bool:
     """Backups without a schedule are checked daily, from the day after the last one."""
     if level_of(view.cluster) < REPOSITORY_CHECKS_LEVEL:
         return False
-    latest = (_find_latest(view, service, slot, action) for action in (Action.BACKUP, Action.PRUNE))
-    return has_only_manual_backups(view, service, slot) and all(
+    if not has_only_manual_backups(view, service, slot):
+        return False
+    backup = _find_latest(view, service, slot, Action.BACKUP)
+    check = _find_latest(view, service, slot, Action.PRUNE)
+    if check and _has_failed_for_former_keys(view, check):
+        return True
+    return all(
         operation.has_ended and (operation.is_save or now - operation.queued_at > _DAY)
-        for operation in filter(None, latest)
+        for operation in filter(None, (backup, check))
     )
 
 
 def _needs_prune(view: View, backup: Operation, now: Timestamp) -> bool:
     prune = _find_latest(view, backup.service, backup.slot, Action.PRUNE)
-    return prune is None or (prune.queued_at < backup.since and now - prune.queued_at > _DAY)
+    if prune is None or _has_failed_for_former_keys(view, prune):
+        return True
+    return prune.queued_at < backup.since and now - prune.queued_at > _DAY

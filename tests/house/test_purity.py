@@ -34,7 +34,7 @@ IO = {
     "api.access": "discovery gate pacing task_socket",
     "api.docker": "acme_dns swarm",
     "api.extensions": (
-        "_one_write history images leadership logins node_logs plan rebalance receivers volumes "
+        "_one_write _protection history images leadership logins node_logs plan rebalance receivers volumes "
         "stacks time_reset whatif"
     ),
     "api.proxy": "events forward hijack remote_containers upstream",
@@ -54,7 +54,7 @@ IO = {
     "cli.commands.swarm": "flags",
     "cli.commands.swarm_mode": "_addressing _engines _site hand_back take_over",
     "cli.commands.swarms": "remote",
-    "cli.commands.volume": "copy pool protect",
+    "cli.commands.volume": "_backup_keys copy pool protect",
     "cli.plan": "backup_client run",
     "client": "background duplex files http https managers named_swarms operations planned polling progress remembered ssh",
     "console": "access apps assets client feed main planner projects server stacks terminal volumes",

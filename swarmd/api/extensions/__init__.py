@@ -32,6 +32,7 @@ doctor         diagnoses hosts, also outside a swarm
 doctor_report  builds its response
 _left_data     returns a slot to data that it has left on another node
 _protection    plans, sets and shows a project's protection
+_backup_keys   compares, checks and stores new keys of the backups
 _handovers     begins, shows and cancels take-overs and hand-backs
 _arrival       takes the objects of a Docker swarm that moves in
 node_logs      the log of a node's daemon

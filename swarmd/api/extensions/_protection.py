@@ -1,5 +1,6 @@
 """`/swarmd/stacks/{id}/protection`.  The manager that is asked asks the nodes; the leader writes."""
 
+import asyncio
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from typing import TypeVar
 
@@ -22,10 +23,11 @@ from swarmd.errors import BadRequestError, PreconditionError, SwarmError
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Node
 from swarmd.model.setting_types import LOCATION
+from swarmd.model.storage.credentials import add_key_advice, read_credentials
 from swarmd.model.storage.protection import NewHome, NewPool, Options, Plan, Settings
 from swarmd.model.user import UserRole
 from swarmd.peers.fan_out import for_ready_nodes
-from swarmd.ports import Volume
+from swarmd.ports import Seconds, Volume
 from swarmd.ports.bundle import Ports
 from swarmd.ports.volumes import Repository
 from swarmd.stacks.content import forked, open_deployment
@@ -45,11 +47,11 @@ from swarmd.volumes.protection.homes import (
 from swarmd.volumes.protection.new_homes import HomeFinder
 from swarmd.volumes.protection.plan import Planner, Survey
 from swarmd.volumes.protection.status import assess
-from swarmd.volumes.repository import location_of, make_repository, read_credentials, repository_of
+from swarmd.volumes.repository import PROBE, location_of, make_repository, repository_of
 
 _Body = TypeVar("_Body")
-#: No service has this name, so the password that a node gets for it opens nothing.
-_PROBE = ".probe"
+#: A dry run does not wait for a host that has just died, or that measures many files.
+_DRY_RUN_TIMEOUT_S: Seconds = 3.0
 
 
 def _read(request: Request, kind: type[_Body]) -> _Body:
@@ -80,14 +82,21 @@ class ProtectionHandlers:
     async def _plan(self, request: Request) -> Response:
         name = request.params["id"]
         options = _read_options(self._view(), request)
+        if not options.is_dry_run:
+            return respond.json(await self._make_plan(name, options))
+        try:
+            async with asyncio.timeout(_DRY_RUN_TIMEOUT_S):
+                return respond.json(await self._make_plan(name, options))
+        except TimeoutError:
+            raise PreconditionError(
+                f"not all hosts have answered within {_DRY_RUN_TIMEOUT_S:.0f} seconds: see "
+                "`swarmd status`"
+            ) from None
+
+    async def _make_plan(self, name: str, options: Options) -> Plan:
         view, first = await self._plan_homes(name, options)
         homes = list_homes(view, name)
-        probe = None
-        if location_of(view):
-            await self._count_states(repository_of(view, self._ports.crypto, ""), location_of(view))
-            probe = repository_of(view, self._ports.crypto, _PROBE)
-        elif options.location:
-            await self._check_unused(options)
+        probe = None if options.is_dry_run else await self._check_repository(view, options)
         named = (volume for home in first.new_homes for volume in home.named_volumes)
         present_names = {volume.name: volume.anonymous_name for volume in named if volume.task}
         measured = [
@@ -102,14 +111,25 @@ class ProtectionHandlers:
         plan = Planner(view, name, options, Survey(hosts, sizes)).plan(homes)
         if plan.lines:
             check_not_deploying(view, name)
-        plan = replace(
+        return replace(
             plan,
             lines=[*first.lines, *plan.lines],
             costs=[*first.costs, *plan.costs],
             gaps=first.gaps,
             new_homes=first.new_homes,
         )
-        return respond.json(plan)
+
+    async def _check_repository(self, view: View, options: Options) -> Repository | None:
+        """Return what the nodes are to try, if they may have its keys already."""
+        if location := location_of(view):
+            try:
+                await self._count_states(repository_of(view, self._ports.crypto, ""), location)
+            except PreconditionError as error:
+                raise PreconditionError(add_key_advice(location, str(error))) from error
+            return repository_of(view, self._ports.crypto, PROBE)
+        if options.location:
+            await self._check_unused(options)
+        return None
 
     async def _plan_homes(self, name: str, options: Options) -> tuple[View, Plan]:
         """The part of the plan that a project does not need, and the swarm as it is after that."""
@@ -153,10 +173,10 @@ class ProtectionHandlers:
         view, _ = await self._plan_homes(name, options)
         homes = list_homes(view, name)
         await self._check_unused(options)
-        await self._survey(view, homes, options, _locate(options, _PROBE, is_new=True))
+        await self._survey(view, homes, options, _locate(options, PROBE, is_new=True))
         await self._ports.archive.open(_locate(options, "", is_new=True), creates=True)
         if options.location.startswith("/"):  # only its files show whether all have the same one
-            await self._survey(view, homes, options, _locate(options, _PROBE, is_new=False))
+            await self._survey(view, homes, options, _locate(options, PROBE, is_new=False))
         return respond.empty()
 
     async def _create_pool(self, request: Request) -> Response:

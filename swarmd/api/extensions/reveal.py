@@ -21,7 +21,12 @@ async def reveal_secret(crypto: Crypto, call: Call) -> Response:
             f"the swarm did not generate the data of secret '{secret.spec.name}', and so does not "
             "reveal it: ask whoever supplied it"
         )
-    node_id, reason = call.cluster.standing().node_id, Reason(Cause.REVEAL, secret.spec.name)
+    await record_reveal(call, secret.spec.name)
+    return respond.json({"Value": unseal(crypto, secret).decode()})
+
+
+async def record_reveal(call: Call, secret_name: str) -> None:
+    """Write into the history that the caller gets the data of this secret."""
+    node_id, reason = call.cluster.standing().node_id, Reason(Cause.REVEAL, secret_name)
     call.request_id = RequestID("")  # a repeated id would be answered without a record
     await call.write(lambda view, _now: [PutNode(record=find_node(view, node_id), reason=reason)])
-    return respond.json({"Value": unseal(crypto, secret).decode()})

@@ -6,6 +6,7 @@ payload_refs                checks a spec's references to them
 generated                   makes the data of generated secrets
 swarm_secrets               finds the secrets that the swarm's settings name
 backups                     lets a home and its backups follow a renamed service
+_backup_keys                gives the swarm's repository other keys
 _data_guards                refuses another stack's volume, and a database's second server
 subnet_checks               checks the subnets of a new network
 quota                       sets a stack's quota, and holds writes to it

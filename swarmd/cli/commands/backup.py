@@ -120,6 +120,8 @@ def restore(session: Session, args: list[str], /, **flags: Any) -> None:
         "their passwords are those of the backup: check 'swarmd user ls'.\n\nTo add managers, run "
         "'swarmd node promote NODE' when 'swarmd node ls' shows them as ready."
     )
+    if location:
+        problems += rebuild.replace_failing_keys(session.client, location, flags["secret_file"])
     if flags["new_ca"]:
         _rotate_root(session.client, rebuild.format_restore_command(at))
     if nodes:

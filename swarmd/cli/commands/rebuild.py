@@ -9,21 +9,35 @@ import msgspec
 
 from swarmd.artifacts.needs import count_omitted, index_artifacts, list_needs
 from swarmd.cli.commands.swarm.manage import show_join_command
+from swarmd.cli.commands.volume._backup_keys import KEYS
 from swarmd.cli.commands.volume.operations import restore_lost
 from swarmd.client.http import Client
 from swarmd.client.operations import OPERATIONS, chosen_backup, is_backup_id, local_time
 from swarmd.client.polling import poll
-from swarmd.errors import InvalidArgumentError, PreconditionError, UnreadableSnapshotError
+from swarmd.errors import (
+    InvalidArgumentError,
+    PreconditionError,
+    ProgramError,
+    SwarmError,
+    UnreadableSnapshotError,
+)
 from swarmd.lib.printable import one_line
 from swarmd.model.cluster import HOUR
 from swarmd.model.setting_types import LOCATION
 from swarmd.model.settings import BACKUP_TO
+from swarmd.model.storage.credentials import (
+    LASTING_KEYS,
+    NewKeys,
+    is_key_refusal,
+    read_credentials,
+    select_keys,
+)
 from swarmd.model.storage.operation import Backup
 from swarmd.ports import Timestamp
 from swarmd.ports.volumes import Repository
 from swarmd.store.apply import restore, snapshot
 from swarmd.volumes.ancestry import find_ancestry, list_rival_states
-from swarmd.volumes.repository import backups_among, read_credentials, state_repository
+from swarmd.volumes.repository import backups_among, state_repository
 from swarmd.volumes.restic import Restic
 from swarmd.volumes.status import shown_backup
 from swarmd.wire.backup import State
@@ -49,6 +63,13 @@ def saved_state(location: str, secret_file: str, at: str) -> bytes:
             ) from error
         click.echo(one_line(f"WARNING: {error}"), err=True)
         snapshots = asyncio.run(restic.snapshots(repository, skips_unreadable=True))
+    except ProgramError as error:
+        if not is_key_refusal(location, str(error)):
+            raise
+        raise PreconditionError(
+            f"{str(error).rstrip('.')}. Write the bucket's present {' and '.join(LASTING_KEYS)} into "
+            f"{secret_file}, and keep its password"
+        ) from error
     listed = list(backups_among(snapshots, ""))
     backups = msgspec.to_builtins([shown_backup("", backup) for backup in listed])
     found = chosen_backup(backups, at, f"the swarm at {location}")
@@ -158,6 +179,32 @@ def _pointed_to(data: bytes, location: str) -> bytes:
         labels = {**cluster.spec.labels, BACKUP_TO: location}
         tables.cluster = replace(cluster, spec=replace(cluster.spec, labels=labels))
     return pack(replace(state, slices=tuple(snapshot(tables))))
+
+
+def replace_failing_keys(client: Client, location: str, secret_file: str) -> list[str]:
+    """Give the restored swarm the file's keys, if its own do not work.  Returns the problems.
+
+    The state may be from before a change of keys.  If its keys work they stay, since the file's may
+    be temporary, or only read.
+    """
+    location = LOCATION.parse("--from", location)
+    keys = select_keys(_find_repository(location, secret_file).environment)
+    if not (keys and location.startswith("s3:")) or _can_list_backups(client):
+        return []
+    try:
+        client.post(KEYS, msgspec.to_builtins(NewKeys(location=location, keys=keys)))
+    except SwarmError as error:
+        return [f"the swarm's keys do not open {location}, and it did not take the file's: {error}"]
+    click.echo(f"\nThe swarm's keys did not open the bucket, so it now has those of {secret_file}.")
+    return []
+
+
+def _can_list_backups(client: Client) -> bool:
+    try:
+        client.list("/swarmd/backups")
+    except SwarmError:
+        return False
+    return True
 
 
 def format_restore_command(at: str) -> str:

@@ -36,6 +36,7 @@ EXAMPLES: Mapping[str, tuple[str, ...]] = {
     "protect": (
         "swarmd protect --backup-to s3:https://s3.example.com/bucket",
         "swarmd protect shop",
+        "swarmd protect --dry-run shop",
         "swarmd protect --trial shop",
     ),
     "whatif": ("swarmd whatif --any-down", "swarmd whatif --down node2 --scale shop_web=10"),

@@ -13,6 +13,7 @@ Modules:
     failover   a slot that goes on from a copy when its host dies, and the writes that it lacks
     mirror     a slot whose volumes a second node copies at an interval
     protection the labels of a protected project, and the messages of `swarmd protect`
+    credentials  the password and keys of the backups, and the messages that change the keys
     pool       the layout of the btrfs file system that holds such volumes
     writers    containers outside the swarm that write to a task's data
     operation  a move, backup or restore of a slot's data

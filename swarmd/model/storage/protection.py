@@ -138,6 +138,8 @@ class Options(_Message, frozen=True, kw_only=True):
     devices: Mapping[str, str] = {}
     #: the client carries out `Plan.new_homes`, which that of 0.5 does not know
     makes_homes: bool = False
+    #: the plan is only shown: it comes at once or not at all, and nobody asks the repository
+    is_dry_run: bool = False
 
 
 class NewPool(_Message, frozen=True, kw_only=True):

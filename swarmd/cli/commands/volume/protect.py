@@ -1,31 +1,38 @@
 """`swarmd protect`: mirror, fail-over and backups for the data of a stack or a service."""
 
-import os
-import re
-import secrets
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import click
+import msgspec
 
 from swarmd.cli.command import Parsed, Session, SeveralError, command, switch
 from swarmd.cli.commands._replacing import confirm
 from swarmd.cli.commands.daily.target import Target
+from swarmd.cli.commands.volume import _backup_keys as backup_keys
 from swarmd.cli.flags.project import OPTIONS, project_flags
-from swarmd.client import files, remembered
-from swarmd.client.http import Client
+from swarmd.client.http import ApiError, Client
 from swarmd.deploy import protect as steps
 from swarmd.deploy.project import NoProjectError
 from swarmd.errors import InvalidArgumentError, PreconditionError
 from swarmd.lib.golang import size_bytes
 from swarmd.lib.printable import one_line
-from swarmd.model.features import PROTECTION_LEVEL
+from swarmd.model.features import BACKUP_KEYS_LEVEL, PROTECTION_LEVEL
+from swarmd.model.setting_types import LOCATION
 from swarmd.model.settings import BACKUP_TO
-from swarmd.model.storage.protection import Options, Status
+from swarmd.model.storage.credentials import format_key_command
+from swarmd.model.storage.protection import Options, Plan, Status
 
-_S3_KEYS = ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY")
-_PASSWORD = re.compile(r"^RESTIC_PASSWORD=(\S+)", re.MULTILINE)
+
+class _Swarm(NamedTuple):
+    """What the command needs to know of the swarm."""
+
+    level: int
+    #: of its backups; empty if it has none
+    location: str
+    #: where this machine keeps their password
+    file: Path
 
 
 def _say(text: str) -> None:
@@ -44,7 +51,7 @@ def _print_section(heading: str, lines: Sequence[str]) -> None:
 @click.option(
     "--backup-to",
     default="",
-    help='Where the swarm is to keep backups, if it has no place yet ("s3:URL", "sftp:HOST:/DIR", "/DIR")',
+    help='Where the swarm keeps backups ("s3:URL", "sftp:HOST:/DIR", "/DIR"); name it again for new keys',
 )
 @click.option(
     "--pool-size",
@@ -54,6 +61,7 @@ def _print_section(heading: str, lines: Sequence[str]) -> None:
 @click.option(
     "--pool-device", multiple=True, help='Format an empty device as a pool ("host1=/dev/sdb")'
 )
+@switch("--dry-run", text="Say where the data stands and what a run would do, without doing it")
 @switch("--trial", text="Start the services on clones of their copies, and say whether they work")
 @switch("--off", text="End the protection, and delete no data")
 @switch("-y", "--yes", text="Accept the plan without a question")
@@ -62,11 +70,11 @@ def protect(session: Session, args: list[str], /, **flags: Any) -> None:
 
     Without a name, it takes the Compose project here.  It shows its plan, asks once, and waits for
     the first copies.  The protection outlasts deployments, and covers the volumes that they add.
-    Run it again to see the state, or after you have added hosts.  For S3, it takes
-    AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY from the environment.
+    Run it again after you have added hosts.  With --backup-to for S3, it takes AWS_ACCESS_KEY_ID
+    and AWS_SECRET_ACCESS_KEY from the environment.  That also changes the keys, from any folder.
     """
     has_options = any(flags[name] for name in ("backup_to", "pool_size", "pool_device"))
-    if sum((has_options, flags["trial"], flags["off"])) > 1:
+    if sum((has_options or flags["dry_run"], flags["trial"], flags["off"])) > 1:
         raise InvalidArgumentError("--trial and --off each go alone: run one command for each")
     given = {name: flags[name] for option in OPTIONS if flags.get(name := str(option.name))}
     session.project_flags = {**session.project_flags, **given}
@@ -74,20 +82,39 @@ def protect(session: Session, args: list[str], /, **flags: Any) -> None:
         raise InvalidArgumentError(
             "name a stack or a service, or choose a project by flags: not both"
         )
-    stack = args[0] if args else _find_project(session)
+    try:
+        stack = args[0] if args else _find_project(session)
+    except NoProjectError:
+        may_mean_keys = flags["backup_to"] and not session.project_flags
+        if not (may_mean_keys and _renew_keys(session.client, _inspect(session.client), flags)):
+            raise
+        _say("There is no project in this folder, so this concerned only the keys.")
+        return
     client = session.client
-    if (client.find("/swarmd/versions") or {}).get("FeatureLevel", 0) < PROTECTION_LEVEL:
+    swarm = _inspect(client)
+    if flags["trial"]:
+        _try_copies(client, stack)
+    elif flags["off"]:
+        _turn_off(client, stack, is_accepted=flags["yes"])
+    elif flags["dry_run"]:
+        _show(client, swarm, stack, flags)
+    else:
+        _turn_on(client, swarm, stack, flags)
+
+
+def _inspect(client: Client) -> _Swarm:
+    """Raises PreconditionError if the swarm is too old, or the user's rights too few."""
+    level = (client.find("/swarmd/versions") or {}).get("FeatureLevel", 0)
+    if level < PROTECTION_LEVEL:
         raise PreconditionError("this needs swarmd 0.5: run `swarmd node upgrade --all`")
     if client.is_limited():
         raise PreconditionError(
             "protecting data needs the role administer: ask an administrator to run this"
         )
-    if flags["trial"]:
-        _try_copies(client, stack)
-    elif flags["off"]:
-        _turn_off(client, stack, is_accepted=flags["yes"])
-    else:
-        _turn_on(client, stack, flags)
+    swarm = client.get("/swarm")
+    label = (swarm["Spec"].get("Labels") or {}).get(BACKUP_TO, "")
+    location = label and LOCATION.parse(BACKUP_TO, label)
+    return _Swarm(level, location, backup_keys.locate_file(swarm["ID"]))
 
 
 def _find_project(session: Session) -> str:
@@ -97,35 +124,111 @@ def _find_project(session: Session) -> str:
         raise NoProjectError(f"{error}, or name a stack or a service") from error
 
 
-def _turn_on(client: Client, stack: str, flags: Mapping[str, Any]) -> None:
-    swarm, location = client.get("/swarm"), flags["backup_to"]
-    # Not in the project's folder, from which it would reach git or an image.
-    file = Path(remembered.file(f"backups-{re.sub('[^a-z0-9]', '', swarm['ID'])}"))
-    file = file.with_suffix(".env")
-    is_first = location and not (swarm["Spec"].get("Labels") or {}).get(BACKUP_TO)
-    options = Options(
-        location=location,
-        credentials=_make_credentials(file, location) if is_first else "",
+def _read_options(flags: Mapping[str, Any]) -> Options:
+    return Options(
+        location=flags["backup_to"],
         pool_bytes=flags["pool_size"],
         devices=dict(map(_parse_device, flags["pool_device"])),
+        is_dry_run=flags["dry_run"],
     )
+
+
+def _turn_on(client: Client, swarm: _Swarm, stack: str, flags: Mapping[str, Any]) -> None:
+    options = _read_options(flags)
+    if options.location and not swarm.location:
+        credentials = backup_keys.make_first_credentials(swarm.file, options.location)
+        options = msgspec.structs.replace(options, credentials=credentials)
+    # This comes first, because a plan needs working keys, and a host that is down prevents one.
+    is_renewed = _renew_keys(client, swarm, flags)
     steps.await_deployment(client, stack, _say)
     plan = steps.plan_protection(client, stack, options)
-    _print_section(f"To protect {stack}:", plan.lines)
-    _print_section("What it costs:", plan.costs)
-    _print_section("What it leaves without a copy:", plan.gaps)
+    _print_plan(stack, plan)
     if (plan.lines or plan.costs) and not flags["yes"]:
-        confirm("nothing has changed yet", f"protect {stack}", "--yes")
-    keep = f"Copy {file} to a safe place outside the swarm: no backup opens without its password."
+        state = "only the keys have been renewed" if is_renewed else "nothing has changed yet"
+        confirm(state, f"protect {stack}", "--yes")
     if plan.creates_repository:
-        _save_privately(file, options.credentials)
+        backup_keys.save_privately(swarm.file, options.credentials.encode())
     try:
         _print_status(steps.apply_protection(client, stack, plan, options, _say))
     finally:
         if plan.creates_repository:
-            _say(keep)
-    if file.exists() and not plan.creates_repository:
-        _say(f"The password that an earlier run generated is in {file}.")
+            _say(
+                f"Copy {swarm.file} to a safe place outside the swarm: no backup opens without its "
+                "password."
+            )
+    if not (plan.creates_repository or is_renewed):
+        _describe_file(client, swarm)
+
+
+def _renew_keys(client: Client, swarm: _Swarm, flags: Mapping[str, Any]) -> bool:
+    """Bring the swarm's keys and the file up to date, and return whether there was anything to do.
+
+    Only a user who names the swarm's location means the keys in the environment.
+    """
+    given = flags["backup_to"]
+    if not given or LOCATION.parse("--backup-to", given) != swarm.location:
+        return False
+    has_keys = backup_keys.has_exported_keys(swarm.location)
+    if swarm.level < BACKUP_KEYS_LEVEL:
+        if has_keys:
+            _say("The swarm keeps its keys: to change them, first run `swarmd node upgrade --all`.")
+        return False
+    new, lines = backup_keys.plan_renewal(client, swarm.file, swarm.location)
+    if has_keys and not new.keys:
+        _say("The swarm has these keys already.")
+    _print_section(f"To renew the keys of {swarm.location}:", lines)
+    if flags["dry_run"] or not lines:
+        return bool(lines)
+    if not flags["yes"]:
+        confirm("nothing has changed yet", "renew the keys", "--yes")
+    # The file comes first, so that a second run has nothing to do once the swarm has the keys.
+    text = backup_keys.fetch_checked_credentials(client, new)
+    if copy := backup_keys.keep_other_password(swarm.file, text):
+        _say(f"The former file had another password, which may open earlier backups: see {copy}.")
+    backup_keys.save_privately(swarm.file, text.encode())
+    _say(f"Copy {swarm.file} to a safe place outside the swarm: a rebuild needs its present keys.")
+    if new.keys:
+        client.post(backup_keys.KEYS, msgspec.to_builtins(new))
+        _say("The swarm has the new keys. Only operations that are under way use the former ones.")
+    return True
+
+
+def _describe_file(client: Client, swarm: _Swarm) -> None:
+    can_compare = swarm.location and swarm.level >= BACKUP_KEYS_LEVEL
+    if can_compare and backup_keys.is_file_outdated(client, swarm.file):
+        _say(
+            f"{swarm.file} lacks the swarm's present keys or password, so a rebuild with it may "
+            f"fail. To renew it, run `{format_key_command(swarm.location)}` without keys in the "
+            "environment."
+        )
+    elif swarm.file.exists():
+        _say(f"The password of the backups is in {swarm.file}.")
+
+
+def _show(client: Client, swarm: _Swarm, stack: str, flags: Mapping[str, Any]) -> None:
+    """Only the plan needs other hosts than the leader, so it comes last, and may be missing."""
+    options = _read_options(flags)
+    status = steps.fetch_status(client, stack)
+    if not status.is_protected:
+        _say(f"`swarmd protect` has set nothing for {stack}.")
+    _print_status(status)
+    waits = [f"{home.title}: {home.waits_for}" for home in status.homes if home.waits_for]
+    _print_section("Not complete:", waits)
+    if not _renew_keys(client, swarm, flags):
+        _describe_file(client, swarm)
+    if swarm.level < BACKUP_KEYS_LEVEL:  # an older manager would send the keys to the nodes
+        _say("To see what a run would change, first run `swarmd node upgrade --all`.")
+        return
+    try:
+        _print_plan(stack, steps.plan_protection(client, stack, options))
+    except ApiError as error:
+        _say(f"A run cannot be planned now: {error.message.rpartition(' desc = ')[2]}")
+
+
+def _print_plan(stack: str, plan: Plan) -> None:
+    _print_section(f"To protect {stack}:", plan.lines)
+    _print_section("What it costs:", plan.costs)
+    _print_section("What it leaves without a copy:", plan.gaps)
 
 
 def _parse_device(text: str) -> tuple[str, str]:
@@ -133,41 +236,6 @@ def _parse_device(text: str) -> tuple[str, str]:
     if not (node and device.startswith("/dev/")):
         raise InvalidArgumentError(f"--pool-device {text}: write HOST=/dev/NAME")
     return node, device
-
-
-def _make_credentials(file: Path, location: str) -> str:
-    """The text of the repository's secret.  An earlier run's password may be in use, so it stays."""
-    earlier = _PASSWORD.search(files.text(str(file))) if file.exists() else None
-    if file.exists() and not earlier:
-        raise PreconditionError(f"{file} has no line RESTIC_PASSWORD=…: move that file away")
-    variables = {"RESTIC_PASSWORD": earlier[1] if earlier else secrets.token_hex(32)}
-    if location.startswith("s3:"):
-        if not all(map(os.environ.get, _S3_KEYS)) or os.environ.get("AWS_SESSION_TOKEN"):
-            raise InvalidArgumentError(
-                f"the swarm needs lasting keys for the bucket: export {' and '.join(_S3_KEYS)}, "
-                "and no AWS_SESSION_TOKEN"
-            )
-        names = filter(os.environ.get, (*_S3_KEYS, "AWS_DEFAULT_REGION"))
-        variables |= {name: os.environ[name].strip() for name in names}
-    lines = [f"{name}={text}\n" for name, text in variables.items()]
-    return f"# Opens the backups at {one_line(location)}\n{''.join(lines)}"
-
-
-def _save_privately(file: Path, text: str) -> None:
-    new = file.with_suffix(".new")
-    try:
-        file.parent.mkdir(0o700, parents=True, exist_ok=True)
-        new.unlink(missing_ok=True)
-        new.touch(0o600, exist_ok=False)
-        with new.open("w") as opened:
-            opened.write(text)
-            opened.flush()
-            os.fsync(opened.fileno())
-        new.replace(file)
-    except OSError as error:
-        raise PreconditionError(
-            f"could not save the backups' password ({error}): make {file.parent} writable"
-        ) from error
 
 
 def _print_status(status: Status) -> None:

@@ -1,0 +1,156 @@
+"""The bucket's keys in the user's environment, and the file that has them for a rebuild."""
+
+import hashlib
+import os
+import re
+import secrets
+from collections.abc import Mapping
+from pathlib import Path
+from typing import NamedTuple, cast
+
+import msgspec
+
+from swarmd.client import remembered
+from swarmd.client.http import Client, Json
+from swarmd.errors import InvalidArgumentError, PreconditionError
+from swarmd.model.storage.credentials import (
+    KEY_ID,
+    LASTING_KEYS,
+    PASSWORD,
+    REGION,
+    SESSION_TOKEN,
+    KeyComparison,
+    KeyDigests,
+    NewKeys,
+    abbreviate_key,
+    digest_credentials,
+    format_credentials,
+    read_credentials,
+)
+
+KEYS = "/swarmd/backups/keys"
+
+
+class Renewal(NamedTuple):
+    """What differs between the swarm's credentials and this machine's."""
+
+    #: without keys if only the file is out of date
+    new: NewKeys
+    #: sentences for the user; none if there is nothing to do
+    lines: list[str]
+
+
+def locate_file(swarm_id: str) -> Path:
+    """Not in the project's folder, from which it would reach git or an image."""
+    return Path(remembered.file(f"backups-{re.sub('[^a-z0-9]', '', swarm_id)}")).with_suffix(".env")
+
+
+def has_exported_keys(location: str) -> bool:
+    """Whether the environment has anything of the keys that this location needs."""
+    return location.startswith("s3:") and any(map(os.environ.get, LASTING_KEYS))
+
+
+def _read_exported_keys() -> dict[str, str]:
+    keys = {name: os.environ.get(name, "").strip() for name in LASTING_KEYS}
+    if not all(keys.values()) or os.environ.get(SESSION_TOKEN):
+        raise InvalidArgumentError(
+            f"the swarm needs lasting keys for the bucket: export {' and '.join(LASTING_KEYS)}, "
+            f"and no {SESSION_TOKEN}"
+        )
+    return keys
+
+
+def make_first_credentials(file: Path, location: str) -> str:
+    """The text of a new repository's secret.  An earlier run's password may be in use, so it stays."""
+    earlier = _parse(_read_file(file))
+    if file.exists() and not earlier:
+        raise PreconditionError(f"{file} has no valid line {PASSWORD}=…: move that file away")
+    variables = {PASSWORD: earlier.get(PASSWORD) or secrets.token_hex(32)}
+    if location.startswith("s3:"):
+        variables |= _read_exported_keys()
+        if region := os.environ.get(REGION):
+            variables[REGION] = region.strip()
+    return format_credentials(location, variables)
+
+
+def _compare(client: Client, file: Path, keys: Mapping[str, str]) -> KeyComparison:
+    digests = KeyDigests(
+        keys=digest_credentials(keys), file=digest_credentials(_parse(_read_file(file)))
+    )
+    answer = client.post(f"{KEYS}/compare", msgspec.to_builtins(digests))
+    return msgspec.convert(answer, KeyComparison)
+
+
+def is_file_outdated(client: Client, file: Path) -> bool:
+    """Whether this machine has a file with other credentials than the swarm's."""
+    return file.exists() and not _compare(client, file, {}).is_file_current
+
+
+def plan_renewal(client: Client, file: Path, location: str) -> Renewal:
+    """Compare by digests: keys that are meant for something else stay on this machine."""
+    keys = _read_exported_keys() if has_exported_keys(location) else {}
+    found = _compare(client, file, keys)
+    writing = f"Write the backups' password and keys to {file}, for a rebuild."
+    if keys and not found.has_same_keys:
+        former = f" in place of {found.key_id}" if found.key_id else ""
+        change = (
+            f"Check the key {abbreviate_key(keys)} in ${KEY_ID}, and use it{former} for the "
+            "backups of all projects."
+        )
+        storing = (
+            f"Make a new secret, and remove {found.secret_name} unless something else uses it."
+        )
+        return Renewal(NewKeys(location=location, keys=keys), [change, writing, storing])
+    is_outdated = file.exists() and not found.is_file_current
+    return Renewal(NewKeys(location=location), [writing] if is_outdated else [])
+
+
+def fetch_checked_credentials(client: Client, new: NewKeys) -> str:
+    """The swarm's password with the new keys, if those work.  Raises SwarmError."""
+    body = msgspec.to_builtins(new)
+    if new.keys:
+        client.post(f"{KEYS}/check", body)
+    return str(cast("Json", client.post(f"{KEYS}/reveal", body))["Value"])
+
+
+def keep_other_password(file: Path, text: str) -> Path | None:
+    """Copy a file that has another password than `text`, since it may open earlier backups."""
+    data = _read_file(file)
+    if not data or _parse(data).get(PASSWORD) == _parse(text.encode())[PASSWORD]:
+        return None
+    copy = file.with_suffix(f".former-{hashlib.sha256(data).hexdigest()[:8]}")
+    save_privately(copy, data)
+    return copy
+
+
+def _read_file(file: Path) -> bytes:
+    try:
+        return file.read_bytes() if file.exists() else b""
+    except OSError as error:
+        raise PreconditionError(f"could not read {file} ({error}): make it readable") from error
+
+
+def _parse(data: bytes) -> dict[str, str]:
+    """Nothing for a file with which no rebuild would work."""
+    try:
+        return read_credentials(data, "the file")
+    except InvalidArgumentError:
+        return {}
+
+
+def save_privately(file: Path, data: bytes) -> None:
+    """For its owner alone, and whole or not at all.  Raises PreconditionError."""
+    new = file.with_suffix(".new")
+    try:
+        file.parent.mkdir(0o700, parents=True, exist_ok=True)
+        new.unlink(missing_ok=True)
+        new.touch(0o600, exist_ok=False)
+        with new.open("wb") as opened:
+            opened.write(data)
+            opened.flush()
+            os.fsync(opened.fileno())
+        new.replace(file)
+    except OSError as error:
+        raise PreconditionError(
+            f"could not save the backups' password ({error}): make {file.parent} writable"
+        ) from error

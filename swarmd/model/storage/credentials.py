@@ -1,0 +1,158 @@
+"""The text with the password of the backups and the bucket's keys, and the messages that change those keys.
+
+The swarm has that text as a secret, and the user as the file for a rebuild.
+"""
+
+import hashlib
+import re
+from collections.abc import Iterator, Mapping, Sequence
+
+import msgspec
+
+from swarmd.errors import InvalidArgumentError
+from swarmd.lib.printable import one_line, quote_word
+
+PASSWORD = "RESTIC_PASSWORD"  # noqa: S105  a name
+KEY_ID = "AWS_ACCESS_KEY_ID"
+SESSION_TOKEN = "AWS_SESSION_TOKEN"  # noqa: S105  a name
+REGION = "AWS_DEFAULT_REGION"
+LASTING_KEYS = (KEY_ID, "AWS_SECRET_ACCESS_KEY")
+#: These are issued together, and so are replaced together.
+_KEYS = (*LASTING_KEYS, SESSION_TOKEN)
+#: Any other variable could make restic run a program.
+_VARIABLES = (PASSWORD, *_KEYS, REGION)
+#: A worker could brute-force a short password from the derived one that it gets.
+_MIN_PASSWORD_CHARS = 20
+_SHOWN_KEY_CHARS = 4
+_ASSIGNMENT = re.compile(r"(?:export\s+)?([A-Z][A-Z0-9]*_[A-Z0-9_]+)\s*=\s*(.*)")
+_QUOTED = re.compile(r"""(["'])(.*)\1""")
+#: restic names its request, and quotes the server.  A database that denies a dump has no such prefix.
+_REFUSAL = re.compile(
+    r"\b(?:Stat|client\.\w+): [^:]*"
+    r"(?i:access ?key|signature|access denied|forbidden|unauthorized|token|key .* not valid)"
+)
+
+
+class _Message(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
+    pass
+
+
+class KeyDigests(_Message, frozen=True, kw_only=True):
+    """What a client has, by `digest_credentials`."""
+
+    keys: str = ""
+    file: str = ""
+
+
+class KeyComparison(_Message, frozen=True, kw_only=True):
+    """How that relates to the swarm's secret."""
+
+    has_same_keys: bool = False
+    is_file_current: bool = False
+    #: of the swarm's present key, by `abbreviate_key`
+    key_id: str = ""
+    secret_name: str = ""
+
+
+class NewKeys(_Message, frozen=True, kw_only=True):
+    """Variables for the swarm's present location.  Without any, the present keys stay."""
+
+    location: str = ""
+    keys: Mapping[str, str] = {}
+
+    def __repr__(self) -> str:
+        return f"NewKeys({self.location})"
+
+
+def read_credentials(data: bytes, what: str) -> dict[str, str]:
+    """Parse lines of `NAME=value`, or a bare password.  Raises InvalidArgumentError.
+
+    Values are literal but for quotes around them.  No error quotes the text.
+    """
+    try:
+        text = data.decode("utf-16" if data[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig")
+    except UnicodeDecodeError:
+        text = "\0"
+    if "\0" in text:
+        raise InvalidArgumentError(f"{what} is not text: write {PASSWORD}=… into it")
+    lines = [line.strip() for line in text.strip().split("\n")]
+    is_bare = len(lines) == 1 and not _ASSIGNMENT.fullmatch(lines[0])
+    variables = {PASSWORD: lines[0]} if is_bare else dict(_parse_assignments(lines, what))
+    if len(variables.get(PASSWORD, "")) < _MIN_PASSWORD_CHARS:
+        raise InvalidArgumentError(
+            f"{what} needs a {PASSWORD} of at least {_MIN_PASSWORD_CHARS} characters: make one with "
+            "`openssl rand -hex 32`, and keep a copy outside the swarm"
+        )
+    return variables
+
+
+def _parse_assignments(lines: Sequence[str], source: str) -> Iterator[tuple[str, str]]:
+    for number, line in enumerate(lines, 1):
+        if not line or line.startswith("#"):
+            continue
+        match = _ASSIGNMENT.fullmatch(line)
+        if match is None or match[1] not in _VARIABLES:
+            raise InvalidArgumentError(
+                f"line {number} of {source}: write NAME=value, with one of {', '.join(_VARIABLES)}"
+            )
+        quoted = _QUOTED.fullmatch(match[2])
+        yield match[1], quoted[2] if quoted else match[2]
+
+
+def format_credentials(location: str, variables: Mapping[str, str]) -> str:
+    """The text from which `read_credentials` reads these variables."""
+    lines = [f"# Opens the backups at {one_line(location)}\n"]
+    for name, text in variables.items():
+        needs_quotes = text != text.strip() or _QUOTED.fullmatch(text)
+        lines.append(f'{name}="{text}"\n' if needs_quotes else f"{name}={text}\n")
+    return "".join(lines)
+
+
+def select_keys(credentials: Mapping[str, str]) -> dict[str, str]:
+    """The bucket's keys among the variables."""
+    return {name: credentials[name] for name in _KEYS if name in credentials}
+
+
+def replace_keys(credentials: Mapping[str, str], keys: Mapping[str, str]) -> dict[str, str]:
+    """The same password and region with other keys, if there are any.  Raises InvalidArgumentError."""
+    if not keys:
+        return dict(credentials)
+    if keys.keys() - set(_KEYS) or not all(map(keys.get, LASTING_KEYS)):
+        raise InvalidArgumentError(
+            f"name {' and '.join(LASTING_KEYS)}, and at most {SESSION_TOKEN}"
+        )
+    for name, text in keys.items():
+        if not text.isprintable():
+            raise InvalidArgumentError(f"{name} has a line break or the like: copy it again")
+    return {**{name: text for name, text in credentials.items() if name not in _KEYS}, **keys}
+
+
+def digest_credentials(variables: Mapping[str, str]) -> str:
+    """A value by which two sides compare their variables without sending them."""
+    return hashlib.sha256(ascii(sorted(variables.items())).encode()).hexdigest()
+
+
+def abbreviate_key(credentials: Mapping[str, str]) -> str:
+    """The end of the key's id, if there is one.  By mistake, that variable may hold the secret."""
+    key_id = credentials.get(KEY_ID, "")
+    return key_id and f"…{key_id[-_SHOWN_KEY_CHARS:]}"
+
+
+def is_key_refusal(location: str, problem: str) -> bool:
+    """Whether what restic has said means that the bucket refuses its keys."""
+    return location.startswith("s3:") and _REFUSAL.search(problem) is not None
+
+
+def format_key_command(location: str) -> str:
+    """The command that gives the swarm the keys in its environment, from any folder."""
+    return f"swarmd protect --backup-to {quote_word(location)}"
+
+
+def add_key_advice(location: str, problem: str) -> str:
+    """The problem of the swarm's repository, and the way out if its keys are the cause."""
+    if not is_key_refusal(location, problem):
+        return problem
+    return (
+        f"{problem.rstrip('.')}. To give the swarm new keys, export {' and '.join(LASTING_KEYS)}, "
+        f"and run `{format_key_command(location)}`"
+    )
