@@ -12,6 +12,7 @@ import msgspec
 from swarmd.api import routes
 from swarmd.api.cluster import SelectTasks
 from swarmd.api.dispatch import RequestRouter
+from swarmd.api.extensions._backup_keys import KeyCheckHandlers
 from swarmd.api.extensions._protection import ProtectionHandlers
 from swarmd.api.extensions.backup import Backups
 from swarmd.api.extensions.http_routes import RouteHandlers
@@ -393,6 +394,7 @@ class Api:
         handlers |= ProtectionHandlers(
             None, cluster.view, None, None
         ).handlers()  # they only refuse
+        handlers |= KeyCheckHandlers(SimpleNamespace(crypto=None), cluster.view, None).handlers()
 
         async def merged(request: Request) -> Response:
             raise AssertionError(request)

@@ -3,9 +3,8 @@
 import pytest
 
 from swarmd.client.http import Client
-from swarmd.deploy.protect import fetch_status
 from swarmd.sim.fakes.volumes import Storage
-from tests.unit.protection.conftest import DB, PROTECT, UP, WEB, Blog
+from tests.unit.protection.conftest import DB, PROTECT, WEB, Blog
 
 pytestmark = [pytest.mark.slow, pytest.mark.data]
 
@@ -64,10 +63,9 @@ def test_it_names_what_a_home_waits_for(one_host: Blog) -> None:
     assert "A run cannot be planned now: h2 has the data" in said
 
 
-def test_it_waits_for_no_deployment(one_host: Blog) -> None:
+def test_it_waits_for_no_deployment(one_host: Blog, monkeypatch: pytest.MonkeyPatch) -> None:
     blog = one_host
-    blog.write_file(db=DB, web=WEB | {"depends_on": []})
-    blog.run(f"{UP} --detach")
-    assert fetch_status(Client("unix:///simulated"), "blog").is_deploying
+    blog.up(db=DB, web=WEB)
+    monkeypatch.setattr("swarmd.api.extensions._protection._is_deploying", lambda *_: True)
     assert "the data of db is lost" in show(blog)
     assert "there is no stack or service" in blog.run("swarmd protect --dry-run shop", 1)
