@@ -6,6 +6,7 @@ from typing import Protocol
 
 from swarmd.api.cluster import Cluster
 from swarmd.api.docker.events import EventLog
+from swarmd.api.extensions._backup_keys import KeyCheckHandlers
 from swarmd.api.extensions._pools import PoolHandlers
 from swarmd.api.extensions._protection import ProtectionHandlers
 from swarmd.api.extensions.http_routes import RouteHandlers
@@ -60,10 +61,12 @@ class ManagerApi:
             depart=partial(depart, lambda: daemon.node),
             get_take_overs=lambda: managing().take_overs,
         )
+        self._ports = ports
         self._protection = ProtectionHandlers(
             ports, daemon.view, self._ask_host, self.volumes.collect
         )
         self._pools = PoolHandlers(daemon.view, self._ask_host)
+        self._key_checks = KeyCheckHandlers(ports, daemon.view, self._ask_host)
         self.images = ImageHandlers(daemon.view, lambda: managing().images)
         self.routes = RouteHandlers(
             daemon.view, daemon.now, self._proxy_reports, ports.crypto, self._make_proxy_calls
@@ -72,7 +75,8 @@ class ManagerApi:
     def list_handlers(self) -> list[Mapping[str, Handler]]:
         """The handlers of each group, by route name."""
         groups = self.usage, self.volumes, self.take_overs, self.images, self.routes, self.nouns
-        return [group.handlers() for group in (*groups, self._protection, self._pools)]
+        of_data = (self._protection, self._pools, self._key_checks)
+        return [group.handlers() for group in (*groups, *of_data)]
 
     async def _ask_host(self, node: NodeRecord, request: HostRequest) -> HostFacts:
         own = self._managing()

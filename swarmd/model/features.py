@@ -245,6 +245,8 @@ STACK_PROTECTION_LEVEL = 11
 HELD_IMAGES_LEVEL = 11
 #: Adds to a stack the data that an undo has set aside.  A node restores from old copies.
 REDO_LEVEL = 11
+#: A manager changes the keys of the backups, and plans a protection without asking the repository.
+BACKUP_KEYS_LEVEL = 11
 
 
 keep_old_names(__name__)

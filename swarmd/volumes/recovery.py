@@ -24,6 +24,7 @@ from swarmd.model.names import built_parts
 from swarmd.model.node import Node, NodeState
 from swarmd.model.service import Service
 from swarmd.model.settings import BACKUP, failover_max_loss, home_label
+from swarmd.model.storage.credentials import is_key_refusal
 from swarmd.model.storage.operation import Action, Backup, Operation, operation_id
 from swarmd.ports import Timestamp
 from swarmd.store.losses import describe_unreachable_mirror, find_newest_copy
@@ -162,6 +163,9 @@ def _estimate_loss(view: View, slot: _Slot, copy: Backup, now: Timestamp) -> int
 def _describe_copy_risk(view: View, slot: _Slot, copy: Backup) -> str:
     if copy.is_mirror:
         return next(_list_mirror_risks(view, slot, copy), "")
+    operation = _find_operation(view, slot, Action.BACKUP)
+    if operation and is_key_refusal(location_of(view), operation.failure):
+        return "the bucket refuses the swarm's keys"
     members = sharers(view, slot.service, slot.number)
     images = (describe_missing_image(view, member, slot.home.id) for member in members)
     return next(filter(None, chain(_list_backup_risks(view, slot, copy), images)), "")

@@ -208,6 +208,9 @@ def _describe_recovery(title: str, recovery: Recovery) -> str:
 
 def _list_home_exposures(view: View, home: Home, state: HomeStatus) -> Iterator[str]:
     labels = view.spec(home.owner).labels
+    backup = view.operations().get(operation_id(home.owner.name, home.slot, Action.BACKUP))
+    if backup and backup.failure:
+        yield f"The last backup of {state.title} has failed: {backup.failure.rstrip('.')}."
     for name in list_read_only_volumes(view, home.owner):
         yield f"Volume {name} has no copy, because it is only mounted read-only."
     if labels.get(MIRROR) and _lacks_second_host(view, home):
