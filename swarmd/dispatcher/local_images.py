@@ -15,6 +15,7 @@ from swarmd.model.names import STACK_IMAGE_LABEL, built_parts, is_mutable, short
 from swarmd.model.node import Node, NodeState, Role
 from swarmd.model.service import Service, StoredSpec
 from swarmd.model.settings import SHARE_IMAGE, is_one_off, shares_image
+from swarmd.model.spec import ServiceSpec
 from swarmd.store.entry import Change, PutSpec, level_of
 from swarmd.store.view import View
 
@@ -46,19 +47,23 @@ def _list_own(view: View, service: Service) -> list[StoredSpec]:
     return [stored for stored in specs if stored.version in (service.spec_version, *used)]
 
 
+def may_share(spec: ServiceSpec) -> bool:
+    """Whether a copy may stand for the spec's image.  A job's run takes the newest one of its tag."""
+    follows_tag = spec.mode.kind.is_job and is_mutable(spec.image)
+    return spec.labels.get(SHARE_IMAGE) != "no" and not follows_tag
+
+
 def _choose_shared_image(view: View, stored: StoredSpec) -> str:
     """The value of `StoredSpec.shared_image`.
 
     Without `--share-image`, a service gets only copies of what it has run.  A worker's word on a tag
-    does not count, since it could name any code.  A job's run takes the newest image of its tag.
+    does not count, since it could name any code.
     """
     spec = stored.spec
-    if view.spec(view.services()[stored.service_id]).labels.get(SHARE_IMAGE) == "no":
+    if not (may_share(spec) and may_share(view.spec(view.services()[stored.service_id]))):
         return ""
     if _is_id(spec.image):
         return spec.image if shares_image(spec.labels) or _has_run(view, stored) else ""
-    if spec.mode.kind.is_job:
-        return ""
     of_managers = (
         image_id
         for node_id, image_id in stored.local_images.items()

@@ -9,6 +9,7 @@ from swarmd.lib.printable import quote_word
 from swarmd.model.names import built_parts
 from swarmd.model.node import Node
 from swarmd.model.service import Service, StoredSpec
+from swarmd.model.settings import SCHEDULE
 from swarmd.ports import Timestamp
 from swarmd.store.view import View
 from swarmd.volumes.lookups import name_of
@@ -16,6 +17,9 @@ from swarmd.volumes.lookups import name_of
 
 def find_single_images(view: View, service: Service, now: Timestamp) -> Iterator[Problem]:
     """Yield at most one problem.  A node that has just come has a minute to get its copy."""
+    spec = view.spec(service)
+    if spec.mode.kind.is_job and SCHEDULE not in spec.labels:
+        return  # it runs again only for a user, who would see it fail
     for stored, nodes in locate_images(view, service):
         if nodes is None or len(nodes) > 1:
             continue

@@ -4,6 +4,7 @@ import json
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 from swarmd.client.polling import retry
 from swarmd.wire.arrival import ArrivingService
@@ -120,3 +121,22 @@ def test_an_arrived_swarm_keeps_its_ids_and_rows(seed, tmp_path, monkeypatch):
         assert hosts.view.cluster.id == SWARM_ID
         assert set(hosts.view.nodes()) == {one.id for one in NODES}
         assert "Nothing is wrong" in hosts.run("swarmd status")
+
+
+def test_a_tag_that_was_built_on_a_worker_outlives_it():
+    with start_hosts(3) as hosts:
+        worker = hosts.world.machines[1]
+        slot = replace(task(1, "h2"), image_id=worker.engine.build_image("by-hand:1"))
+        spec = {
+            "Name": "web",
+            "Mode": {"Replicated": {"Replicas": 1}},
+            "TaskTemplate": {"ContainerSpec": {"Image": "by-hand:1"}},
+        }
+        hosts.form(node("h1", "manager"), node("h2"), node("h3"))
+        hosts.add(services=(ArrivingService(id=make_id("web"), spec=spec, tasks=(slot,)),))
+        hosts.add(is_complete=True)
+        hosts.user.wait(30)
+        assert hosts.list_running() == {"web.1": "h2"}
+        hosts.kill(worker)
+        hosts.user.wait(30)
+        assert hosts.list_running()["web.1"] in ("h1", "h3")

@@ -22,6 +22,7 @@ from swarmd.dispatcher.control.addresses import subnet_config
 from swarmd.dispatcher.control.kept_settings import add_labels, add_named_volumes, put_at_home
 from swarmd.dispatcher.control.slot_volumes import record_former_run
 from swarmd.dispatcher.control.slots import new_task
+from swarmd.dispatcher.local_images import may_share
 from swarmd.errors import (
     InvalidArgumentError,
     NotFoundError,
@@ -184,11 +185,12 @@ def _add_service(write: Transaction, arriving: ArrivingService) -> None:
         spec = add_labels(put_at_home(spec, ""), {KEPT_HOME: "yes"})
     stored, service = _create_service(write, arriving.id, spec)
     images = {task.node_id: task.image_id for task in arriving.tasks if task.image_id}
-    stored = replace(
-        stored,
-        version=_CURRENT_VERSION,
-        local_images=images if is_mutable(spec.image) else {},
-    )
+    stored = replace(stored, version=_CURRENT_VERSION)
+    if is_mutable(spec.image):
+        stored = replace(stored, local_images=images)
+        # The administrator has read the id on its host, so it counts on a worker too.
+        if may_share(spec):
+            stored = replace(stored, shared_image=next(iter(images.values()), ""))
     previous = _build_previous(write, arriving)
     service = replace(
         service,

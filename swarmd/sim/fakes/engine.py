@@ -273,11 +273,11 @@ class SimEngine:
         state = await self._call()
         if reference not in state.images:
             return None
+        declared = state.registry.list_volumes(reference)
         if blobs := state.built.get(reference):
-            return EngineImage(id=digest_of(blobs[0]), layers=layers_of(blobs[0]))
+            return EngineImage(id=digest_of(blobs[0]), layers=layers_of(blobs[0]), volumes=declared)
         digest = state.digests.get(reference)
         names = (f"{reference.partition('@')[0]}@{digest}",) if digest else ()
-        declared = state.registry.list_volumes(reference)
         return EngineImage(id=reference, repo_digests=names, volumes=declared)
 
     async def keep_image(self, reference: str) -> str:

@@ -7,13 +7,17 @@ from pathlib import Path
 import pytest
 
 from swarmd.client.http import Client
+from swarmd.engine.archive import digest_of
 from swarmd.ports import Container, EngineNetwork
 from swarmd.ports.compose import ComposeContainer, ComposeMount
 from swarmd.sim.fakes.engine_state import volume_path
 from tests.unit.advice.conftest import Site
 
 TAKE_OVER = "swarmd up --take-over --detach"
-ID, IMAGE_ID, ANONYMOUS = "c" * 64, "sha256:" + "1" * 64, "a" * 64
+ID, ANONYMOUS = "c" * 64, "a" * 64
+_LAYER = b"a layer"
+_CONFIG = json.dumps({"rootfs": {"diff_ids": [digest_of(_LAYER)]}}).encode()
+IMAGE_ID = digest_of(_CONFIG)
 SOURCES = {"/rows": "blog_rows", "/media": "/srv/blog/media", "/cache": ANONYMOUS}
 VOLUMES = ("blog_rows", "blog_dir.media", "blog_at.db.cache")
 
@@ -54,6 +58,7 @@ class Blog:
             id="n", name="blog_default", driver="bridge", labels=labels
         )
         engine.images.add(IMAGE_ID)
+        engine.built[IMAGE_ID] = (_CONFIG, _LAYER)
         self._paths = [SOURCES["/media"], *(engine.volume(n, {}).path for n in engine.sources[ID])]
         site.swarm.loop.call_soon(engine.started, engine.containers[ID])
         site.swarm.loop.call_soon(self._write_row)

@@ -172,6 +172,21 @@ def test_the_files_order_the_stop_if_the_labels_do_not(
     assert events == ["web", "web", ID, ID]
 
 
+def test_a_service_without_data_outlives_composes_host(blog: Blog) -> None:
+    image_id = blog.engine.build_image("blog-web")
+    blog.add_stopped_container("web", image_id)
+    web = {"image": "busybox", "restart": "always"}
+    Path("compose.override.yaml").write_text(json.dumps({"services": {"web": web}}))
+    blog.user.ok(blog.manager, TAKE_OVER)
+    blog.user.wait(30)
+    engine = blog.manager.engine
+    engine.prune_images()
+    assert not engine.containers
+    blog.site.lose(blog.host)
+    blog.user.wait(20)
+    assert [(c.image, c.status) for c in engine.containers.values()] == [(image_id, "running")]
+
+
 def test_an_orphan_needs_no_image(blog: Blog) -> None:
     blog.add_stopped_container("admin", "sha256:" + "9" * 64)
     blog.take_over()
