@@ -111,6 +111,14 @@ def is_copied(stored: StoredSpec) -> bool:
     return bool(stored.shared_image or built_parts(stored.spec.image))
 
 
+def may_keep(stored: StoredSpec, node: Node) -> bool:
+    """Whether the node may get a copy of a `shared_image` that it has no task for.
+
+    Constraints keep a limited deployer off the managers.  Only `--share-image` reaches beyond them.
+    """
+    return shares_image(stored.spec.labels) or matches(stored.spec.constraints, node)
+
+
 def is_useful_on(stored: StoredSpec, node: Node) -> bool:
     """Whether a task could start because this node has the image."""
     is_source = node.role is Role.MANAGER and shares_image(stored.spec.labels)

@@ -13,6 +13,7 @@ import msgspec
 from swarmd.agent.assigned import SpecKey
 from swarmd.agent.pulls import make_copy_request, make_pre_pull
 from swarmd.dispatcher.images import COPIES, is_fetching, keepers, list_spared_builds
+from swarmd.dispatcher.local_images import may_keep
 from swarmd.errors import PreconditionError, SwarmError
 from swarmd.images.built import BuiltImages
 from swarmd.images.copies import Offer
@@ -99,7 +100,12 @@ class Keeping:
                     stored = view.stored_spec(*key)
                     if stored and stored.shared_image:
                         copy = partial(_copy_shared_image, pull_on, stored)
-                        problems[key] = (await self._spread(keepers(view), answers, copy)).problems
+                        nodes = [
+                            node
+                            for node in keepers(view)
+                            if answers.get(node.id) or may_keep(stored, node)
+                        ]
+                        problems[key] = (await self._spread(nodes, answers, copy)).problems
                         if problems[key] and problems[key] != told.get(key):
                             extra = {"image": stored.spec.image, "reason": "; ".join(problems[key])}
                             log.warning("an image has too few copies", extra=extra)

@@ -24,7 +24,7 @@ from swarmd.dispatcher.images import (
     rank_images,
     references,
 )
-from swarmd.dispatcher.local_images import is_copied
+from swarmd.dispatcher.local_images import is_copied, may_keep
 from swarmd.engine.archive import is_foreign, pinned_digest
 from swarmd.errors import NotFoundError, NotPermittedError, PreconditionError
 from swarmd.images.copies import Offer
@@ -32,7 +32,7 @@ from swarmd.images.on_nodes import NodeImage
 from swarmd.model.names import built_parts
 from swarmd.model.node import Node, NodeState
 from swarmd.model.service import StoredSpec
-from swarmd.model.settings import shares_image
+from swarmd.model.settings import SHARE_IMAGE, shares_image
 from swarmd.ports import Engine, Peer, Random
 from swarmd.ports.engine import EngineImage
 from swarmd.store.view import View
@@ -154,7 +154,16 @@ async def permitted_spec(view: View, planned: Planned, node_id: str, key: SpecKe
         is_next = is_pre_pulling(service) and stored.version == service.spec_version
         if is_next and node_id in await planned(key):
             return stored
-        # The later ones stand in for keepers that fail.
-        if stored.shared_image and any(node.id == node_id for node in keepers(view)[: 2 * COPIES]):
+        if _is_keeper(view, stored, node_id):
             return stored
     raise NotPermittedError("the node has no task that shares this image")
+
+
+def _is_keeper(view: View, stored: StoredSpec, node_id: str) -> bool:
+    """While copies lack, as many nodes again stand in for keepers that fail."""
+    service = view.services()[stored.service_id]
+    if not stored.shared_image or view.spec(service).labels.get(SHARE_IMAGE) == "no":
+        return False
+    count = 2 * COPIES if len(stored.image_nodes or ()) < COPIES else COPIES
+    nodes = [node for node in keepers(view) if may_keep(stored, node)]
+    return any(node.id == node_id for node in nodes[:count])

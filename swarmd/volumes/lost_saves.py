@@ -30,6 +30,7 @@ def forget_copies(data: StackData, node_id: str, names: Collection[str]) -> Stac
 
 def accept_removals(view: View, node_id: str, names: Collection[str]) -> list[Change]:
     """The changes after which no undo counts on these snapshots or volumes of a node."""
+    names = frozenset(names) - {""}  # a node may send any number
     if not names:
         return []
     changes: list[Change] = []
@@ -53,13 +54,14 @@ def _add_warnings(view: View, node_id: str, report: LostSaves) -> Iterator[Chang
     if node is None:
         return
     event = "was full, and has deleted" if report.is_for_room else "no longer has"
+    snapshots = frozenset(report.snapshots) - {""}
     for stack, revisions in view.stacks().items():
         homes = {save.revision: save.homes for save in find_data(view, stack).complete}
         for revision in revisions.values():
             lost = [
                 f"the pool of {name_of(node)} {event} the saved data of {home.subject}"
                 for home in homes.get(revision.number, ())
-                if home.node_id == node_id and home.snapshot in report.snapshots
+                if home.node_id == node_id and home.snapshot in snapshots
             ]
             if lost:
                 warnings = (*revision.warnings, *lost)

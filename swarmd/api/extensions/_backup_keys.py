@@ -13,6 +13,7 @@ from swarmd.api.read import read_json
 from swarmd.api.writes._backup_keys import merge_keys, store_keys
 from swarmd.api.writes.payload import payload_id
 from swarmd.errors import PreconditionError, SwarmError
+from swarmd.lib.printable import one_line
 from swarmd.model.ids import SecretID
 from swarmd.model.node import Node
 from swarmd.model.payload import KEY_BYTES
@@ -46,6 +47,7 @@ from swarmd.volumes.slots import bound_slots
 
 #: Enough for a node to give up on both the new keys and the present ones.
 _CHECK_TIMEOUT_S: Seconds = 90.0
+_MAX_PROBLEM_CHARS = 600
 _UNCHANGED = "The swarm keeps its keys. If you did not mean to change them, leave out --backup-to"
 
 
@@ -93,7 +95,7 @@ class KeyCheckHandlers:
         async def check(node: Node) -> None:
             problem = await find_problem(node, probe)
             if problem and not await find_problem(node, present):
-                problems[name_of(node)] = problem
+                problems[name_of(node)] = one_line(problem)[:_MAX_PROBLEM_CHARS]
 
         await for_ready_nodes(
             view, check, each_s=_CHECK_TIMEOUT_S, all_s=_CHECK_TIMEOUT_S, among=_list_writers(view)

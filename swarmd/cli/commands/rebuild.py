@@ -189,7 +189,7 @@ def replace_failing_keys(client: Client, location: str, secret_file: str) -> lis
     """
     location = LOCATION.parse("--from", location)
     keys = select_keys(_find_repository(location, secret_file).environment)
-    if not (keys and location.startswith("s3:")) or _can_list_backups(client):
+    if not (keys and location.startswith("s3:")) or not _is_refused(client, location):
         return []
     try:
         client.post(KEYS, msgspec.to_builtins(NewKeys(location=location, keys=keys)))
@@ -199,12 +199,13 @@ def replace_failing_keys(client: Client, location: str, secret_file: str) -> lis
     return []
 
 
-def _can_list_backups(client: Client) -> bool:
+def _is_refused(client: Client, location: str) -> bool:
+    """Whether the bucket refuses the swarm's keys.  Any other failure says nothing about them."""
     try:
         client.list("/swarmd/backups")
-    except SwarmError:
-        return False
-    return True
+    except SwarmError as error:
+        return is_key_refusal(location, str(error))
+    return False
 
 
 def format_restore_command(at: str) -> str:

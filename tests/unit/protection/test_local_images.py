@@ -195,3 +195,18 @@ def test_a_build_is_held_until_another_replaces_it_but_not_without_a_leaders_wor
     blog.run("swarmd service rm blog_web")  # before this leader has asked any node
     blog.user.wait(LEASE_S + 30)
     assert list_holding(blog) == []
+
+
+@FIVE_HOSTS
+def test_a_service_that_must_stay_off_the_managers_puts_no_image_there(one_host: Blog) -> None:
+    blog = one_host
+    blog.grow()
+    origin, other = add_workers(blog)
+    image_id = origin.engine.build_image("by-hand")
+    create(blog, image_id, origin, "--constraint node.role!=manager")
+    blog.user.wait(70)
+    assert [host for host in blog.world.machines if image_id in host.engine.images] == [
+        origin,
+        other,
+    ]
+    assert "Nothing is wrong" in blog.run("swarmd status")
