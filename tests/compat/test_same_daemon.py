@@ -49,9 +49,9 @@ def _all_are(twin: Twin, service: str, state: str) -> bool:
     return bool(states) and all(one.startswith(state) for one in states)
 
 
-#: What only swarmd shows: why an image was not pulled, which Docker leaves to the log, and the name
-#: by which the containerd store keeps an image for a rollback.
-_MORE = re.compile(r' \(not pulled: .*?\)(?=" )|swarmd-kept/.*\n')
+#: What only swarmd shows: why an image was not pulled, which Docker leaves to the log, the name by
+#: which the containerd store keeps an image for a rollback, and the holder of an image.
+_MORE = re.compile(r' \(not pulled: .*?\)(?=" )|swarmd-(kept/|image-).*\n')
 
 
 @pytest.mark.parametrize("args", LISTS)

@@ -29,7 +29,7 @@ _QUOTED = re.compile(r"""(["'])(.*)\1""")
 #: restic names its request, and quotes the server.  A database that denies a dump has no such prefix.
 _REFUSAL = re.compile(
     r"\b(?:Stat|client\.\w+): [^:]*"
-    r"(?i:access ?key|signature|access denied|forbidden|unauthorized|token|key .* not valid)"
+    r"(?i:access ?key|signature|access denied|forbidden|unauthorized|token|key .* not valid|\b40[13]\b)"
 )
 
 

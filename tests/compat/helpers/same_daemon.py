@@ -36,7 +36,7 @@ LISTS = [
     "plugin ls", "volume ls -q -f name=data", "image ls --format '{{.Repository}}'",
     "system df --format '{{.Type}}'", "events --since 1s --until 0s -f type=plugin",
     "ps --format '{{.Image}} {{.Command}}' -f is-task=true -f label=com.docker.swarm.service.name=web",
-    "ps -a -q -f is-task=false",
+    "ps -a --format '{{.Names}}' -f is-task=false",
 ]  # fmt: skip
 WRITES = [
     "service create -d --name web busybox", "service create -d --name 'a b' busybox",
