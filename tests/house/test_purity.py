@@ -75,7 +75,7 @@ IO = {
     "health": "survey",
     "health.doctor": "checks collect echo limits log_files",
     "health.notify": "loop sender sending",
-    "images": "_compression built copies fetch keeping pre_pull prune renewal room sources",
+    "images": "_compression built copies fetch holding keeping pre_pull prune renewal room sources survey",
     "ingress": "_pauses loop",
     "ingress.ipv6_relay": "_sockets connections main on_demand",
     "ingress.virtual_ips": "loop stale_flows",
