@@ -51,6 +51,7 @@ def test_keys_bring_no_other_variable(wrong: dict[str, str]) -> None:
         ("Stat: The request signature we calculated does not match the signature", True),
         ("Fatal: unable to open config file: Stat: Access Denied.", True),
         ("Stat: The provided token has expired.", True),
+        ("Stat: 401 ", True),
         ("client.PutObject: Access Denied.", True),
         ('Stat: Head "https://token.example.com/b": dial tcp: connection refused', False),
         ("Stat: The specified bucket does not exist", False),
