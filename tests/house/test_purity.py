@@ -34,8 +34,8 @@ IO = {
     "api.access": "discovery gate pacing task_socket",
     "api.docker": "acme_dns swarm",
     "api.extensions": (
-        "_one_write _protection history images leadership logins node_logs plan rebalance receivers volumes "
-        "stacks time_reset whatif"
+        "_one_write _protection history images leadership logins node_logs operations plan rebalance "
+        "receivers volumes stacks time_reset whatif"
     ),
     "api.proxy": "events forward hijack remote_containers upstream",
     "artifacts": "backups",

@@ -56,7 +56,9 @@ class Judge:
 
     def list_writers(self, volume: str) -> Iterator[tuple[Machine, object]]:
         """A database whose pool has failed confirms no row."""
-        for host in (host for host in self._world.machines if not host.engine.pool_fault):
+        for host in self._world.machines:
+            if getattr(host.engine, "pool_fault", ""):  # no pool fails in the simulator of 0.4.0
+                continue
             for container in host.engine.containers.values():
                 if container.status == "running" and volume in _locate_data(host, container):
                     yield host, container
