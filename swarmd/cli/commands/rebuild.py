@@ -188,8 +188,10 @@ def replace_failing_keys(client: Client, location: str, secret_file: str) -> lis
     be temporary, or only read.
     """
     location = LOCATION.parse("--from", location)
+    if not location.startswith("s3:"):
+        return []
     keys = select_keys(_find_repository(location, secret_file).environment)
-    if not (keys and location.startswith("s3:")) or not _is_refused(client, location):
+    if not (keys and _is_refused(client, location)):
         return []
     try:
         client.post(KEYS, msgspec.to_builtins(NewKeys(location=location, keys=keys)))

@@ -9,6 +9,7 @@ import posixpath
 from collections.abc import Iterator, Mapping, Sequence
 
 from swarmd.compose.project.mounts import name_anonymous_volume
+from swarmd.dispatcher.control.restart import may_run
 from swarmd.errors import PreconditionError
 from swarmd.model.deployment.project import is_compose, short_name
 from swarmd.model.ids import NodeID, TaskID
@@ -293,12 +294,24 @@ class HomeFinder:
             )
         return nodes.pop()
 
+    def _list_users(self, copy: NodeVolume) -> Iterator[str]:
+        """The containers that run with the volume, and then the services that are about to."""
+        if copy.state is State.IN_USE:
+            yield from copy.used_by
+        for task in self._view.tasks_on(copy.node_id).values():
+            if task.is_wanted and may_run(self._view, task):
+                spec = self._view.spec_of(task)
+                if copy.name in list_local_volumes(spec):
+                    yield spec.name
+
     def _check_users(self, specs: Sequence[ServiceSpec], slot: int, node: Node) -> None:
         """A task with a home waits for such a container, and its volumes could not move."""
         own = {spec.name for spec in specs}
         for copy in self._list_copies(specs, slot):
-            others = [user for user in copy.used_by if user.partition(".")[0] not in own]
-            if copy.node_id == node.id and copy.state is State.IN_USE and others:
+            if copy.node_id != node.id:
+                continue
+            others = [user for user in self._list_users(copy) if user.partition(".")[0] not in own]
+            if others:
                 raise _refuse(
                     specs,
                     f"{others[0]} on {name_of(node)} uses volume {copy.name} too, and could not "
