@@ -94,7 +94,7 @@ def prune(swarm: RealSwarm) -> None:
 
 def lose_the_origins(swarm: RealSwarm) -> None:
     """The worker dies, and the manager is drained and loses its tag."""
-    await_held(swarm, 1, NAMES - {"db"})
+    await_held(swarm, 1, {"tagged"})  # the constraints of the others keep them off managers
     swarm.engine_docker(3, "image", "prune", "--all", "--force", *ONLY_MARKED)
     swarm.lab.poweroff(swarm.host(2))
     swarm.docker(1, "node", "update", "--availability=drain", swarm.host(1))
