@@ -392,7 +392,11 @@ class Api:
             send=lambda *_: asyncio.sleep(0, take_over.Status(phase=take_over.Phase.NONE)),
         )
         handlers |= TakeOverHandlers(cluster.view, lambda: nodes).handlers()
-        handlers |= PoolHandlers(cluster.view, None).handlers()
+
+        async def ask_absent_host(*_: object) -> None:
+            raise UnavailableError("it does not answer")
+
+        handlers |= PoolHandlers(cluster.view, ask_absent_host).handlers()
         handlers |= ProtectionHandlers(
             None, cluster.view, None, None
         ).handlers()  # they only refuse
