@@ -4,10 +4,10 @@ from collections.abc import Collection, Iterator, Sequence
 
 from msgspec.structs import replace
 
+from swarmd.dispatcher.control.draft import Draft
 from swarmd.model.storage.operation import Phase
 from swarmd.model.storage.saves import SavedHome, StackData
 from swarmd.ports import Timestamp
-from swarmd.stacks.content import forked
 from swarmd.store.entry import Change, PutStackRevision
 from swarmd.store.saves import find_data, has_old_copies, put_data
 from swarmd.store.view import View
@@ -46,7 +46,9 @@ def accept_lost_saves(
 ) -> Sequence[Change]:
     """The changes that forget the snapshots, and say so in the history of their stacks."""
     warnings = list(_add_warnings(view, node_id, report))
-    return [*warnings, *accept_removals(forked(view, warnings, now), node_id, report.snapshots)]
+    draft = Draft(view, now)
+    draft.add(warnings)
+    return [*warnings, *accept_removals(draft.after, node_id, report.snapshots)]
 
 
 def _add_warnings(view: View, node_id: str, report: LostSaves) -> Iterator[Change]:
