@@ -43,6 +43,9 @@ class KeyDigests(_Message, frozen=True, kw_only=True):
     keys: str = ""
     file: str = ""
 
+    def __repr__(self) -> str:
+        return "KeyDigests(...)"
+
 
 class KeyComparison(_Message, frozen=True, kw_only=True):
     """How that relates to the swarm's secret."""
