@@ -56,6 +56,8 @@ class WarnedUser(User):
 
     def do_free_placement(self) -> None:
         """From now on the services may also run on managers and on new hosts, which pull their images."""
+        if self._manager.daemon.view().service_named("blog_once"):  # it keeps its constraints
+            self.type("service rm blog_once")
         self._constraint = f"node.hostname!={self._manager.name}"
         self._write_project()
         self.type(self._up.replace("--pull never", "--pull missing"))
@@ -216,7 +218,14 @@ class WarnedUser(User):
 
     def _run_promised(self, command: str, host: Machine) -> None:
         """Unlike `type`, this accepts no further loss."""
-        ran = self._terminal.run(host, f"swarmd {command}")
+        try:
+            ran = self._terminal.run(host, f"swarmd {command}")
+        except AssertionError as error:
+            if "the command does not end" not in str(error):
+                raise
+            self.type("volume ps")
+            self.judge.failures.append(f"the command of the forecast does not end: {command}")
+            return
         self._log(f"$ swarmd {command}\nexit status {ran.code}\n{ran.out}{ran.err}")
 
     def _lose_pool(self) -> None:
