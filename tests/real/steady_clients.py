@@ -21,9 +21,12 @@ _PAUSE_S = 0.03
 _KEPT = 3
 #: That of `tools/lab/waits.py`, which this program cannot import.
 _WAIT_FACTOR = float(os.environ.get("SWARMD_TEST_WAIT_FACTOR") or 1)
-#: How long a client waits for an answer.  That includes the first one, which starts the IPv6 relay.
+#: How long a client waits for an answer.
 _TCP_S = 10.0 * _WAIT_FACTOR
 _UDP_S = 2.0 * _WAIT_FACTOR
+#: The first question by IPv6 starts the relay's process, and waits in its socket meanwhile.  It must
+#: be answered like any other, and its delay counts as a gap.
+_FIRST_UDP_S = _TCP_S
 
 
 class Way:
@@ -111,6 +114,7 @@ class Datagrams:
             self._socket = self._opened()
         self._count += 1
         question = str(self._count).encode()
+        self._socket.settimeout(_FIRST_UDP_S if self._count == 1 else _UDP_S)
         self._socket.send(question)
         while not (answer := self._socket.recv(99)).startswith(question + b" "):
             pass  # late: it was given up
@@ -126,7 +130,6 @@ class Datagrams:
     def _opened(self) -> socket.socket:
         family = socket.AF_INET6 if ":" in self._place[0] else socket.AF_INET
         made = socket.socket(family, socket.SOCK_DGRAM)
-        made.settimeout(_UDP_S)
         made.connect(self._place)
         return made
 
