@@ -79,6 +79,15 @@ def apply_protection(
     return _await_copies(client, stack, progress, requested)
 
 
+def check_copies(stack: str, status: Status) -> None:
+    """Raises PreconditionError if the forecast doubts a copy because something has failed."""
+    for home in status.homes:
+        if home.failure:
+            raise PreconditionError(
+                f"{home.title} may not come back, because {home.failure}. {_GOES_ON.format(stack)}"
+            )
+
+
 def end_protection(client: Client, stack: str) -> Status:
     """Remove the settings that the protection has added.  All data stays."""
     return msgspec.convert(client.post(_locate(stack), msgspec.to_builtins(Settings())), Status)

@@ -84,7 +84,7 @@ def _list_copies(view: View, node: Node) -> tuple[ExpectedCopy, ...]:
 
 
 def _without_progress(mirror: Mirror) -> Mirror:
-    copy = mirror.copy and msgspec.structs.replace(mirror.copy, at=0)
+    copy = mirror.copy and msgspec.structs.replace(mirror.copy, at=0, image_problem="")
     return msgspec.structs.replace(
         mirror, copy=copy, problem="", image_problem="", needs_move=False, is_refused=False
     )

@@ -25,6 +25,7 @@ from swarmd.store.entry import PutNode
 from swarmd.store.homes import homes_of
 from swarmd.store.losses import Slot, keeps_data, list_stranded_slots
 from swarmd.store.view import View
+from swarmd.volumes.lookups import has_quorum_without, list_voters
 from swarmd.volumes.recovery import Method, Recovery, forecast_recovery
 
 
@@ -185,8 +186,8 @@ class _Failure:
         self._forecast = settled.fork()
         self._forecast.change(mark_down(node, self._began))
         self._after = self._forecast.view()
-        up, voters = count_voters(self._after)
-        self.loses_quorum = bool(voters) and 2 * up <= voters
+        has_voters = bool(list_voters(self._before))
+        self.loses_quorum = has_voters and not has_quorum_without(self._before, node)
 
     def run(self) -> Iterator[None]:
         """Let the leader react, if there is one."""

@@ -91,7 +91,8 @@ def _describe_pool(view: View, item: Reported) -> Problem:
     node, fault, since = item
     name, percent = name_of(node), min(fault.count, 100)
     title = f"the pool of {name} is {percent}% full" if percent else f"{name} cannot use its pool"
-    advice, command = "", f"swarmd volume pool show    # on {quote_word(name)}"
+    advice = ""
+    command = f"swarmd volume pool show    # on {quote_word(name)}"
     has_failed = bool(node.description and node.description.pool_failure)
     if has_failed:
         command = f"journalctl --grep BTRFS _TRANSPORT=kernel    # on {quote_word(name)}"

@@ -43,6 +43,8 @@ class HeldImages:
         self._has_adopted = False
         self._may_have_holders = False
         self._last_error = ""
+        #: the references whose holders could not be created at the last attempt
+        self._unheld = frozenset[str]()
         self._bell = Bell()
         self._lock = asyncio.Lock()
 
@@ -59,6 +61,12 @@ class HeldImages:
         """Let go of the owner's images."""
         if self._references.pop(owner, None):
             self._bell.ring()
+
+    def describe_failure(self, owner: str) -> str:
+        """Why a prune could take one of the owner's images; empty if each has its holder."""
+        if self._unheld.isdisjoint(self._references.get(owner, ())):
+            return ""
+        return f"an image could not be protected from prunes ({self._last_error})"
 
     async def hold_for_leader(self, pulls: Sequence[Pull]) -> list[bool]:
         """As `hold`, until the lease ends."""
@@ -90,7 +98,7 @@ class HeldImages:
                 wanted = frozenset[str]().union(*self._references.values())
                 if wanted or self._may_have_holders:
                     self._may_have_holders = True
-                    await self._engine.hold_images(wanted)
+                    await self._hold(wanted)
                     self._may_have_holders = bool(wanted)
         except EngineError as error:
             if not error.is_unreachable and error.message != self._last_error:
@@ -99,6 +107,14 @@ class HeldImages:
             self._last_error = error.message
         else:
             self._last_error = ""
+
+    async def _hold(self, references: frozenset[str]) -> None:
+        try:
+            await self._engine.hold_images(references)
+        except EngineError:
+            self._unheld = references.difference(await self._engine.list_held_images())
+            raise
+        self._unheld = frozenset()
 
     async def _adopt(self) -> None:
         """After a start, hold what was held, until the owners have had time to ask again."""

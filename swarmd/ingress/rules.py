@@ -242,7 +242,9 @@ def _own_chains(ways: Iterable[Way]) -> Iterator[Chain | Set]:
 
 def _chain_parts(way: Way) -> Iterator[Chain | Set]:
     """The chain of a served port, and the map of its slots."""
-    port, addresses, slots = way.port, way.targets.addresses, way.targets.slots
+    port = way.port
+    addresses = way.targets.addresses
+    slots = way.targets.slots
     name = _chain_name(way)
     # Only the first packet of a connection passes a NAT chain.
     count = f'counter name "{_counter(way.service_id).name}"'

@@ -40,6 +40,10 @@ class ImageHolder(Protocol):
         """Let go of the owner's images."""
         ...
 
+    def describe_failure(self, owner: str) -> str:
+        """Why a prune could take one of the owner's images; empty if none can be taken."""
+        ...
+
 
 async def fetch_images(pre_pull: PrePull | None, images: Sequence[Sequence[Pull]]) -> str:
     """Try each image's pulls in turn.  Returns why an image is missing; raises SwarmError."""
@@ -143,6 +147,8 @@ class StandbyImages:
                 self._lacking = [pulls[0] for pulls in images if pulls[0] not in present]
                 absent = (pulls[0] for pulls in images if present.isdisjoint(pulls))
                 problem = next(map(self._describe_absence, absent), "")
+                if self._holder and not problem:
+                    problem = self._holder.describe_failure(self._owner)
             if problem != self.problem or not self._is_checked:
                 self._report_bell.ring()
             self.problem = problem

@@ -13,7 +13,6 @@ hold a fail-over back: a registry may answer again, and a failed trial may have 
 import contextlib
 from collections.abc import Iterator
 from enum import Enum, auto
-from itertools import chain
 from typing import NamedTuple
 
 from swarmd.dispatcher.control.homes import LEASE_MARGIN
@@ -77,6 +76,10 @@ class Recovery(NamedTuple):
     lacks_nodes: bool = False
     #: the other managers could not go on, so the method has to wait for them
     loses_quorum: bool = False
+    #: the risk is that something has failed, and not a limit of how the services are set up
+    is_broken: bool = False
+    #: the obstacle is only that the home has yet to confirm its fence
+    awaits_fence: bool = False
 
 
 class _Slot(NamedTuple):
@@ -117,9 +120,14 @@ def _forecast_death(view: View, slot: _Slot, now: Timestamp) -> Recovery:
     if plan.backup is None or fence is None:
         no_fence = f"{name_of(slot.home)} has not set its fence yet: see that node's log"
         restore = _forecast_restore(view, slot, now)
-        return restore._replace(obstacle=plan.obstacle or no_fence, lacks_nodes=plan.lacks_nodes)
+        return restore._replace(
+            obstacle=plan.obstacle or no_fence,
+            lacks_nodes=plan.lacks_nodes,
+            awaits_fence=not plan.obstacle,
+        )
     is_down = slot.home.status.state is NodeState.DOWN
-    risk = _describe_copy_risk(view, slot, plan.backup)
+    failure = _describe_copy_failure(view, slot, plan.backup)
+    risk = failure or _describe_copy_limit(view, slot, plan.backup)
     if is_down:  # while the home lives, that is an obstacle
         risk = risk or _describe_lack_of_nodes(view, slot)
     return Recovery(
@@ -131,6 +139,7 @@ def _forecast_death(view: View, slot: _Slot, now: Timestamp) -> Recovery:
         max_loss=failover_max_loss(view.spec(slot.service).labels) or 0,
         risk=risk,
         ageing=_describe_ageing(view, slot, plan.backup, now),
+        is_broken=bool(failure),
     )
 
 
@@ -140,14 +149,18 @@ def _forecast_restore(view: View, slot: _Slot, now: Timestamp) -> Recovery:
     if copy is None:
         return Recovery(Method.NONE, loses_quorum=loses_quorum)
     loss = _estimate_loss(view, slot, copy, now)
+    failure = _describe_copy_failure(view, slot, copy)
     return Recovery(
         Method.RESTORE,
         copy,
         expected_loss=loss,
         max_loss=loss,
-        risk=_describe_copy_risk(view, slot, copy) or _describe_lack_of_nodes(view, slot),
+        risk=failure
+        or _describe_copy_limit(view, slot, copy)
+        or _describe_lack_of_nodes(view, slot),
         ageing=_describe_ageing(view, slot, copy, now),
         loses_quorum=loses_quorum,
+        is_broken=bool(failure),
     )
 
 
@@ -155,27 +168,31 @@ def _estimate_loss(view: View, slot: _Slot, copy: Backup, now: Timestamp) -> int
     """A round begins one interval after the last, and normally takes less than another."""
     age = max(now - copy.at, 0)
     mirror = view.mirrors().get(slot.label)
-    if copy.is_mirror and mirror and not (mirror.problem or mirror.is_late(now)):
-        return 2 * mirror.interval
-    return age
+    return max(age, 2 * mirror.interval) if copy.is_mirror and mirror else age
 
 
-def _describe_copy_risk(view: View, slot: _Slot, copy: Backup) -> str:
+def _describe_copy_failure(view: View, slot: _Slot, copy: Backup) -> str:
     if copy.is_mirror:
-        return next(_list_mirror_risks(view, slot, copy), "")
+        return next(_list_mirror_failures(view, slot, copy), "")
     operation = _find_operation(view, slot, Action.BACKUP)
     if operation and is_key_refusal(location_of(view), operation.failure):
         return "the bucket refuses the swarm's keys"
+    return next(_list_backup_failures(view, slot, copy), "")
+
+
+def _describe_copy_limit(view: View, slot: _Slot, copy: Backup) -> str:
+    if copy.is_mirror:
+        return ""
     members = sharers(view, slot.service, slot.number)
     images = (describe_missing_image(view, member, slot.home.id) for member in members)
-    return next(filter(None, chain(_list_backup_risks(view, slot, copy), images)), "")
+    return _describe_unsaved_volume(view, slot) or next(filter(None, images), "")
 
 
 def _describe_lack_of_nodes(view: View, slot: _Slot) -> str:
     return "" if has_new_home(view, *slot) else failover.NO_OTHER_NODE
 
 
-def _list_mirror_risks(view: View, slot: _Slot, copy: Backup) -> Iterator[str]:
+def _list_mirror_failures(view: View, slot: _Slot, copy: Backup) -> Iterator[str]:
     mirror = view.mirrors()[slot.label]
     assert mirror.copy  # `copy` describes it
     node = view.nodes()[mirror.copy.node_id]
@@ -183,8 +200,8 @@ def _list_mirror_risks(view: View, slot: _Slot, copy: Backup) -> Iterator[str]:
         yield f"its mirror is on {place}"
     for name in _list_missing_volumes(view, slot, copy):
         yield f"its mirror lacks volume {name}"
-    if mirror.image_problem and mirror.target == node.id:
-        yield f"on {name_of(node)}, which has its mirror, {mirror.image_problem}"
+    if problem := mirror.image_problem if mirror.target == node.id else mirror.copy.image_problem:
+        yield f"on {name_of(node)}, which has its mirror, {problem}"
     if full_pool := describe_full_pool(view, node.id):
         yield f"{full_pool}, and has its mirror"
     trial = _find_operation(view, slot, Action.TRIAL)
@@ -208,17 +225,21 @@ def _forecast_rebuild(view: View, slot: _Slot, now: Timestamp) -> Recovery:
     if backup is None:
         return Recovery(Method.NONE)
     age = max(now - backup.at, 0)
+    failure = next(_list_backup_failures(view, slot, backup), "") or _describe_state_failure(
+        view, slot
+    )
     return Recovery(
         Method.REBUILD,
         backup,
         expected_loss=age,
         max_loss=age,
-        risk=next(_list_backup_risks(view, slot, backup), "") or _describe_state_risk(view, slot),
+        risk=failure or _describe_unsaved_volume(view, slot),
         ageing=_describe_backup_ageing(view, slot, now),
+        is_broken=bool(failure),
     )
 
 
-def _describe_state_risk(view: View, slot: _Slot) -> str:
+def _describe_state_failure(view: View, slot: _Slot) -> str:
     """A rebuild finds the services in the backup of the swarm's state."""
     operation = view.operations().get(operation_id("", 0, Action.BACKUP))
     state = last_good(view, operation) if operation else None
@@ -236,7 +257,7 @@ def list_unsaved_images(view: View, service: Service) -> list[str]:
 # ---- backups
 
 
-def _list_backup_risks(view: View, slot: _Slot, backup: Backup) -> Iterator[str]:
+def _list_backup_failures(view: View, slot: _Slot, backup: Backup) -> Iterator[str]:
     if backup.location != location_of(view):
         yield "its last backup is at another location than the swarm's backups"
     for name in _list_missing_volumes(view, slot, backup):
@@ -246,14 +267,18 @@ def _list_backup_risks(view: View, slot: _Slot, backup: Backup) -> Iterator[str]
     trial = _find_operation(view, slot, Action.TRIAL)
     if trial and trial.failure:
         yield "the last trial of its copies has failed"
-    for name in list_read_only_volumes(view, slot.service):
-        yield f"backups leave out volume {name}, which is only mounted read-only"
     saved_at = to_logical_time(view.cluster, backup.at)
     has_newer_volumes = any(
         record.generation > saved_at for record in view.volumes_of_home(slot.label)
     )
     if backup.at < slot.service.meta.created_at and has_newer_volumes:
         yield "its last backup may be of earlier volumes"
+
+
+def _describe_unsaved_volume(view: View, slot: _Slot) -> str:
+    for name in list_read_only_volumes(view, slot.service):
+        return f"backups leave out volume {name}, which is only mounted read-only"
+    return ""
 
 
 def _describe_backup_ageing(view: View, slot: _Slot, now: Timestamp) -> str:

@@ -292,7 +292,8 @@ def _is_deploying(view: View, name: str) -> bool:
 
 async def _inspect(call: Call) -> Response:
     now = await call.time()
-    view, name = call.view, call.request.params["id"]
+    view = call.view
+    name = call.request.params["id"]
     return respond.json(replace(assess(view, name, now), is_deploying=_is_deploying(view, name)))
 
 

@@ -175,7 +175,8 @@ class UndoDecision(RollbackDecision):
         self.restored = [*self.restored, shown]
 
     def _describe_unreachable(self, home: SavedHome, problem: str) -> str:
-        stack, number = self._target.stack, self._target.number
+        stack = self._target.stack
+        number = self._target.number
         others = [other for other in list_restorable(self._before, stack) if other != number]
         text = (
             f"nothing was changed, because the data of {home.subject} from revision {number} is out "
@@ -187,7 +188,8 @@ class UndoDecision(RollbackDecision):
 
     def _list_losers(self, home: SavedHome) -> list[str]:
         """The services that write to the restored volumes, also those that the rollback removes."""
-        before, after = self._before, self._view
+        before = self._before
+        after = self._view
         owner, slot = find_slot(after, home.subject)
         members = sharers(after, owner, slot)
         if members == [owner] and (slot > 1 or after.spec(owner).replicas > 1):

@@ -152,7 +152,8 @@ class HostPoolMaker:
 
 def grow(engine_root: Path, size_bytes: int | None) -> None:
     """Enlarge the pool's file to that size, and let the pool fill its file or device."""
-    path, file = engine_root / POOL_NAME, locate_file(engine_root)
+    path = engine_root / POOL_NAME
+    file = locate_file(engine_root)
     if not path.is_mount():
         raise PreconditionError("no pool of its own is mounted here: see `swarmd volume pool show`")
     if file.exists() != (size_bytes is not None):
@@ -168,7 +169,8 @@ def grow(engine_root: Path, size_bytes: int | None) -> None:
 
 def _enlarge(engine_root: Path, size_bytes: int | None) -> None:
     """The file grows first, then its loop device, then btrfs.  So the pool is sound after each step."""
-    path, file = engine_root / POOL_NAME, locate_file(engine_root)
+    path = engine_root / POOL_NAME
+    file = locate_file(engine_root)
     if not path.is_mount():  # the engine's disk may be btrfs too
         raise PreconditionError(f"the pool is not mounted: run `mount {path}`")
     if size_bytes is None:

@@ -27,6 +27,8 @@ class MirrorCopy(Record, frozen=True, kw_only=True):
     absent: tuple[str, ...] = ()
     #: the name of its `pool.Snapshot`; from `features.MIRROR_CONFLICTS_LEVEL` on
     snapshot: str = ""
+    #: as `Mirror.image_problem`, once this node is no longer the target
+    image_problem: str = ""
 
 
 class Mirror(SlotRecord, frozen=True, kw_only=True):

@@ -214,6 +214,8 @@ class HomeStatus(_Message, frozen=True, kw_only=True):
     is_busy: bool = False
     #: the operation that the client is to request now, if any
     next_action: str = ""
+    #: what has failed, so that one of its copies may not bring it back
+    failure: str = ""
 
 
 class Status(_Message, frozen=True, kw_only=True):

@@ -64,7 +64,8 @@ class PoolGrowth:
         limit = _GROWING_FAULT_PERCENT if info.file and info.file.grows else _FIXED_FAULT_PERCENT
         if self._is_filling:
             limit -= _RECOVERY_PERCENT
-        used, total = info.space.used_bytes, info.space.total_bytes
+        used = info.space.used_bytes
+        total = info.space.total_bytes
         self._is_filling = bool(shortage) and 100 * used >= limit * (total - SPARE_BYTES)
         if not (shortage and self._is_filling and info.is_separate):
             return

@@ -250,7 +250,7 @@ def accept_round(view: View, node_id: str, report: Round, now: Timestamp) -> Seq
         return [PutMirror(record=replace(_clear_problems(mirror), has_conflict=True))]
     if node_id != mirror.target:
         return ()
-    problem = one_line(report.problem)[:_MAX_PROBLEM_CHARS]
+    problem = _shorten(report.problem)
     changed = replace(
         mirror, problem=problem, needs_move=report.needs_move, is_refused=report.is_refused
     )
@@ -273,16 +273,27 @@ def accept_round(view: View, node_id: str, report: Round, now: Timestamp) -> Seq
 
 
 def accept_images(view: View, node_id: str, report: ImageReport) -> Sequence[Change]:
-    """The change that records whether a mirror's target has the images."""
+    """The change that records whether a mirror's target, or the node with its copy, has the images."""
     mirror = view.mirrors().get(report.id)
-    if mirror is None or node_id != mirror.target or report.problem is None:
+    if mirror is None or report.problem is None:
         return ()
-    changed = _set_image_problem(mirror, report.problem)
+    is_level_reached = level_of(view.cluster) >= HELD_IMAGES_LEVEL
+    if node_id == mirror.target:
+        changed = _set_image_problem(mirror, report.problem)
+    elif mirror.copy and node_id == mirror.copy.node_id and is_level_reached:
+        copy = replace(mirror.copy, image_problem=_shorten(report.problem))
+        changed = replace(mirror, copy=copy)
+    else:
+        return ()
     return () if changed == mirror else [PutMirror(record=changed)]
 
 
 def _set_image_problem(mirror: Mirror, problem: str) -> Mirror:
-    return replace(mirror, image_problem=one_line(problem)[:_MAX_PROBLEM_CHARS])
+    return replace(mirror, image_problem=_shorten(problem))
+
+
+def _shorten(problem: str) -> str:
+    return one_line(problem)[:_MAX_PROBLEM_CHARS]
 
 
 def _replace_copy(mirror: Mirror, copy: MirrorCopy) -> Mirror:

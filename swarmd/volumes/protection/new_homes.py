@@ -110,7 +110,8 @@ class HomeFinder:
 
     def _check_left_data(self, service: Service) -> None:
         """A fail-over or a move to that node would make an old copy of what may be the real data."""
-        view, spec = self._view, self._view.spec(service)
+        view = self._view
+        spec = self._view.spec(service)
         if is_sticky(spec.labels):
             return
         slots = {task.slot for task in view.tasks_of(service.id).values() if task.is_wanted}
@@ -227,7 +228,8 @@ class HomeFinder:
         )
 
     def _place_replicas(self, spec: ServiceSpec, tasks: Sequence[Task]) -> list[Node]:
-        places, users = [], dict[tuple[NodeID, str], int]()
+        places = []
+        users = dict[tuple[NodeID, str], int]()
         count = max(1, spec.replicas, *(task.slot for task in tasks))
         for slot in range(1, count + 1):
             node = self._locate([spec], slot, {task.node_id for task in tasks if task.slot == slot})

@@ -196,7 +196,8 @@ class Planner:
         return self._options.pool_bytes is None and node.feature_level >= POOL_GROWTH_LEVEL
 
     def _check_new_pool(self, node: Node, needed: int, arriving: int) -> str:
-        facts, name = self._survey.hosts[node.id], name_of(node)
+        facts = self._survey.hosts[node.id]
+        name = name_of(node)
         if facts.pool_problem:
             return f"{name} can have no pool: {facts.pool_problem}"
         if node.id in self._options.devices:

@@ -21,7 +21,6 @@ from swarmd.model.storage.volumes import FAILOVER_MAX_LOSS, MIRROR, SHARED_HOME
 from swarmd.model.storage.writers import is_system_path
 from swarmd.ports import Timestamp
 from swarmd.store.view import View
-from swarmd.volumes.failover import asks_for_failover, find_fence, forecast
 from swarmd.volumes.lookups import absence, has_enough_managers, name_of
 from swarmd.volumes.mirrors.plan import find_move_into_pool
 from swarmd.volumes.protection.homes import Home, join_words, list_homes, list_services, name_homes
@@ -43,16 +42,25 @@ _COMMANDS = {
 _AGAIN = "and run this command again"
 
 
+class _Forecasts(NamedTuple):
+    """What becomes of one home's services in each disaster."""
+
+    title: str
+    node: Node
+    death: Recovery
+    rebuild: Recovery
+
+
 def assess(view: View, stack: str, now: Timestamp) -> Status:
     """Judge by the copies that exist, whatever the labels ask for.  Raises PreconditionError."""
     homes = list_homes(view, stack)
     services = list_services(view, stack)
     specs = list(map(view.spec, services))
-    states = [_assess_home(view, home, now) for home in homes]
+    by_home = [_forecast(view, home, now) for home in homes]
+    states = [_assess_home(view, *pair, now) for pair in zip(homes, by_home, strict=True)]
     pairs = list(zip(homes, states, strict=True))
     exposures = [text for pair in pairs for text in _list_home_exposures(view, *pair)]
     exposures += _list_project_exposures(view, specs, homes)
-    by_home = [_forecast(view, home, now) for home in homes]
     details = [text for forecasts in by_home for text in _list_details(view, forecasts)]
     images = sorted({name for service in services for name in list_unsaved_images(view, service)})
     if images and location_of(view):
@@ -73,17 +81,21 @@ def _find_mirror(view: View, home: Home) -> Mirror | None:
     return view.mirrors().get(home_label(home.owner.name, home.slot))
 
 
-def _assess_home(view: View, home: Home, now: Timestamp) -> HomeStatus:
-    labels, mirror = view.spec(home.owner).labels, _find_mirror(view, home)
+def _assess_home(view: View, home: Home, forecasts: _Forecasts, now: Timestamp) -> HomeStatus:
+    """Say which of the first copies exist, and what `protect` still waits for."""
+    labels = view.spec(home.owner).labels
+    mirror = _find_mirror(view, home)
+    broken = (each for each in (forecasts.death, forecasts.rebuild) if each.is_broken)
     last = view.operations().get(operation_id(home.owner.name, home.slot, Action.BACKUP))
     backup = last_good(view, last) if last and not last.failure else None
     copy = mirror.copy if mirror and not mirror.is_late(now) else None
     state = HomeStatus(
         slot=home.subject,
-        title=name_homes(view, [home]),
+        title=forecasts.title,
         node=home.node.id,
         has_mirror=bool(copy and set(home.volumes) <= set(copy.volumes)),
         has_backup=bool(backup and set(home.volumes) <= {*backup.filled, *backup.empty}),
+        failure=next((recovery.risk for recovery in broken), ""),
     )
     if reason := absence(home.node):
         return replace(state, waits_for=f"{name_of(home.node)} {reason}")
@@ -98,7 +110,7 @@ def _assess_home(view: View, home: Home, now: Timestamp) -> HomeStatus:
         return _await_mirror(view, state, mirror)
     if labels.get(BACKUP) and location_of(view) and not state.has_backup:
         return replace(state, waits_for=_WORK[Action.BACKUP], next_action=Action.BACKUP)
-    state = replace(state, waits_for=_find_last_wait(view, home, now))
+    state = replace(state, waits_for=_find_last_wait(view, home, forecasts.death))
     return _await_swarm_state(view, state, last) if last and backup else state
 
 
@@ -123,14 +135,12 @@ def _await_mirror(view: View, state: HomeStatus, mirror: Mirror | None) -> HomeS
     return replace(state, waits_for=text, is_busy=not mirror.problem)
 
 
-def _find_last_wait(view: View, home: Home, now: Timestamp) -> str:
+def _find_last_wait(view: View, home: Home, death: Recovery) -> str:
     """What is left once the copies exist: the start after a move, and the fence."""
     for member in home.members:
         if any(task.is_active and not task.is_ready for task in view.tasks_of(member.id).values()):
             return f"waiting for {short_name(view.spec(member))} to run"
-    place = (view, home.owner, home.slot, home.node)
-    is_possible = asks_for_failover(*place) and not forecast(*place, now).obstacle
-    if is_possible and not find_fence(*place):
+    if death.awaits_fence:
         return f"waiting for {name_of(home.node)} to prepare the fail-over"
     return ""
 
@@ -145,15 +155,6 @@ def _await_swarm_state(view: View, state: HomeStatus, backup: Operation) -> Home
     return replace(
         state, waits_for="saving the swarm's state", is_busy=bool(view.open_operations())
     )
-
-
-class _Forecasts(NamedTuple):
-    """What becomes of one home's services in each disaster."""
-
-    title: str
-    node: Node
-    death: Recovery
-    rebuild: Recovery
 
 
 def _forecast(view: View, home: Home, now: Timestamp) -> _Forecasts:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from swarmd.errors import UnsupportedError
+from swarmd.errors import EngineError, UnsupportedError
 from swarmd.images.holding import LEASE_S
 from swarmd.volumes.loop import Operations
 from swarmd.volumes.messages import ImageReport
@@ -114,6 +114,22 @@ def test_a_restart_keeps_the_holders_and_drops_those_that_nothing_needs(story: M
     assert (engine.held_images, story.mirror.image_problem) == ({*needed, "former"}, "")
     story.user.wait(LEASE_S + 30)
     assert engine.held_images == needed
+
+
+def test_an_image_without_a_holder_is_a_problem_until_it_has_one(
+    story: MirrorStory, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def refuse(*_: object) -> None:
+        raise EngineError(500, "no space left on device")
+
+    await_images(story)
+    with monkeypatch.context() as patch:
+        patch.setattr("swarmd.sim.fakes.engine.SimEngine.hold_images", refuse)
+        story.other.engine.held_images.clear()
+        story.user.wait(45)
+        assert "protected from prunes (no space left on device)" in story.mirror.image_problem
+    story.user.wait(30)
+    await_images(story)
 
 
 def test_only_the_target_speaks_for_the_images(story: MirrorStory) -> None:

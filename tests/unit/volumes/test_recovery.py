@@ -6,6 +6,8 @@ import pytest
 from msgspec.structs import replace
 
 from swarmd.cli.format.host_failures import format_failures
+from swarmd.deploy.protect import check_copies
+from swarmd.errors import PreconditionError
 from swarmd.health.failovers import find_failover_problems
 from swarmd.health.problem import BRIEF
 from swarmd.health.protection import Level, list_protections
@@ -13,6 +15,8 @@ from swarmd.model.node import Availability, PoolState
 from swarmd.model.spec import SECOND
 from swarmd.model.storage.operation import Action, Phase
 from swarmd.volumes.failover import plan_failovers
+from swarmd.volumes.messages import ImageReport
+from swarmd.volumes.mirrors.plan import accept_images
 from swarmd.volumes.protection.status import assess
 from swarmd.volumes.recovery import Disaster, Method, Recovery, forecast_recovery
 from tests.unit.api.fake_cluster import Api, FakeCluster
@@ -87,6 +91,8 @@ async def test_a_risk_ends_the_promise_everywhere_but_not_the_lease(
     view = cluster.tables.view()
     assert [problem.grace for problem in find_failover_problems(view, cluster.now)] == [BRIEF]
     assert not plan_failovers(view, cluster.now).changes
+    with pytest.raises(PreconditionError, match=words):
+        check_copies("p1", assess(view, "p1", cluster.now))
 
 
 def age_backup(cluster: ProtectedCluster, seconds: int) -> None:
@@ -121,10 +127,25 @@ async def test_an_obstacle_ends_the_promise_before_the_leader_has_withdrawn_the_
     assert not said["console"].startswith("protected")
 
 
-async def test_a_mirror_whose_rounds_fail_states_its_true_age(cluster: ProtectedCluster) -> None:
+@pytest.mark.parametrize("problem", ["no space left", ""])
+async def test_a_mirror_whose_rounds_fail_or_are_slow_states_its_true_age(
+    cluster: ProtectedCluster, problem: str
+) -> None:
     age_mirror(cluster, 45)
-    cluster.change_mirror(problem="no space left")
+    cluster.change_mirror(problem=problem)
     assert "the writes of the last 45s or so" in (await read_all(cluster))["protect"]
+
+
+def test_the_images_count_where_the_copy_is_while_another_node_takes_over(
+    cluster: ProtectedCluster,
+) -> None:
+    cluster.change_mirror(target="n4", image_problem="image app has not arrived yet")
+    assert forecast(cluster).risk == ""
+    view = cluster.tables.view()
+    (label,) = view.mirrors()
+    (change,) = accept_images(view, "n2", ImageReport(id=label, problem="image app is missing"))
+    cluster.change_mirror(copy=change.record.copy)
+    assert forecast(cluster).risk == "on host-n2, which has its mirror, image app is missing"
 
 
 def test_an_outdated_mirror_beats_a_damaged_backup(cluster: ProtectedCluster) -> None:
@@ -141,6 +162,7 @@ def test_a_restore_needs_a_node_that_can_run_the_slot(cluster: ProtectedCluster)
     recovery = forecast(cluster)
     assert recovery.method is Method.RESTORE
     assert recovery.risk.startswith("no other node can run it")
+    assert not recovery.is_broken
 
 
 REBUILD_RISKS = {
@@ -167,6 +189,8 @@ def test_a_doubtful_backup_ends_only_the_promise_of_a_rebuild(
     assert status.details[-1].endswith(f"db and web may not come back, because {words}.")
     marks = {(found.level, found.reason) for found in list_protections(view, cluster.now)}
     assert marks == {(Level.UNSAVED, words)}
+    with pytest.raises(PreconditionError, match=words):
+        check_copies("p1", status)
 
 
 def test_a_failed_backup_leaves_the_one_before(cluster: ProtectedCluster) -> None:

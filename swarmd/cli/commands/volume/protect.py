@@ -149,7 +149,8 @@ def _turn_on(client: Client, swarm: _Swarm, stack: str, flags: Mapping[str, Any]
     if plan.creates_repository:
         backup_keys.save_privately(swarm.file, options.credentials.encode())
     try:
-        _print_status(steps.apply_protection(client, stack, plan, options, _say))
+        status = steps.apply_protection(client, stack, plan, options, _say)
+        _print_status(status)
     finally:
         if plan.creates_repository:
             _say(
@@ -158,6 +159,7 @@ def _turn_on(client: Client, swarm: _Swarm, stack: str, flags: Mapping[str, Any]
             )
     if not (plan.creates_repository or is_renewed):
         _describe_file(client, swarm)
+    steps.check_copies(stack, status)
 
 
 def _renew_keys(client: Client, swarm: _Swarm, flags: Mapping[str, Any]) -> bool:
