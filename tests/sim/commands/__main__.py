@@ -23,7 +23,14 @@ def main() -> int:
         return int(bool(failure))
     seeds, failed = range(args.first, int(args.rest[0]) + 1), 0
     for seed in seeds:
-        if failure := run_quietly(seed, steps := draw(seed)):
+        steps = draw(seed)
+        try:
+            failure = run_quietly(seed, steps)
+        except Exception as error:  # the other seeds still run
+            failed += 1
+            sys.stdout.write(f"seed {seed}: {error!r}\n")
+            continue
+        if failure:
             failed += 1
             steps = steps if args.no_shrink else shrink(seed, steps, failure)
             sys.stdout.write(f"seed {seed}: {failure}\n" + "".join(f"    {s}\n" for s in steps))

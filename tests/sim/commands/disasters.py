@@ -3,7 +3,7 @@
 The user first notes what swarmd says of that disaster.  The fourth rule is:
 
 4. What was promised to return does return, within the stated time, and lacks no more than was stated.
-   What cannot return was named beforehand.
+   What cannot return was named beforehand, by `status` too.  A sound project gets its promise.
 
 This module also runs with the code of 0.5.0, whose simulator knows less of images.
 """
@@ -39,6 +39,8 @@ _GROWTH_BYTES = 1 << 30
 _FAILOVER = re.compile(r"another host starts .+ after about (\w+),")
 _RESTORE = re.compile(r"`swarmd (volume restore --lost)` brings")
 _LOSS = re.compile(r"the last (\w+) or so|which is (\w+) old")
+_REDO = re.compile(r"To undo this, run `swarmd ([^`]+)`")
+_DOUBT = "may not come back"
 _WARNING = re.compile("may not come back|is lost|the swarm stops with it")
 
 
@@ -53,6 +55,11 @@ class WarnedUser(User):
     #: the bucket's keys, where the user has changed them at the provider
     _keys: dict[str, str] | None = None
     _has_grown = 0
+    #: `protect` has succeeded on the final project, and no wear has broken a copy since
+    _is_sound = False
+    _is_final = False
+    _has_notes = False
+    _has_three_managers = False
 
     def do_free_placement(self) -> None:
         """From now on the services may also run on managers and on new hosts, which pull their images."""
@@ -61,10 +68,18 @@ class WarnedUser(User):
         self._constraint = f"node.hostname!={self._manager.name}"
         self._write_project()
         self.type(self._up.replace("--pull never", "--pull missing"))
+        self._is_final = True
+
+    def type(self, command: str, host: Machine | None = None):
+        ran = super().type(command, host)
+        if self._is_final and command == "protect --yes":
+            self._is_sound = ran is not None and ran.code == 0
+        return ran
 
     def do_promote(self) -> None:
         self.type(f"node promote {' '.join(host.node_id for host in self._world.machines[1:])}")
         self._terminal.wait(15)
+        self._has_three_managers = True
 
     # ---- wear
 
@@ -115,7 +130,8 @@ class WarnedUser(User):
 
     def do_back_up_notes(self) -> None:
         """Another service's backup saves the swarm's state, which is then newer than the database's."""
-        if self._manager.daemon.view().service_named("notes") is None:
+        if not self._has_notes:
+            self._has_notes = True
             mount = "--mount source=notes,target=/notes"
             self.type(f"service create -d --no-resolve-image --name notes --sticky {mount} web:1")
         self._terminal.wait(20)
@@ -127,6 +143,7 @@ class WarnedUser(User):
         for snapshot in [snapshot for snapshot, saved in contents.items() if DATA in saved]:
             contents[snapshot] = {}
         self._may_delete = True
+        self._is_sound = False
         self._terminal.run(
             self._manager, f"swarmd volume restore --trial {self._name_service('db')}"
         )
@@ -142,6 +159,8 @@ class WarnedUser(User):
                 for name, key in self._keys.items():
                     patch.setenv(name, key)
                 self.type(f"protect --yes --backup-to {LOCATION}")
+        else:
+            self._is_sound = False
 
     # ---- disasters
 
@@ -158,8 +177,19 @@ class WarnedUser(User):
         """What `swarmd protect` prints."""
         self._terminal.turn_to(self._manager)
         status = Client("unix:///simulated").get("/swarmd/stacks/blog/protection")
-        self._log("\n".join(("$ swarmd protect", *status["Outcomes"], *status.get("Details", ()))))
+        said = "\n".join((*status["Outcomes"], *status.get("Details", ())))
+        self._log(f"$ swarmd protect\n{said}")
+        if _DOUBT in said:
+            self._check_doubt(said)
+        elif self._is_sound and self._has_three_managers and not _FAILOVER.search(said):
+            self.judge.failures.append(f"the forecast denies a sound project its fail-over: {said}")
         return status
+
+    def _check_doubt(self, said: str) -> None:
+        if self._is_sound:
+            self.judge.failures.append(f"the forecast doubts a sound project: {said}")
+        elif not json.loads(self.type("status --json").out):
+            self.judge.failures.append(f"status has no problem, against the forecast: {said}")
 
     def _allow_loss(self, sentence: str) -> None:
         """The database may return without the rows that the sentence gives up, and no others."""
@@ -227,6 +257,8 @@ class WarnedUser(User):
             self.judge.failures.append(f"the command of the forecast does not end: {command}")
             return
         self._log(f"$ swarmd {command}\nexit status {ran.code}\n{ran.out}{ran.err}")
+        if ran.code and not self._has_notes:  # the forecast says nothing of those
+            self.judge.failures.append(f"the command of the forecast has failed: {command}")
 
     def _lose_pool(self) -> None:
         """A fail-over from the mirror is promised for this too."""
@@ -240,18 +272,30 @@ class WarnedUser(User):
         self._await_return("db", home, deadline, "its pool's failure")
 
     def _lose_release(self) -> None:
-        """The undo's question promises the data from before the release."""
+        """The undo promises the data from before the release, and its own undo the rest."""
         rows = set(self.judge.required[DATA])
         self.type(f"service update -d --no-resolve-image --image web:2 {self._name_service('web')}")
         self._terminal.wait(30)
         undo = "stack rollback --with-data --no-resolve-image blog"
         if "--yes" not in self.type(undo).err:
             return
-        self.judge.accept(DATA, rows)
-        ran = self.type(f"{undo} --yes")
+        undone_rows = set(self.judge.required[DATA])
+        if redo := _REDO.search(self._undo(undo, rows)):
+            self._terminal.wait(10)
+            self._undo(f"{redo[1]} --no-resolve-image", undone_rows)
+
+    def _undo(self, command: str, rows: set[str]) -> str:
+        """Check that the database returns with these rows, and return what the command has printed."""
+        self.judge.accept(DATA)
+        ran = self.type(f"{command} --yes")
         if ran is None or ran.code:
             self.judge.failures.append("the undo has failed, against its forecast")
+            return ""
         self._await_return("db", None, self._loop.now + _RESTORE_S, "a release")
+        self._terminal.wait(2)
+        if lost := rows - self.judge.read_rows(DATA):
+            self.judge.failures.append(f"the undo lacks {min(lost)}, against its forecast")
+        return ran.out + ran.err
 
     def _lose_all(self) -> None:
         status = self._read_forecast()

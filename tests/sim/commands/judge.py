@@ -63,6 +63,13 @@ class Judge:
                 if container.status == "running" and volume in _locate_data(host, container):
                     yield host, container
 
+    def read_rows(self, volume: str) -> set[str]:
+        """The rows that the volume's running containers see."""
+        rows = set()
+        for host, container in self.list_writers(volume):
+            rows.update(host.engine.directories.get(_locate_data(host, container)[volume], ()))
+        return rows
+
     def find_last_host(self, volume: str) -> Machine | None:
         return self._last_host.get(volume)
 

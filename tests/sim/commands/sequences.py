@@ -2,6 +2,7 @@
 
 import contextlib
 import gc
+import hashlib
 import io
 import itertools
 import random
@@ -209,6 +210,7 @@ def run(seed: int, steps: Sequence[str], only: str = "") -> str:
         with tempfile.TemporaryDirectory() as folder, pytest.MonkeyPatch.context() as patch:
             patch.setattr("os.urandom", random.Random(seed).randbytes)
             patch.setattr(advice, "Terminal", InterruptibleTerminal)
+            patch.setattr("swarmd.wire.backup._key", _derive_key_quickly)
             patch.chdir(folder)
             patch.setenv("DOCKER_CONFIG", folder)
             patch.setenv("XDG_CONFIG_HOME", folder)
@@ -217,6 +219,10 @@ def run(seed: int, steps: Sequence[str], only: str = "") -> str:
     finally:
         gc.enable()
         swarm.end()
+
+
+def _derive_key_quickly(passphrase: str, salt: bytes) -> bytes:
+    return hashlib.sha256(salt + passphrase.encode()).digest()
 
 
 def _take_steps(user: User, steps: Sequence[str], only: str) -> str:

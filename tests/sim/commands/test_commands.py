@@ -10,7 +10,7 @@ import pytest
 from tests.house.tree import ROOT
 from tests.real.versions import LATEST, LEVEL_9, SOURCE, unpacked
 from tests.sim.commands import sequences
-from tests.sim.commands.sequences import draw, draw_commands, run, shrink
+from tests.sim.commands.sequences import draw, draw_commands, run, search, shrink
 
 pytestmark = pytest.mark.data
 
@@ -162,6 +162,29 @@ PLANTED = {
     ),
 }
 
+_RECOVERY = "swarmd.volumes.recovery"
+#: Bugs in the forecast: what is replaced and by what, the steps that each needs, and its words.
+PLANTED_IN_FORECAST = {
+    "it ignores a failed trial": (
+        f"{_RECOVERY}._list_backup_failures",
+        lambda *_: iter(()),
+        "placement;protect;damage;[^;]*;[^;]*;disaster all",
+        "has not returned as forecast|command of the forecast",
+    ),
+    "it understates the loss": (
+        f"{_RECOVERY}._estimate_loss",
+        lambda *_: 0,
+        "promote;protect;(?!.*(damage|revoke)).*disaster host db",
+        "lacks row",
+    ),
+    "it doubts every mirror": (
+        f"{_RECOVERY}._list_mirror_failures",
+        lambda view, *_: iter(["it is a mirror"] if view.service_named("notes") else []),
+        "promote;protect;(?!.*(damage|revoke)).*back_up_notes.*disaster host",
+        "doubts a sound project",
+    ),
+}
+
 
 @pytest.mark.parametrize("seed", [*range(1, 9), 11, 14, 28])
 def test_no_sequence_loses_a_row(seed: int) -> None:
@@ -217,6 +240,16 @@ def test_a_seed_finds_a_planted_bug(
 ) -> None:
     monkeypatch.setattr(target, bug)
     assert words in run(seed, draw(seed))
+
+
+@pytest.mark.parametrize(
+    ("target", "bug", "pattern", "words"), PLANTED_IN_FORECAST.values(), ids=PLANTED_IN_FORECAST
+)
+def test_a_disaster_finds_a_bug_in_the_forecast(
+    target: str, bug: object, pattern: str, words: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(target, bug)
+    assert search(pattern, words)
 
 
 def test_a_failure_shrinks_to_the_steps_that_cause_it(monkeypatch: pytest.MonkeyPatch) -> None:
