@@ -43,6 +43,9 @@ client.recv(999)
 """
 WEB = ("busybox", "sh", "-c", "echo task >/index.html; trap 'exit 0' TERM; httpd -f -h / & wait")
 WGET = ("timeout", "5", "wget", "-qO-")
+#: Only a full check notices a change of the host's routes.  The pause before it is fifty times a
+#: check's duration, which is a second or two on an overloaded machine.
+FULL_CHECK_S = 150
 TRACES = (
     "ip rule; ip -6 rule; ip route show table all | grep 'table 52'; nft list tables | grep swarmd"
 )
@@ -59,8 +62,8 @@ def ask(swarm, number, url, source=""):
     return shell(swarm, origin, f"curl -skg -m 2 {interface} {resolve} '{url}'")
 
 
-def expect(swarm, answer, *question):
-    swarm.eventually(f"{question} gets {answer}", lambda: ask(swarm, *question) == answer, 30)
+def expect(swarm, answer, *question, limit_s=30):
+    swarm.eventually(f"{question} gets {answer}", lambda: ask(swarm, *question) == answer, limit_s)
 
 
 def add_machine(swarm, address):
@@ -220,7 +223,7 @@ def test_ports_answer_on_a_host_without_a_way_to_those_ranges(swarm, change):
     shell(swarm, 2, f"ip route {change}")
     try:
         for address in ("127.0.0.1", swarm.ip(2)):
-            expect(swarm, "task", 2, f"{address}:8080")
+            expect(swarm, "task", 2, f"{address}:8080", limit_s=FULL_CHECK_S)
         expect(swarm, "task", 2, "https://web.test", swarm.ip(ROUTER))
     finally:
         shell(swarm, 2, "ip route del blackhole 10.0.0.0/9")
@@ -231,6 +234,7 @@ def test_ports_answer_on_a_host_without_a_way_to_those_ranges(swarm, change):
 def test_a_deleted_table_and_a_restored_route_are_repaired(swarm):
     shell(swarm, 2, "nft delete table ip swarmd_routing")
     shell(swarm, 2, "ip route add $(ip route show table 5201 10.9.0.0/24 | cut -d' ' -f1-3)")
+    expect(swarm, "task", 2, f"{swarm.ip(2)}:8080", OUTSIDE[0], limit_s=FULL_CHECK_S)
     check_clients(swarm, OUTSIDE)
 
 
