@@ -11,7 +11,9 @@ import tempfile
 from collections.abc import Mapping, Sequence
 
 import pytest
+from msgspec.structs import replace
 
+from swarmd.sim import world
 from tests import advice
 from tests.sim.commands.disasters import WarnedUser
 from tests.sim.commands.user import InterruptibleTerminal, User
@@ -119,6 +121,8 @@ DISASTERS = {
     "disaster release": 1,
     "disaster all": 3,
 }
+#: Raft's idle turns would take a quarter of the time.  Its elections keep their timeouts.
+_RAFT = replace(world.RAFT, heartbeat_s=0.15, turn_s=0.15)
 LENGTH = 16
 _WEAR_LENGTH = 3
 _MAX_TRIES = 10
@@ -200,7 +204,13 @@ def _choose(weights: Mapping[str, float], chance: random.Random, count: int = LE
 
 def run(seed: int, steps: Sequence[str], only: str = "") -> str:
     """The first broken rule, of those that match `only`; empty if all hold.  Prints the commands."""
-    swarm = Swarm(seed)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(world, "RAFT", _RAFT)
+        patch.setattr("swarmd.wire.backup._key", _derive_key_quickly)
+        return _run_on(Swarm(seed), seed, steps, only)
+
+
+def _run_on(swarm: Swarm, seed: int, steps: Sequence[str], only: str) -> str:
     has_mirror = seed % 4 == 0 and ARRIVED not in steps
     for host in swarm.world.machines[1:]:
         host.engine.has_pool = has_mirror
@@ -210,7 +220,6 @@ def run(seed: int, steps: Sequence[str], only: str = "") -> str:
         with tempfile.TemporaryDirectory() as folder, pytest.MonkeyPatch.context() as patch:
             patch.setattr("os.urandom", random.Random(seed).randbytes)
             patch.setattr(advice, "Terminal", InterruptibleTerminal)
-            patch.setattr("swarmd.wire.backup._key", _derive_key_quickly)
             patch.chdir(folder)
             patch.setenv("DOCKER_CONFIG", folder)
             patch.setenv("XDG_CONFIG_HOME", folder)
