@@ -8,6 +8,7 @@ from pathlib import Path
 import click
 
 from swarmd.cli.command import LazyGroup
+from swarmd.cli.help.overlaps import OVERLAPS, find_overlaps
 from swarmd.cli.help.page import DURATION_NOTE, group_commands, group_options, list_examples
 from swarmd.cli.main import root
 from swarmd.model.settings import SETTINGS
@@ -19,7 +20,7 @@ _INTRODUCTION = f"""\
 <!-- Written by `python -m tools.reference`. To change it, change the command's help. -->
 # Commands
 
-Every command of `swarmd`, with its flags. `swarmd COMMAND --help` prints the same.
+Every command of `swarmd`, with its flags. `swarmd COMMAND --help` prints the same. Where commands overlap, see [which to use](#which-command-to-use).
 
 Flags are read as the docker CLI reads them: `-dq`, `-p80:80` and `--detach=false` work. A flag with `…` may be repeated.
 {DURATION_NOTE}
@@ -28,7 +29,8 @@ The exit status is 0 for success, 125 for a wrong flag, 130 after Ctrl-C and 1 f
 
 def page() -> str:
     """The whole reference, as Markdown."""
-    return "\n\n".join([_INTRODUCTION, *_blocks(click.Context(root, info_name="swarmd"))]) + "\n"
+    commands = _blocks(click.Context(root, info_name="swarmd"))
+    return "\n\n".join([_INTRODUCTION, *commands, *_overlap_blocks()]) + "\n"
 
 
 def settings_page() -> str:
@@ -55,6 +57,9 @@ def _blocks(ctx: click.Context, summary: str = "", aliases: str = "") -> Iterato
     yield from map(_escaped, inspect.cleandoc(command.help or summary).split("\n\n"))
     if aliases:
         yield f"Also: {aliases}."
+    if headings := find_overlaps(path.removeprefix("swarmd ")):
+        links = (f"[{heading.lower()}](#{_anchor(heading)})" for heading in headings)
+        yield f"Compare the {' and the '.join(links)}."
     if examples := list_examples(ctx):
         yield "Examples:"
         yield "\n".join(f"    {example}" for example in examples)
@@ -66,7 +71,7 @@ def _blocks(ctx: click.Context, summary: str = "", aliases: str = "") -> Iterato
 
 
 def _subcommands(ctx: click.Context, group: LazyGroup) -> Iterator[str]:
-    summaries, anchor = group.summaries(), ctx.command_path.replace(" ", "-")
+    summaries, anchor = group.summaries(), _anchor(ctx.command_path)
     for heading, commands in group_commands(ctx, summaries).items():
         rows = (f"| [{name}](#{anchor}-{name}) | {text} |" for name, text in commands.items())
         yield "\n".join([f"| {heading} | Purpose |", "|---|---|", *rows])
@@ -75,6 +80,21 @@ def _subcommands(ctx: click.Context, group: LazyGroup) -> Iterator[str]:
         assert command is not None
         aliases = ", ".join(f"`{ctx.command_path} {alias}`" for alias in group.aliases_of(name))
         yield from _blocks(click.Context(command, ctx, name), summary, aliases)
+
+
+def _overlap_blocks() -> Iterator[str]:
+    yield "## Which command to use"
+    for heading, uses in OVERLAPS.items():
+        rows = ["| Command | When |", "|---|---|"]
+        for words, use in uses.items():
+            anchor = _anchor(f"swarmd {words.partition(' --')[0]}")
+            rows.append(f"| [`swarmd {words}`](#{anchor}) | {_escaped(use)} |")
+        yield f"### {heading}"
+        yield "\n".join(rows)
+
+
+def _anchor(heading: str) -> str:
+    return heading.lower().replace(" ", "-")
 
 
 def _flag_row(ctx: click.Context, option: click.Option) -> str:

@@ -19,4 +19,6 @@ def test_it_has_aliases_defaults_and_flags_that_repeat() -> None:
     assert "Also: `swarmd stack up`." in text
     assert "each log (default all) |" in text
     assert "\n| `--label-add TEXT` … | Add or update a node label" in text
+    assert "[ways to deploy](#ways-to-deploy) and the [ways to preview](#ways-to-preview)." in text
+    assert "\n| [`swarmd up --dry-run`](#swarmd-up) | To see what `up` would change |\n" in text
     assert "swarmd relay" not in text, "only the daemon starts it"

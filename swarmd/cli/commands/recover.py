@@ -14,7 +14,7 @@ from swarmd.wire.errors import IS_REMOVED, NO_LEADER_WARNING, NOT_LOST
 @command("recover")
 @switch("-y", "--yes", text="Do not prompt for confirmation")
 def recover(session: Session, args: list[str], *, yes: bool) -> None:
-    """Recover the swarm on this manager when more than half of the managers are lost.
+    """Recover the swarm on this manager when half of the managers or more are lost.
 
     Like 'swarm init --force-new-cluster', but shows what it will do and asks for confirmation.
     """

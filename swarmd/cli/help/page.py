@@ -7,6 +7,7 @@ import click
 
 from swarmd.cli.help.examples import EXAMPLES
 from swarmd.cli.help.headings import COMMAND_HEADINGS, OPTION_HEADINGS
+from swarmd.cli.help.overlaps import find_overlaps
 
 _Entry = TypeVar("_Entry")
 
@@ -30,6 +31,9 @@ def write_sections(
             formatter.write_dl(rows)
     if takes_duration:
         formatter.write(f"\n{DURATION_NOTE}\n")
+    for heading, uses in find_overlaps(_canonical_path(ctx)).items():
+        with formatter.section(heading):
+            formatter.write_dl([(f"swarmd {words}", use) for words, use in uses.items()])
     if summaries:
         _write_examples(ctx, formatter)  # help2man takes all that follows them for examples
         formatter.write(f"\nRun '{ctx.command_path} COMMAND --help' for more about a command.\n")

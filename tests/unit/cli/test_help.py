@@ -13,6 +13,7 @@ from swarmd.cli.command import Command
 from swarmd.cli.flags.settings import setting_labels
 from swarmd.cli.help.examples import EXAMPLES
 from swarmd.cli.help.headings import COMMAND_HEADINGS, OPTION_HEADINGS
+from swarmd.cli.help.overlaps import OVERLAPS
 from swarmd.cli.help.page import DURATION_NOTE, group_commands, group_options, list_examples
 from swarmd.cli.main import root
 from swarmd.model.settings import check_settings
@@ -63,8 +64,21 @@ def test_a_command_with_three_flags_has_an_example(contexts):
 def test_help_lists_each_command_and_flag_once(contexts):
     for path, ctx in contexts.items():
         sections = re.findall(r"(?m)^(?!Examples)\w[\w ]*:\n((?:  .*\n)+)", ctx.get_help() + "\n")
-        shown = re.findall(r"(?m)^  (?:-\w, )?-*(\w[\w-]*)", "".join(sections))
+        shown = re.findall(r"(?m)^  (?!swarmd )(?:-\w, )?-*(\w[\w-]*)", "".join(sections))
         assert sorted(shown) == sorted([*list_subcommands(ctx), *list_flags(ctx)]), path
+
+
+@pytest.mark.parametrize("heading", OVERLAPS)
+def test_overlapping_commands_exist_and_name_each_other(cli, contexts, heading):
+    uses = OVERLAPS[heading]
+    rows = "".join(f"swarmd {words} {use}" for words, use in uses.items())
+    for words, use in uses.items():
+        path = words.partition(" --")[0]
+        assert path in contexts
+        for flag in re.findall(r" --([\w-]+)", f"{words} {use}"):
+            assert flag in list_flags(contexts[path])
+        shown = cli(*path.split(), "--help").out
+        assert re.sub(r"\s", "", f"{heading}:{rows}") in re.sub(r"\s", "", shown)
 
 
 def test_a_long_list_has_headings(contexts):
