@@ -2,6 +2,7 @@
 
 Without `follow` the tasks that had run when the request came are read to their end, and tasks whose
 node cannot be asked are named at the end of the stream; with it later tasks join as they appear.
+Unlike Docker, it skips the tasks of a node that is no longer in the swarm, which will never answer.
 The leader applies `until` itself, so it holds for nodes of every version.
 Source: moby daemon/cluster/services.go (ServiceLogs), swarmkit manager/logbroker.
 """
@@ -38,6 +39,8 @@ _LATE = 2 * SECOND
 _INCOMPLETE = (
     "warning: incomplete log stream. some logs could not be retrieved for the following reasons: "
 )
+#: Why one task that is asked for has no lines.
+NODE_IS_GONE = "the node with this task's log is no longer in the swarm"
 
 
 class Asked(msgspec.Struct, frozen=True, kw_only=True):
@@ -55,6 +58,8 @@ class _Source(msgspec.Struct, frozen=True):
     select: SelectTasks
     #: whether more tasks may join
     may_grow: Callable[[View], bool] | None = None
+    #: of one task: what the reader is told if its node is gone
+    if_gone: str = ""
 
 
 def read_options(request: Request) -> Asked:
@@ -102,7 +107,8 @@ async def task_logs(call: Call) -> Response:
     """Stream the logs of one task."""
     asked = read_options(call.request)
     task = find_task(call.view, call.request.params["id"])
-    return _stream(call, _Reading(call, asked, _of_task(task)), call.view.spec_of(task))
+    source = _of_task(task, if_gone=_describe_unavailable(task))
+    return _stream(call, _Reading(call, asked, source), call.view.spec_of(task))
 
 
 async def any_logs(call: Call) -> Response:
@@ -127,6 +133,12 @@ def read_tasks(
 def incomplete(reasons: Iterable[str]) -> bytes:
     """The last frame of a stream that lacks lines."""
     return wire.error_frame(_INCOMPLETE + ", ".join(reasons))
+
+
+def is_node_gone(view: View, task: Task) -> bool:
+    """Whether the task's node was removed, or has left the swarm."""
+    node = view.node(task.node_id)
+    return node.status.has_left if node else bool(task.node_id)
 
 
 HANDLERS: Mapping[str, CallHandler] = {
@@ -154,8 +166,8 @@ def _source(view: View, rights: Rights, query: Mapping[str, str]) -> _Source:
     raise InvalidArgumentError("name one service, task or stack")
 
 
-def _of_task(task: Task) -> _Source:
-    return _Source(lambda view: filter(None, [view.task(task.id)]))
+def _of_task(task: Task, if_gone: str = NODE_IS_GONE) -> _Source:
+    return _Source(lambda view: filter(None, [view.task(task.id)]), if_gone=if_gone)
 
 
 def _of_service(service: Service, slot_key: str = "") -> _Source:
@@ -211,6 +223,7 @@ class _Reading:
         at_first = [task for task in select(call.view) if is_one or _had_container(task)]
         self._select: SelectTasks = select if asked.options.follow else lambda _: at_first
         self._may_grow = source.may_grow
+        self._if_gone = source.if_gone
         self._ended: set[TaskID] = set()
         #: why something is missing, in the order in which it was found out
         self._reasons = dict.fromkeys(reasons)
@@ -271,6 +284,11 @@ class _Reading:
         """Nothing more will come: all that is selected has ended, or cannot be asked."""
         view = self._cluster.view()
         self._tasks |= {task.id: task for task in self._select(view)}
+        for task in self._tasks.values():
+            if task.id not in self._ended and is_node_gone(view, task):
+                self._ended.add(task.id)
+                if self._if_gone:
+                    self._reasons[self._if_gone] = None
         if self._asked.options.follow:
             may_grow = self._may_grow is not None and self._may_grow(view)
             return not may_grow and self._tasks.keys() <= self._ended
@@ -289,5 +307,10 @@ def _unreachable(view: View, task: Task) -> str | None:
         return f"task {task.id} has not been scheduled"
     node = view.node(task.node_id)
     if node is None or node.status.state is not NodeState.READY:
-        return f"node {task.node_id} is not available"
+        return _describe_unavailable(task)
     return None
+
+
+def _describe_unavailable(task: Task) -> str:
+    """Docker's text."""
+    return f"node {task.node_id} is not available"

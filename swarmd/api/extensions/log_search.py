@@ -12,7 +12,15 @@ import msgspec
 from swarmd.api import respond
 from swarmd.api.access.ownership import stack_of, visible_id
 from swarmd.api.cluster import Call, CallHandler
-from swarmd.api.docker.logs import Asked, incomplete, read_options, read_tasks, read_until
+from swarmd.api.docker.logs import (
+    NODE_IS_GONE,
+    Asked,
+    incomplete,
+    is_node_gone,
+    read_options,
+    read_tasks,
+    read_until,
+)
 from swarmd.api.message import Response
 from swarmd.api.routes import Scope
 from swarmd.errors import BadRequestError, NotFoundError
@@ -23,6 +31,7 @@ from swarmd.lib import golang
 from swarmd.model import labels
 from swarmd.model.ids import NodeID, TaskID
 from swarmd.model.node import Node
+from swarmd.model.task import Task
 from swarmd.model.user import Rights
 from swarmd.store.find import find_named_task, find_service
 from swarmd.store.view import View
@@ -111,9 +120,20 @@ def _limit(view: View, rights: Rights) -> Limit | None:
     return Limit(stacks=frozenset(stacks), service_ids=frozenset(own))
 
 
+def _find_only_task(view: View, query: Query) -> Task | None:
+    return view.task(TaskID(query.any_of[0].task)) if len(query.any_of) == 1 else None
+
+
+def _is_log_gone(view: View, query: Query) -> bool:
+    task = _find_only_task(view, query)
+    if task is None or not query.selects(origin_of(task, view.spec_of(task))):
+        return False
+    return is_node_gone(view, task)
+
+
 def _nodes(view: View, query: Query) -> Sequence[Node]:
     """Those that may have a selected log.  The swarm does not remember where past tasks ran."""
-    task = view.task(TaskID(query.any_of[0].task)) if len(query.any_of) == 1 else None
+    task = _find_only_task(view, query)
     nodes = (node for node in view.nodes().values() if not node.status.has_left)
     return [node for node in nodes if task is None or node.id == task.node_id]
 
@@ -124,6 +144,8 @@ async def _pieces(
     async with contextlib.aclosing(gathering.lines(call.view, _nodes(call.view, query))) as rounds:
         async for found in rounds:
             yield b"".join(_frames(found, asked, is_filtered=bool(query.pattern)))
+    if _is_log_gone(call.view, query):
+        yield wire.warning_frame(NODE_IS_GONE)
     for service in sorted(gathering.unreadable):
         yield wire.warning_frame(f"the log driver of {service} cannot be read")
     problems, silent = gathering.problems, gathering.silent

@@ -9,7 +9,7 @@ import click
 
 from swarmd.cli.command import Session, command, switch
 from swarmd.cli.commands.daily.target import Target, has_ended, warn
-from swarmd.cli.commands.service.logs import as_text, frames, parsed_details
+from swarmd.cli.commands.service.logs import as_text, format_remark, frames, parsed_details
 from swarmd.cli.flags import parse
 from swarmd.cli.format.tasks import Names
 from swarmd.client.http import Json, path
@@ -58,7 +58,7 @@ def logs(session: Session, names: list[str], /, **flags: Any) -> None:
     printer = _Printer(target, services, flags)
     for stream, line in frames(target.client.call("GET", "/swarmd/logs", query).chunks()):
         if stream == _SYSTEM_ERROR:
-            raise UnavailableError(one_line(line.decode(errors="replace").strip()))
+            raise UnavailableError(format_remark(line, Names(target.client)))
         if stream == _WARNING:
             warn(line.decode(errors="replace").strip())
         else:

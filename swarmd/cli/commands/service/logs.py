@@ -37,7 +37,8 @@ from swarmd.model.names import NAMESPACE_LABEL
 
 _STDERR, _SYSTEM_ERROR, _WARNING = 2, 3, 4
 _IDS = (NODE_ID_LABEL, SERVICE_ID_LABEL, TASK_ID_LABEL)
-_ENDED = ("complete", "shutdown", "failed")
+_ENDED = ("complete", "shutdown", "failed", "orphaned")
+_WHOLE_ID = re.compile(r"\b[0-9a-z]{25}\b")
 #: A sequence that sets colours, and can do nothing else.
 _COLOUR = re.compile(r"(\x1b\[[0-9;:]{0,64}m)")
 
@@ -220,7 +221,7 @@ def _print(
     count, is_terminal = 0, (sys.stdout.isatty(), sys.stderr.isatty())
     for stream, line in lines:
         if stream in (_SYSTEM_ERROR, _WARNING):
-            message = one_line(line.decode(errors="replace").strip())
+            message = format_remark(line, names)
             if stream == _SYSTEM_ERROR:
                 raise UnavailableError(f"error from daemon in stream: {message}")
             click.echo(f"WARNING: {message}", err=True)
@@ -237,6 +238,12 @@ def _print(
         if not text.endswith(b"\n"):
             unfinished[stream] = head
     return count
+
+
+def format_remark(frame: bytes, names: Names) -> str:
+    """The daemon's error or warning in a stream, with the names of nodes in place of their ids."""
+    text = frame.decode(errors="replace").strip()
+    return one_line(_WHOLE_ID.sub(lambda match: names.node(match[0]), text))
 
 
 def as_text(data: bytes) -> bytes:

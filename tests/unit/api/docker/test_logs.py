@@ -149,6 +149,24 @@ async def test_a_node_that_cannot_be_asked_is_named_at_the_end(api: Api) -> None
     ]
 
 
+@pytest.mark.parametrize("has_left", [False, True])
+async def test_a_node_that_is_gone_is_named_only_if_its_task_is(api: Api, has_left: bool) -> None:
+    node = worker("n2")
+    await api.cluster.commit(PutNode(record=node))
+    await running(api, 2)
+    tasks = {task.node_id: task.id for task in api.cluster.tables.tasks()}
+    left = msgspec.structs.replace(node.status, state=NodeState.DOWN, has_left=True)
+    leaving = PutNode(record=msgspec.structs.replace(node, status=left))
+    await api.cluster.commit(leaving if has_left else Delete(kind=Kind.NODE, id="n2"))
+    api.cluster.batches = [batch((tasks["n1"], b"x\n"), ended=(tasks["n1"],))]
+    assert await read(api) == [(1, b"x\n")]
+    dockers = (INCOMPLETE + "node n2 is not available\n").encode()
+    for follow in ("0", "1"):
+        assert await read(api, "task_logs", tasks["n2"], follow=follow) == [(3, dockers)]
+    ((_, own),) = await read(api, "any_logs", task=tasks["n2"])
+    assert own.endswith(b"is no longer in the swarm\n")
+
+
 async def test_what_an_agent_could_not_read_is_named_at_the_end(api: Api) -> None:
     (one,) = await running(api)
     failed = LogBatch(subscription_id="s", ended=(one,), errors={one: "no such container"})
