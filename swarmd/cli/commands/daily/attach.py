@@ -19,6 +19,7 @@ from swarmd.errors import PreconditionError, SwarmError, UnavailableError
 #: From the end of the output until the leader knows of the exit.
 _MAX_EXIT_DELAY_S = 10
 _PLACEMENT_TIMEOUT_S = 60
+_NODE_IS_GONE = "the command's node is gone, and its result is unknown"
 
 
 class OneOff:
@@ -117,12 +118,16 @@ class OneOff:
     def _check(self, task: Json) -> None:
         state, error = task["Status"]["State"], task["Status"].get("Err", "")
         self._has_ended = has_ended(task)
+        if state == "orphaned":
+            raise UnavailableError(_NODE_IS_GONE)
         if self._has_ended:
             if state != "complete" and not error.startswith("task: non-zero exit"):
                 cause = error or "it was stopped, by a user or for a move or backup of its data"
                 raise PreconditionError(f"the command did not run to its end: {cause}")
         elif task["DesiredState"] == "shutdown" and task.get("NodeID"):
-            node = retry(lambda: self._client.get(path("nodes", task["NodeID"])))
+            node = retry(lambda: self._client.find(path("nodes", task["NodeID"])))
+            if node is None:
+                raise UnavailableError(_NODE_IS_GONE)
             if node["Status"]["State"] == "down":
                 raise UnavailableError("the command's node is down, and its result is unknown")
         elif error and error != self._shown_error:
