@@ -147,13 +147,22 @@ class ShownEvent(msgspec.Struct, frozen=True, kw_only=True, rename=docker_name):
     reason: ShownReason | None
 
 
-def reason_text(reason: Reason) -> str:
-    """The reason as a clause that can follow "because"."""
+def reason_text(reason: Reason, removed_hostname: str = "") -> str:
+    """The reason as a clause that can follow "because".  A removal records only the node's id."""
+    if reason.cause is Cause.NODE_REMOVED and removed_hostname:
+        return f"node {removed_hostname} was removed"
     return REASONS[reason.cause].format(reason.subject)
 
 
-def shown(view: View, event: Event) -> ShownEvent:
-    """Describe an event.  The view supplies the names of networks and new nodes."""
+def shown(view: View, event: Event, hostnames: Mapping[str, str] | None = None) -> ShownEvent:
+    """Describe an event.  The view supplies the names of networks and new nodes.
+
+    `hostnames` has those of removed nodes, by id.
+    """
+    hostnames = hostnames or {}
+    if not event.subject.hostname and (hostname := hostnames.get(event.subject.node_id)):
+        named = msgspec.structs.replace(event.subject, hostname=hostname)
+        event = msgspec.structs.replace(event, subject=named)
     subject, before, after, reason = event.subject, event.before, event.after, event.reason
     if subject.name == subject.node_id and (node := view.node(subject.id)) and node.hostname:
         # A node reports its hostname only after it has joined.
@@ -165,6 +174,10 @@ def shown(view: View, event: Event) -> ShownEvent:
     action = "remove" if after is None else "update" if before else "create"
     if reason and event.is_access:
         action, reason = reason.cause.value, None
+    shown_reason = None
+    if reason:
+        text = reason_text(reason, hostnames.get(reason.subject, ""))
+        shown_reason = ShownReason(reason.cause, reason.subject, text)
     return ShownEvent(
         number=event.number,
         time=rfc3339(event.time),
@@ -173,7 +186,7 @@ def shown(view: View, event: Event) -> ShownEvent:
         action=action,
         text=event_text(event),
         fields=changes,
-        reason=ShownReason(reason.cause, reason.subject, reason_text(reason)) if reason else None,
+        reason=shown_reason,
     )
 
 

@@ -4,12 +4,12 @@ The placement is explained by what the scheduler recorded when it chose (`Choice
 Events come from the cluster's history.  Where that has none, they are derived from the stored tasks.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 
 import msgspec
 
 from swarmd.dispatcher.scheduler.stateful import homes
-from swarmd.explain.event_text import event_text, reason_text
+from swarmd.explain.event_text import shown
 from swarmd.explain.service import NodeSays, cheapest_changes, refusing_nodes, shortest_remedy
 from swarmd.model.deployment.project import COMPOSE
 from swarmd.model.history import Event
@@ -68,18 +68,19 @@ def explain_task(view: View, task: Task, history: Sequence[Event] = ()) -> TaskE
     slot = [t for t in view.tasks_of(task.service_id).values() if t.slot_key == task.slot_key]
     slot.sort(key=lambda member: member.created_at)
     recorded = {event.subject.id for event in history}
+    hostnames = {e.subject.node_id: e.subject.hostname for e in history if e.subject.hostname}
     events = [
         (at, SlotEvent(time=rfc3339(at), task=member.id, text=text))
         for before, member in zip([None, *slot], slot, strict=False)
-        for at, text in _events(view, member, before)
+        for at, text in _events(view, member, before, hostnames)
         if member.id not in recorded or at < history[0].time
     ]
-    events += [(event.time, _recorded(event)) for event in history]
+    events += [(event.time, _recorded(view, event, hostnames)) for event in history]
     return TaskExplanation(
         id=task.id,
         name=task.short_name(view.spec_of(task).name),
         state=task.state,
-        hostname=_hostname(view, task.node_id),
+        hostname=_hostname(view, task.node_id, hostnames),
         placement=tuple(_placement(view, task)) if task.node_id else (),
         nodes=nodes,
         changes=cheapest_changes(nodes),
@@ -88,15 +89,16 @@ def explain_task(view: View, task: Task, history: Sequence[Event] = ()) -> TaskE
     )
 
 
-def _recorded(event: Event) -> SlotEvent:
-    why = f", because {reason_text(event.reason)}" if event.reason else ""
-    text = event_text(event) + why
+def _recorded(view: View, event: Event, hostnames: Mapping[str, str]) -> SlotEvent:
+    entry = shown(view, event, hostnames)
+    text = f"{entry.text}, because {entry.reason.text}" if entry.reason else entry.text
     return SlotEvent(time=rfc3339(event.time), task=TaskID(event.subject.id), text=text)
 
 
-def _hostname(view: View, node_id: NodeID) -> str:
+def _hostname(view: View, node_id: NodeID, recorded: Mapping[str, str]) -> str:
+    """`recorded` has the names in the history, which outlast a node's removal."""
     node = view.node(node_id)
-    return node.hostname if node and node.hostname else node_id
+    return node.hostname if node and node.hostname else recorded.get(node_id, node_id)
 
 
 def _placement(view: View, task: Task) -> Iterator[str]:
@@ -141,7 +143,9 @@ def _ranking(view: View, task: Task, placement: Placement) -> Iterator[str]:
     elif task.choice.runner_up:
         at_least = "At least " if task.choice.candidates >= COUNTED_NODES else ""
         yield f"{at_least}{task.choice.candidates} nodes{among} could run the task."
-        yield _comparison(task.choice, _hostname(view, task.choice.runner_up))
+        other = view.node(task.choice.runner_up)
+        name = (other.hostname or other.id) if other else "a node that was removed since"
+        yield _comparison(task.choice, name)
     else:
         yield f"No other node{among} could run the task."
 
@@ -162,12 +166,14 @@ def _comparison(choice: Choice, other: str) -> str:
     return f"It was as good as {other}, and joined the swarm earlier."
 
 
-def _events(view: View, task: Task, before: Task | None) -> Iterator[tuple[Timestamp, str]]:
+def _events(
+    view: View, task: Task, before: Task | None, hostnames: Mapping[str, str]
+) -> Iterator[tuple[Timestamp, str]]:
     is_updated = before is not None and (
         view.spec_of(before).task_template != view.spec_of(task).task_template
     )
     yield task.created_at, "created with a changed spec" if is_updated else "created"
-    where = f" on {_hostname(view, task.node_id)}" if task.node_id else ""
+    where = f" on {_hostname(view, task.node_id, hostnames)}" if task.node_id else ""
     if task.running_at:
         yield task.running_at, f"started{where}"
     if task.state not in (TaskState.NEW, TaskState.RUNNING):
@@ -175,4 +181,4 @@ def _events(view: View, task: Task, before: Task | None) -> Iterator[tuple[Times
         yield max(task.observed_at, task.created_at), f"{task.state.value}{where}{error}"
     node = view.node(task.node_id)
     if node is not None and node.status.state is NodeState.DOWN and not task.is_terminal:
-        yield node.status.since, f"its node {_hostname(view, node.id)} went down"
+        yield node.status.since, f"its node {_hostname(view, node.id, hostnames)} went down"

@@ -62,13 +62,24 @@ async def events(call: Call) -> Response:
     if call.rights.stacks:
         query = msgspec.structs.replace(query, is_seen=partial(sees_event, view, call.rights))
     found = await newest(view, query, limit + 1)
+    hostnames = await _find_removed_hostnames(view, found)
     described = []
     for count, event in enumerate(found[-limit:], 1):
-        entry = shown(view, event)
+        entry = shown(view, event, hostnames)
         described.append(entry if call.rights.sees_specs else _without_specs(entry))
         if count % _EVENTS_PER_TURN == 0:
             await asyncio.sleep(0)
     return respond.json({"Events": described, "HasMore": len(found) > limit, **_reach(view)})
+
+
+async def _find_removed_hostnames(view: View, found: Sequence[Event]) -> dict[str, str]:
+    """The names of the nodes whose removal has caused any of these events, by id."""
+    reasons = (event.reason for event in found if event.reason)
+    hostnames = {}
+    for node_id in sorted({r.subject for r in reasons if r.cause is Cause.NODE_REMOVED}):
+        for event in await newest(view, EventQuery(node=node_id, kinds=frozenset({Kind.NODE})), 1):
+            hostnames[node_id] = event.subject.hostname
+    return hostnames
 
 
 def _without_specs(event: ShownEvent) -> ShownEvent:

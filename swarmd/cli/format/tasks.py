@@ -1,7 +1,8 @@
 """The task list that `service ps`, `node ps` and `stack ps` share.
 
 A `--format` gets Docker's values, because scripts make containers' names of them.  The default table
-calls a job's first slot 0, as plans and logs do, and errors that it cuts follow in full.
+calls a job's first slot 0, as plans and logs do, marks removed nodes, and errors that it cuts follow
+in full.
 """
 
 from collections.abc import Iterator, Sequence
@@ -68,6 +69,11 @@ class Names:
         """The node's name, or its host's."""
         return self._name("nodes", node_id)
 
+    def node_for_people(self, node_id: str) -> str:
+        """Like `node`, but says so if the node was removed, instead of showing its id."""
+        is_removed = self._is_resolving and node_id and not self._found("nodes", node_id)
+        return "(removed)" if is_removed else self.node(node_id)
+
     def network(self, network_id: str) -> str:
         """The network's name."""
         return self._name("networks", network_id)
@@ -109,7 +115,8 @@ def print_tasks(
     last = ""
     for name, task in named:
         shown = f" \\_ {name}" if is_table and name == last else name
-        node = names.node(task.get("NodeID", ""))
+        node_id = task.get("NodeID", "")
+        node = names.node_for_people(node_id) if is_default else names.node(node_id)
         rows.append(
             {"Name": shown, "Node": node, **task_row(task, now, is_truncating=is_truncating)}
         )
