@@ -21,7 +21,12 @@ say boot $(cat /proc/sys/kernel/random/boot_id)
 say engine $(info /var/run/docker.sock '{{if .ServerVersion}}{{.Swarm.LocalNodeState}}{{end}}')
 say version $(dpkg-query -Wf '${db:Status-Status} ${Version}' swarmd 2>/dev/null | sed -n 's/^installed //p')
 [ -e /var/lib/swarmd/node.json ] && say stored yes
-say swarm $(info /run/swarmd.sock '{{.Swarm.LocalNodeState}} {{.Swarm.NodeID}}')
+swarm=$(info /run/swarmd.sock '{{.Swarm.LocalNodeState}} {{.Swarm.NodeID}}')
+say swarm $swarm
+case $swarm in pending* | error*)
+  say error "$(info /run/swarmd.sock '{{.Swarm.Error}}')"
+  say managers $(info /run/swarmd.sock '{{range .Swarm.RemoteManagers}}{{.NodeID}} {{end}}')
+esac
 say members $(timeout 60 swarmd -H unix:///run/swarmd.sock node ls --quiet 2>/dev/null)
 say addresses $(ip -o addr show up scope global | awk '$2 !~ /^(docker|br-|virbr|veth)/ && !/temporary/ {print $4}')
 """
@@ -53,6 +58,10 @@ class Facts:
     addresses: tuple[str, ...] = ()
     #: the address by which ssh reaches it; behind 1:1 NAT it is on no interface
     ssh_address: str = ""
+    #: what swarmd says of the state "error"
+    error: str = ""
+    #: in the states "pending" and "error": the ids of the managers that it knows
+    managers: tuple[str, ...] = ()
 
     @property
     def can_run_package(self) -> bool:
@@ -93,6 +102,8 @@ def facts_of(name: str, output: str) -> Facts:
         node_id=node_id,
         members=tuple(said.get("members", "").split()),
         addresses=tuple(said.get("addresses", "").split()),
+        error=said.get("error", ""),
+        managers=tuple(said.get("managers", "").split()),
     )
 
 

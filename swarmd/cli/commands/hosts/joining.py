@@ -8,7 +8,7 @@ from swarmd.client.http import Json
 from swarmd.client.nodes import refer_to_node
 from swarmd.errors import PreconditionError
 from swarmd.lib.printable import quote_word
-from swarmd.wire.errors import LEAVE_SWARM_MODE
+from swarmd.wire.errors import IS_REMOVED, LEAVE_SWARM_MODE
 
 
 def refusal(
@@ -27,6 +27,15 @@ def refusal(
         return ""
     checks = (
         (host.state == "locked", "is a locked manager: run `swarmd swarm unlock` there"),
+        (
+            _was_removed(host, members),
+            (
+                "was removed from its swarm, but has not left it yet: run "
+                f"`swarmd -H {quote_word(f'ssh://{host.name}')} swarm leave --force`, then this "
+                "command again. That removes the swarm's containers there, with their logs and "
+                "anonymous volumes. Named volumes and folders stay"
+            ),
+        ),
         (
             host.state not in ("", "inactive"),
             (
@@ -76,6 +85,16 @@ def refusal(
         ),
     )
     return next((f"{host.name} {text}." for applies, text in checks if applies), "")
+
+
+def _was_removed(host: Facts, members: Collection[str]) -> bool:
+    """Whether a host that is none of the `members` has lost its node.
+
+    It may not know that, if it has reached no manager yet, or its certificate has expired.  One that
+    is active works for another swarm, such as a twin that was restored from this one's backup.
+    """
+    knows_members = any(manager in members for manager in host.managers)
+    return host.error == IS_REMOVED or (knows_members and host.state in ("pending", "error"))
 
 
 def candidates(

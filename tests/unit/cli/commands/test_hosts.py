@@ -22,6 +22,7 @@ from swarmd.client.http import Json
 from swarmd.client.operations import OPERATIONS
 from swarmd.errors import PreconditionError, ProgramError
 from swarmd.model.names import LEFT_MESSAGE
+from swarmd.wire.errors import HAS_EXPIRED, IS_REMOVED
 from tests.unit.cli.commands.helpers.hosts import BARE
 from tests.unit.cli.conftest import Cli
 from tools.lab.shell import sh
@@ -53,6 +54,11 @@ def test_a_survey_is_read_past_a_login_scripts_words() -> None:
     )
 
 
+def test_a_survey_has_what_a_removed_host_knows() -> None:
+    host = facts_of("h", f"swarmd.error={IS_REMOVED}\nswarmd.managers=n1 n2\n")
+    assert (host.error, host.managers) == (IS_REMOVED, ("n1", "n2"))
+
+
 @pytest.mark.parametrize(
     ("differs", "packages", "words"),
     [
@@ -62,6 +68,11 @@ def test_a_survey_is_read_past_a_login_scripts_words() -> None:
         ({"system": "fedora 42", "state": "inactive"}, [], ""),
         ({"state": "active", "node_id": "ours"}, [], ""),
         ({"state": "active", "node_id": "theirs"}, DEB, "another swarm"),
+        ({"state": "error", "error": IS_REMOVED}, DEB, "`swarmd -H ssh://h swarm leave --force`"),
+        ({"state": "error", "error": HAS_EXPIRED, "managers": ("ours",)}, DEB, "was removed"),
+        ({"state": "pending", "managers": ("gone", "ours")}, DEB, "was removed"),
+        ({"state": "pending", "managers": ("theirs",)}, DEB, "another swarm"),
+        ({"state": "active", "managers": ("ours",)}, DEB, "another swarm"),
         ({"state": "locked"}, DEB, "swarm unlock"),
         ({"has_stored_node": True}, DEB, "systemctl start swarmd"),
         ({"system": "debian 11"}, DEB, "runs debian 11"),
