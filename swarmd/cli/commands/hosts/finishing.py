@@ -15,14 +15,13 @@ from swarmd.errors import UnavailableError
 #: A new node's networks take a moment.
 SETTLING_S = 30.0
 _DOCTOR = "/swarmd/doctor"
+_ILL = "the doctor finds a problem"
 
 
 def examine(swarm: Client, node_ids: Collection[str], patience_s: float) -> int:
     """Print the doctor's report, and return its exit status."""
     with contextlib.suppress(UnavailableError):  # the report names what lasts
-        remote.wait(
-            lambda: "a problem" if _is_ill(swarm.get(_DOCTOR), node_ids) else "", patience_s
-        )
+        remote.wait(lambda: _ILL if _is_ill(swarm.get(_DOCTOR), node_ids) else "", patience_s)
     report = swarm.get(_DOCTOR)
     click.echo(told(report), nl=False)
     return int(_is_ill(report, node_ids))

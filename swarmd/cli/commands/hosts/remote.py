@@ -11,7 +11,7 @@ from swarmd.cli.command import SeveralError
 from swarmd.cli.commands.hosts import checkout, installed, source
 from swarmd.cli.commands.hosts.facts import SURVEY, Facts, Package, facts_of, head_of, package_of
 from swarmd.client import ssh
-from swarmd.client.polling import pause, poll
+from swarmd.client.polling import Deadline, pause, poll
 from swarmd.errors import ProgramError, SwarmError, UnavailableError
 from swarmd.lib.printable import one_line
 
@@ -83,6 +83,8 @@ _REMEDIES = {
 _SSH_FAILED, _POLL_S = 255, 0.5
 #: `ufw limit ssh` rejects the sixth connection in 30 seconds, and counts the rejected ones too.
 _LOGIN_INTERVAL_S = 10.0
+#: A wait is silent for so long at its start, and after each line.
+_QUIET_S = 30.0
 
 
 def url(name: str) -> str:
@@ -249,7 +251,10 @@ def _report_admission(name: str, output: str) -> None:
 
 
 def wait(trouble: Callable[[], str], patience_s: float) -> None:
-    """Wait until `trouble()` is empty.  Raises UnavailableError with its last text."""
+    """Wait until `trouble()` is empty, and print it if that takes long.
+
+    Raises UnavailableError with its last text.
+    """
 
     def ask() -> str:
         try:
@@ -260,9 +265,15 @@ def wait(trouble: Callable[[], str], patience_s: float) -> None:
         except (SwarmError, TimeoutError) as error:  # a daemon or a host is starting
             return str(error)
 
+    quiet = Deadline(_QUIET_S)
+    shown = ""
     for text in poll(ask, interval_s=_POLL_S, timeout_s=patience_s):
         if not text:
             return
+        if quiet.has_passed and text != shown:
+            click.echo(one_line(f"Still waiting: {text}"), err=True)
+            quiet = Deadline(_QUIET_S)
+            shown = text
     raise UnavailableError(f"after {patience_s:g} seconds, {text}")
 
 

@@ -281,14 +281,13 @@ class _Fleet:
         def own_trouble() -> str:
             now = remote.survey(host.name)
             states.append(now.state)
-            is_led = node["Spec"]["Role"] == "worker" or bool(now.members)
-            is_up = now.state == "locked" or (now.state == "active" and is_led)
-            return "" if is_up else "its swarmd does not work: see `journalctl -u swarmd` there"
+            return turns.host_trouble(node, now)
 
         self.wait(own_trouble)
         if states[-1] == "locked":
             raise PreconditionError(f"it is locked: run `swarmd -H ssh://{host.name} swarm unlock`")
-        ill, at = "it is not ready: see `swarmd doctor`", path("nodes", node["ID"])
+        ill = f"{host.name} is not ready: see `swarmd doctor`"
+        at = path("nodes", node["ID"])
         self.wait(lambda: "" if turns.is_well(self._client.get(at)) else ill)
 
     def set_availability(self, node: Json, availability: str) -> None:
@@ -308,8 +307,8 @@ class _Fleet:
         name = self._refer_to(node)
         self.set_availability(node, "drain")
         held = (
-            f"tasks still run on it, and `--min-running` may hold them: see `swarmd node ps {name}`. "
-            "It stays drained"
+            f"tasks still run on {turns.name_of(node)}, and `--min-running` may hold them: see "
+            f"`swarmd node ps {name}`. It stays drained"
         )
 
         def trouble() -> str:

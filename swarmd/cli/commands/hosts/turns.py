@@ -2,6 +2,7 @@
 
 from collections.abc import Collection, Mapping, Sequence
 
+from swarmd.cli.commands.hosts.facts import Facts
 from swarmd.client.http import Json
 from swarmd.model.names import LEFT_MESSAGE
 from swarmd.model.settings import ONE_SHOT
@@ -42,6 +43,16 @@ def is_well(node: Json) -> bool:
     reachability = (node.get("ManagerStatus") or {}).get("Reachability")
     is_worker = node["Spec"]["Role"] == "worker"
     return node["Status"]["State"] == "ready" and (is_worker or reachability == "reachable")
+
+
+def host_trouble(node: Json, host: Facts) -> str:
+    """What has not started on the node's host; empty if its swarmd works, or waits to be unlocked."""
+    is_led = node["Spec"]["Role"] == "worker" or bool(host.members)
+    if host.state == "locked" or (host.state == "active" and is_led):
+        return ""
+    if not host.engine:
+        return f"Docker Engine does not answer on {host.name}: see `journalctl -u docker` there"
+    return f"swarmd does not work on {host.name}: see `journalctl -u swarmd` there"
 
 
 def quorum_trouble(node: Json, nodes: Sequence[Json], *, allows_outage: bool) -> str:

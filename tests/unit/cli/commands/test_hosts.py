@@ -493,3 +493,32 @@ def test_the_entry_of_a_node_that_has_left_is_skipped(cli, monkeypatch, tmp_path
     assert (ran.code, ran.out.count("h: would"), ran.out.count(advice)) == (0, 1, 1), ran
     ran = cli("node", verb, "old")
     assert (ran.code, ran.err.count(advice)) == (1, 1)
+
+
+@pytest.mark.parametrize(
+    ("differs", "words"),
+    [
+        ({"state": "active", "members": ("h",)}, ""),
+        ({"state": "locked"}, ""),
+        ({"state": "active"}, "journalctl -u swarmd"),
+        ({"state": ""}, "journalctl -u swarmd"),
+        ({"state": "", "engine": ""}, "journalctl -u docker"),
+    ],
+)
+def test_a_rebooted_host_names_what_has_not_started(differs: dict[str, Any], words: str) -> None:
+    said = turns.host_trouble(node("h"), replace(BARE, **differs))
+    assert words in said if words else not said
+
+
+def test_a_long_wait_says_each_reason_once(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    slept: list[float] = []
+    clock = SimpleNamespace(sleep=slept.append, perf_counter=lambda: sum(slept))
+    monkeypatch.setattr("swarmd.client.polling.time", clock)
+    until_s = {"it boots": 20, "its engine is away": 200, "it is not ready": 300}
+    remote.wait(lambda: next((text for text, end in until_s.items() if sum(slept) < end), ""), 600)
+    assert capsys.readouterr().err.splitlines() == [
+        "Still waiting: its engine is away",
+        "Still waiting: it is not ready",
+    ]
