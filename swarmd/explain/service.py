@@ -22,7 +22,7 @@ from swarmd.dispatcher.swarm_logins import login_of
 from swarmd.explain._ports import describe_port_holder
 from swarmd.lib.golang import duration_text
 from swarmd.model.containers.container_options import options_of
-from swarmd.model.names import login_advice
+from swarmd.model.names import STACK_IMAGE_LABEL, login_advice, short_image
 from swarmd.model.scheduling.autoscale import policy_of
 from swarmd.model.scheduling.schedule import (
     is_scheduled,
@@ -251,6 +251,7 @@ def _cause(view: View, service: Service, now: Timestamp) -> str:
 
 def _failure_text(view: View, service: Service, failure: Failure, tasks: Sequence[Task]) -> str:
     text = f"on {failure.hostname}: {failure.text}" if failure.hostname else failure.text
+    text = name_image_id(view.spec(service), text)
     for task in tasks:
         if task.status.err == failure.text and (holder := describe_port_holder(view, task)):
             return f"{text}. {holder}"
@@ -260,6 +261,14 @@ def _failure_text(view: View, service: Service, failure: Failure, tasks: Sequenc
     scope = login.scope if (login := login_of(view, image)) else ""
     advice = login_advice(failure.text, image, has_login=has_login, of_swarm=scope)
     return f"{text}. {advice}" if advice and is_refused else text
+
+
+def name_image_id(spec: ServiceSpec, text: str) -> str:
+    """An error with the image's tag beside its id.  A take-over deploys images by their ids."""
+    written = spec.labels.get(STACK_IMAGE_LABEL, spec.image)
+    if written == spec.image or not spec.image.startswith("sha256:"):
+        return text
+    return text.replace(spec.image, f"{written} ({short_image(spec.image)})")
 
 
 def _is_slow(task: Task, before: Task | None, now: Timestamp) -> bool:

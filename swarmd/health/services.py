@@ -14,7 +14,7 @@ from swarmd.dispatcher.control.versions import last_good
 from swarmd.dispatcher.scheduler.misplaced_data import list_unusable
 from swarmd.dispatcher.scheduler.readiness import waits
 from swarmd.dispatcher.scheduler.stateful import doubt, homes, label_of
-from swarmd.explain.service import refusing_nodes
+from swarmd.explain.service import name_image_id, refusing_nodes
 from swarmd.health.hosts import node_key
 from swarmd.health.losses import doubt_key, loss_key, unusable_key
 from swarmd.health.problem import (
@@ -151,12 +151,13 @@ class Examiner:
             return Undecided(base.key)
         view, task, ended = self._view, crashes.task, crashes.series
         has_started = not ended or ended[0].state is not TaskState.REJECTED
+        cause = f"{called(view, ended[0])} {ending(ended[0])}" if ended else ""
         return replace(
             base,
             topic=Topic.CRASH_LOOP,
             severity=Severity.CRITICAL,
             title=f"{service.name} {'crashes again and again' if has_started else 'cannot start'}",
-            cause=f"{called(view, ended[0])} {ending(ended[0])}" if ended else "",
+            cause=name_image_id(view.spec(service), cause),
             command=logs_command(ended[0]) if ended and has_started else base.command,
             since=task.tried_since or ended[-1].observed_at,
             grace=CERTAIN,

@@ -17,6 +17,7 @@ from swarmd.dispatcher.swarm_logins import fallback_in, header
 from swarmd.engine.archive import pinned_digest
 from swarmd.errors import (
     EngineError,
+    ErrorCode,
     NotFoundError,
     NotPermittedError,
     PreconditionError,
@@ -59,8 +60,17 @@ _UNPINNED = (
     "name the image by digest or id, or load it on a manager"
 )
 _NO_SOURCE = "no node sent a verifiable copy: pull the image on one, or load it on a manager"
+_ID_NOT_FOUND = (
+    "it is known only by its id, and no node sent it: start a node that has it, or load it on any"
+)
 _NEVER = "the pull policy is never: load the image on the node, or deploy with another policy"
 _NOT_KEPT = "no node sent this built image: start a node that has it, or deploy with --build"
+
+
+def _describe_failure(what: str, error: SwarmError) -> str:
+    """A manager that is away fails each call alike, so its error says enough, and is shown once."""
+    reason = str(error)[:_PROBLEM_CHARS]
+    return reason if error.code is ErrorCode.UNREACHABLE else f"{what}: {reason}"
 
 
 class Images:
@@ -145,7 +155,7 @@ class Images:
             async with self._turns.setdefault(pull.image.rpartition("/")[0], asyncio.Lock()):
                 image_id = await self._from_any_node(pull, problems)
             if not (image_id or await self._from_backups(pull, problems)):
-                raise EngineError(404, "; ".join([_NOT_KEPT, *problems]))
+                raise EngineError(404, "; ".join([_NOT_KEPT, *dict.fromkeys(problems)]))
             return Pulled()
         # A digest that a worker reported could name the copy of another service's image.
         if pull.is_shared and pull.is_pinned and (image_id := await self.copies.find(pull.image)):
@@ -167,14 +177,15 @@ class Images:
 
     async def _pull_or_copy(self, pull: Pull, answered: Callable[[], None]) -> Pulled:
         if pull.is_shared and pull.image == pinned_digest(pull.image):
-            refusal = EngineError(404, "an image id cannot be pulled")
-            return Pulled(image_id=await self._copy(pull, refusal))
+            return Pulled(image_id=await self._copy(pull, EngineError(404, _ID_NOT_FOUND)))
         try:
             digest = await self._pull_if_allowed(pull, answered)
         except EngineError as error:
             if not pull.is_shared or await self._engine.inspect_image(pull.image):
                 raise
-            return Pulled(image_id=await self._copy(pull, error))
+            advice = _NO_SOURCE if pull.is_pinned else _UNPINNED
+            refusal = EngineError(error.status, f"{error.message}; {advice}")
+            return Pulled(image_id=await self._copy(pull, refusal))
         if digest and is_mutable(pull.image):
             await self._name_by_digest(pull, digest)
         return Pulled(digest=digest)
@@ -220,8 +231,7 @@ class Images:
             self._copied_tags[pull.version[0], pull.image] = pull.version, image_id
         if image_id:
             return image_id
-        advice = _NO_SOURCE if pull.is_pinned else _UNPINNED
-        raise EngineError(refusal.status, "; ".join([refusal.message, advice, *problems]))
+        raise EngineError(refusal.status, "; ".join([refusal.message, *dict.fromkeys(problems)]))
 
     async def _from_managers(self, pull: Pull, problems: list[str]) -> str:
         for manager in self._identity().managers:
@@ -233,7 +243,7 @@ class Images:
             except NotFoundError:
                 continue
             except SwarmError as error:
-                problems.append(f"not copied from {manager.address}: {error}")
+                problems.append(_describe_failure(f"not copied from {manager.address}", error))
         return ""
 
     async def _from_any_node(self, pull: Pull, problems: list[str]) -> str:
@@ -265,8 +275,8 @@ class Images:
             except UnsupportedError:
                 continue  # an older manager
             except SwarmError as error:
-                reason = str(error)[:_PROBLEM_CHARS]
-                problems.append(f"{manager.address} did not restore it from the backups: {reason}")
+                what = f"{manager.address} did not restore it from the backups"
+                problems.append(_describe_failure(what, error))
             else:
                 return unpack(answer, bool) and bool(
                     await self._engine.inspect_image(pull.image)
@@ -281,7 +291,8 @@ class Images:
                     manager.address, methods.FIND_IMAGE, pack(search), timeout_s=_SEARCH_S
                 )
             except SwarmError as error:
-                problems.append(f"{manager.address} did not search other nodes: {error}")
+                what = f"{manager.address} did not search other nodes"
+                problems.append(_describe_failure(what, error))
             else:
                 return unpack(answer, Source) if answer else None
         return None

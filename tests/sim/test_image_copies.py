@@ -97,6 +97,18 @@ def test_a_tag_is_not_copied_from_a_worker(swarm: Swarm) -> None:
     assert "name the image by digest or id" in first_task(swarm, "a", "app").status.err
 
 
+def test_a_missing_id_has_one_remedy_and_names_an_absent_manager_once(swarm: Swarm) -> None:
+    image_id = digest_of(CONFIG)
+    task = first_task(swarm, "a", image_id)
+    assert task.status.err.endswith("start a node that has it, or load it on any)")
+    pull = Pull(image=image_id, version=(task.service_id, task.spec_version), is_shared=True)
+    images = swarm.world.machines[3].daemon.node.images
+    swarm.loop.call_soon(lambda: swarm.world.kill(swarm.first, power=True))
+    with pytest.raises(EngineError) as caught:
+        swarm.loop.run_until_complete(images.fetch(pull, lambda: None))
+    assert caught.value.message.count(swarm.first.host.address) == 1
+
+
 def test_a_worker_without_a_task_gets_no_copy(swarm: Swarm) -> None:
     swarm.third.engine.images.add(PINNED)
     assert first_task(swarm, "a", PINNED).is_running

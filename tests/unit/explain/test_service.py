@@ -5,6 +5,7 @@ import pytest
 
 from swarmd.cli.commands.explain import told
 from swarmd.explain.service import Explanation, explain
+from swarmd.model.names import STACK_IMAGE_LABEL
 from swarmd.model.node import Availability, NodeState
 from swarmd.model.spec import (
     SECOND,
@@ -321,6 +322,14 @@ def test_failures_of_a_replaced_version_stand_apart_with_their_age() -> None:
         "Failures of replaced versions:",
         f"  once on host-n1 12 minutes ago: {NO_LOGIN}",
     ]
+
+
+def test_an_image_that_is_deployed_by_its_id_is_named_by_its_tag() -> None:
+    cluster, image_id = Cluster(nodes=1), "sha256:" + "f" * 64
+    taken_over = spec(1, container_spec=ContainerSpec(image=image_id))
+    cluster.ask(msgspec.structs.replace(taken_over, labels={STACK_IMAGE_LABEL: "mariadb:11"}))
+    cluster.set_status(wanted(cluster)[0], TaskState.REJECTED, err=f"No such image: {image_id}")
+    assert explained(cluster).cause == "on host-n1: No such image: mariadb:11 (sha256:ffffffffffff)"
 
 
 @pytest.mark.parametrize(

@@ -49,6 +49,15 @@ def test_a_dead_host_is_one_incident_with_all_that_waits_for_it(shop: Shop) -> N
     assert "because of it: shop_db has 0 of 1 replicas\n          next: swarmd doctor\n" in ran.out
 
 
+def test_a_missing_image_that_is_deployed_by_its_id_is_named_by_its_tag(shop: Shop) -> None:
+    for machine in shop.swarm.world.machines:
+        machine.engine.pulling = "refuses"
+    labels = "--label com.docker.stack.image=mariadb:11 --label swarmd.share-image=yes"
+    shop.ok(f"{CREATE} db --no-resolve-image {labels} sha256:{'f' * 64}")
+    shop.wait(60)
+    assert "No such image: mariadb:11 (sha256:ffffffffffff)" in shop("status").out
+
+
 def test_a_manager_without_its_engine_still_votes_and_is_examined_there(shop: Shop) -> None:
     shop.swarm.loop.call_soon(lambda: shop.swarm.third.engine.stop(containers_die=True))
     shop.wait(45)
