@@ -1,5 +1,6 @@
 """Brings a project's images to their nodes, before anything changes."""
 
+import re
 from collections.abc import Collection, Sequence
 
 from swarmd.client.http import Client
@@ -15,9 +16,21 @@ from swarmd.lib.printable import one_line
 from swarmd.model.deployment.rollout import PullPolicy
 from swarmd.model.settings import shares_image
 
+#: As the engine's two image stores say it.
+_OTHER_PLATFORM = re.compile("no matching manifest for|no match for platform")
+
 
 class MissingImageError(PreconditionError):
     """No node can get an image at present.  Nothing was changed."""
+
+
+def _advise_on_pull(error: str) -> str:
+    if _OTHER_PLATFORM.search(error):
+        return (
+            "The image is not made for that node's platform: choose one that is, or keep the service "
+            "on nodes of the image's platform with a constraint"
+        )
+    return "Correct the name, log in, or load the image there"
 
 
 class Puller:
@@ -61,7 +74,7 @@ class Puller:
             raise MissingImageError(
                 one_line(
                     f"{short_name} cannot get {tag} on {answers[0]['Hostname']}, so "
-                    f"nothing was changed ({reason}). Correct the name, log in, or load the image there"
+                    f"nothing was changed ({reason}). {_advise_on_pull(reason)}"
                 )
             )
 

@@ -4,6 +4,7 @@ from typing import Any
 
 import pytest
 
+from swarmd.errors import EngineError
 from swarmd.health.deployments import of_stack
 from swarmd.model.deployment.rollout import HEALTH_WAIT
 from swarmd.model.task import TaskState
@@ -75,6 +76,26 @@ def test_an_image_that_cannot_be_pulled_changes_no_service(shop: Shop) -> None:
     ran = run(shop, db={"command": "new"}, web={"image": "app:typo"})
     assert (ran.code, "web cannot get app:typo" in ran.err) == (1, True), ran
     assert (shop.specs(), list_running(shop)) == before
+
+
+@pytest.mark.parametrize(
+    ("error", "advice"),
+    [
+        ("no matching manifest for linux/amd64/v3 in the manifest list entries", "not made for"),
+        ("no match for platform in manifest: not found", "not made for"),
+        ("pull access denied for app", "Correct the name, log in"),
+    ],
+)
+def test_the_advice_fits_the_error_of_a_pull(
+    shop: Shop, monkeypatch: pytest.MonkeyPatch, error: str, advice: str
+) -> None:
+    async def refuse(*_args: object) -> str:
+        raise EngineError(404, error)
+
+    deploy(shop, web={})
+    monkeypatch.setattr("swarmd.sim.fakes.engine.SimEngine.pull_image", refuse)
+    ran = run(shop, web={"image": "app:arm"})
+    assert (ran.code, advice in ran.err) == (1, True), ran
 
 
 def test_the_old_image_never_runs_on_data_that_a_new_one_has_used(shop: Shop) -> None:
