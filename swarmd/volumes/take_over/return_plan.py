@@ -11,7 +11,7 @@ from swarmd.errors import PreconditionError
 from swarmd.model.containers.container_options import options_of
 from swarmd.model.deployment.project import TAKEN_FROM_LABEL, short_name
 from swarmd.model.ids import NodeID, ServiceID, TaskID, Version, id_from
-from swarmd.model.names import NAMESPACE_LABEL, short_image
+from swarmd.model.names import BUILT, NAMESPACE_LABEL, short_image
 from swarmd.model.node import Node
 from swarmd.model.settings import is_one_off, is_sticky
 from swarmd.model.spec import Mount, ServiceSpec
@@ -38,14 +38,26 @@ from swarmd.volumes.lookups import name_of
 from swarmd.volumes.take_over.installation import group_by_start_order
 from swarmd.wire.container import hostname_of
 
+_BEFORE_RECREATING = (
+    "(first save any files that its old containers have outside volumes, and put back any `ports` "
+    "that a route has replaced)"
+)
+
 
 def advise_new_containers(host: str) -> str:
     """How to hand a project back to other containers than those from before its take-over."""
     return (
         f"run `docker compose up --no-start --force-recreate` with the current files and images "
-        f"on {host} (first save any files that its old containers have outside volumes, and put "
-        "back any `ports` that a route has replaced), "
-        "then `swarmd down --hand-back`"
+        f"on {host} {_BEFORE_RECREATING}, then `swarmd down --hand-back`"
+    )
+
+
+def _advise_new_builds(host: str) -> str:
+    """No container of Compose is known to have a build of the swarm, so that question stays."""
+    return (
+        f"run `docker compose up --no-start --force-recreate --build` with the current sources on "
+        f"{host} {_BEFORE_RECREATING}. The warning about builds stays even then, because they "
+        "cannot be compared"
     )
 
 
@@ -128,7 +140,9 @@ class ReturnPlan:
         self._check_returns()
         self.questions += (*self._ask_about_data(), *self._ask_about_containers())
         self.questions = list(dict.fromkeys(self.questions))
-        self.alternative = advise_new_containers(self._name) if has_differences else ""
+        has_builds = any(spec.image.startswith(BUILT) for spec in self._specs)
+        advise = _advise_new_builds if has_builds else advise_new_containers
+        self.alternative = advise(self._name) if has_differences else ""
 
     def _refuse(self, text: str) -> PreconditionError:
         return PreconditionError(f"{self._stack} is not handed back to {self._name}: {text}")

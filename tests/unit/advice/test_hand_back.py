@@ -7,6 +7,7 @@ import pytest
 from msgspec.structs import replace
 
 from swarmd.errors import EngineError, ProgramError
+from swarmd.model.names import BUILT
 from swarmd.ports.compose import ComposeMount
 from swarmd.ports.meters import DiskSpace
 from swarmd.sim.fakes.engine import SimEngine
@@ -242,6 +243,18 @@ def test_an_older_image_and_an_unrecorded_path_need_the_users_word(blog: MovingB
     rows = blog.rows
     blog.ok(f"{HAND_BACK} --yes")
     assert read_rows(blog.engine, "/srv/other")[: len(rows)] == rows
+
+
+def test_the_advice_for_a_built_service_does_not_lead_in_a_circle(blog: MovingBlog) -> None:
+    blog.move_in()
+    build = f"{BUILT}blog/db:{'a' * 64}"
+    blog.engine.images.add(build)
+    blog.ok(f"swarmd service update -d --no-resolve-image --image {build} blog_db")
+    refusal = blog.refused(HAND_BACK)
+    assert find_commands(refusal) == ["docker compose up --no-start --force-recreate --build"]
+    assert "The warning about builds stays even then" in refusal
+    blog.ok(f"{HAND_BACK} {refusal.split()[-1]}")
+    blog.check_runs_under("compose")
 
 
 def test_a_renamed_services_data_goes_to_where_it_came_from(blog: MovingBlog) -> None:
