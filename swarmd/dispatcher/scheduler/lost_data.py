@@ -6,6 +6,7 @@ It is safe to follow in its order: the restore comes first, and no later command
 from collections.abc import Iterator, Mapping, Sequence
 
 from swarmd.lib.golang import duration_text
+from swarmd.lib.printable import quote_word
 from swarmd.model.node import Availability, Node, NodeState
 from swarmd.model.settings import home_label
 from swarmd.model.spec import SECOND, ServiceSpec
@@ -14,6 +15,7 @@ from swarmd.model.storage.mirror import Mirror
 from swarmd.model.storage.operation import Action, Backup, Phase
 from swarmd.model.storage.volumes import home_slot, old_copy_label
 from swarmd.ports import Timestamp
+from swarmd.store.find import refer_to_node
 from swarmd.store.homes import homes_of, whereabouts
 from swarmd.store.losses import (
     Slot,
@@ -172,12 +174,13 @@ def _advise_recovery(view: View, loss: Loss, now: Timestamp | None) -> str:
 
 def _advise_switch(view: View, loss: Loss, target: Node) -> str:
     homes = homes_of(view, loss.id)
+    names = {node.id: quote_word(refer_to_node(view, node)) for node in (target, *homes)}
     commands = [
-        f"`swarmd node update --label-add {loss.id}=yes {target.id}`",
-        *(f"`swarmd node update --label-rm {loss.id} {home.id}`" for home in homes),
+        f"`swarmd node update --label-add {loss.id}=yes {names[target.id]}`",
+        *(f"`swarmd node update --label-rm {loss.id} {names[home.id]}`" for home in homes),
     ]
     if target.spec.availability is not Availability.ACTIVE:
-        commands.insert(0, f"`swarmd node update --availability active {target.id}`")
+        commands.insert(0, f"`swarmd node update --availability active {names[target.id]}`")
     hosts = " and ".join(home.hostname for home in homes)
     return f"run {', then '.join(commands)}; what it has written since stays on {hosts}"
 
