@@ -296,7 +296,7 @@ class Daemon:
         if (leading := self._manager().leading) is None:
             return await self._manager().quorum.find_problems()
         await leading.survey.measure()
-        return leading.survey.found()
+        return await leading.survey.search()
 
     def _leading(self) -> LeaderLoops:
         if (leading := self._manager().leading) is None:

@@ -33,30 +33,36 @@ _RELAY_INTERVAL = 15 * SECOND
 
 def find_failover_problems(view: View, now: Timestamp) -> Iterator[Problem]:
     """A fail-over is a part of its node's incident.  What it has lost is an incident of its own."""
+    return filter(None, examine_failovers(view, now))
+
+
+def examine_failovers(view: View, now: Timestamp, owner: str = "") -> Iterator[Problem | None]:
+    """Yield those problems, or the `owner` service's, and None for each slot that has none."""
     if not view.failovers():
         return
     for service, slot, home in list_failover_slots(view):
+        if owner not in ("", service.name):
+            continue
         is_down = home.status.state is NodeState.DOWN
         record = view.failovers().get(home_label(service.name, slot))
         describe = _describe_progress if is_down else _describe_risk
         if record and record.pool_failed_at and not is_down:
             describe = _describe_failed_pool
-        if problem := describe(view, service, slot, home, now):
-            yield of_service(view, service, problem)
+        problem = describe(view, service, slot, home, now)
+        yield of_service(view, service, problem) if problem else None
     for record in view.failovers().values():
-        if owner := view.service_named(record.service):
+        if (subject := view.service_named(record.service)) and owner in ("", subject.name):
             for writes in record.lost_writes:
                 if node := view.node(writes.node_id):
                     problem = _describe_lost_writes(view, record, writes, node)
-                    yield of_service(view, owner, problem)
+                    yield of_service(view, subject, problem)
 
 
 def describe_failovers(view: View, service: Service, now: Timestamp) -> Iterator[str]:
     """For `service explain`: what would happen, or has happened, to the slots of its home."""
     owner, _ = home_slot(view.spec(service).labels, service.name, 1)
-    for problem in find_failover_problems(view, now):
-        if (subject := view.service(problem.service_id)) and subject.name == owner:
-            yield f"{problem.title}: {problem.cause}"
+    for problem in filter(None, examine_failovers(view, now, owner)):
+        yield f"{problem.title}: {problem.cause}"
     for other, slot, home in list_failover_slots(view):
         if other.name == owner and not is_lost(view, home, owner, slot):
             recovery = forecast_recovery(view, other, slot, home, now)

@@ -1,6 +1,6 @@
 """The whole list of problems, and which one follows from which.  Pure."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 
 import msgspec
 from msgspec.structs import replace
@@ -13,7 +13,7 @@ from swarmd.health.answers import find_failed_answers
 from swarmd.health.branches import find_branch_problems
 from swarmd.health.clocks import find_wrong_clocks
 from swarmd.health.expiries import find_stalled_expiries
-from swarmd.health.failovers import find_failover_problems
+from swarmd.health.failovers import examine_failovers
 from swarmd.health.floating import find_floating_problems
 from swarmd.health.guards import find_guard_gaps
 from swarmd.health.left_data import find_left_data
@@ -67,7 +67,14 @@ class Found(msgspec.Struct, frozen=True):
 
 def find(view: View, facts: Facts, crypto: Crypto, now: Timestamp) -> Found:
     """Examine the whole swarm."""
-    findings = list(_findings(view, facts, crypto, now))
+    return relate_findings(view, facts, examine(view, facts, crypto, now), now)
+
+
+def relate_findings(
+    view: View, facts: Facts, examined: Iterable[Finding | None], now: Timestamp
+) -> Found:
+    """Make the list of problems from all that `examine` has yielded."""
+    findings = [finding for finding in examined if finding is not None]
     findings += list(find_failed_answers(view, facts, findings, now))
     unresolved = frozenset(finding.key for finding in findings)
     known = {finding.key: finding for finding in findings if isinstance(finding, Problem)}
@@ -104,20 +111,23 @@ def find(view: View, facts: Facts, crypto: Crypto, now: Timestamp) -> Found:
     )
 
 
-def _findings(view: View, facts: Facts, crypto: Crypto, now: Timestamp) -> Iterator[Finding]:
+def examine(view: View, facts: Facts, crypto: Crypto, now: Timestamp) -> Iterator[Finding | None]:
+    """Yield the findings, and None wherever a caller may have to pause in a large swarm."""
     yield from hosts.findings(view, facts, now)
     yield from find_losses(view, now)
     yield from find_left_data(view)
     yield from find_lost_owners(view)
-    yield from find_failover_problems(view, now)
+    yield from examine_failovers(view, now)
     yield from find_wrong_clocks(view, facts)
     yield from find_doubts(view)
+    yield None
     yield from find_mirror_conflicts(view)  # it has the key of a doubt, and wins
     yield from find_unusable_volumes(view, now)
     yield from find_unchecked_nodes(view, facts)
     reported = list_reported(view, facts)
     yield from find_node_faults(view, reported)
     yield from find_mirror_problems(view, reported, now)
+    yield None
     yield from find_blocked_paths(view, reported)
     yield from find_floating_problems(view, reported)
     judge = Judge(view, now)
@@ -138,8 +148,10 @@ def _findings(view: View, facts: Facts, crypto: Crypto, now: Timestamp) -> Itera
             *find_foreign_writers(view, service, facts),
         ):
             yield of_service(view, service, finding) if isinstance(finding, Problem) else finding
+        yield None
     for stack in view.stacks():
         yield from deployments.of_stack(view, stack, now)
+        yield None
     yield from find_branch_problems(view, now)  # a failed commit has the same key, and wins
     yield from upkeep.backups(view, now)
     yield from upkeep.find_twin(view, now)

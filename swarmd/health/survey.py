@@ -4,8 +4,8 @@ import asyncio
 from collections.abc import Mapping, Sequence
 
 from swarmd.dispatcher.reports import NodeReports
-from swarmd.health.find import Found, find
-from swarmd.health.problem import Facts
+from swarmd.health.find import Found, examine, find, relate_findings
+from swarmd.health.problem import Facts, Finding
 from swarmd.health.writer_faults import CollectWriters
 from swarmd.health.writers import list_checkable_nodes, list_guarded_tasks
 from swarmd.model.ids import NodeID
@@ -20,6 +20,8 @@ from swarmd.usage.collector import CollectUsage
 MEASURE_S: Seconds = 30.0
 #: Callers share the nodes' lists of writers for this long.
 _WRITERS_MAX_AGE_S: Seconds = 5.0
+#: A search pauses when it has held the event loop for this long.
+_TURN_S: Seconds = 0.005
 
 
 class Survey:
@@ -46,6 +48,8 @@ class Survey:
         self._writers_fresh_until: Seconds = float("-inf")
         self._unchecked: frozenset[NodeID] = frozenset()
         self._measuring = asyncio.Lock()
+        #: for how long the last search has held the event loop, in all its turns
+        self.search_cost_s: Seconds = 0.0
 
     async def measure(self, *, force: bool = False) -> None:
         """Ask the nodes about their disks and writers, unless that was done lately.
@@ -85,6 +89,28 @@ class Survey:
 
     def found(self) -> Found:
         """The problems as of now, with the disks as last measured."""
+        return find(self._store.view(), self._gather_facts(), self._crypto, self._store.now())
+
+    async def search(self) -> Found:
+        """As `found`, but the leader does its other work meanwhile.  The result is of the start."""
+        clock = asyncio.get_running_loop().time
+        view = self._store.view()
+        facts = self._gather_facts()
+        now = self._store.now()
+        examined: list[Finding | None] = []
+        cost_s = 0.0
+        began = clock()
+        for step in examine(view, facts, self._crypto, now):
+            examined.append(step)
+            if (turn_s := clock() - began) >= _TURN_S:
+                cost_s += turn_s
+                await asyncio.sleep(0)
+                began = clock()
+        found = relate_findings(view, facts, examined, now)
+        self.search_cost_s = cost_s + clock() - began
+        return found
+
+    def _gather_facts(self) -> Facts:
         view, status = self._store.view(), self._raft.status()
         lost = {peer.id for peer in status.members if peer.is_voter and not peer.is_connected}
         unreachable = {
@@ -92,13 +118,12 @@ class Survey:
             for node in view.nodes().values()
             if node.member and node.member.raft_id in lost - {status.id}
         }
-        facts = Facts(
+        return Facts(
             disks=self._disks,
             unreachable=unreachable,
             writers=self._writers,
             unchecked=self._unchecked,
-            outages=self._traffic.outages.current if self._traffic else {},
-            ejections=self._traffic.ejections.current if self._traffic else {},
-            reports=self._reports.by_node,
+            outages=dict(self._traffic.outages.current) if self._traffic else {},
+            ejections=dict(self._traffic.ejections.current) if self._traffic else {},
+            reports=dict(self._reports.by_node),
         )
-        return find(view, facts, self._crypto, self._store.now())

@@ -10,7 +10,7 @@ that might not know of its lease.  If the home is up and its pool has failed, th
 and the mirror is restored when the home has named that one.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from itertools import chain
 from typing import NamedTuple
 
@@ -53,10 +53,10 @@ from swarmd.volumes.lookups import absence, has_quorum_without, name_of, sharers
 from swarmd.volumes.repository import is_damaged, last_good
 from swarmd.volumes.requests import queued
 from swarmd.volumes.slots import (
-    bound_slots,
     follows_schedule,
     has_new_home,
     refusal,
+    select_bound_slots,
     slot_volumes,
     slots_at_home,
     tasks_in,
@@ -100,9 +100,11 @@ class Forecast(NamedTuple):
 _FULL_CONTACT = Contact()
 
 
-def list_failover_slots(view: View) -> Iterator[tuple[Service, int, Node]]:
-    """Each slot that asks for a fail-over, with its home."""
-    return (place for place in bound_slots(view) if asks_for_failover(view, *place))
+def list_failover_slots(
+    view: View, labels: Sequence[str] | None = None
+) -> Iterator[tuple[Service, int, Node]]:
+    """Each slot that asks for a fail-over, with its home.  `labels` selects slots by home label."""
+    return (place for place in select_bound_slots(view, labels) if asks_for_failover(view, *place))
 
 
 def asks_for_failover(view: View, service: Service, slot: int, home: Node) -> bool:
@@ -114,18 +116,23 @@ def asks_for_failover(view: View, service: Service, slot: int, home: Node) -> bo
 
 
 def plan_failovers(
-    view: View, now: Timestamp, contact: Contact = _FULL_CONTACT, cold_start_at: Timestamp = 0
+    view: View,
+    now: Timestamp,
+    contact: Contact = _FULL_CONTACT,
+    cold_start_at: Timestamp = 0,
+    labels: Sequence[str] | None = None,
 ) -> Step:
     """Grant and withdraw leases, and queue the restores that are due.
 
-    `cold_start_at` is for the first call after all managers were off.
+    `cold_start_at` is for the first pass after all managers were off.  `labels` limits the plan to
+    the slots with these home labels: no slot's plan depends on another's.
     """
     if level_of(view.cluster) < FAILOVER_LEVEL:
         return Step()
     changes: list[Change] = []
     wake_at: Wake = None
     records: dict[str, Failover] = {}
-    for service, slot, home in list_failover_slots(view):
+    for service, slot, home in list_failover_slots(view, labels):
         label = home_label(service.name, slot)
         record = view.failovers().get(label) or Failover(service=service.name, slot=slot)
         if home.status.state is NodeState.DOWN:
@@ -138,17 +145,24 @@ def plan_failovers(
         changes += step.changes
         wake_at = earliest(wake_at, step.wake_at)
         records[label] = record
-    return Step(changes=(*changes, *_store_records(view, records)), wake_at=wake_at)
+    return Step(changes=(*changes, *_store_records(view, records, labels)), wake_at=wake_at)
 
 
-def _store_records(view: View, records: dict[str, Failover]) -> Iterator[Change]:
+def _store_records(
+    view: View, records: dict[str, Failover], labels: Sequence[str] | None
+) -> Iterator[Change]:
     """Yield the changes that store the records of the slots that ask for a fail-over."""
-    for label, record in view.failovers().items():
-        if label not in records and _is_home_down(view, record):
+    if labels is None:
+        labels = list(view.failovers())
+    for label in labels:
+        record = view.failovers().get(label)
+        if record is None or label in records:
+            continue
+        if _is_home_down(view, record):
             records[label] = record  # it may be scaled up or activated again
-        elif label not in records and record.lost_writes:
+        elif record.lost_writes:
             records[label] = record.without_home()
-        elif label not in records:
+        else:
             yield Delete(kind=Kind.FAILOVER, id=label)
     for label, record in records.items():
         kept = tuple(writes for writes in record.lost_writes if view.node(writes.node_id))

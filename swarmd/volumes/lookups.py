@@ -5,6 +5,7 @@ from swarmd.model.node import Node, NodeState, PoolState
 from swarmd.model.service import Service
 from swarmd.model.settings import home_label
 from swarmd.model.storage.volumes import SHARED_HOME
+from swarmd.store import homes
 from swarmd.store.marks import MANAGING
 from swarmd.store.view import View
 
@@ -19,8 +20,7 @@ def name_of(node: Node) -> str:
 
 def homes_of(view: View, service: str, slot: int) -> list[Node]:
     """The nodes with the slot's home label."""
-    label = home_label(service, slot)
-    return [node for node in view.nodes().values() if label in node.spec.labels]
+    return homes.homes_of(view, home_label(service, slot))
 
 
 def sharers(view: View, service: Service, slot: int) -> list[Service]:

@@ -2,10 +2,11 @@
 
 import asyncio
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from functools import partial
 
 from swarmd.dispatcher.control.draft import Draft
+from swarmd.dispatcher.control.step import Step
 from swarmd.errors import NotFoundError, SwarmError
 from swarmd.lib.bell import Bell
 from swarmd.lib.tasks import log_bug
@@ -45,6 +46,8 @@ _MINUTE = 60 * SECOND
 #: The minimum pause between passes, however much changes, and the pause after a failed commit.
 _MIN_PASS_INTERVAL_S: Seconds = 0.05
 _RETRY_INTERVAL_S: Seconds = 0.5
+#: A slot takes about a millisecond, mostly for the scheduler's filters.
+_SLOTS_PER_TURN = 10
 _FULL_CONTACT = Contact()
 _Decide = Callable[[View, Timestamp], Sequence[Change]]
 _PlanDeparture = Callable[[View, Node, str, Timestamp], tuple[Departure, list[Change]]]
@@ -128,12 +131,30 @@ class Operations:
             contact=self._contact,
             cold_start_at=time.cold_start_at if is_cold else 0,
         )
-        step = plan(self._store.view(), now)
+        async for labels in self._split_into_turns(self._store.glance().failovers()):
+            await self._carry_out(partial(plan, labels=labels))
+        time.cold_start_at = 0
+
+    async def _split_into_turns(self, recorded: Iterable[str]) -> AsyncIterator[Sequence[str]]:
+        """Yield the nodes' home labels and the `recorded` ones, a few in each turn of the event loop.
+
+        A change meanwhile makes another pass due.
+        """
+        nodes = self._store.glance().nodes().values()
+        bound = (label for node in nodes for label in node.spec.labels if home_service(label))
+        labels = list(dict.fromkeys((*bound, *recorded)))
+        for start in range(0, len(labels), _SLOTS_PER_TURN):
+            if len(labels) > _SLOTS_PER_TURN:
+                await asyncio.sleep(0)
+            yield labels[start : start + _SLOTS_PER_TURN]
+
+    async def _carry_out(self, plan: Callable[[View, Timestamp], Step]) -> None:
+        """Most plans change nothing.  One that does is made again, on the state that it is written to."""
+        step = plan(self._store.view(), self._store.now())
         self._due_at = min(self._due_at, step.wake_at or self._due_at)
         if step.changes:
             self._due_at = 0
             await self._commit(lambda view, now: plan(view, now).changes)
-        time.cold_start_at = 0
 
     def _advance(self, view: View, now: Timestamp) -> Sequence[Change]:
         draft = Draft(view, now)

@@ -1,7 +1,7 @@
 """The volumes of a sticky slot, and the nodes that could take the slot.  Pure."""
 
 import re
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import product
 
 import msgspec
@@ -51,11 +51,31 @@ def bound_slots(view: View, nodes: Sequence[Node] = ()) -> Iterator[tuple[Servic
     """Each slot of a sticky service that has a home, with that node; of all nodes by default."""
     for node in nodes or view.nodes().values():
         for label in filter(home_service, node.spec.labels):
-            name, slot = split_slot(home_service(label) + label[label.rindex(".") :])
-            service = view.service_named(name) if slot else None
-            labels = view.spec(service).labels if service and service.name == name else {}
-            if service and is_sticky(labels) and home_slot(labels, name, slot) == (name, slot):
-                yield service, slot, node
+            if found := _find_labelled_slot(view, label):
+                yield *found, node
+
+
+def select_bound_slots(
+    view: View, labels: Iterable[str] | None
+) -> Iterator[tuple[Service, int, Node]]:
+    """Those of `bound_slots` that have one of these home labels; all for None."""
+    if labels is None:
+        yield from bound_slots(view)
+        return
+    for label in labels:
+        if found := _find_labelled_slot(view, label):
+            for node in view.nodes_marked(label):
+                if label in node.spec.labels:
+                    yield *found, node
+
+
+def _find_labelled_slot(view: View, label: str) -> tuple[Service, int] | None:
+    name, slot = split_slot(home_service(label) + label[label.rindex(".") :])
+    service = view.service_named(name) if slot else None
+    labels = view.spec(service).labels if service and service.name == name else {}
+    if service and is_sticky(labels) and home_slot(labels, name, slot) == (name, slot):
+        return service, slot
+    return None
 
 
 def find_slot(view: View, reference: str) -> tuple[Service, int]:
@@ -372,12 +392,17 @@ def _find_name_conflict(view: View, service: Service, slot: int, node: Node) -> 
         (member, number) for owner, number, _ in bound for member in sharers(view, owner, number)
     ]
     for other, number in others:
-        if other and home_slot(view.spec(other).labels, other.name, number) != (service.name, slot):
-            for name in sorted(
-                names.intersection(_volume_names(view.spec(other), other, number, node))
-            ):
+        if other is None or not _may_mount_any(spec := view.spec(other), names):
+            continue
+        if home_slot(spec.labels, other.name, number) != (service.name, slot):
+            for name in sorted(names.intersection(_volume_names(spec, other, number, node))):
                 return f"has a volume {name} that {other.name}{f'.{number}' if number else ''} uses"
     return ""
+
+
+def _may_mount_any(spec: ServiceSpec, names: set[str]) -> bool:
+    """Rules out most of a node's services at far less cost than `_volume_names`."""
+    return any(mount.source in names or "{{" in mount.source for mount in spec.mounts)
 
 
 keep_old_names(__name__)

@@ -58,7 +58,7 @@ class Notifications:
 
     async def run(self) -> None:
         """Run until cancelled."""
-        watch, clock = Watch(self._store.now()), asyncio.get_running_loop().time
+        watch = Watch(self._store.now())
         #: by the receiver's id; each has its own, so that a slow one holds up no other
         couriers: dict[str, asyncio.Task[None]] = {}
         async with asyncio.TaskGroup() as group:
@@ -66,12 +66,11 @@ class Notifications:
             while True:
                 took_s = 0.0
                 if self.is_needed:
-                    began = clock()
-                    watch.look(self._survey.found(), self._store.now())
-                    took_s = clock() - began
+                    watch.look(await self._survey.search(), self._store.now())
+                    took_s = self._survey.search_cost_s
                     if any(map(watch.has_all_clear, self._store.view().receivers().values())):
                         await self._survey.measure(force=True)  # a disk may be full again
-                        watch.look(self._survey.found(), self._store.now())
+                        watch.look(await self._survey.search(), self._store.now())
                     view = self._store.view()
                     for receiver in view.receivers().values():
                         await self._update(receiver.name, partial(watch.advanced, view))

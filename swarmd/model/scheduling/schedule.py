@@ -63,6 +63,9 @@ class Schedule(msgspec.Struct, frozen=True):
 
     def last_due(self, moment: Timestamp) -> Timestamp:
         """The latest due time at or before a moment; 0 if there is none."""
+        return _remember_last_due(self, moment)
+
+    def _find_last_due(self, moment: Timestamp) -> Timestamp:
         found: list[Timestamp] = []
         for times in self._walk(moment + _SECOND, reverse=True):
             found += [at for at in times if at <= moment]
@@ -117,6 +120,12 @@ class Schedule(msgspec.Struct, frozen=True):
 
     def _local(self, moment: Timestamp) -> datetime:
         return datetime.fromtimestamp(moment // _SECOND, self._zone)
+
+
+@lru_cache(maxsize=16)
+def _remember_last_due(schedule: Schedule, moment: Timestamp) -> Timestamp:
+    """The leader asks this for each slot at one moment, and most slots have the same schedules."""
+    return schedule._find_last_due(moment)  # noqa: SLF001 - a part of that class
 
 
 def _timestamp(moment: datetime) -> Timestamp:
