@@ -11,7 +11,7 @@ from swarmd.health.hosts import node_key
 from swarmd.health.problem import CERTAIN, DAY, SLOW, Problem, Topic, of_service
 from swarmd.lib.printable import quote_word
 from swarmd.model.receiver import Severity
-from swarmd.model.storage.credentials import format_key_command, is_key_refusal
+from swarmd.model.storage.credentials import LASTING_KEYS, format_key_command, is_key_refusal
 from swarmd.model.storage.operation import Action, Operation
 from swarmd.ports import Crypto, Timestamp
 from swarmd.routes.dns_settings import find_refusals
@@ -20,13 +20,20 @@ from swarmd.routes.table import all_routes
 from swarmd.store.view import View
 from swarmd.volumes import status
 from swarmd.volumes.lookups import homes_of
-from swarmd.volumes.repository import find_twin_time, location_of
+from swarmd.volumes.repository import (
+    describe_repository_failure,
+    find_repository_failures,
+    find_twin_time,
+    location_of,
+)
 from swarmd.wire.times import rfc3339
 
 #: A certificate that expires within this time needs the operator.
 _SOON = 14 * DAY
 #: A swarm saves its state daily, and looks for those of others only then.
 _TWIN_SILENCE = 2 * DAY
+#: Of restic's words, so that a cause has room for the advice.
+_QUOTED_CHARS = 350
 
 
 def backups(view: View, now: Timestamp) -> Iterator[Problem]:
@@ -51,6 +58,44 @@ def backups(view: View, now: Timestamp) -> Iterator[Problem]:
             problem = _describe_damage(operation, problem)
         service = view.service_named(operation.service)
         yield of_service(view, service, problem) if service else problem
+
+
+def find_closed_repositories(view: View) -> Iterator[Problem]:
+    """Repositories that the leader's probes cannot open.  The state's stands for all."""
+    failures = find_repository_failures(view)
+    if "" in failures:
+        yield _describe_closed_location(view, failures[""])
+        return
+    for name, cause in failures.items():
+        if service := view.service_named(name):
+            problem = Problem(
+                key=f"repository/{name}",
+                topic=Topic.BACKUP,
+                severity=Severity.CRITICAL,
+                title=f"the backups of {name} cannot be opened",
+                cause=f"{cause[:_QUOTED_CHARS]}. If they are gone for good, make a new one",
+                command=f"swarmd volume backup {name}",
+                grace=CERTAIN,
+            )
+            yield of_service(view, service, problem)
+
+
+def _describe_closed_location(view: View, cause: str) -> Problem:
+    if is_key_refusal(location_of(view), cause):
+        advice = f"Export new keys as {' and '.join(LASTING_KEYS)} first"
+        command = format_key_command(location_of(view))
+    else:
+        advice = 'See "A repository that cannot be opened" in the manual\'s page on backups'
+        command = "swarmd volume backups"
+    return Problem(
+        key="repository",
+        topic=Topic.BACKUP,
+        severity=Severity.CRITICAL,
+        title=describe_repository_failure(view),
+        cause=f"{cause[:_QUOTED_CHARS]}. No backup can be made or restored. {advice}",
+        command=command,
+        grace=CERTAIN,
+    )
 
 
 def find_twin(view: View, now: Timestamp) -> Iterator[Problem]:

@@ -12,9 +12,11 @@ from swarmd.store.entry import Kind
 from swarmd.store.store import Store
 from swarmd.store.view import Contact, View
 from swarmd.volumes.report import VolumeReports
+from swarmd.volumes.repository import location_of
 
 _BRANCHES, _IMAGES, _EXPIRY = "git branches", "followed images", "stack expiry"
 _HANDOVERS = "handovers"
+_REPOSITORIES = "repository probes"
 
 
 class LazyLoop:
@@ -66,11 +68,17 @@ def make_lazy_loops(
         assert node.handovers is not None
         await _handovers.run_handovers(store, ports, *node.handovers)
 
+    async def run_repositories() -> None:
+        from swarmd.volumes.repository_watch import RepositoryWatch
+
+        await RepositoryWatch(store, ports).run()
+
     runs = {
         _BRANCHES: run_branches,
         _IMAGES: run_images,
         _EXPIRY: run_expiry,
         _HANDOVERS: run_handovers,
+        _REPOSITORIES: run_repositories,
     }
     return {name: LazyLoop(run) for name, run in runs.items()}
 
@@ -79,6 +87,8 @@ def list_needed_loops(view: View, touched: Sequence[Touched] | None) -> Iterator
     """Yield the names of the loops that these changes give work.  None stands for all records."""
     if touches(touched, Kind.CLUSTER) and any(list_followed(view.cluster)):
         yield _BRANCHES
+    if touches(touched, Kind.CLUSTER) and location_of(view):
+        yield _REPOSITORIES
     if view.expiries():
         yield _EXPIRY
     if view.handovers():

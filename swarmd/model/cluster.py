@@ -162,6 +162,15 @@ class RouteCA(Record, frozen=True, kw_only=True):
         return redacted(self, "key")
 
 
+class RepositoryFailures(Record, frozen=True, kw_only=True):
+    """The repositories of backups that the leader cannot open."""
+
+    #: the location and the secret with which it has tried; with others, this record is void
+    access: str
+    #: why, by service; the swarm's state has the empty name
+    problems: Mapping[str, str]
+
+
 class Cluster(Record, frozen=True, kw_only=True):
     """The one cluster record."""
 
@@ -209,6 +218,8 @@ class Cluster(Record, frozen=True, kw_only=True):
     is_arriving: bool = False
     #: while it is arriving, by node id, the digest of the request that has used the node's invitation
     used_invitations: Mapping[NodeID, str] = {}
+    #: from `model.features.REPOSITORY_PROBES_LEVEL` on
+    repository_failures: RepositoryFailures | None = None
 
     def __repr__(self) -> str:
         return redacted(self, "root_key", "gossip_keys")

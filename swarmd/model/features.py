@@ -247,6 +247,8 @@ HELD_IMAGES_LEVEL = 11
 REDO_LEVEL = 11
 #: A manager changes the keys of the backups, and plans a protection without asking the repository.
 BACKUP_KEYS_LEVEL = 11
+#: Adds to the cluster which repositories of backups the leader cannot open.
+REPOSITORY_PROBES_LEVEL = 11
 
 
 keep_old_names(__name__)

@@ -183,6 +183,13 @@ class Archive(Protocol):
         """Verify that it can be written to.  Removes stale locks."""
         ...
 
+    async def probe(self, repository: Repository, *, tries_password: bool) -> None:
+        """Verify that it exists, and that the storage accepts the keys.  Writes nothing, not even a lock.
+
+        It is cheap unless it also `tries_password`.
+        """
+        ...
+
     async def snapshots(
         self, repository: Repository, *, skips_unreadable: bool = False
     ) -> Sequence[Snapshot]:

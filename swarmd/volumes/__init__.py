@@ -45,6 +45,7 @@ Act:
     stamps      keeps the stamps on the disks and the records of volumes in step
     take_over   a node hands the data of Docker Compose's containers to a stack, and back
     catalog     a manager creates the repository, and lists backups
+    repository_watch  the leader notices a repository that is gone, or keys that are refused
     report      a node lists or removes its volumes, and a manager asks for that
     hosts       a node checks its disk and a repository, or makes its pool
     restic      the Archive port

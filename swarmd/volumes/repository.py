@@ -15,7 +15,7 @@ from typing import NamedTuple, Protocol
 from swarmd.errors import InvalidArgumentError, PreconditionError
 from swarmd.model.payload import Secret, unseal
 from swarmd.model.settings import BACKUP, BACKUP_SECRET, BACKUP_TO, value
-from swarmd.model.storage.credentials import PASSWORD, read_credentials
+from swarmd.model.storage.credentials import PASSWORD, is_key_refusal, read_credentials
 from swarmd.model.storage.operation import Action, Backup, Mode, Operation, Phase, operation_id
 from swarmd.ports import Crypto, Timestamp
 from swarmd.ports.volumes import Progress, Repository, Snapshot
@@ -35,6 +35,7 @@ _DUMP_TAG, _VOLUME_TAG = "dump=", "volume="
 #: The `host` of the snapshots of the swarm's state.
 _STATE_HOST = "swarm"
 SNAPSHOT_ID = re.compile("[0-9a-f]{64}")
+KEYS_REFUSED = "the bucket refuses the swarm's keys"
 NO_REPOSITORY = (
     "the swarm has no place for backups: run "
     "`swarmd swarm update --backup-to LOCATION --backup-secret SECRET`"
@@ -142,6 +143,27 @@ def find_credentials_time(view: View) -> Timestamp:
     """When the secret with those was made; 0 if there is none."""
     secret = find_newest(view, Kind.SECRET, find_secret_name(view))
     return secret.meta.created_at if secret else 0
+
+
+def find_access(view: View) -> str:
+    """A text that changes with the swarm's location for backups, and with its credentials."""
+    secret = find_newest(view, Kind.SECRET, find_secret_name(view))
+    return f"{location_of(view)} {secret.id if secret else ''}"
+
+
+def find_repository_failures(view: View) -> Mapping[str, str]:
+    """Why the leader cannot open repositories, by service.  The swarm's state has the empty name."""
+    failures = view.cluster.repository_failures if view.cluster else None
+    return failures.problems if failures and failures.access == find_access(view) else {}
+
+
+def describe_repository_failure(view: View, service: str = "") -> str:
+    """Why the service's backups, or all, cannot be read now; empty if no probe has failed."""
+    failures = find_repository_failures(view)
+    if problem := failures.get(""):
+        is_refused = is_key_refusal(location_of(view), problem)
+        return KEYS_REFUSED if is_refused else "the swarm's backups cannot be opened"
+    return "its repository cannot be opened" if service in failures else ""
 
 
 def repository_of(view: View, crypto: Crypto, service: str) -> Repository:

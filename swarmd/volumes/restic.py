@@ -45,6 +45,7 @@ from swarmd.lib.tasks import convert_bugs, expire
 from swarmd.linux import programs
 from swarmd.linux.background import own_command
 from swarmd.linux.confinement import OldKernel
+from swarmd.model.storage.credentials import PASSWORD
 from swarmd.ports import Seconds
 from swarmd.ports.volumes import Command, Content, Progress, Repository, Snapshot
 
@@ -59,6 +60,7 @@ _LIST_S: Seconds = 120.0
 #: restic takes any lock for stale that was not renewed for so long.
 _LOCK_LIFETIME = timedelta(minutes=30)
 _DUMP = "dump"
+_NO_PASSWORD = "an empty password is not allowed"  # noqa: S105  a message
 _CHUNK_BYTES = 256 << 10
 #: The host labels its files itself, and refuses to remove a label.
 _OWN_LABELS = "--exclude-xattr=security.selinux"
@@ -134,6 +136,17 @@ class Restic:
             await self._remove_stale_locks(repository)
             ended = await self._quick(repository, OPEN_S, "cat", "config")
         _check(repository, ended)
+
+    async def probe(self, repository: Repository, *, tries_password: bool) -> None:
+        """See `Archive`.  restic looks for the repository before it notices that it has no password."""
+        environment = dict(repository.environment)
+        if not tries_password:
+            del environment[PASSWORD]
+        # Without the landmark: on a mount that hangs, each look at that would hold a thread for good.
+        probed = Repository(location=repository.location, environment=environment)
+        ended = await self._quick(probed, OPEN_S, "cat", "config", "--no-lock")
+        if tries_password or not any(_NO_PASSWORD in line for line in ended.errors):
+            _check(repository, ended)
 
     async def snapshots(
         self, repository: Repository, *, skips_unreadable: bool = False

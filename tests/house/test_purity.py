@@ -116,7 +116,7 @@ IO = {
     "sim.workloads": "application bad_releases client data fleet followers jobs operators outages payloads previews releases repository rivals tenant visitors workload",
     "store": "store",
     "usage": "collector",
-    "volumes": "archives catalog hosts images local loop report runner steps transfer restic volume_files",
+    "volumes": "archives catalog hosts images local loop report repository_watch runner steps transfer restic volume_files",
     "volumes.mirrors": "_pool_growth _pool_health keeper pool saves streams",
     "volumes.stamps": "keeper",
     "volumes.take_over": "_hand_back _site installation runner",

@@ -38,6 +38,7 @@ _T = TypeVar("_T")
 _STAGED = ".swarmd-incoming/"
 _DUMP = "dump"
 _CHUNK_BYTES = 256 << 10
+_PROBE_S = 0.1
 _SIZE = re.compile(r" \(([0-9]+) bytes\)$")
 
 
@@ -288,6 +289,18 @@ class SimArchive(Programs):
         """See `Archive`."""
         await self._opened(repository, creates=creates)
         self._storage.check_access(repository, writes=True)
+
+    async def probe(self, repository: Repository, *, tries_password: bool) -> None:
+        """See `Archive`.  It takes a fixed time, so that it draws nothing from the host's chance."""
+        await asyncio.sleep(_PROBE_S)
+        if not self._is_alive():
+            raise asyncio.CancelledError
+        self._storage.check_access(repository)
+        password = self._storage.passwords.get(repository.location)
+        if password is None:
+            raise ProgramError(f"there is no repository at {repository.location}")
+        if tries_password and password != repository.environment["RESTIC_PASSWORD"]:
+            raise ProgramError(f"the password does not open {repository.location}")
 
     async def snapshots(
         self, repository: Repository, *, skips_unreadable: bool = False

@@ -128,6 +128,20 @@ def test_the_password_of_one_service_opens_no_other_repository(tmp_path: Path) -
         asyncio.run(RESTIC.snapshots(other))
 
 
+def test_a_probe_finds_a_missing_repository_without_the_password(tmp_path: Path) -> None:
+    repository = created(tmp_path)
+    wrong = msgspec.structs.replace(repository, environment={"RESTIC_PASSWORD": "y"})
+    missing = msgspec.structs.replace(repository, location=str(tmp_path / "missing"))
+    before = {path: path.stat().st_mtime_ns for path in tmp_path.rglob("*")}
+    asyncio.run(RESTIC.probe(repository, tries_password=True))
+    asyncio.run(RESTIC.probe(wrong, tries_password=False))
+    with pytest.raises(ProgramError, match="the password does not open"):
+        asyncio.run(RESTIC.probe(wrong, tries_password=True))
+    with pytest.raises(ProgramError, match="there is no repository"):
+        asyncio.run(RESTIC.probe(missing, tries_password=False))
+    assert {path: path.stat().st_mtime_ns for path in tmp_path.rglob("*")} == before
+
+
 def test_a_stream_is_saved_whole_or_not_at_all(tmp_path: Path) -> None:
     repository, data = created(tmp_path), os.urandom(3 << 20)
 
