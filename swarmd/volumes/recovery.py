@@ -30,7 +30,13 @@ from swarmd.store.losses import describe_unreachable_mirror, find_newest_copy
 from swarmd.store.view import View
 from swarmd.volumes import failover
 from swarmd.volumes.lookups import describe_full_pool, has_quorum_without, name_of, sharers
-from swarmd.volumes.repository import is_damaged, last_good, location_of
+from swarmd.volumes.repository import (
+    KEYS_REFUSED,
+    describe_repository_failure,
+    is_damaged,
+    last_good,
+    location_of,
+)
 from swarmd.volumes.slots import has_new_home, list_read_only_volumes, slot_volumes
 from swarmd.volumes.status import overdue
 
@@ -176,7 +182,9 @@ def _describe_copy_failure(view: View, slot: _Slot, copy: Backup) -> str:
         return next(_list_mirror_failures(view, slot, copy), "")
     operation = _find_operation(view, slot, Action.BACKUP)
     if operation and is_key_refusal(location_of(view), operation.failure):
-        return "the bucket refuses the swarm's keys"
+        return KEYS_REFUSED
+    if failure := describe_repository_failure(view, slot.service.name):
+        return failure
     return next(_list_backup_failures(view, slot, copy), "")
 
 
