@@ -116,12 +116,17 @@ class Operations:
             if due(self._store.view(), now):
                 await self._commit(due)
             self._due_at = (now // _MINUTE + 1) * _MINUTE
-            if plan_mirrors(self._store.view(), now):
-                self._due_at = 0
-                await self._commit(plan_mirrors)
+            await self._update_mirrors()
             await self._fail_over(now)
             if lease_end := find_next_lease_end(self._store.view(), now):
                 self._due_at = min(self._due_at, lease_end)
+
+    async def _update_mirrors(self) -> None:
+        async for labels in self._split_into_turns(self._store.glance().mirrors()):
+            plan = partial(plan_mirrors, labels=labels)
+            if plan(self._store.view(), self._store.now()):
+                self._due_at = 0
+                await self._commit(plan)
 
     async def _fail_over(self, now: Timestamp) -> None:
         time = self._store.time

@@ -33,9 +33,9 @@ from swarmd.volumes.lookups import absence
 from swarmd.volumes.messages import ImageReport, Round
 from swarmd.volumes.requests import queued, sharer_names
 from swarmd.volumes.slots import (
-    bound_slots,
     list_new_homes,
     refusal,
+    select_bound_slots,
     slot_volumes,
     slots_at_home,
     tasks_in,
@@ -51,13 +51,16 @@ _MAX_FORMER_TARGETS = 3
 _AWAITS_IMAGES = f"its images have {NOT_ARRIVED}"
 
 
-def plan_mirrors(view: View, now: Timestamp) -> list[Change]:
-    """Return the changes that reconcile the mirrors' records with the services and nodes."""
+def plan_mirrors(view: View, now: Timestamp, labels: Sequence[str] | None = None) -> list[Change]:
+    """Return the changes that reconcile the mirrors' records with the services and nodes.
+
+    `labels` limits that to the slots with these home labels.
+    """
     if level_of(view.cluster) < MIRROR_LEVEL:
         return []
     changes: list[Change] = []
     wanted = set()
-    for service, slot, home in bound_slots(view):
+    for service, slot, home in select_bound_slots(view, labels):
         if mirror_interval(view.spec(service).labels) is None:
             continue
         label = home_label(service.name, slot)
@@ -71,11 +74,16 @@ def plan_mirrors(view: View, now: Timestamp) -> list[Change]:
             is_same = is_certain and existing.source == home.id and label not in view.losses()
             mirror = _forget_departed(view, existing)
             changes += [PutMirror(record=mirror if is_same else replace(mirror, target=NO_NODE))]
-    for label, mirror in view.mirrors().items():
-        if label not in wanted and not _has_last_copy(view, mirror):
+    if labels is None:
+        labels = list(view.mirrors())
+    for label in labels:
+        former = view.mirrors().get(label)
+        if former is None or label in wanted:
+            continue
+        if _has_last_copy(view, former):
+            changes.append(PutMirror(record=replace(former, target=NO_NODE)))
+        else:
             changes.append(Delete(kind=Kind.MIRROR, id=label))
-        elif label not in wanted:
-            changes.append(PutMirror(record=replace(mirror, target=NO_NODE)))
     return [
         change
         for change in changes

@@ -1,6 +1,7 @@
 """The leader's work on many slots is cut into turns, with the answers that one turn would give."""
 
 import asyncio
+import copy
 from collections.abc import Callable, Coroutine
 
 import pytest
@@ -10,7 +11,9 @@ from swarmd.health.problem import Facts
 from swarmd.model.settings import home_label
 from swarmd.sim.fakes.crypto import SimCrypto
 from swarmd.store.entry import Delete, Kind
+from swarmd.store.tables import Tables
 from swarmd.volumes import failover
+from swarmd.volumes.mirrors.plan import plan_mirrors
 from tests.unit.volumes.cluster_leader import ClusterLeader
 from tests.unit.volumes.protected_cluster import ProtectedCluster
 
@@ -61,6 +64,16 @@ def test_the_plans_of_single_slots_add_up_to_that_of_all(cluster: ProtectedClust
     parts = [failover.plan_failovers(view, now, labels=[label]).changes for label in labels]
     assert {type(change).__name__ for change in whole} == {"Delete", "PutFailover", "PutOperation"}
     assert sorted(map(repr, whole)) == sorted(repr(change) for part in parts for change in part)
+
+
+def test_mirrors_that_are_planned_in_turns_are_those_of_one_plan(cluster: ProtectedCluster) -> None:
+    cluster.remove("p3_db")
+    whole = copy.copy(cluster)
+    whole.tables = Tables.of(cluster.tables)
+    whole.commit(*plan_mirrors(whole.tables.view(), whole.now))
+    assert whole.tables.mirrors() != cluster.tables.mirrors()
+    asyncio.run(ClusterLeader(cluster).pass_over_volumes())
+    assert cluster.tables.mirrors() == whole.tables.mirrors()
 
 
 def test_a_lease_is_decided_on_the_state_that_it_is_written_to(cluster: ProtectedCluster) -> None:
