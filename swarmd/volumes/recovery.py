@@ -181,10 +181,9 @@ def _describe_copy_failure(view: View, slot: _Slot, copy: Backup) -> str:
     if copy.is_mirror:
         return next(_list_mirror_failures(view, slot, copy), "")
     operation = _find_operation(view, slot, Action.BACKUP)
-    if operation and is_key_refusal(location_of(view), operation.failure):
+    has_met_refusal = operation and is_key_refusal(location_of(view), operation.failure)
+    if has_met_refusal or describe_repository_failure(view) == KEYS_REFUSED:
         return KEYS_REFUSED
-    if failure := describe_repository_failure(view, slot.service.name):
-        return failure
     return next(_list_backup_failures(view, slot, copy), "")
 
 
@@ -266,6 +265,10 @@ def list_unsaved_images(view: View, service: Service) -> list[str]:
 
 
 def _list_backup_failures(view: View, slot: _Slot, backup: Backup) -> Iterator[str]:
+    """Refused keys are not among them, because a rebuild can be given new ones."""
+    failure = describe_repository_failure(view, slot.service.name)
+    if failure and failure != KEYS_REFUSED:
+        yield failure
     if backup.location != location_of(view):
         yield "its last backup is at another location than the swarm's backups"
     for name in _list_missing_volumes(view, slot, backup):

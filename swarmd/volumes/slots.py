@@ -16,7 +16,7 @@ from swarmd.model.containers.container_options import options_of
 from swarmd.model.node import Node, NodeState, PoolState
 from swarmd.model.scheduling.autoscale import scaled
 from swarmd.model.service import Service
-from swarmd.model.settings import BACKUP_COMMAND, home_label, home_service, is_sticky
+from swarmd.model.settings import BACKUP_COMMAND, home_label, home_service, is_one_off, is_sticky
 from swarmd.model.spec import Mount, ServiceSpec
 from swarmd.model.storage.coverage import describe_unsaved_mounts, list_dumped_mounts
 from swarmd.model.storage.folders import is_folder_volume
@@ -354,7 +354,6 @@ def _make_placement_check(
             ended = task.observed(TaskStatus(state=TaskState.SHUTDOWN), view.time)
             fork.put_task(ended.asked_to(TaskState.REMOVE))
     _set_home(fork, service, slot, home)
-    # A sidecar is skipped, because it has no node while its partner is stopped.
     pipelines = [
         (
             pipeline(fork, new_task(fork, member, view.time, slot=slot), brings_data=True),
@@ -362,7 +361,7 @@ def _make_placement_check(
             own_counts(fork, member.id),
         )
         for member in sharers(view, service, slot)
-        if member is service or not options_of(view.spec(member)).shared
+        if member is service or _limits_placement(view.spec(member))
     ]
 
     def find_refusal(node: Node) -> str:
@@ -375,6 +374,11 @@ def _make_placement_check(
         return _find_name_conflict(view, service, slot, node)
 
     return find_refusal
+
+
+def _limits_placement(spec: ServiceSpec) -> bool:
+    """A sidecar has no node while its partner is stopped, and a one-off never starts again."""
+    return not (options_of(spec).shared or is_one_off(spec.labels))
 
 
 def _find_name_conflict(view: View, service: Service, slot: int, node: Node) -> str:

@@ -63,8 +63,6 @@ class WarnedUser(User):
 
     def do_free_placement(self) -> None:
         """From now on the services may also run on managers and on new hosts, which pull their images."""
-        if self._manager.daemon.view().service_named("blog_once"):  # it keeps its constraints
-            self.type("service rm blog_once")
         self._constraint = f"node.hostname!={self._manager.name}"
         self._write_project()
         self.type(self._up.replace("--pull never", "--pull missing"))
@@ -149,11 +147,11 @@ class WarnedUser(User):
         )
 
     def do_revoke(self, then: str) -> None:
-        """The bucket gets other keys, which the next backup meets.  `rotate` gives them to swarmd."""
+        """The bucket gets other keys.  With `rotate`, a backup fails, and then swarmd gets them."""
         self._world.storage.revoke_keys()
         self._keys = self._world.storage.issue_keys()
-        self.type(f"volume backup {self._name_service('db')}")
         if then == "rotate":
+            self.type(f"volume backup {self._name_service('db')}")
             self._was_protected = True
             with pytest.MonkeyPatch.context() as patch:
                 for name, key in self._keys.items():

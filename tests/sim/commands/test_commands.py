@@ -121,6 +121,10 @@ FOUND = {
     "a stack file prunes the owner of a lost home": (147, ";".join(draw(147))),
     "a service leaves a home during its move": (716, ";".join(draw_commands(716))),
     "a restored swarm repeats the id of a task": (1785, ";".join(draw_commands(1785))),
+    "a finished one-off keeps its home from the nodes that its constraints exclude": (
+        53,
+        f"{_RUN};finish;free_placement;promote;protect;disaster all",
+    ),
     "a volume that no service mounts is pruned after a second join": (
         41,
         "layout plain;rejoin home;prune home system;layout together",

@@ -11,14 +11,17 @@ from swarmd.errors import PreconditionError
 from swarmd.health.failovers import find_failover_problems
 from swarmd.health.problem import BRIEF
 from swarmd.health.protection import Level, list_protections
+from swarmd.model.cluster import RepositoryFailures
 from swarmd.model.node import Availability, PoolState
 from swarmd.model.spec import SECOND
 from swarmd.model.storage.operation import Action, Phase
+from swarmd.store.entry import PutCluster
 from swarmd.volumes.failover import plan_failovers
 from swarmd.volumes.messages import ImageReport
 from swarmd.volumes.mirrors.plan import accept_images
 from swarmd.volumes.protection.status import assess
 from swarmd.volumes.recovery import Disaster, Method, Recovery, forecast_recovery
+from swarmd.volumes.repository import find_access
 from tests.unit.api.fake_cluster import Api, FakeCluster
 from tests.unit.volumes.protected_cluster import ProtectedCluster
 
@@ -191,6 +194,23 @@ def test_a_doubtful_backup_ends_only_the_promise_of_a_rebuild(
     assert marks == {(Level.UNSAVED, words)}
     with pytest.raises(PreconditionError, match=words):
         check_copies("p1", status)
+
+
+@pytest.mark.parametrize(
+    ("service", "problem", "risk"),
+    [
+        ("", "no such bucket", "the swarm's backups cannot be opened"),
+        ("p1_db", "no such file", "its repository cannot be opened"),
+        ("other", "no such file", ""),
+    ],
+)
+def test_a_repository_that_cannot_be_opened_ends_the_promise_of_a_rebuild(
+    cluster: ProtectedCluster, service: str, problem: str, risk: str
+) -> None:
+    view = cluster.tables.view()
+    failures = RepositoryFailures(access=find_access(view), problems={service: problem})
+    cluster.commit(PutCluster(record=replace(view.cluster, repository_failures=failures)))
+    assert forecast(cluster, Disaster.ALL_HOSTS_LOST).risk == risk
 
 
 def test_a_failed_backup_leaves_the_one_before(cluster: ProtectedCluster) -> None:
