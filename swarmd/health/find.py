@@ -154,6 +154,7 @@ def examine(view: View, facts: Facts, crypto: Crypto, now: Timestamp) -> Iterato
         yield None
     yield from find_branch_problems(view, now)  # a failed commit has the same key, and wins
     yield from upkeep.backups(view, now)
+    yield from upkeep.examine_last_backups(view, now)
     yield from upkeep.find_closed_repositories(view)
     yield from upkeep.find_twin(view, now)
     yield from upkeep.routes(view, crypto, now)

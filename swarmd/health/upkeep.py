@@ -11,6 +11,7 @@ from swarmd.health.hosts import node_key
 from swarmd.health.problem import CERTAIN, DAY, SLOW, Problem, Topic, of_service
 from swarmd.lib.printable import quote_word
 from swarmd.model.receiver import Severity
+from swarmd.model.settings import BACKUP
 from swarmd.model.storage.credentials import LASTING_KEYS, format_key_command, is_key_refusal
 from swarmd.model.storage.operation import Action, Operation
 from swarmd.ports import Crypto, Timestamp
@@ -20,12 +21,14 @@ from swarmd.routes.table import all_routes
 from swarmd.store.view import View
 from swarmd.volumes import status
 from swarmd.volumes.lookups import homes_of
+from swarmd.volumes.recovery import Disaster, forecast_recovery
 from swarmd.volumes.repository import (
     describe_repository_failure,
     find_repository_failures,
     find_twin_time,
     location_of,
 )
+from swarmd.volumes.slots import bound_slots, follows_schedule
 from swarmd.wire.times import rfc3339
 
 #: A certificate that expires within this time needs the operator.
@@ -58,6 +61,31 @@ def backups(view: View, now: Timestamp) -> Iterator[Problem]:
             problem = _describe_damage(operation, problem)
         service = view.service_named(operation.service)
         yield of_service(view, service, problem) if service else problem
+
+
+def examine_last_backups(view: View, now: Timestamp) -> Iterator[Problem | None]:
+    """For each slot with a schedule: that its last backup lacks a volume, or None."""
+    for service, slot, home in bound_slots(view):
+        if not (view.spec(service).labels.get(BACKUP) and follows_schedule(view, service, slot)):
+            continue
+        rebuild = forecast_recovery(
+            view, service, slot, home, now, disaster=Disaster.ALL_HOSTS_LOST
+        )
+        if not rebuild.missing_volumes:
+            yield None
+            continue
+        problem = Problem(
+            key=f"last-backup/{service.name}.{slot}",
+            topic=Topic.BACKUP,
+            severity=Severity.WARNING,
+            title=f"{service.name}.{slot} needs a new backup",
+            cause=f"its last backup lacks volume {', '.join(rebuild.missing_volumes)}. Make one now, "
+            "or wait for the next one of its schedule",
+            command=f"swarmd volume backup {service.name}.{slot}",
+            grace=SLOW,
+            follows=node_key(home.id),
+        )
+        yield of_service(view, service, problem)
 
 
 def find_closed_repositories(view: View) -> Iterator[Problem]:

@@ -11,7 +11,7 @@ hold a fail-over back: a registry may answer again, and a failed trial may have 
 """
 
 import contextlib
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from enum import Enum, auto
 from typing import NamedTuple
 
@@ -86,6 +86,8 @@ class Recovery(NamedTuple):
     is_broken: bool = False
     #: the obstacle is only that the home has yet to confirm its fence
     awaits_fence: bool = False
+    #: of a rebuild: the volumes that the slot has got since its last backup
+    missing_volumes: Sequence[str] = ()
 
 
 class _Slot(NamedTuple):
@@ -243,6 +245,7 @@ def _forecast_rebuild(view: View, slot: _Slot, now: Timestamp) -> Recovery:
         risk=failure or _describe_unsaved_volume(view, slot),
         ageing=_describe_backup_ageing(view, slot, now),
         is_broken=bool(failure),
+        missing_volumes=_list_missing_volumes(view, slot, backup),
     )
 
 

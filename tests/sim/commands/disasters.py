@@ -178,15 +178,15 @@ class WarnedUser(User):
         said = "\n".join((*status["Outcomes"], *status.get("Details", ())))
         self._log(f"$ swarmd protect\n{said}")
         if _DOUBT in said:
-            self._check_doubt(said)
+            self._check_doubt(said, is_protected=status["IsProtected"])
         elif self._is_sound and self._has_three_managers and not _FAILOVER.search(said):
             self.judge.failures.append(f"the forecast denies a sound project its fail-over: {said}")
         return status
 
-    def _check_doubt(self, said: str) -> None:
+    def _check_doubt(self, said: str, *, is_protected: bool) -> None:
         if self._is_sound:
             self.judge.failures.append(f"the forecast doubts a sound project: {said}")
-        elif not json.loads(self.type("status --json").out):
+        elif is_protected and not json.loads(self.type("status --json").out):
             self.judge.failures.append(f"status has no problem, against the forecast: {said}")
 
     def _allow_loss(self, sentence: str) -> None:

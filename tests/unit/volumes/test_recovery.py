@@ -11,6 +11,7 @@ from swarmd.errors import PreconditionError
 from swarmd.health.failovers import find_failover_problems
 from swarmd.health.problem import BRIEF
 from swarmd.health.protection import Level, list_protections
+from swarmd.health.upkeep import examine_last_backups
 from swarmd.model.cluster import RepositoryFailures
 from swarmd.model.node import Availability, PoolState
 from swarmd.model.spec import SECOND
@@ -211,6 +212,15 @@ def test_a_repository_that_cannot_be_opened_ends_the_promise_of_a_rebuild(
     failures = RepositoryFailures(access=find_access(view), problems={service: problem})
     cluster.commit(PutCluster(record=replace(view.cluster, repository_failures=failures)))
     assert forecast(cluster, Disaster.ALL_HOSTS_LOST).risk == risk
+
+
+def test_a_volume_that_the_last_backup_lacks_is_a_problem(cluster: ProtectedCluster) -> None:
+    assert not any(examine_last_backups(cluster.tables.view(), cluster.now))
+    backup = forecast(cluster, Disaster.ALL_HOSTS_LOST).copy
+    cluster.record(Action.BACKUP, backup=replace(backup, filled=(), empty=()))
+    (problem,) = examine_last_backups(cluster.tables.view(), cluster.now)
+    assert problem.cause.startswith("its last backup lacks volume p1_")
+    assert problem.command == "swarmd volume backup p1_db.1"
 
 
 def test_a_failed_backup_leaves_the_one_before(cluster: ProtectedCluster) -> None:
