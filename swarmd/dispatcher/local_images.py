@@ -17,6 +17,8 @@ from swarmd.model.service import Service, StoredSpec
 from swarmd.model.settings import SHARE_IMAGE, is_one_off, shares_image
 from swarmd.model.spec import ServiceSpec
 from swarmd.store.entry import Change, PutSpec, level_of
+from swarmd.store.saves import find_data
+from swarmd.store.stacks import content_at
 from swarmd.store.view import View
 
 
@@ -37,6 +39,26 @@ def list_local_specs(view: View) -> list[StoredSpec]:
     if level_of(view.cluster) < HELD_IMAGES_LEVEL:
         return []
     return [stored for service in view.services().values() for stored in _list_own(view, service)]
+
+
+def list_saved_specs(view: View) -> list[StoredSpec]:
+    """The versions to which an undo could return, unless a registry is known to have their image."""
+    if level_of(view.cluster) < HELD_IMAGES_LEVEL:
+        return []
+    specs = {}
+    for stack in view.stacks():
+        data = find_data(view, stack)
+        for save in filter(None, (*data.complete, data.pending)):
+            for member in content_at(view, stack, save.revision).values():
+                if member.service:
+                    key = (member.service.service_id, member.service.version)
+                    specs[key] = view.stored_spec(*key) or member.service
+    # A revision's copy of a version does not know what the nodes have found under its tag.
+    return [
+        stored
+        for stored in specs.values()
+        if _is_local(stored) or (is_mutable(stored.spec.image) and not stored.digest)
+    ]
 
 
 def _list_own(view: View, service: Service) -> list[StoredSpec]:
@@ -173,6 +195,14 @@ def describe_missing_image(view: View, service: Service, node_id: str) -> str:
             is_missing = all(node.id == node_id for node in nodes)
         if is_missing and any(list_other_nodes(view, stored, node_id)):
             return f"no registry has its image {name_image(stored)}, and no other node has a copy"
+    return ""
+
+
+def describe_lost_image(view: View, service: Service) -> str:
+    """Why the service's next task would find its image nowhere; empty if some node has it."""
+    for stored, nodes in locate_images(view, service):
+        if nodes == [] and stored.version == service.spec_version:
+            return f"no registry and no node that is up has the image {name_image(stored)}"
     return ""
 
 

@@ -21,7 +21,12 @@ from swarmd.ports import Timestamp
 from swarmd.store.losses import find_newest_copy
 from swarmd.store.view import View
 from swarmd.volumes.down_hosts import advise_on_down_host
-from swarmd.volumes.failover import find_restore, forecast, list_failover_slots
+from swarmd.volumes.failover import (
+    describe_passed_over_mirror,
+    find_restore,
+    forecast,
+    list_failover_slots,
+)
 from swarmd.volumes.lookups import has_enough_managers, is_lost, name_of
 from swarmd.volumes.recovery import Method, forecast_recovery
 from swarmd.volumes.status import status_text
@@ -101,7 +106,18 @@ def _describe_risk(
         title = f"may not come back if {name_of(home)} dies"
         problem = _make_problem(service, slot, title, recovery.risk)
         return replace(problem, follows=format_image_key(home_label(service.name, slot)))
+    if recovery.passed_over_mirror:
+        title = f"would return to its last backup if {name_of(home)} died"
+        cause = f"its mirror is newer, but {recovery.passed_over_mirror}"
+        problem = _make_problem(service, slot, title, cause)
+        return replace(problem, grace=BRIEF, follows=_find_down_mirror_key(view, service, slot))
     return _describe_few_managers(view, service, slot)
+
+
+def _find_down_mirror_key(view: View, service: Service, slot: int) -> str:
+    mirror = view.mirrors()[home_label(service.name, slot)]
+    node = view.node(mirror.copy.node_id) if mirror.copy else None
+    return node_key(node.id) if node and node.status.state is NodeState.DOWN else ""
 
 
 def _choose_grace(view: View, service: Service, slot: int) -> int:
@@ -151,6 +167,8 @@ def _describe_progress(
             cause += ". Its lease was extended since, as for a restart of swarmd"
         elif view.failovers()[home_label(service.name, slot)].cold_start_at:
             cause += ". All managers were off, so it may only be late"
+        if reason := describe_passed_over_mirror(view, service, outlook.backup):
+            cause += f". Its mirror is newer, and is taken instead if you mend this first: {reason}"
     if remedy := advise_on_down_host(view, [(service.name, slot)], now).remedy:
         cause += f". {remedy}"
     problem = _make_problem(service, slot, title, cause)

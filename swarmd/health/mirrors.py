@@ -24,7 +24,7 @@ from swarmd.model.storage.volumes import home_slot
 from swarmd.ports import Timestamp
 from swarmd.store.find import refer_to_node
 from swarmd.store.view import View
-from swarmd.volumes.lookups import absence, name_of, sharers
+from swarmd.volumes.lookups import absence, describe_idle_pool, name_of, sharers
 from swarmd.volumes.mirrors.plan import find_move_into_pool
 from swarmd.volumes.slots import is_home_serving, list_read_only_volumes
 from swarmd.wire.times import rfc3339
@@ -190,7 +190,8 @@ def _explain_delay(view: View, mirror: Mirror, home: Node, target: Node | None) 
     if not home.pool:
         return f"{name_of(home)} has no pool: run {_CREATE_POOL} there, or move the data"
     if target is None:
-        return f"no other node that could run it has a pool: run {_CREATE_POOL} on one"
+        idle = describe_idle_pool(view, home)
+        return idle or f"no other node that could run it has a pool: run {_CREATE_POOL} on one"
     if why := absence(target):
         return f"{name_of(target)} {why}, and no other node that could run it has a pool"
     if mirror.needs_move:

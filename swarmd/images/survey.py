@@ -12,6 +12,7 @@ from swarmd.dispatcher.local_images import (
     is_copied,
     is_useful_on,
     list_local_specs,
+    list_saved_specs,
     plan_records,
 )
 from swarmd.errors import SwarmError
@@ -62,7 +63,7 @@ class ImageSurvey:
         due_at = 0.0
         while True:
             await asyncio.sleep(_SHORT_INTERVAL_S)
-            specs = list_local_specs(self._store.glance())
+            specs = _list_held_specs(self._store.glance())
             if not (specs or self._holding):
                 continue
             nodes = keepers(self._store.glance())
@@ -83,7 +84,8 @@ class ImageSurvey:
         await self._record({})  # which images may be copied
         view = self._store.view()
         specs = list_local_specs(view)
-        sightings = await self._ask_nodes(view, specs)
+        answers = await self._ask_nodes(view, _list_held_specs(view))
+        sightings = {key: answers[key] for key in map(_get_key, specs)}
         found = {
             _get_key(stored): _list_nodes(view, stored, sightings[_get_key(stored)])
             for stored in specs
@@ -99,7 +101,7 @@ class ImageSurvey:
         self._sightings = sightings
         self._bell.ring()
         copied = (sightings[_get_key(stored)] for stored in specs if is_copied(stored))
-        return len(found) < len(specs) or any(sum(answers.values()) < 2 for answers in copied)
+        return len(found) < len(specs) or any(sum(by_node.values()) < 2 for by_node in copied)
 
     async def _ask_nodes(self, view: View, specs: Sequence[StoredSpec]) -> Sightings:
         """Ask the keepers about all images, and the other nodes about those that the keepers lack."""
@@ -144,6 +146,12 @@ class ImageSurvey:
         except SwarmError as error:
             extra = {"reason": str(error)}
             log.info("could not record where images are, trying again", extra=extra)
+
+
+def _list_held_specs(view: View) -> list[StoredSpec]:
+    """The image of an undo is held where it is, and neither copied nor recorded."""
+    specs = (*list_local_specs(view), *list_saved_specs(view))
+    return list({_get_key(stored): stored for stored in specs}.values())
 
 
 def _get_key(stored: StoredSpec) -> SpecKey:

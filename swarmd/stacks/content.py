@@ -1,7 +1,6 @@
 """What a stack consists of, now and at one of its revisions."""
 
 from collections.abc import Iterable, Iterator, Mapping
-from operator import attrgetter
 from typing import Any, NamedTuple, TypeAlias
 
 from swarmd.errors import NotFoundError
@@ -17,6 +16,7 @@ from swarmd.ports import Timestamp
 from swarmd.store.apply import change_one
 from swarmd.store.entry import Change, Kind
 from swarmd.store.rows import ROW_OF
+from swarmd.store.stacks import content_at as content_at  # noqa: PLC0414 - a released name
 from swarmd.store.tables import Tables
 from swarmd.store.view import View
 
@@ -113,15 +113,6 @@ def find_revision(view: View, stack: str, number: int) -> StackRevision:
             return revision
     known = f"which has revisions {kept[0].number} to {kept[-1].number}"
     raise NotFoundError("revision", f"{number} of stack {stack} ({known})")
-
-
-def content_at(view: View, stack: str, number: int) -> Content:
-    """The objects of a stack at a revision."""
-    versions = sorted(view.stack_objects(stack).values(), key=attrgetter("number"))
-    newest = {
-        (version.kind, version.name): version for version in versions if version.number <= number
-    }
-    return {key: newest[key] for key in sorted(newest) if newest[key].object_id}
 
 
 def is_empty_at(view: View, stack: str, number: int) -> bool:

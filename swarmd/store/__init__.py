@@ -14,7 +14,7 @@ losses     records that a slot has lost its home, and finds its old copies
 old_copies  matches the volumes of specs with the labels of old copies
 volume_records  finds the records of a slot's volumes, and where they say that its data is
 volume_requests  turns labels and other decisions of users into transitions of those
-stacks     copies objects into stack revisions
+stacks     copies objects into stack revisions, and finds those of one
 saves      looks up what is saved of a stack's data, and which copy an undo takes
 history    a bounded log of events
 recording  derives those events from entries

@@ -3,6 +3,9 @@
 So the log carries a spec or a config only once, and both records share it in memory.
 """
 
+from collections.abc import Mapping
+from operator import attrgetter
+
 from msgspec.structs import replace
 
 from swarmd.model.deployment.stack import EXPIRE, StackObject
@@ -50,3 +53,12 @@ def list_revised_specs(view: View) -> list[StoredSpec]:
                 if item.service
             )
     return [stored for *_, stored in sorted(dated, key=lambda entry: entry[:2])]
+
+
+def content_at(view: View, stack: str, number: int) -> Mapping[tuple[str, str], StackObject]:
+    """The objects of a stack at a revision, by kind and name."""
+    versions = sorted(view.stack_objects(stack).values(), key=attrgetter("number"))
+    newest = {
+        (version.kind, version.name): version for version in versions if version.number <= number
+    }
+    return {key: newest[key] for key in sorted(newest) if newest[key].object_id}

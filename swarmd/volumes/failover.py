@@ -49,7 +49,13 @@ from swarmd.store.losses import find_last_backup, find_mirror_copy
 from swarmd.store.view import Contact, View
 from swarmd.volumes._leases import find_confirmed_fence
 from swarmd.volumes._outages import find_last_write, find_outage_start, note_silence, track_pool
-from swarmd.volumes.lookups import absence, has_quorum_without, name_of, sharers
+from swarmd.volumes.lookups import (
+    absence,
+    describe_unavailability,
+    has_quorum_without,
+    name_of,
+    sharers,
+)
 from swarmd.volumes.repository import is_damaged, last_good
 from swarmd.volumes.requests import queued
 from swarmd.volumes.slots import (
@@ -367,13 +373,21 @@ def _forecast_delay(
     return Forecast(backup=copy, delay=delay)
 
 
+def describe_passed_over_mirror(view: View, service: Service, backup: Backup) -> str:
+    """Why a fail-over takes this backup, although the slot's mirror is newer; empty if it is not."""
+    copy = find_mirror_copy(view, (service.name, backup.slot))
+    is_newer = copy is not None and copy.at > backup.at
+    return next(_check_mirror_node(view, service, copy), "") if copy and is_newer else ""
+
+
 def _check_mirror_node(view: View, service: Service, copy: Backup) -> Iterator[str]:
     """Yield reasons why the slot could not start where its mirror's copy is."""
     mirror = view.mirrors().get(home_label(service.name, copy.slot))
     if copy.is_mirror and mirror and mirror.copy:
         node = view.nodes()[mirror.copy.node_id]
         lacks_pool = node.pool in (PoolState.NONE, PoolState.UNUSABLE) and "cannot use its pool"
-        if reason := absence(node) or lacks_pool or refusal(view, service, copy.slot, node):
+        reason = absence(node) or lacks_pool or describe_unavailability(view, node)
+        if reason := reason or refusal(view, service, copy.slot, node):
             yield f"{name_of(node)}, which has its mirror, {reason}"
 
 

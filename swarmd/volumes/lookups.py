@@ -1,11 +1,13 @@
 """Looks up homes and nodes in the records.  It needs none of the scheduler's code."""
 
+from swarmd.lib.printable import quote_word
 from swarmd.model.features import OPERATIONS_LEVEL
-from swarmd.model.node import Node, NodeState, PoolState
+from swarmd.model.node import Availability, Node, NodeState, PoolState
 from swarmd.model.service import Service
 from swarmd.model.settings import home_label
 from swarmd.model.storage.volumes import SHARED_HOME
 from swarmd.store import homes
+from swarmd.store.find import refer_to_node
 from swarmd.store.marks import MANAGING
 from swarmd.store.view import View
 
@@ -37,6 +39,24 @@ def absence(node: Node) -> str:
     if node.feature_level < OPERATIONS_LEVEL:
         return "runs an older swarmd: upgrade it"
     return "" if node.status.engine_reachable else "cannot reach its engine"
+
+
+def describe_unavailability(view: View, node: Node) -> str:
+    """That the node is drained or paused, as a phrase with the remedy; empty if it takes tasks."""
+    if node.spec.availability is Availability.ACTIVE:
+        return ""
+    state = "drained" if node.spec.availability is Availability.DRAIN else "paused"
+    name = quote_word(refer_to_node(view, node))
+    return f"is {state} (`swarmd node update --availability active {name}` ends that)"
+
+
+def describe_idle_pool(view: View, home: Node) -> str:
+    """Name another node that is up and has a pool, but takes no tasks; empty if there is none."""
+    for node in view.nodes().values():
+        is_candidate = node.id != home.id and node.pool and not absence(node)
+        if is_candidate and (state := describe_unavailability(view, node)):
+            return f"{name_of(node)}, which has a pool, {state}"
+    return ""
 
 
 def describe_full_pool(view: View, node_id: str) -> str:

@@ -13,10 +13,16 @@ hold a fail-over back: a registry may answer again, and a failed trial may have 
 import contextlib
 from collections.abc import Iterator, Sequence
 from enum import Enum, auto
+from itertools import chain
 from typing import NamedTuple
 
 from swarmd.dispatcher.control.homes import LEASE_MARGIN
-from swarmd.dispatcher.local_images import describe_missing_image, locate_images, name_image
+from swarmd.dispatcher.local_images import (
+    describe_lost_image,
+    describe_missing_image,
+    locate_images,
+    name_image,
+)
 from swarmd.errors import PreconditionError
 from swarmd.model.cluster import to_logical_time
 from swarmd.model.names import built_parts
@@ -86,6 +92,8 @@ class Recovery(NamedTuple):
     is_broken: bool = False
     #: the obstacle is only that the home has yet to confirm its fence
     awaits_fence: bool = False
+    #: why a fail-over takes the backup, although the mirror is newer
+    passed_over_mirror: str = ""
     #: of a rebuild: the volumes that the slot has got since its last backup
     missing_volumes: Sequence[str] = ()
 
@@ -147,6 +155,7 @@ def _forecast_death(view: View, slot: _Slot, now: Timestamp) -> Recovery:
         max_loss=failover_max_loss(view.spec(slot.service).labels) or 0,
         risk=risk,
         ageing=_describe_ageing(view, slot, plan.backup, now),
+        passed_over_mirror=failover.describe_passed_over_mirror(view, slot.service, plan.backup),
         is_broken=bool(failure),
     )
 
@@ -180,13 +189,15 @@ def _estimate_loss(view: View, slot: _Slot, copy: Backup, now: Timestamp) -> int
 
 
 def _describe_copy_failure(view: View, slot: _Slot, copy: Backup) -> str:
+    members = sharers(view, slot.service, slot.number)
+    lost_images = filter(None, (describe_lost_image(view, member) for member in members))
     if copy.is_mirror:
-        return next(_list_mirror_failures(view, slot, copy), "")
+        return next(chain(_list_mirror_failures(view, slot, copy), lost_images), "")
     operation = _find_operation(view, slot, Action.BACKUP)
     has_met_refusal = operation and is_key_refusal(location_of(view), operation.failure)
     if has_met_refusal or describe_repository_failure(view) == KEYS_REFUSED:
         return KEYS_REFUSED
-    return next(_list_backup_failures(view, slot, copy), "")
+    return next(chain(_list_backup_failures(view, slot, copy), lost_images), "")
 
 
 def _describe_copy_limit(view: View, slot: _Slot, copy: Backup) -> str:

@@ -21,7 +21,7 @@ from swarmd.model.storage.volumes import FAILOVER_MAX_LOSS, MIRROR, SHARED_HOME
 from swarmd.model.storage.writers import is_system_path
 from swarmd.ports import Timestamp
 from swarmd.store.view import View
-from swarmd.volumes.lookups import absence, has_enough_managers, name_of
+from swarmd.volumes.lookups import absence, describe_idle_pool, has_enough_managers, name_of
 from swarmd.volumes.mirrors.plan import find_move_into_pool
 from swarmd.volumes.protection.homes import Home, join_words, list_homes, list_services, name_homes
 from swarmd.volumes.recovery import (
@@ -202,7 +202,9 @@ def _describe_recovery(title: str, recovery: Recovery) -> str:
         text = f"`{_COMMANDS[recovery.method]}` brings {title} back, without {loss}."
     if recovery.obstacle:
         text += f" That does not happen by itself, because {recovery.obstacle}."
-    if recovery.ageing:
+    if recovery.passed_over_mirror:
+        text += f" Its mirror is newer, but {recovery.passed_over_mirror}."
+    elif recovery.ageing:
         text += f" The loss grows, because {recovery.ageing}."
     return text
 
@@ -215,10 +217,10 @@ def _list_home_exposures(view: View, home: Home, state: HomeStatus) -> Iterator[
     for name in list_read_only_volumes(view, home.owner):
         yield f"Volume {name} has no copy, because it is only mounted read-only."
     if labels.get(MIRROR) and _lacks_second_host(view, home):
-        yield (
-            f"There is no mirror of {state.title}, because no other host that could run it is up: "
-            f"add hosts with `swarmd node add`, {_AGAIN}."
+        reason = describe_idle_pool(view, home.node) or (
+            f"no other host that could run it is up: add hosts with `swarmd node add`, {_AGAIN}"
         )
+        yield f"There is no mirror of {state.title}, because {reason}."
         return
     if labels.get(FAILOVER_MAX_LOSS) and not has_enough_managers(view):
         yield f"A manager's death stops {state.title}: a fail-over needs three managers."

@@ -255,7 +255,11 @@ class WarnedUser(User):
             self.judge.failures.append(f"the command of the forecast does not end: {command}")
             return
         self._log(f"$ swarmd {command}\nexit status {ran.code}\n{ran.out}{ran.err}")
-        if ran.code and not self._has_notes:  # the forecast says nothing of those
+        if (
+            "Choose one" in ran.err
+        ):  # the swarm was restored before, and the user wants its last state
+            self._run_promised(f"{command} {re.findall(r'--at [0-9a-f]+', ran.err)[-1]}", host)
+        elif ran.code and not self._has_notes:  # the forecast says nothing of those
             self.judge.failures.append(f"the command of the forecast has failed: {command}")
 
     def _lose_pool(self) -> None:

@@ -29,6 +29,24 @@ def test_only_what_was_saved_since_the_homes_were_joined_goes_back(one_host: Blo
     assert "an upload" in blog.read("web", "files")
 
 
+def test_no_prune_takes_an_image_that_an_undo_needs(one_host: Blog) -> None:
+    blog = one_host
+    engine = blog.swarm.first.engine
+    former = engine.build_image("by-hand:1")
+    engine.build_image("by-hand:2")
+    blog.up(db=DB, web=WEB | {"image": "by-hand:1"})
+    blog.run(PROTECT)
+    blog.up(db=DB, web=WEB | {"image": "by-hand:2"})
+    blog.user.wait(60)
+    for container in list(engine.containers.values()):
+        if container.status != "running":
+            engine.lose(container.id)
+    engine.prune_images()
+    assert former in engine.images
+    blog.run(UNDO)
+    assert "Only the data would change" in blog.run(f"{UNDO} --dry-run")
+
+
 @pytest.mark.parametrize("way", ["console", "branch", "app"])
 def test_each_way_of_a_release_saves_the_data(one_host: Blog, way: str) -> None:
     blog = one_host

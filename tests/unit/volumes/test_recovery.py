@@ -9,6 +9,7 @@ from swarmd.cli.format.host_failures import format_failures
 from swarmd.deploy.protect import check_copies
 from swarmd.errors import PreconditionError
 from swarmd.health.failovers import find_failover_problems
+from swarmd.health.mirrors import find_mirror_problems
 from swarmd.health.problem import BRIEF
 from swarmd.health.protection import Level, list_protections
 from swarmd.health.upkeep import examine_last_backups
@@ -16,7 +17,7 @@ from swarmd.model.cluster import RepositoryFailures
 from swarmd.model.node import Availability, PoolState
 from swarmd.model.spec import SECOND
 from swarmd.model.storage.operation import Action, Phase
-from swarmd.store.entry import PutCluster
+from swarmd.store.entry import PutCluster, PutSpec
 from swarmd.volumes.failover import plan_failovers
 from swarmd.volumes.messages import ImageReport
 from swarmd.volumes.mirrors.plan import accept_images
@@ -150,6 +151,49 @@ def test_the_images_count_where_the_copy_is_while_another_node_takes_over(
     (change,) = accept_images(view, "n2", ImageReport(id=label, problem="image app is missing"))
     cluster.change_mirror(copy=change.record.copy)
     assert forecast(cluster).risk == "on host-n2, which has its mirror, image app is missing"
+
+
+async def test_a_drain_that_sets_the_newer_mirror_aside_is_named_before_and_after_a_death(
+    cluster: ProtectedCluster,
+) -> None:
+    cluster.now += 5 * SECOND
+    age_mirror(cluster, 0)
+    cluster.change_node("n2", availability=Availability.DRAIN)
+    words = "host-n2, which has its mirror, is drained (`swarmd node update --availability active"
+    assert forecast(cluster).copy.kind == "backup"
+    said = await read_all(cluster)
+    assert words in said["protect"]
+    assert words in said["status"]
+    cluster.down("n1")
+    (problem,) = find_failover_problems(cluster.tables.view(), cluster.now)
+    assert words in problem.cause
+    cluster.change_node("n2", availability=Availability.ACTIVE)
+    assert forecast(cluster).copy.kind == "mirror"
+
+
+def test_a_drained_node_with_a_pool_is_named_in_place_of_a_new_one(
+    cluster: ProtectedCluster,
+) -> None:
+    for name in ("n2", "n3", "n4"):
+        cluster.change_node(name, availability=Availability.DRAIN)
+    cluster.change_mirror(target="", copy=None)
+    view = cluster.tables.view()
+    words = "host-n2, which has a pool, is drained"
+    (problem,) = find_mirror_problems(view, [], cluster.now)
+    assert words in problem.cause
+    assert words in " ".join(assess(view, "p1", cluster.now).exposures)
+
+
+def test_an_image_that_is_nowhere_ends_the_promise(cluster: ProtectedCluster) -> None:
+    view = cluster.tables.view()
+    service = view.service_named("p1_web")
+    for task in list(view.tasks_of(service.id)):
+        cluster.tables.delete_task(task)
+    lost = replace(
+        view.current(service), local_images={"n1": "sha256:1"}, digest="", image_nodes=()
+    )
+    cluster.commit(PutSpec(record=lost))
+    assert forecast(cluster).risk.startswith("no registry and no node that is up has the image")
 
 
 def test_an_outdated_mirror_beats_a_damaged_backup(cluster: ProtectedCluster) -> None:

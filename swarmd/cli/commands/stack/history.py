@@ -153,7 +153,7 @@ def rollback(session: Session, args: list[str], /, **flags: Any) -> int:
             if client.get(target, query)["Data"] != planned["Data"]:
                 raise PreconditionError("other writes would go by now: run the command again")
     if flags["dry_run"]:
-        return show(printer.word_outcome(planned), is_json=flags["json"])
+        return _show_rollback(printer.word_outcome(planned), flags)
     answer = client.post(target, query={**query, "to": str(planned["To"])})
     if flags["with_data"]:
         _follow_undo(client, stack, answer, flags, is_brief=is_brief)
@@ -162,6 +162,14 @@ def rollback(session: Session, args: list[str], /, **flags: Any) -> int:
     if not flags["detach"]:
         wait_for(client, sent, is_quiet=flags["quiet"], is_brief=is_brief)
     return 0
+
+
+def _show_rollback(planned: Any, flags: Mapping[str, Any]) -> int:
+    has_differences = any(found["Action"] for found in planned["Differences"])
+    if flags["with_data"] and not (has_differences or flags["json"]):
+        click.echo("Only the data would change.")
+        return 0
+    return show(planned, is_json=flags["json"])
 
 
 def _follow_undo(
