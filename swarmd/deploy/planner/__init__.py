@@ -5,6 +5,8 @@ carried out by `deploy.pipeline`.
 
     facts           what it may ask of the swarm
     plan            `plan_project`, which orders the others, and the plan
+    _steps          the steps of a deployment, as data
+    _sequence       lists those of a plan
     _installations  finds a project under Docker Compose, and keeps a plain `up` from ignoring its data
     take_over       adds the images and the data of such an installation
     _binds          asks where the paths are that stay bind mounts

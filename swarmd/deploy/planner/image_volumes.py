@@ -356,12 +356,17 @@ class VolumePlanner:
                 )
 
     def select_adoptions(
-        self, forecast: Callable[[], answers.Outcome]
+        self, forecast: Callable[[], answers.Outcome] | None
     ) -> Iterator[adoption.Adoption]:
-        """Yield those to carry out.  A volume is set aside only if its task is replaced."""
+        """Yield those to carry out.  By a forecast, a volume is set aside only if its task is replaced."""
         for item in self._adoptions:
-            if not item.is_set_aside or item.old.service in _find_replaced(forecast()):
-                yield item
+            if (
+                item.is_set_aside
+                and forecast
+                and item.old.service not in _find_replaced(forecast())
+            ):
+                continue
+            yield item
 
 
 def _find_replaced(outcome: answers.Outcome) -> set[str]:

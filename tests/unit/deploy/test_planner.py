@@ -1,15 +1,19 @@
 """The planner decides from facts in memory, without a daemon."""
 
+import base64
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import cast
 
+import msgspec
 import pytest
 
 from swarmd.compose import api
 from swarmd.compose.project.data import Swarm
 from swarmd.deploy.answers import NodeImage, Verdict
+from swarmd.deploy.planner._sequence import list_steps, plan_commit
+from swarmd.deploy.planner._steps import SetHome, Step
 from swarmd.deploy.planner.facts import Facts
 from swarmd.deploy.planner.plan import Plan, plan_project
 from swarmd.deploy.project import Project
@@ -86,9 +90,14 @@ class Known:
         return []
 
 
-def plan(known: Known, *services: str, request: Request | None = None) -> Plan:
+def plan(
+    known: Known, *services: str, request: Request | None = None, key: str = "swordfish"
+) -> Plan:
     text = f"services: {{{', '.join(services)}}}\nvolumes: {{data: }}"
-    project = Project(name="s", folder=Path("/nowhere"), texts={"c.yml": text}, variables={})
+    text += "\nsecrets: {key: {environment: KEY}}"
+    project = Project(
+        name="s", folder=Path("/nowhere"), texts={"c.yml": text}, variables={"KEY": key}
+    )
     return plan_project(cast("Facts", known), project, request or Request(), lambda _: None)
 
 
@@ -164,3 +173,29 @@ def test_the_data_of_an_orphan_is_at_risk_only_if_that_is_removed() -> None:
     assert list(plan(known, WEB, request=Request(remove_orphans=True)).list_risks()) == [
         "no service mounts volume s_data of s_db any more: its data stays behind"
     ]
+
+
+def test_the_steps_of_a_plan_are_data() -> None:
+    verdict = Verdict(ID="id", Name="s_web", Text="stopped", StoppedSlots=1)
+    known = replace(deployed(WEB), volumes={"Volumes": [DATA]}, verdicts=[verdict])
+    steps = list_steps(plan(known, DB, WEB))
+    pull, commit = msgspec.to_builtins(steps)
+    assert (pull["step"], pull["constraints"]) == ("PullImage", ("node.id==n2",))
+    assert [write["step"] for write in commit["writes"]] == ["SetHome", "WriteSpecs", "StartServer"]
+    assert msgspec.json.decode(msgspec.json.encode(steps), type=tuple[Step, ...]) == steps
+    assert list_steps(plan(known, DB, WEB)) == steps
+    assert list_steps(plan(known, DB, "web: {image: web, command: serve}")) != steps
+
+
+def test_the_steps_tell_nothing_of_a_secret() -> None:
+    service = "web: {image: web, secrets: [key]}"
+    made = plan(Known(), service)
+    assert base64.b64decode(made.specs.secrets.specs["s_key"]["Data"]) == b"swordfish"
+    assert list_steps(made) == list_steps(plan(Known(), service, key="another"))
+
+
+def test_the_home_follows_the_data() -> None:
+    home, _ = plan_commit(plan(Known(volumes={"Volumes": [DATA]}), DB)).writes
+    assert home == SetHome(
+        service="s_db", slot=1, node_id="n2", hostname="n2", former_ids=(), volumes=("s_data",)
+    )

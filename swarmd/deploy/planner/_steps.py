@@ -1,0 +1,155 @@
+"""The steps of a project's deployment, as data that can be printed, compared and encoded.
+
+A step only names what is large or secret.  The sources of builds, the files of folders and the specs
+stay with the plan.  No step has a login, a secret's data, or a digest of that data.
+"""
+
+from collections.abc import Mapping
+from typing import TypeAlias
+
+import msgspec
+
+from swarmd.compose import api
+from swarmd.model.deployment.rollout import PullPolicy
+
+
+class _Step(msgspec.Struct, frozen=True, tag=True, tag_field="step"):
+    """Encodes the name of its class."""
+
+
+class CreateOverlay(_Step, frozen=True, kw_only=True):
+    """Extend a bridge that the project shares.  The overlay belongs to no stack, and outlasts this one."""
+
+    name: str
+    request: Mapping[str, object]
+
+
+class AwaitOverlay(_Step, frozen=True, kw_only=True):
+    """Wait until one of these containers of Docker Compose has joined the overlay."""
+
+    name: str
+    containers: frozenset[str]
+
+
+class ReleaseCopies(_Step, frozen=True, kw_only=True):
+    """Tell the leader that Compose's data on this node counts, and that the swarm's copies are old."""
+
+    node_id: str
+    request: Mapping[str, object]
+
+
+class BuildImages(_Step, frozen=True, kw_only=True):
+    """Build the images of these services, and ship them."""
+
+    services: tuple[str, ...]
+
+
+class PullImage(_Step, frozen=True, kw_only=True):
+    """Bring a service's image to the nodes that meet the constraints."""
+
+    service: str
+    #: as the files have it
+    tag: str
+    image: str
+    policy: PullPolicy
+    constraints: tuple[str, ...]
+
+
+class AdoptVolume(_Step, frozen=True, kw_only=True):
+    """Give a name to the anonymous volume of a task."""
+
+    task_id: str
+    volume: str
+    name: str
+    #: see `Adoption`
+    is_set_aside: bool
+    #: for people
+    subject: str
+
+
+class SendFolder(_Step, frozen=True, kw_only=True):
+    """Upload a version of a mounted folder into its store."""
+
+    volume: str
+    #: empty to import the whole folder into its new volume
+    version: str
+    slot: str
+    #: empty if the leader is to choose by the constraints
+    node_id: str
+    constraints: tuple[str, ...]
+
+
+class AwaitMigration(_Step, frozen=True, kw_only=True):
+    """Let a running task of this service end, if the deployment would replace it."""
+
+    service: str
+
+
+class SetHome(_Step, frozen=True, kw_only=True):
+    """Make a node the only home of a slot."""
+
+    service: str
+    slot: int
+    node_id: str
+    hostname: str
+    #: the nodes that have the home's label now
+    former_ids: tuple[str, ...]
+    #: the plan is outdated if the node's copy of one of these has become an old one
+    volumes: tuple[str, ...]
+
+
+class WriteSpecs(_Step, frozen=True, kw_only=True):
+    """Create or update the services, and their networks, secrets and configs."""
+
+    services: tuple[str, ...]
+    #: of all these specs, without the data of secrets
+    digest: str
+    #: see `Options` for the rest
+    prune: bool
+    resolve_image: str
+    lookups: Mapping[str, str]
+    restarted: frozenset[str]
+
+
+class UpdateStores(_Step, frozen=True, kw_only=True):
+    """Give new versions of folders to a service that is left out, or it would bring the former back."""
+
+    service: str
+    #: by the store's name
+    mounts: Mapping[str, api.Mount]
+
+
+class StartServer(_Step, frozen=True, kw_only=True):
+    """Start a stopped server.  This follows the updates, so that no old version starts."""
+
+    service_id: str
+
+
+Write: TypeAlias = SetHome | WriteSpecs | UpdateStores | StartServer
+
+
+class CommitWrites(_Step, frozen=True, kw_only=True):
+    """Make these writes as one revision."""
+
+    writes: tuple[Write, ...]
+    #: see `Commit`
+    terms: tuple[str, ...]
+    premises: Mapping[str, str] | None
+    #: the node whose containers of Docker Compose hand their data over first; else empty
+    take_over_from: str
+
+
+class CheckArrival(_Step, frozen=True, kw_only=True):
+    """Check that a folder's volume has all files of its new version."""
+
+    volume: str
+    version: str
+    #: empty until the folder is sent, if it has no home yet
+    node_id: str
+
+
+#: These depend on no new image.  The others are planned again when the images are there.
+Preparation: TypeAlias = CreateOverlay | AwaitOverlay | ReleaseCopies | BuildImages | PullImage
+Step: TypeAlias = (
+    Preparation | AdoptVolume | SendFolder | AwaitMigration | CommitWrites | CheckArrival
+)
