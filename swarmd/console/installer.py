@@ -77,7 +77,7 @@ def _describe(plan: AppPlan, warn: Callable[[str], None]) -> Json:
         raise NotPermittedError("\n".join([*forbidden, advice]))
     for warning in plan.project.list_warnings():
         warn(warning)
-    lines = list(plan.project.describe())  # a second call would omit some
+    lines = list(plan.project.describe())
     return {
         "differences": plan.outcome["Differences"],
         "lines": lines,

@@ -54,7 +54,7 @@ def run(client: Client, job: Json, deployed: DeployedProject, warn: Callable[[st
         return {"ID": version, "Differences": differences, "Lines": lines}
     if job["version"] != version:
         raise PreconditionError("The stack has changed since this plan. Show the plan again.")
-    plan.apply((), SILENT)
+    plan.keep_volume_warnings().apply((), SILENT)
     return {}
 
 

@@ -14,6 +14,7 @@
     planner   decides all that such a request will do
     facts     answers its queries through the API
     pipeline  the one sequence by which a project is deployed, whoever asks
+    _execution  takes the steps of its plan
     up down   what `swarmd up` and `down` add to a deployment and a removal
     pulls     fetches images before anything changes
     _migrations  lets a running migration finish first

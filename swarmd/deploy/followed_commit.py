@@ -88,7 +88,7 @@ def _send(host: str, root: Path, job: FollowerJob, spec: BranchSpec) -> Follower
     if plan.puller:
         plan.puller.check_available()
     terms = terms_of(describe_commit(job.commit), is_atomic=False, timeout=0)
-    plan.apply(terms, SILENT)
+    plan.keep_volume_warnings().apply(terms, SILENT)
     return result
 
 

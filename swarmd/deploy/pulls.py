@@ -8,6 +8,7 @@ from swarmd.client.progress import report_progress
 from swarmd.deploy.answers import NodeImage
 from swarmd.deploy.facts import ImageQuery, query_image
 from swarmd.deploy.messages import Messages
+from swarmd.deploy.planner._steps import PullImage
 from swarmd.deploy.planner.images import ImagePlanner
 from swarmd.deploy.request import Logins
 from swarmd.errors import PreconditionError
@@ -33,27 +34,40 @@ def _advise_on_pull(error: str) -> str:
     return "Correct the name, log in, or load the image there"
 
 
+def pull_image(
+    client: Client, stack: str, step: PullImage, logins: Logins | None, messages: Messages
+) -> None:
+    """Bring a new image to its nodes.  Raises MissingImageError if none of them gets it."""
+    short_name = step.service.removeprefix(f"{stack}_")
+    if step.policy is not PullPolicy.NEVER:
+        messages.progress(one_line(f"Pulling {step.tag} for {short_name}"))
+    query = ImageQuery(
+        Image=step.image, Service=step.service, Constraints=step.constraints, Policy=step.policy
+    )
+    with report_progress(messages.progress, "still pulling"):
+        _check_pulled(short_name, step.tag, query_image(client, stack, query, logins))
+
+
+def _check_pulled(short_name: str, tag: str, nodes: Sequence[NodeImage]) -> None:
+    answers = [node for node in nodes if "IsSilent" not in node]
+    if answers and all("Error" in node or "ImageID" not in node for node in answers):
+        reason = answers[0].get("Error", "the pull policy is never")
+        raise MissingImageError(
+            one_line(
+                f"{short_name} cannot get {tag} on {answers[0]['Hostname']}, so "
+                f"nothing was changed ({reason}). {_advise_on_pull(reason)}"
+            )
+        )
+
+
 class Puller:
     """Pulls the images that a plan has chosen."""
 
     def __init__(self, client: Client, images: ImagePlanner, logins: Logins | None) -> None:
         self._client, self._images, self._logins = client, images, logins
 
-    def fetch(self, messages: Messages) -> None:
-        """Bring new images to their nodes.  Raises MissingImageError if none of them gets one.
-
-        The leader's pre-pull covers the other nodes, but comes after other services have changed.
-        """
-        for name, image in self._images.list_needed():
-            policy = self._images.policies[name]
-            if policy is not PullPolicy.NEVER:
-                tag, short_name = self._images.tags[name], self._images.short_name(name)
-                messages.progress(one_line(f"Pulling {tag} for {short_name}"))
-            with report_progress(messages.progress, "still pulling"):
-                self._check_pulled(name, self._query_nodes(name, image, policy))
-
     def check_available(self) -> None:
-        """Raise MissingImageError unless one node gets each new image, even if `fetch` skips it."""
+        """Raise MissingImageError unless one node gets each new image, even if no step pulls it."""
         for name, image in self._images.lookups.items():
             if self._images.is_idle(name) or shares_image(self._images.specs[name]["Labels"]):
                 continue
@@ -64,19 +78,7 @@ class Puller:
             for node in nodes:
                 if not any("ImageID" in answer for answer in answers):
                     answers += self._query_nodes(name, image, PullPolicy.MISSING, node["Hostname"])
-            self._check_pulled(name, answers)
-
-    def _check_pulled(self, name: str, nodes: Sequence[NodeImage]) -> None:
-        answers = [node for node in nodes if "IsSilent" not in node]
-        if answers and all("Error" in node or "ImageID" not in node for node in answers):
-            reason = answers[0].get("Error", "the pull policy is never")
-            tag, short_name = self._images.tags[name], self._images.short_name(name)
-            raise MissingImageError(
-                one_line(
-                    f"{short_name} cannot get {tag} on {answers[0]['Hostname']}, so "
-                    f"nothing was changed ({reason}). {_advise_on_pull(reason)}"
-                )
-            )
+            _check_pulled(self._images.short_name(name), self._images.tags[name], answers)
 
     def fetch_volumes(self, unknown: Collection[str], messages: Messages) -> dict[str, list[str]]:
         """The paths that the new images declare, by short names.  One node pulls each, if need be."""
@@ -130,8 +132,6 @@ class Puller:
         self, name: str, image: str, policy: PullPolicy, hostname: str = ""
     ) -> list[NodeImage]:
         """Have the service's nodes pull an image by the policy, and return each node's result."""
-        if policy is PullPolicy.NEVER:
-            return self._images.inspect(name, image)
         constraints = self._images.list_constraints(name, hostname)
         query = ImageQuery(Image=image, Service=name, Constraints=constraints, Policy=policy)
         return query_image(self._client, self._images.stack, query, self._logins)

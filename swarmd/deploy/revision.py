@@ -26,6 +26,8 @@ class Deployment:
     revision: Json | None
     #: whether it has started services that had stopped
     has_starts: bool = False
+    #: the services of a project whose images no node has shown, and so may declare any volume
+    unknown_images: frozenset[str] = frozenset()
 
 
 def has_progress(client: Client, stack: str) -> bool:

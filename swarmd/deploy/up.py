@@ -11,6 +11,7 @@ from swarmd.client.http import ApiError, Client, filters, resolve_host
 from swarmd.client.nodes import update_node
 from swarmd.compose import api
 from swarmd.deploy import answers
+from swarmd.deploy.planner._steps import SetHome
 from swarmd.deploy.planner.data import DataPlan
 from swarmd.deploy.project import Project
 from swarmd.deploy.revision import fetch_progress
@@ -26,42 +27,36 @@ from swarmd.model.settings import FLOATING_ADDRESS, home_label, is_autoscaled
 from swarmd.model.storage.volumes import old_copy_label
 
 
-def set_homes(client: Client, plan: DataPlan) -> None:
-    """Make the node of each group's data its only home.
+def set_home(client: Client, step: SetHome) -> None:
+    """Give the home's label to the step's node alone.
 
-    Raises PreconditionError if a home has to change, and the caller may not label nodes or
-    the data has left that node since the plan.
+    Raises PreconditionError if the caller may not label nodes, or the data has left that node since
+    the plan.
     """
-    homes = {(group.owner, 1): group.node_id for group in plan.groups} | dict(plan.homes)
-    for (owner, slot), home in homes.items():
-        if home and len(plan.swarm.nodes) > 1:
-            _set_home(client, plan, owner, home_label(owner, slot), home)
-
-
-def _add_home(plan: DataPlan, owner: str, label: str, node: api.Node) -> api.NodeSpec:
-    """The node's spec with the label.  A move changes the node, so none can slip past the check."""
-    labels, planned = node["Spec"]["Labels"], plan.swarm.nodes[node["ID"]]["Spec"]["Labels"]
-    for name in (name for group in plan.groups if group.owner == owner for name in group.data):
-        if old_copy_label(name) in labels.keys() - planned.keys():
-            error = PreconditionError(f"volume {name} has moved to another node meanwhile")
-            raise error.with_code(ErrorCode.PLAN_OUTDATED)
-    return {**node["Spec"], "Labels": labels | {label: "yes"}}
-
-
-def _set_home(client: Client, plan: DataPlan, owner: str, label: str, home: str) -> None:
-    homes = plan.swarm.labelled(label.__eq__)
+    label = home_label(step.service, step.slot)
     try:
-        if home not in homes:
-            _update_node(client, home, functools.partial(_add_home, plan, owner, label))
-        for node_id in sorted(homes - {home}):
-            relabel(client, node_id, remove=[label])
+        if step.node_id not in step.former_ids:
+            _update_node(client, step.node_id, functools.partial(_add_home, step, label))
+        for node_id in step.former_ids:
+            if node_id != step.node_id:
+                relabel(client, node_id, remove=[label])
     except ApiError as error:
         if error.status != HTTPStatus.FORBIDDEN:
             raise
         raise PreconditionError(
-            f"{owner} has its data on {plan.swarm.names({home})}, and you may not "
+            f"{step.service} has its data on {step.hostname}, and you may not "
             f"label nodes: ask an administrator to give the label {label}=yes to that node alone"
         ) from error
+
+
+def _add_home(step: SetHome, label: str, node: api.Node) -> api.NodeSpec:
+    """The node's spec with the label.  A move changes the node, so none can slip past the check."""
+    labels = node["Spec"]["Labels"]
+    for name in step.volumes:
+        if old_copy_label(name) in labels:
+            error = PreconditionError(f"volume {name} has moved to another node meanwhile")
+            raise error.with_code(ErrorCode.PLAN_OUTDATED)
+    return {**node["Spec"], "Labels": labels | {label: "yes"}}
 
 
 def relabel(

@@ -1,26 +1,46 @@
-"""The parts of a project's plan.  In version 0.4.0 each took a client, and also carried itself out."""
+"""The parts of a project's plan.  In version 0.4.0 each took a client, and also carried itself out.
+
+In version 0.5.0 the steps still changed the plan, and later calls relied on that.
+"""
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from dataclasses import replace
 from typing import cast
 
 from swarmd.client.http import Client
 from swarmd.client.planned import PlannedClient
+from swarmd.client.polling import Deadline
 from swarmd.compose import Loaded, StackSpecs, api
 from swarmd.compose.project.data import Swarm
 from swarmd.compose.project.image_volumes import Paths
+from swarmd.compose.project.shared_networks import SharedNetworks
 from swarmd.compose.project.take_over import Origin
-from swarmd.deploy import _volumes, pipeline, up
+from swarmd.deploy import _shared_networks, _volumes, pipeline, up
+from swarmd.deploy._execution import Execution
+from swarmd.deploy._migrations import await_migration
 from swarmd.deploy._volumes import FolderUploader
 from swarmd.deploy.facts import ClientFacts
 from swarmd.deploy.messages import Messages
-from swarmd.deploy.planner import _installations, _writers, folders, image_volumes, rollout, tasks
+from swarmd.deploy.planner import (
+    _installations,
+    _sequence,
+    _writers,
+    folders,
+    image_volumes,
+    rollout,
+    tasks,
+)
+from swarmd.deploy.planner._steps import AdoptVolume, BuildImages, PullImage, SendFolder
 from swarmd.deploy.planner.data import DataPlan
 from swarmd.deploy.planner.images import ImagePlanner
 from swarmd.deploy.planner.rollout import Rollout
 from swarmd.deploy.planner.take_over import find_former_specs
 from swarmd.deploy.planner.tasks import TaskPlan
-from swarmd.deploy.pulls import Puller
+from swarmd.deploy.pulls import Puller, pull_image
 from swarmd.deploy.request import Logins
+from swarmd.deploy.revision import Deployment
+from swarmd.deploy.ship.copies import PendingCopies
+from swarmd.deploy.take_over.switch import Switch
 from swarmd.model.deployment.rollout import PullPolicy
 
 _Warn = Callable[[str], None]
@@ -116,7 +136,12 @@ def _get_facts(
 
 
 def set_homes(self: DataPlan, client: Client) -> None:
-    up.set_homes(client, self)
+    label_homes(client, self)
+
+
+def label_homes(client: Client, plan: DataPlan) -> None:
+    for step in _sequence.list_homes(plan):
+        up.set_home(client, step)
 
 
 def start_servers(self: TaskPlan, client: Client) -> None:
@@ -128,12 +153,24 @@ def check_volumes(self: VolumePlanner, rehearse: _DryRun) -> None:
 
 
 def adopt_volumes(self: VolumePlanner, rehearse: _DryRun, messages: Messages) -> None:
-    _volumes.adopt_volumes(_get_facts(self).client, self, rehearse, messages)
+    adopt_planned_volumes(_get_facts(self).client, self, rehearse, messages)
+
+
+def adopt_planned_volumes(
+    client: Client, planner: image_volumes.VolumePlanner, rehearse: _DryRun, messages: Messages
+) -> None:
+    for step in _sequence.list_adoptions(planner, _volumes.forecast_of(rehearse)):
+        _volumes.adopt_volume(client, step, messages)
+
+
+def complete_volumes(self: VolumePlanner, declared: Paths, messages: Messages) -> DataPlan:
+    vars(self).update(vars(self.plan_again(declared, messages)))
+    return self.plan
 
 
 def fetch_images(self: Rollout, messages: Messages) -> None:
     if self.images:
-        _make_puller(self.images).fetch(messages)
+        fetch(self.images, messages)
 
 
 def _make_uploader(planner: FolderPlanner) -> FolderUploader:
@@ -143,15 +180,61 @@ def _make_uploader(planner: FolderPlanner) -> FolderUploader:
 def send_folders(
     self: FolderPlanner, plan: DataPlan, simulate: _DryRun, messages: Messages
 ) -> None:
-    _make_uploader(self).send(plan, simulate, messages)
+    upload_folders(_make_uploader(self), plan, simulate, messages)
+
+
+def upload_folders(
+    self: FolderUploader, plan: DataPlan, simulate: _DryRun, messages: Messages
+) -> None:
+    for step in _sequence.list_uploads(self._planner, plan, _volumes.forecast_of(simulate)):
+        self.upload(step, messages)
+    _note_nodes(self._planner, self)
+
+
+def _note_nodes(planner: folders.FolderPlanner, uploader: FolderUploader) -> None:
+    for item in planner.items:
+        item.node_id = uploader.node_ids.get(item.folder.volume, item.node_id)
 
 
 def update_others(self: FolderPlanner, client: Client, specs: StackSpecs) -> Iterator[str]:
-    return _make_uploader(self).update_others(client, specs)
+    return update_left_out(_make_uploader(self), client, specs)
+
+
+def update_left_out(self: FolderUploader, client: Client, specs: StackSpecs) -> Iterator[str]:
+    for step in _sequence.list_store_updates(self._planner, specs):
+        yield from _volumes.update_stores(client, step)
 
 
 def check_arrival(self: FolderPlanner) -> None:
-    _make_uploader(self).check_arrival()
+    check_uploads(_make_uploader(self))
+
+
+def check_uploads(self: FolderUploader, timeout_s: float = 0) -> None:
+    deadline = Deadline(timeout_s)
+    for step in _sequence.list_arrivals(self._planner):
+        self.check_version(step, deadline)
+
+
+def await_migrations(
+    client: Client,
+    stack: str,
+    deployed: Mapping[str, api.ServiceSpec],
+    list_changed: Callable[[], Collection[str]],
+    messages: Messages,
+) -> None:
+    for step in _sequence.list_migrations(deployed):
+        await_migration(client, stack, step.service, list_changed, messages)
+
+
+def create_extensions(client: Client, shared: SharedNetworks) -> None:
+    for step in _sequence.list_overlays(shared):
+        _shared_networks.create_overlay(client, step)
+
+
+def extend_bridges(client: Client, shared: SharedNetworks) -> None:
+    create_extensions(client, shared)
+    for step in _sequence.list_overlay_waits(shared):
+        _shared_networks.await_overlay(client, step)
 
 
 def _make_puller(images: ImagePlanner) -> Puller:
@@ -160,7 +243,12 @@ def _make_puller(images: ImagePlanner) -> Puller:
 
 
 def fetch(self: ImagePlanner, messages: Messages) -> None:
-    _make_puller(self).fetch(messages)
+    pull_needed(_make_puller(self), messages)
+
+
+def pull_needed(self: Puller, messages: Messages) -> None:
+    for step in _sequence.list_pulls(self._images):
+        pull_image(self._client, self._images.stack, step, self._logins, messages)
 
 
 def check_available(self: ImagePlanner) -> None:
@@ -175,3 +263,48 @@ def pull(
     self: ImagePlanner, messages: Messages, policy: PullPolicy, *, is_dry_run: bool = False
 ) -> list[str]:
     return _make_puller(self).pull(messages, policy, is_dry_run=is_dry_run)
+
+
+def release_swarm_copies(self: Switch) -> None:
+    if self.is_led and (release := self._plan.describe_release()):
+        self._client.post(f"{self._watch.path}/release", release, self._node_query)
+
+
+def prepare(
+    self: pipeline.ProjectPlan,
+    messages: Messages,
+    *,
+    is_build_quiet: bool = False,
+    copies: PendingCopies | None = None,
+) -> StackSpecs:
+    execution = Execution(
+        client=self.client,
+        accepted=self,
+        messages=messages,
+        is_build_quiet=is_build_quiet,
+        copies=copies,
+    )
+    first = _sequence.list_preparations(self)
+    execution.carry_out(step for step in first if isinstance(step, BuildImages | PullImage))
+    rest = execution.plan_again(self.adapt)
+    execution.carry_out(step for step in rest if isinstance(step, AdoptVolume | SendFolder))
+    # `deploy` and a `Switch` get only the specs, and find the rest in this plan.
+    if self.volumes:
+        vars(self.volumes).update(vars(execution.plan.volumes))
+    if self.take_over:
+        vars(self.take_over).update(vars(execution.plan.take_over))
+    _note_nodes(self.folders, execution.uploader)
+    cast("list[str]", self.warnings).extend(execution.warnings)
+    return execution.plan.specs
+
+
+def deploy(
+    self: pipeline.ProjectPlan,
+    specs: StackSpecs,
+    terms: Sequence[str],
+    messages: Messages,
+    switch: Switch | None = None,
+) -> Deployment:
+    plan = replace(self, specs=specs, data=self.volumes.plan if self.volumes else self.data)
+    execution = Execution(client=self.client, accepted=plan, messages=messages, terms=terms)
+    return execution.commit(_sequence.plan_commit(plan), switch)

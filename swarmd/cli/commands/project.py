@@ -199,8 +199,8 @@ def _deploy(
         restarted = replace(sent, revision=None)
         wait_for(client, restarted, is_quiet=True, timeout=timeout, is_brief=not printer.is_verbose)
         click.echo("The data is in the pool, and the services run again.")
-    if sent.revision and plan.volumes:  # of the images that it has seen, the plan has told
-        _warn_of_unnamed_volumes(client, plan.specs, plan.volumes.unknown, printer)
+    if sent.revision:  # of the images that it has seen, the plan has told
+        _warn_of_unnamed_volumes(client, plan.specs, sent.unknown_images, printer)
     if not is_for_run:
         if hint := retry(lambda: describe_missing_backups(client, sent.stack)):
             printer.messages.progress(hint)
@@ -302,7 +302,7 @@ def _read_request(names: list[str], flags: Mapping[str, Any]) -> Request:
 
 
 def _warn_of_unnamed_volumes(
-    client: Client, specs: compose.StackSpecs, names: set[str], printer: ProjectPrinter
+    client: Client, specs: compose.StackSpecs, names: frozenset[str], printer: ProjectPrinter
 ) -> None:
     if names:
         specs = replace(specs, services={name: specs.services[name] for name in names})

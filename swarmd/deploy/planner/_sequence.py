@@ -53,7 +53,7 @@ def list_steps(plan: Plan, forecast: Forecast | None = None) -> tuple[Step, ...]
         steps += list_adoptions(plan.volumes, forecast)
     steps += list_uploads(plan.folders, plan.data, forecast)
     if not plan.request.is_one_off:
-        steps += _list_migrations(plan.data.swarm.services)
+        steps += list_migrations(plan.data.swarm.services)
     return (*steps, plan_commit(plan), *list_arrivals(plan.folders))
 
 
@@ -62,7 +62,7 @@ def list_preparations(plan: Plan) -> Iterator[Preparation]:
     if take_over := plan.take_over:
         if plan.shared:
             yield from list_overlays(plan.shared)
-            yield from _list_overlay_members(plan.shared)
+            yield from list_overlay_waits(plan.shared)
         is_led = take_over.is_led and not take_over.is_resumed
         if is_led and (request := take_over.describe_release()):
             yield ReleaseCopies(node_id=take_over.origin.node_id, request=request)
@@ -80,7 +80,8 @@ def list_overlays(shared: SharedNetworks) -> Iterator[CreateOverlay]:
             yield CreateOverlay(name=name, request=body)
 
 
-def _list_overlay_members(shared: SharedNetworks) -> Iterator[AwaitOverlay]:
+def list_overlay_waits(shared: SharedNetworks) -> Iterator[AwaitOverlay]:
+    """Yield a step for each overlay that running containers of Docker Compose are to join."""
     assert shared.origin is not None
     running = [item for item in shared.origin.installation.containers if item.is_running]
     for name, bridge, _ in shared.extensions.values():
@@ -151,7 +152,7 @@ def find_ready_node(swarm: Swarm, hostname: str) -> str:
     return ready[0] if len(ready) == 1 else ""
 
 
-def _list_migrations(deployed: Mapping[str, api.ServiceSpec]) -> list[AwaitMigration]:
+def list_migrations(deployed: Mapping[str, api.ServiceSpec]) -> list[AwaitMigration]:
     """A migration is a service whose completion another one awaits."""
     awaited = {
         name

@@ -148,8 +148,8 @@ class CheckArrival(_Step, frozen=True, kw_only=True):
     node_id: str
 
 
-#: These depend on no new image.  The others are planned again when the images are there.
+#: These come first, and end with the images on their nodes.
 Preparation: TypeAlias = CreateOverlay | AwaitOverlay | ReleaseCopies | BuildImages | PullImage
-Step: TypeAlias = (
-    Preparation | AdoptVolume | SendFolder | AwaitMigration | CommitWrites | CheckArrival
-)
+#: These depend on what the images declare, and so are planned again when those are there.
+Change: TypeAlias = AdoptVolume | SendFolder | AwaitMigration | CommitWrites | CheckArrival
+Step: TypeAlias = Preparation | Change

@@ -5,7 +5,7 @@ anything changes.  Where an image stays unknown, the deployed tasks tell its vol
 """
 
 import re
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import replace
 
 from swarmd import compose
@@ -88,7 +88,7 @@ def _lacks_data_mount(spec: api.ServiceSpec) -> bool:
 
 
 class VolumePlanner:
-    """Adds the volumes without a name to the plan of a project's data.
+    """Adds the volumes without a name to the plan of a project's data.  It never changes afterwards.
 
     Attributes:
         plan: with the mounts and homes that are known so far.
@@ -103,13 +103,11 @@ class VolumePlanner:
         self._on_old_nodes = {
             old.service for old in self._anonymous if self._is_node_too_old(old.node_id)
         }
-        self._declared: dict[str, Collection[str]] = {}
-        self._shown: set[str] = set()
-        self._filled: set[str] = set()
-        self._plan_with(declared)
+        self._by_short_name = declared
+        self._declared = {name_in(self._stack, name): paths for name, paths in declared.items()}
+        self._plan_volumes()
 
-    def _plan_with(self, declared: Paths) -> None:
-        self._declared |= {name_in(self._stack, name): paths for name, paths in declared.items()}
+    def _plan_volumes(self) -> None:
         whole = self._base.whole or self._base.specs(self._base.files.loaded)
         self._stores = {name for name, spec in whole.services.items() if _is_store(spec)}
         paths = {name: self._find_paths(name, spec) for name, spec in whole.services.items()}
@@ -229,13 +227,11 @@ class VolumePlanner:
         return self._chosen - self._declared.keys()
 
     def lines(self, filled: Collection[str] = ()) -> list[str]:
-        """The plan's lines not shown yet.  The volumes `filled` get data before tasks start."""
-        self._filled.update(filled)
-        self._shown.update(self.plan.lines())
-        return self._select_new([*self._describe(), *self._describe_unknown()])
+        """The plan's lines.  The volumes `filled` get data before tasks start."""
+        return [*self._describe(filled), *self._describe_unknown()]
 
     def warnings(self) -> list[str]:
-        """The warnings not shown yet."""
+        """The plan's warnings."""
         texts = [text for name, text in self._warnings.items() if name in self._chosen]
         if names := self._format_names(self._on_old_nodes & self._chosen):
             texts.append(
@@ -252,17 +248,12 @@ class VolumePlanner:
                 f"Earlier versions of {names} do not mount the new volumes, and would start empty: "
                 "so no rollback leads back to them"
             )
-        return self._select_new(texts)
-
-    def _select_new(self, texts: Sequence[str]) -> list[str]:
-        new = [text for text in texts if text not in self._shown]
-        self._shown.update(new)
-        return new
+        return texts
 
     def _format_names(self, names: Collection[str]) -> str:
         return ", ".join(sorted(name.removeprefix(f"{self._stack}_") for name in names))
 
-    def _describe(self, *, is_late: bool = False) -> Iterator[str]:
+    def _describe(self, filled: Collection[str], *, is_late: bool = False) -> Iterator[str]:
         for name, spec in self._services.items():
             short_name, deployed = self._format_names([name]), self._find_kept_mounts(name)
             if paths := ", ".join(self.plan.kept.get(name, ())):
@@ -284,7 +275,7 @@ class VolumePlanner:
         for item in self._adoptions:
             yield adoption.describe_adoption(self._stack, self._swarm, item)
         yield from adoption.describe_empty_volumes(
-            self._specs, self._adopted, self.plan.groups, self._filled
+            self._specs, self._adopted, self.plan.groups, filled
         )
 
     def _describe_unknown(self) -> Iterator[str]:
@@ -301,18 +292,28 @@ class VolumePlanner:
                 f"not pulled or built yet: {names}. A new VOLUME of an image starts empty, and is kept"
             )
 
-    def complete(self, declared: Paths, messages: Messages) -> DataPlan:
-        """Plan again with the images that were built or pulled since, and show what that adds."""
-        self._plan_with(declared)
-        self._check_unknown_images()
-        for warning in self.warnings():
-            messages.warn(one_line(warning))
-        for line in self._select_new([*self.plan.lines(), *self._describe(is_late=True)]):
+    def plan_again(
+        self, declared: Paths, messages: Messages, filled: Collection[str] = ()
+    ) -> "VolumePlanner":
+        """Return a new plan that also knows these images, and show what it adds to this one."""
+        new = VolumePlanner(
+            self.facts, self._base, self._tasks, {**self._by_short_name, **declared}
+        )
+        new._check_unknown_images()
+        shown = {*self.warnings(), *self.plan.lines(), *self.lines(filled)}
+        lines = [
+            *map(Risk, new.warnings()),
+            *new.plan.lines(),
+            *new._describe(filled, is_late=True),
+        ]
+        for line in lines:
+            if line in shown:
+                continue
             if isinstance(line, Risk):
                 messages.warn(one_line(str(line)))
             else:
                 messages.progress(indent(line))
-        return self.plan
+        return new
 
     def _check_unknown_images(self) -> None:
         """Raise PreconditionError if a service would lack a volume because its image is unknown.

@@ -1,19 +1,22 @@
 """Orders the planner's parts, and returns all that they have decided for a request."""
 
+import copy
 import functools
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field, replace
+from typing import Self
 
 from swarmd import compose
 from swarmd.compose import api
 from swarmd.compose.dialects.relations import name_in
 from swarmd.compose.fixed_options import check_volume_options
-from swarmd.compose.notes import Remark, Severity
+from swarmd.compose.notes import Remark, Risk, Severity
 from swarmd.compose.project.backups import describe_backup_stops
 from swarmd.compose.project.binds import Binds
 from swarmd.compose.project.data import Swarm
 from swarmd.compose.project.departures import describe_departures
+from swarmd.compose.project.image_volumes import Paths
 from swarmd.compose.project.inheritance import inherit
 from swarmd.compose.project.mounts import EMPTY_MOUNT
 from swarmd.compose.project.risks import (
@@ -26,7 +29,7 @@ from swarmd.compose.project.shared_networks import SharedNetworks, plan_shared_n
 from swarmd.compose.project.tasks import check_data_nodes, choose_proxy_node
 from swarmd.compose.project.versions import name_checkout
 from swarmd.compose.selection import chosen, only
-from swarmd.deploy.messages import SILENT, record_warnings
+from swarmd.deploy.messages import SILENT, Messages, record_warnings
 from swarmd.deploy.planner._binds import plan_binds
 from swarmd.deploy.planner._builds import prefer_pulls, skip_builds
 from swarmd.deploy.planner._installations import check_installations, find_origin
@@ -54,7 +57,7 @@ from swarmd.model.storage.volumes import SHARED_HOME
 
 @dataclass(frozen=True, kw_only=True)
 class Plan:
-    """All that was decided for a request."""
+    """All that was decided for a request.  Neither showing it nor carrying it out changes it."""
 
     project: Project
     request: Request
@@ -73,8 +76,8 @@ class Plan:
     #: the last specs of the services that are new, but were deployed before a `down`
     former_specs: Mapping[str, api.ServiceSpec] = field(default_factory=dict)
     shared: SharedNetworks | None = None
-    #: those that the steps have given so far
-    warnings: list[str] = field(default_factory=list)
+    #: those that were given while it was made
+    warnings: Sequence[str] = field(default_factory=list)
     binds: Binds = field(default_factory=Binds)
     #: the files as they were read
     loaded: compose.Loaded | None = None
@@ -85,6 +88,37 @@ class Plan:
         if self.request.is_one_off and not self.request.build:
             return self.data.has_builds and any(NOT_BUILT in name for name in self._list_images())
         return self.data.has_builds
+
+    def plan_again(self, loaded: compose.Loaded, declared: Paths, messages: Messages) -> Self:
+        """Return the plan for the built and pulled images, and show what that adds.  Raises SwarmError.
+
+        `loaded` names the built images, and `declared` has the volume paths of the new ones.  The
+        Compose files, the folders and all other facts are those of this plan, which the user has seen.
+        """
+        volumes = self.volumes and self.volumes.plan_again(declared, messages, self._list_filled())
+        data = volumes.plan if volumes else self.data
+        specs = self.rollout.guard(data.specs(loaded))
+        if data.kept != self.data.kept:
+            check_data_nodes(specs.services, data.groups, data.swarm)
+        if take_over := copy.copy(self.take_over):
+            specs = take_over.complete(specs)
+        return replace(self, data=data, volumes=volumes, specs=specs, take_over=take_over)
+
+    def _list_filled(self) -> set[str]:
+        return self.take_over.filled if self.take_over else set()
+
+    def list_kept_warnings(self) -> list[str]:
+        """Return the warnings that the revision keeps.  Those about images' volumes are only shown."""
+        only_shown = self.volumes.warnings() if self.volumes else ()
+        return [*(text for text in self.list_warnings() if text not in only_shown), *self.warnings]
+
+    def keep_volume_warnings(self) -> Self:
+        """Return the plan whose revision keeps those too, for a caller that shows it to nobody."""
+        if self.volumes is None:
+            return self
+        lines = self.volumes.lines(self._list_filled())
+        risks = (str(line) for line in lines if isinstance(line, Risk))
+        return replace(self, warnings=[*self.warnings, *self.volumes.warnings(), *risks])
 
     def list_warnings(self) -> Iterator[str]:
         """Yield warnings about what may not work as the user expects."""
@@ -165,7 +199,7 @@ class Plan:
         yield from self.binds.describe()
         yield from self.data.lines()
         if self.volumes:
-            yield from self.volumes.lines(self.take_over.filled if self.take_over else ())
+            yield from self.volumes.lines(self._list_filled())
         yield from self.tasks.lines(self.specs)
         yield from describe_backup_stops(self.specs, self._list_untouched())
         yield from self._describe_kept_settings()

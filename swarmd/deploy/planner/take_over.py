@@ -141,7 +141,7 @@ class TakeOver:
         return replace(specs, services=services)
 
     def add_homes(self, data: DataPlan) -> DataPlan:
-        """Add the take-over's homes, so that `set_homes` writes the labels that `swarm` assumes."""
+        """Add the take-over's homes, so that the plan writes the labels that `swarm` assumes."""
         return replace(data, swarm=self._current_swarm, homes={**data.homes, **self._homes})
 
     def list_homes(self, data: DataPlan) -> dict[str, str]:

@@ -18,6 +18,7 @@ from swarmd.deploy.remove import remove_all
 from swarmd.deploy.revision import Deployment, DeploymentClient
 from swarmd.deploy.take_over._watch import Watch
 from swarmd.errors import ErrorCode, PreconditionError, SwarmError, UnavailableError
+from swarmd.legacy.hook import keep_old_names
 from swarmd.lib.golang import size_text
 from swarmd.lib.printable import one_line
 from swarmd.model.names import NAMESPACE_LABEL
@@ -75,11 +76,6 @@ class Switch:
         with self.recovering():
             self._hand_over()
             yield
-
-    def release_swarm_copies(self) -> None:
-        """Tell the leader that Compose's data counts, if the swarm has copies or homes from before."""
-        if self.is_led and (release := self._plan.describe_release()):
-            self._client.post(f"{self._watch.path}/release", release, self._node_query)
 
     def deploy(self, commit: Commit, write: Write, data: DataPlan) -> Deployment:
         """Hand the data over, and make the writes.  Call it within `recovering`."""
@@ -281,3 +277,6 @@ class Switch:
         kept = ", ".join(self._status.kept)
         copies = f", and these earlier copies: {kept}" if kept else ""
         return f"{self._origin.host} keeps Compose's stopped containers with their folders and anonymous volumes{copies}."
+
+
+keep_old_names(__name__)

@@ -176,9 +176,15 @@ def test_a_move_during_up_is_not_undone(site: Site, monkeypatch: pytest.MonkeyPa
     write(db=mount("data"), web=mount("data"))
     run(site, UP)
     write(db=mount("data"), web=mount("data", backup="@yearly"))
+    move_once = functools.cache(lambda: move_and_write(site, "blog_db"))
+    fetch_volumes = Puller.fetch_volumes
+
+    def fetch_slowly(*args):
+        move_once()
+        return fetch_volumes(*args)
+
     with monkeypatch.context() as patch:
-        move_once = functools.cache(lambda: move_and_write(site, "blog_db"))
-        patch.setattr(Puller, "fetch", lambda *_: move_once())
+        patch.setattr(Puller, "fetch_volumes", fetch_slowly)
         assert "Planning again, because volume blog_data has moved to another node" in run(site, UP)
     run(site, "swarmd restart")
     assert list_hosts(site) == ["h3"]

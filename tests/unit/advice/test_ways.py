@@ -11,7 +11,7 @@ import pytest
 from swarmd.client.http import ApiError, Client
 from swarmd.client.polling import pause
 from swarmd.deploy import commit
-from swarmd.deploy.pipeline import ProjectPlan
+from swarmd.deploy._execution import Execution
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.routing.routes import ALLOW, ROUTE
 from swarmd.model.settings import FOLLOW_IMAGE
@@ -276,14 +276,14 @@ def test_a_client_that_dies_leaves_all_or_nothing(blog: Blog, monkeypatch, comma
     ],
 )
 def test_a_plan_is_made_anew_if_its_premises_change(blog, monkeypatch, meanwhile, reason) -> None:
-    site, prepare, pending = blog.site, ProjectPlan.prepare, [meanwhile]
+    site, plan_again, pending = blog.site, Execution.plan_again, [meanwhile]
 
-    def prepare_slowly(*args, **options):
+    def plan_slowly(*args, **options):
         while pending:
             run(site, f"swarmd {pending.pop()}")
-        return prepare(*args, **options)
+        return plan_again(*args, **options)
 
-    monkeypatch.setattr(ProjectPlan, "prepare", prepare_slowly)
+    monkeypatch.setattr(Execution, "plan_again", plan_slowly)
     blog.services["db"]["environment"] = {"A": "1"}
     ran = blog.deploy("up")
     assert (ran.code, ran.err.count("Planning again"), reason in ran.err) == (0, 1, True), ran
@@ -292,13 +292,13 @@ def test_a_plan_is_made_anew_if_its_premises_change(blog, monkeypatch, meanwhile
 
 
 def test_a_plan_that_is_always_outdated_changes_nothing(blog: Blog, monkeypatch) -> None:
-    prepare, numbers = ProjectPlan.prepare, itertools.count()
+    plan_again, numbers = Execution.plan_again, itertools.count()
 
-    def prepare_slowly(*args, **options):
+    def plan_slowly(*args, **options):
         run(blog.site, f"swarmd service update -d --label-add n={next(numbers)} blog_db")
-        return prepare(*args, **options)
+        return plan_again(*args, **options)
 
-    monkeypatch.setattr(ProjectPlan, "prepare", prepare_slowly)
+    monkeypatch.setattr(Execution, "plan_again", plan_slowly)
     blog.release()
     assert "Nothing was deployed" in blog.deploy("up").err
     assert blog.observe()["specs"]["blog_web"][0]

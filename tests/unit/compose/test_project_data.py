@@ -14,9 +14,10 @@ from swarmd.compose.load import load
 from swarmd.compose.project.data import Swarm
 from swarmd.compose.project.tasks import choose_proxy_node
 from swarmd.deploy.down import own_volumes
+from swarmd.deploy.planner._sequence import list_homes
 from swarmd.deploy.planner.data import plan_data
 from swarmd.deploy.project import Asked, Project, find
-from swarmd.deploy.up import set_homes
+from swarmd.deploy.up import set_home
 from swarmd.errors import PreconditionError
 from tests.unit.compose.helpers.project_data import container, fill, planned, specs_of, swarm
 
@@ -269,10 +270,10 @@ def test_a_caller_who_may_not_label_nodes_is_refused_only_if_a_home_must_change(
     )
     monkeypatch.setattr(client, "post", refuse)
     for there in (swarm(), swarm("s_one@n2", "a@n2")):
-        set_homes(client, planned(tmp_path, there, a="volumes: [one:/d]"))
-    renamed = planned(tmp_path, swarm("s_one@n2", "a@n2"), b="volumes: [one:/d]")
+        assert not list(list_homes(planned(tmp_path, there, a="volumes: [one:/d]")))
+    (step,) = list_homes(planned(tmp_path, swarm("s_one@n2", "a@n2"), b="volumes: [one:/d]"))
     with pytest.raises(PreconditionError, match=r"on n2.*administrator.*swarmd.home.s_b.1=yes"):
-        set_homes(client, renamed)
+        set_home(client, step)
 
 
 def test_the_projects_variables_may_come_from_a_named_pipe(tmp_path: Path) -> None:

@@ -12,6 +12,7 @@ import pytest
 from swarmd.compose import api
 from swarmd.compose.project.data import Swarm
 from swarmd.deploy.answers import NodeImage, Verdict
+from swarmd.deploy.messages import Messages
 from swarmd.deploy.planner._sequence import list_steps, plan_commit
 from swarmd.deploy.planner._steps import SetHome, Step
 from swarmd.deploy.planner.facts import Facts
@@ -199,3 +200,28 @@ def test_the_home_follows_the_data() -> None:
     assert home == SetHome(
         service="s_db", slot=1, node_id="n2", hostname="n2", former_ids=(), volumes=("s_data",)
     )
+
+
+def test_showing_a_plan_does_not_change_it() -> None:
+    order = "deploy: {update_config: {order: start-first}}"
+    known = Known(image={"Hostname": "n1", "ImageID": "i", "Volumes": ["/cache"]})
+    made = plan(known, DB, f"web: {{image: web, {order}}}")
+    lines, (warning,) = list(made.describe()), made.list_warnings()
+    assert "db starts empty at /data (volume s_data)" in lines
+    assert (list(made.describe()), list(made.list_warnings())) == (lines, [warning])
+    assert warning in made.keep_volume_warnings().list_kept_warnings()
+
+
+def test_what_a_pulled_image_declares_makes_a_new_plan() -> None:
+    left = {**DATA, "Name": "s_at.web.cache"}
+    first, shown = plan(Known(volumes={"Volumes": [left]}), DB, WEB), []
+    steps, loaded = list_steps(first), first.data.files.loaded
+    messages = Messages(shown.append, shown.append)
+    assert list_steps(first.plan_again(loaded, {"db": [], "web": []}, messages)) == steps
+    assert shown == []
+
+    second = first.plan_again(loaded, {"web": ["/cache"]}, messages)
+    assert shown == ["  web stays on n2, with s_at.web.cache"]
+    home, _ = plan_commit(second).writes
+    assert (home.service, home.node_id) == ("s_web", "n2")
+    assert list_steps(first) == steps

@@ -1,4 +1,4 @@
-"""The parts of a project's plan still work with a client, as in version 0.4.0."""
+"""The parts of a project's plan still work with a client, as in versions 0.4.0 and 0.5.0."""
 
 import tarfile
 
@@ -18,9 +18,10 @@ pytestmark = pytest.mark.slow
 FILE = "services: {web: {image: 'busybox:1', volumes: ['./site:/site:rw']}}"
 
 
-def test_the_released_pipeline_deploys_with_the_current_parts(site, tmp_path):  # noqa: F811
+@pytest.mark.parametrize("commit", ["2dc6703a", "a5a71a0e"])
+def test_the_released_pipeline_deploys_with_the_current_parts(site, tmp_path, commit):  # noqa: F811
     released = {"__name__": __name__}
-    with tarfile.open(ROOT / "tests/fixtures/2dc6703a/swarmd.tar.xz") as archive:
+    with tarfile.open(ROOT / f"tests/fixtures/{commit}/swarmd.tar.xz") as archive:
         exec(archive.extractfile("swarmd/deploy/pipeline.py").read(), released)  # noqa: S102
     (tmp_path / "site").mkdir()
     (tmp_path / "site/page").write_text("1")
@@ -40,3 +41,21 @@ def test_the_released_pipeline_deploys_with_the_current_parts(site, tmp_path):  
     current = pipeline.plan_project(client, project, Request(), SILENT.warn)
     current.rollout.fetch_images(SILENT)
     assert list(current.folders.update_others(client, current.specs)) == []
+
+
+def test_prepare_leaves_in_the_plan_what_deploy_needs(site, tmp_path):  # noqa: F811
+    site.swarm.first.engine.registry.volumes = {"busybox:1": ("/v",)}
+    (tmp_path / "site").mkdir()
+    (tmp_path / "site/page").write_text("1")
+    project = Project(name="shop", folder=tmp_path, texts={"c.yml": FILE}, variables={})
+    site.user.ok(site.swarm.first, "swarmd node ls")
+    client = Client(HOST)
+    plan = pipeline.plan_project(client, project, Request(), SILENT.warn)
+    assert (plan.volumes.unknown, plan.folders.items[0].node_id) == ({"shop_web"}, "")
+    sent = plan.deploy(plan.prepare(SILENT), (), SILENT)
+    assert plan.volumes.plan.kept == {"shop_web": ["/v"]}
+    assert plan.folders.items[0].node_id
+    container = client.get(f"/services/{sent.service_ids[0]}")["Spec"]["TaskTemplate"][
+        "ContainerSpec"
+    ]
+    assert {"/site", "/v"} <= {mount["Target"] for mount in container["Mounts"]}

@@ -1,0 +1,263 @@
+"""Carries out the steps of a project's plan, or has the leader rehearse its writes."""
+
+import contextlib
+import functools
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass, field, replace
+from typing import TYPE_CHECKING, cast
+
+import msgspec
+
+from swarmd import compose
+from swarmd.client.http import Client, Json, path
+from swarmd.client.planned import PlannedClient
+from swarmd.client.polling import Deadline
+from swarmd.compose.notes import indent
+from swarmd.compose.project.departures import describe_departures
+from swarmd.compose.project.image_volumes import Paths
+from swarmd.deploy import answers
+from swarmd.deploy._migrations import await_migration
+from swarmd.deploy._shared_networks import await_overlay, create_overlay
+from swarmd.deploy._volumes import FolderUploader, adopt_volume, forecast_of, update_stores
+from swarmd.deploy.commit import Commit
+from swarmd.deploy.grants import name_missing_grants
+from swarmd.deploy.inputs import list_files
+from swarmd.deploy.messages import SILENT, Messages, record_warnings
+from swarmd.deploy.planner import _steps as steps
+from swarmd.deploy.planner._sequence import list_overlays, list_steps, plan_commit, plan_specs
+from swarmd.deploy.planner.image_volumes import read_built_volumes
+from swarmd.deploy.planner.plan import Plan
+from swarmd.deploy.pulls import Puller, pull_image
+from swarmd.deploy.revision import Deployment
+from swarmd.deploy.ship import build_and_ship
+from swarmd.deploy.ship.copies import PendingCopies
+from swarmd.deploy.steps import Options, send
+from swarmd.deploy.up import set_home
+
+if TYPE_CHECKING:
+    from swarmd.deploy.take_over.switch import Switch
+
+#: How long a caller that awaits no deployment waits for changed files to arrive in their volumes.
+_ARRIVAL_TIMEOUT_S = 30.0
+
+
+@dataclass(kw_only=True)
+class Execution:
+    """One deployment of a plan.  What the steps bring about is kept here, and changes no plan."""
+
+    client: Client
+    #: the plan that the user may have seen
+    accepted: Plan
+    messages: Messages
+    terms: Sequence[str] = ()
+    is_build_quiet: bool = False
+    copies: PendingCopies | None = None
+    #: returns when the deployment has succeeded
+    wait: Callable[[Deployment], None] | None = None
+    #: those that the steps have given
+    warnings: list[str] = field(default_factory=list, init=False)
+    sent: Deployment | None = field(default=None, init=False)
+
+    def __post_init__(self) -> None:
+        #: the accepted plan, until `plan_again` replaces it
+        self.plan = self.accepted
+        self.uploader = FolderUploader(self.client, self.plan.folders)
+        self._recorded = record_warnings(self.messages, self.warnings.append)
+        self._loaded = self.plan.data.files.loaded
+        self._built: dict[str, Json] = {}
+
+    def carry_out(self, pending: Iterable[steps.Step]) -> None:
+        """Take these steps in turn.  Raises SwarmError."""
+        for step in pending:
+            if isinstance(step, steps.Preparation):
+                self._prepare(step)
+            else:
+                self._change(step)
+
+    def _prepare(self, step: steps.Preparation) -> None:
+        client, stack = self.client, self.plan.project.name
+        match step:
+            case steps.CreateOverlay():
+                create_overlay(client, step)
+            case steps.AwaitOverlay():
+                await_overlay(client, step)
+            case steps.ReleaseCopies():
+                target = path("swarmd", "stacks", stack, "handover", "release")
+                client.post(target, step.request, {"node": step.node_id})
+            case steps.BuildImages():
+                self._build()
+            case steps.PullImage():
+                pull_image(client, stack, step, self.plan.request.logins, self._recorded)
+
+    def _change(self, step: steps.Change) -> None:
+        client, stack = self.client, self.plan.project.name
+        match step:
+            case steps.AdoptVolume():
+                adopt_volume(client, step, self._recorded)
+            case steps.SendFolder():
+                self.uploader.upload(step, self._recorded)
+            case steps.AwaitMigration():
+                await_migration(client, stack, step.service, self._list_changed, self.messages)
+            case steps.CommitWrites():
+                self._commit_and_wait(step)
+            case steps.CheckArrival():
+                self.uploader.check_version(step, self._arrival_deadline)
+
+    @functools.cached_property
+    def _arrival_deadline(self) -> Deadline:
+        """It begins with the check of the first folder."""
+        return Deadline(0 if self.wait else _ARRIVAL_TIMEOUT_S)
+
+    def _build(self) -> None:
+        plan = self.plan
+        self._loaded = build_and_ship(
+            self.client,
+            plan.project.name,
+            self._loaded,
+            plan.project.folder,
+            self._recorded,
+            is_quiet=self.is_build_quiet,
+            nodes=plan.data.swarm.nodes.values(),
+            on_built=self._built.__setitem__,
+            copies=None if plan.take_over else self.copies,  # its downtime must not include them
+        )
+
+    def plan_again(
+        self, adapt: Callable[[compose.StackSpecs], compose.StackSpecs]
+    ) -> list[steps.Change]:
+        """Replace the plan now that the images are there, and return the steps that remain."""
+        accepted = self.accepted
+        planned = accepted.plan_again(self._loaded, self._fetch_declared(), self._recorded)
+        self.plan = replace(planned, specs=adapt(planned.specs))
+        options = make_options(self.plan)
+        dry_run = functools.cache(lambda: simulate(self.client, planned, options))
+        if planned.data.kept != accepted.data.kept:
+            dry_run()  # the leader may refuse the new volumes
+            for line in describe_departures(
+                self._loaded, planned.data.stack, planned.specs.services, accepted.specs.services
+            ):
+                self.messages.progress(indent(line))
+        forecast = forecast_of(dry_run)
+        if planned.volumes:
+            planned.volumes.check_replaced(forecast)
+        listed = list_steps(self.plan, forecast)
+        return [step for step in listed if isinstance(step, steps.Change)]
+
+    def _fetch_declared(self) -> Paths:
+        """The paths that the built and pulled images declare, by the short names of their services."""
+        plan = self.accepted
+        pulled: Paths = {}
+        if plan.volumes and plan.rollout.images:
+            puller = Puller(self.client, plan.rollout.images, plan.request.logins)
+            pulled = puller.fetch_volumes(plan.volumes.unknown, self._recorded)
+        built = cast("dict[str, answers.Image]", self._built)
+        return {**pulled, **read_built_volumes(self._loaded, built)}
+
+    def _list_changed(self) -> list[str]:
+        return [difference["Name"] for difference in list_differences(self.client, self.plan)]
+
+    def _commit_and_wait(self, step: steps.CommitWrites) -> None:
+        switch = self._make_switch() if step.take_over_from else None
+        with switch.recovering() if switch else contextlib.nullcontext():
+            self.sent = self.commit(step, switch)
+            if self.wait:
+                self.wait(self.sent)
+
+    def _make_switch(self) -> "Switch":
+        from swarmd.deploy.take_over.switch import Switch  # noqa: PLC0415 - slow to import
+
+        assert self.plan.take_over is not None
+        return Switch(self.client, self.plan.take_over, self.messages)
+
+    def commit(self, step: steps.CommitWrites, switch: "Switch | None") -> Deployment:
+        """Make the writes as one revision, after the hand-over of a take-over."""
+        plan, options = self.plan, make_options(self.plan)
+        commit = Commit(
+            host=self.client.host,
+            stack=plan.project.name,
+            terms=[*self.terms, *step.terms],
+            mask=plan.project.mask,
+            premises=step.premises,
+        )
+        if not plan.request.is_one_off:
+            commit = replace(
+                commit,
+                files=msgspec.to_builtins(list_files(plan)),
+                warnings=[*self.accepted.list_kept_warnings(), *self.warnings],
+            )
+        writes = step.writes
+        if switch and switch.is_led:  # the leader sets the homes when the data is there
+            writes = tuple(write for write in writes if not isinstance(write, steps.SetHome))
+
+        def write_all(client: Client, messages: Messages) -> list[str]:
+            return _write(client, writes, plan.specs, options, messages)
+
+        if switch:
+            sent = switch.deploy(commit, write_all, plan.data)
+        else:
+            sent = commit.send(write_all, self.messages)
+        unknown = frozenset(plan.volumes.unknown if plan.volumes else ())
+        return replace(sent, has_starts=plan.tasks.starts_services, unknown_images=unknown)
+
+
+def make_options(plan: Plan) -> Options:
+    """Return the options with which the plan's specs are sent."""
+    step = plan_specs(plan)
+    return Options(
+        prune=step.prune,
+        resolve_image=step.resolve_image,
+        lookups=step.lookups,
+        logins=plan.request.logins,
+        is_awaited=True,
+        is_manager_checked=plan.data.swarm.has_safeguards(),
+        restarted=step.restarted,
+        source=plan.request.source,
+    )
+
+
+def simulate(
+    client: Client, plan: Plan, options: Options, messages: Messages = SILENT
+) -> PlannedClient:
+    """Dry-run the plan's writes, and return the client that has the outcome.  Raises SwarmError."""
+    planned = PlannedClient(client.host, plan.take_over.networks if plan.take_over else ())
+    specs = plan.shared.assume_created(plan.specs) if plan.shared else plan.specs
+    writes = [w for w in plan_commit(plan).writes if not isinstance(w, steps.StartServer)]
+    with name_missing_grants(client, lambda: specs, builds=plan.needs_build):
+        if plan.shared:
+            for overlay in list_overlays(plan.shared):
+                create_overlay(planned, overlay)
+        _write(planned, writes, specs, options, messages)
+    return planned
+
+
+def list_differences(client: Client, plan: Plan) -> Sequence[Json]:
+    """Return the objects that the plan would write, or whose tasks it would replace."""
+    differences: list[Json] = simulate(client, plan, make_options(plan)).outcome()["Differences"]
+    return differences
+
+
+def _write(
+    client: Client,
+    writes: Iterable[steps.Write],
+    specs: compose.StackSpecs,
+    options: Options,
+    messages: Messages,
+) -> list[str]:
+    """Make the writes, and return the ids of the services whose specs they have written."""
+    service_ids: list[str] = []
+    for write in writes:
+        match write:
+            case steps.SetHome():
+                set_home(client, write)
+            case steps.WriteSpecs():
+                service_ids += send(client, specs, options, messages)
+            case steps.UpdateStores():
+                service_ids += update_stores(client, write)
+            case steps.StartServer():
+                start_server(client, write.service_id)
+    return service_ids
+
+
+def start_server(client: Client, service_id: str) -> None:
+    """Start a service that has stopped, if it is a server."""
+    client.post(path("swarmd", "services", service_id, "start"), None, {"if-server": "1"})
