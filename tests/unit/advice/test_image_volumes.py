@@ -9,6 +9,7 @@ import pytest
 
 from swarmd.api.message import Request
 from swarmd.client.http import ApiError, Client
+from swarmd.deploy.ship.steps import with_images
 from swarmd.model.task import Task
 from swarmd.model.user import Caller, Rights, UserRole
 from swarmd.sim.fakes.engine_state import volume_path
@@ -314,3 +315,19 @@ def test_a_failed_pull_after_down_starts_nothing_without_its_volume(
         machine.engine.pulling = "answers"
     site.user.follow(site.swarm.first, refusal)
     assert read_rows(site, "db") == rows
+
+
+def test_a_volume_that_only_the_built_image_declares_is_kept(site: Site, monkeypatch) -> None:
+    def build(_client, _stack, loaded, *_args, on_built, **_options):
+        on_built("app:1", {"Config": {"Volumes": {"/v": {}}}})
+        return with_images(loaded, {"db": "app:1"}, ())
+
+    monkeypatch.setattr("swarmd.deploy._execution.build_and_ship", build)
+    write(db={"image": "ours", "build": "."})
+    said = run(site, "swarmd up --verbose")
+    assert said.count("db stays on one node, with blog_at.db.v") == 1
+    assert "has a volume without a name" not in said
+    rows = write_rows(site, "db")
+    run(site, "swarmd up --force-recreate")
+    assert read_rows(site, "db") == rows == {"db.1": ["row db.1"]}
+    run(site, "swarmd run --build --detach db true")
