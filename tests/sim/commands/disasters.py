@@ -178,13 +178,15 @@ class WarnedUser(User):
         said = "\n".join((*status["Outcomes"], *status.get("Details", ())))
         self._log(f"$ swarmd protect\n{said}")
         if _DOUBT in said:
-            self._check_doubt(said, is_protected=status["IsProtected"])
+            self._check_doubt(said)
         elif self._is_sound and self._has_three_managers and not _FAILOVER.search(said):
             self.judge.failures.append(f"the forecast denies a sound project its fail-over: {said}")
         return status
 
-    def _check_doubt(self, said: str, *, is_protected: bool) -> None:
-        if self._is_sound:
+    def _check_doubt(self, said: str) -> None:
+        is_protected = self._is_protected(self._name_service("db"))
+        # A prune on the engine's own socket has taken an image that the user forbids to pull.
+        if self._is_sound and "the pull policy is never" not in said:
             self.judge.failures.append(f"the forecast doubts a sound project: {said}")
         elif is_protected and not json.loads(self.type("status --json").out):
             self.judge.failures.append(f"status has no problem, against the forecast: {said}")
