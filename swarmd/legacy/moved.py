@@ -489,6 +489,8 @@ OLD_NAMES = {
     "model.spec_size": "model.validation.spec_size",
     "model.stack": "model.deployment.stack",
     "model.standalone": "model.networking.standalone",
+    "model.storage.volume_record:relocate": "model.storage.volume_record:_relocate",
+    "model.storage.volume_record:switch": "model.storage.volume_record:_switch",
     "model.task_api": "model.containers.task_api",
     "model.validate": "model.validation.validate",
     "model.volumes": "model.storage.volumes",

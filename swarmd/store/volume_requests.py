@@ -8,10 +8,10 @@ a removed service's last label goes   no slot of that name returns to the volume
 
 from collections.abc import Iterable, Iterator, Mapping
 
+from swarmd.model.ids import NO_NODE, NodeID
 from swarmd.model.node import Node
 from swarmd.model.settings import home_service
 from swarmd.model.storage import volume_record
-from swarmd.model.storage.stamps import Condition
 from swarmd.model.storage.volume_record import VolumeRecord
 from swarmd.model.storage.volumes import OLD_COPY, old_copy_label
 from swarmd.ports import Timestamp
@@ -80,9 +80,8 @@ def request_home(view: View, label: str, node: Node) -> Iterator[Change]:
         copy = record.find_copy(node.id)
         is_heard = (copy and copy.is_rival) or not _has_moved_on(view, record, label, node)
         if record.node_id != node.id and is_heard:
-            needs_proof = _is_unproven_claim(view, record, node)
-            follow = volume_record.relocate if needs_proof else volume_record.request
-            yield from store_record(view, follow(record, node.id))
+            followed = volume_record.follow_claim(record, node.id, can_stamp=can_stamp(view, node))
+            yield from store_record(view, followed)
 
 
 def _has_moved_on(view: View, record: VolumeRecord, label: str, claimant: Node) -> bool:
@@ -95,41 +94,27 @@ def _has_moved_on(view: View, record: VolumeRecord, label: str, claimant: Node) 
     return not is_last_home or not others.isdisjoint(record.homes)
 
 
-def _is_unproven_claim(view: View, record: VolumeRecord, node: Node) -> bool:
-    """Whether the node only remembers the slot, and could show a stamp if it had the data."""
-    copy = record.find_copy(node.id)
-    has_stamp = not (record.condition.awaits_stamp or record.condition is Condition.UNCHECKED)
-    return has_stamp and can_stamp(view, node) and not (copy and copy.is_rival)
-
-
 def accept_copies(view: View, records: Iterable[VolumeRecord], now: Timestamp) -> Iterator[Change]:
     """The changes that let a slot go on with whatever is in place of these volumes."""
     for record in records:
-        condition = Condition.CHOSEN if record.node_id else Condition.NEW
         generation = next_generation(view, record, now)
-        yield from store_record(
-            view, volume_record.switch(record, record.node_id, generation, condition)
-        )
+        yield from store_record(view, volume_record.accept_loss(record, generation))
 
 
 def forget_node(view: View, node: Node) -> Iterator[Change]:
     """The changes of records for a node that `view` no longer has.  Its host may have joined again."""
     for record in view.volumes_on(node.id):
         kept = volume_record.trim(record, lambda node_id: view.node(node_id) is not None)
-        if record.node_id == node.id and (successor := _find_successor(view, record, node)):
-            kept = volume_record.relocate(kept, successor.id)
+        if record.node_id == node.id:
+            # A slot that waits for the volume goes to a rival only by a person's choice.
+            rivals = [] if has_open_loss(view, record) else list_rivals(view, record)
+            heir = _find_heir(view, record, node)
+            kept = volume_record.lose_node(kept, heir, [rival.id for rival in rivals])
         yield from store_record(view, kept)
 
 
-def _find_successor(view: View, record: VolumeRecord, removed: Node) -> Node | None:
-    """The node that takes a removed one's place in the record, before any slot asks for it."""
+def _find_heir(view: View, record: VolumeRecord, removed: Node) -> NodeID:
+    """The node that claims a removed one's slot, if it can stamp."""
     heirs = (whereabouts(view, home).heir for home in record.homes if home in removed.spec.labels)
     heir = next(filter(None, heirs), None)
-    if heir and _is_unproven_claim(view, record, heir):
-        return heir
-    # No slot waits for the volume, and one node has shown the very same stamp.
-    rivals = list_rivals(view, record)
-    if len(rivals) == 1 and not has_open_loss(view, record):
-        copy = record.find_copy(rivals[0].id)
-        return rivals[0] if copy and copy.generation == record.generation else None
-    return None
+    return heir.id if heir and can_stamp(view, heir) else NO_NODE

@@ -23,7 +23,6 @@ from swarmd.model.settings import home_label
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.storage import volume_record
 from swarmd.model.storage.operation import Action, Phase
-from swarmd.model.storage.stamps import Condition
 from swarmd.model.storage.volume_record import VolumeRecord
 from swarmd.model.storage.volumes import old_copy_label
 from swarmd.model.task import Task, TaskState
@@ -126,12 +125,8 @@ def _take_home_copy(
         yield from _begin_generation(view, record, label, home, now)
     elif former and any(_writes_unchecked(view, task, record, home) for task in tasks):
         chosen = volume_record.request(record, home.id)
-        is_rival = find_current_node(view, record) and not _serves_other_slot(view, record, label)
-        yield from _begin_generation(view, chosen, label, home, now)
-        if is_rival and (switched := view.volumes().get(record.id)) and switched.node_id == home.id:
-            yield from store_record(
-                view, volume_record.add_rival(switched, former.id, record.generation)
-            )
+        is_contested = find_current_node(view, record) is not None
+        yield from _begin_generation(view, chosen, label, home, now, is_contested=is_contested)
 
 
 def _has_writer(view: View, record: VolumeRecord, node: Node) -> bool:
@@ -149,7 +144,13 @@ def _writes_unchecked(view: View, task: Task, record: VolumeRecord, home: Node) 
 
 
 def _begin_generation(
-    view: View, record: VolumeRecord, label: str, node: Node, now: Timestamp
+    view: View,
+    record: VolumeRecord,
+    label: str,
+    node: Node,
+    now: Timestamp,
+    *,
+    is_contested: bool = False,
 ) -> Iterator[Change]:
     """Go on with the node's copy, which a slot that is there already may have."""
     for other in view.volumes_named(record.name):
@@ -157,27 +158,14 @@ def _begin_generation(
             yield from store_record(view, volume_record.remove_home(record, label))
             yield from store_record(view, volume_record.add_home(other, label, ""))
             return
-    condition = _choose_condition(record, node)
     if record.node_id != node.id and _serves_other_slot(view, record, label):
-        # The slots part, and each has a volume of its own from now on.
-        rest = volume_record.remove_home(volume_record.discard(record, node.id), label)
         own = _make_record(view, KeptVolume(record.name, record.stack, None), label, node, now)
-        yield from store_record(view, rest)
-        yield from store_record(view, replace(own, condition=condition))
+        for part in volume_record.split(record, label, own):
+            yield from store_record(view, part)
         return
     generation = next_generation(view, record, now)
-    switched = volume_record.switch(record, node.id, generation, condition)
-    if condition is not Condition.NEW and record.condition is Condition.STAMPED:
-        switched = volume_record.note_own_writes(switched, record.node_id)
-    yield from store_record(view, switched)
-
-
-def _choose_condition(record: VolumeRecord, node: Node) -> Condition:
-    """What the node has to find.  Whoever has asked for a rival did not ask for an empty volume."""
-    if record.requested_node != node.id:
-        return Condition.NEW
-    copy = record.find_copy(node.id)
-    return Condition.CLAIMED if copy and copy.is_rival and copy.generation else Condition.CHOSEN
+    started = volume_record.start_on(record, node.id, generation, is_contested=is_contested)
+    yield from store_record(view, started)
 
 
 def _serves_other_slot(view: View, record: VolumeRecord, label: str) -> bool:
@@ -217,13 +205,10 @@ def _adopt(
 def _make_record(
     view: View, volume: KeptVolume, label: str, node: Node, now: Timestamp
 ) -> VolumeRecord:
-    return VolumeRecord(
-        id=id_from("volume", volume.name, node.id, label, now),
-        name=volume.name,
-        stack=volume.stack,
-        homes=(label,),
-        generation=next_generation(view, None, now),
-        node_id=node.id,
+    identity = id_from("volume", volume.name, node.id, label, now)
+    generation = next_generation(view, None, now)
+    return volume_record.create(
+        identity, volume.name, node.id, generation, stack=volume.stack, label=label
     )
 
 

@@ -110,16 +110,11 @@ def record_switch(view: View, operation: Operation, now: Timestamp) -> Iterator[
     stamps = {stamp.name: stamp for stamp in operation.new_stamps}
     # The swarm may have reached its level, or a volume got its record, since the operation began.
     for name, stack, known in _list_kept(view, operation):
-        stamp, identity = stamps.get(name), id_from("volume", name, operation.run)
-        record = known or VolumeRecord(
-            id=identity, name=name, generation=1, node_id=operation.source
-        )
+        identity = id_from("volume", name, operation.run)
+        record = known or volume_record.create(identity, name, operation.source, generation=1)
         yield from _forget_set_aside(view, record, node.id)
-        if stamp and stamp.id == record.id and can_stamp(view, node):
-            generation, condition = stamp.generation, Condition.STAMPED
-        else:
-            generation, condition = next_generation(view, record, now), Condition.CHOSEN
-        switched = volume_record.switch(record, node.id, generation, condition)
+        stamp = stamps.get(name) if can_stamp(view, node) else None
+        switched = volume_record.fill(record, node.id, next_generation(view, record, now), stamp)
         if find_mirror_conflict(view, label):  # a task may have written to the reverted disk
             switched = volume_record.note_own_writes(switched, operation.source)
         yield from store_record(view, volume_record.add_home(switched, label, stack))
@@ -144,8 +139,9 @@ def forecast_switch(view: View, label: str, node_id: NodeID) -> list[VolumeRecor
     if (slot := find_sticky_slot(view, label)) is None:
         return []
     home = next(iter(homes_of(view, label)), None)
-    return [
-        volume_record.switch(record, node_id, record.generation + 1, Condition.STAMPED)
-        for _, _, record in list_home_volumes(view, *slot, home)
-        if record
-    ]
+    moved = []
+    for _, _, record in list_home_volumes(view, *slot, home):
+        if record:
+            stamp = record.make_stamp(record.generation + 1, CopyRole.INCOMING)
+            moved.append(volume_record.fill(record, node_id, stamp.generation, stamp))
+    return moved

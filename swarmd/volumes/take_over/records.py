@@ -5,7 +5,6 @@ from collections.abc import Collection, Iterable, Mapping
 from swarmd.dispatcher.control.draft import Draft
 from swarmd.model.ids import NodeID
 from swarmd.model.storage import volume_record
-from swarmd.model.storage.stamps import Condition
 from swarmd.model.storage.volume_record import VolumeRecord
 from swarmd.model.storage.volumes import old_copy_label
 from swarmd.ports import Timestamp
@@ -34,9 +33,7 @@ class Ownership:
     def release(self, name: str, nodes: Collection[NodeID], *, has_own_writes: bool) -> None:
         """Compose has the volume's data, so its copies on these nodes are old from now on."""
         for record in self._find_records(name, nodes):
-            released = volume_record.release(record)
-            if has_own_writes:
-                released = volume_record.note_own_writes(released, record.node_id)
+            released = volume_record.release(record, has_own_writes=has_own_writes)
             self._draft.add(list(store_record(self._draft.after, released)))
             nodes = {*nodes, *record.node_ids}
             self.set_homes(dict.fromkeys(record.homes))
@@ -47,7 +44,7 @@ class Ownership:
         """The host's volume of this name is the current copy."""
         for record in self._find_records(name, [self._host, *former_nodes])[:1]:
             generation = next_generation(self._draft.after, record, self._now)
-            chosen = volume_record.switch(record, self._host, generation, Condition.CHOSEN)
+            chosen = volume_record.take_over(record, self._host, generation)
             self._draft.add(list(store_record(self._draft.after, chosen)))
         self._set_label(self._host, old_copy_label(name), is_set=False)
 
