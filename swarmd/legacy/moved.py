@@ -632,6 +632,8 @@ OLD_NAMES = {
     "stacks.guard:list_started_versions": "dispatcher.control.migrations:list_started_versions",
     "stacks.guard:shares_format": "dispatcher.control.migrations:shares_format",
     "stacks.protection:protect_specs": "model.storage.protection:protect_specs",
+    "store.homes:relabelled": "store.data_labels:relabelled",
+    "store.losses:unmark_named_copies": "store.data_labels:unmark_named_copies",
     "store.tables:B": "store._copy_on_write:B",
     "store.tables:K": "store._copy_on_write:K",
     "store.tables:V": "store._copy_on_write:V",

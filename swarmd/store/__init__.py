@@ -10,6 +10,7 @@ find       looks objects up by id, name or prefix
 usage      the resources that each node's tasks use
 marks      the keys by which nodes are indexed
 homes      compares the homes of slots with what nodes remember
+data_labels  writes the labels of homes and old copies
 losses     records that a slot has lost its home, and finds its old copies
 old_copies  matches the volumes of specs with the labels of old copies
 volume_records  finds the records of a slot's volumes, and where they say that its data is

@@ -4,11 +4,12 @@ A node's memory can hold a slot back and point to a node, but there the stamp ad
 Memory alone decides only on an older node, and for a slot without a kept volume.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from typing import NamedTuple
 
 import msgspec
 
+from swarmd.legacy.hook import keep_old_names
 from swarmd.model.cluster import BEGINNING, to_logical_time
 from swarmd.model.features import HOME_CHANGES_LEVEL
 from swarmd.model.node import Node
@@ -189,15 +190,4 @@ def forgotten_changes(view: View, node: Node, remembered: HomeChanges) -> HomeCh
     )
 
 
-def relabelled(view: View, node: Node, labels: Mapping[str, str], now: Timestamp) -> Node:
-    """The node with other labels, and with the time of each home label that differs."""
-    old, changes = node.spec.labels, node.home_changes
-    if level_of(view.cluster) >= HOME_CHANGES_LEVEL:
-        updates = {
-            label: HomeChange(is_home=label in labels, at=to_logical_time(view.cluster, now))
-            for label in filter(home_service, {**old, **labels})
-            if old.get(label) != labels.get(label)
-        }
-        changes = merged(NO_CHANGES, {**changes, **updates})
-    spec = msgspec.structs.replace(node.spec, labels=labels)
-    return msgspec.structs.replace(node, spec=spec, home_changes=changes)
+keep_old_names(__name__)

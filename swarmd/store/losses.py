@@ -11,6 +11,7 @@ from collections.abc import Iterable, Iterator, Mapping
 import msgspec
 from msgspec.structs import replace
 
+from swarmd.legacy.hook import keep_old_names
 from swarmd.model.cluster import to_logical_time
 from swarmd.model.features import LOSS_FENCES_LEVEL, LOSSES_LEVEL
 from swarmd.model.node import Node, NodeState, PoolState
@@ -20,12 +21,12 @@ from swarmd.model.storage.loss import Loss
 from swarmd.model.storage.mirror import Mirror
 from swarmd.model.storage.operation import Action, Backup, Mode, operation_id
 from swarmd.model.storage.volume_record import VolumeRecord
-from swarmd.model.storage.volumes import SHARED_HOME, home_slot, old_copy_label, volumes
+from swarmd.model.storage.volumes import SHARED_HOME, home_slot, volumes
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, Delete, Kind, PutLoss, level_of
 from swarmd.store.homes import homes_of, whereabouts
 from swarmd.store.marks import former_home_labels, former_home_mark
-from swarmd.store.old_copies import find_marked_copies, list_home_members, list_old_volumes
+from swarmd.store.old_copies import find_marked_copies, list_home_members
 from swarmd.store.view import View
 from swarmd.store.volume_records import can_stamp, find_recorded_old_copies, list_kept_mounts
 
@@ -305,21 +306,6 @@ def find_old_copies(view: View, spec: ServiceSpec, slot: int) -> list[Node]:
     return list({node.id: node for node in copies}.values())
 
 
-def unmark_named_copies(view: View, node: Node, labels: Mapping[str, str]) -> dict[str, str]:
-    """The node's new labels, without the old-copy labels of each slot whose home label is new.
-
-    Whoever gives a node the label of an existing slot has chosen the copy there.
-    """
-    named = (key for key, text in labels.items() if node.spec.labels.get(key) != text)
-    marks = {
-        old_copy_label(name)
-        for slot in parse_slots(named)
-        if (spec := _find_sticky_spec(view, slot))
-        for name in list_old_volumes(view, spec, slot[1], node)
-    }
-    return {key: text for key, text in labels.items() if key not in marks}
-
-
 def _find_outdated_homes(view: View, label: str, *, of_any_slot: bool) -> Iterator[Node]:
     """Yield the nodes that were a home of the slot, but not its last one.
 
@@ -346,3 +332,6 @@ def _was_last_home(view: View, node: Node, label: str) -> bool:
     former_homes = view.nodes_marked(former_home_mark(home_service(label)))
     times = {n.id: n.home_changes[label].at for n in former_homes if label in n.home_changes}
     return times.get(node.id, 0) == max(times.values(), default=0)
+
+
+keep_old_names(__name__)

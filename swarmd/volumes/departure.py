@@ -18,9 +18,9 @@ from swarmd.model.spec import SECOND
 from swarmd.model.storage.mirror import Mirror
 from swarmd.model.storage.operation import Action, Operation, operation_id
 from swarmd.ports import Timestamp
+from swarmd.store.data_labels import switch_homes
 from swarmd.store.entry import Change, PutNode, PutOperation, PutVolume
 from swarmd.store.find import refer_to_node
-from swarmd.store.homes import relabelled
 from swarmd.store.losses import Slot, list_stranded_slots
 from swarmd.store.view import View
 from swarmd.volumes.lookups import name_of
@@ -124,21 +124,19 @@ def _find_quick_move(view: View, mirror: Mirror, run: str, now: Timestamp) -> Op
 
 def forecast_moves(view: View, node: Node, now: Timestamp) -> list[Change]:
     """For a plan: give the slots that a forced leave moves their new homes at once."""
-    labels = {node.id: dict(node.spec.labels)}
+    nodes = {node.id: view.nodes()[node.id]}
     changes: list[Change] = []
     for slot in list_stranded_slots(view, node):
         with suppress(SwarmError):  # the slot stays
             move = _find_move(view, slot, id_from("forecast", *slot), now)
             if move and (target := view.node(move.node_id or planned(view, move).node_id)):
-                labels[node.id].pop(home_label(*slot), None)
-                labels.setdefault(target.id, dict(target.spec.labels))[home_label(*slot)] = "yes"
-                records = forecast_switch(view, home_label(*slot), target.id)
+                label = home_label(*slot)
+                target = nodes.get(target.id, target)
+                for changed in switch_homes(view, nodes[node.id], target, [label], (), now):
+                    nodes[changed.id] = changed
+                records = forecast_switch(view, label, target.id)
                 changes += (PutVolume(record=record) for record in records)
-    return changes + [
-        PutNode(record=relabelled(view, view.nodes()[node_id], new, now))
-        for node_id, new in labels.items()
-        if new != view.nodes()[node_id].spec.labels
-    ]
+    return changes + [PutNode(record=new) for new in nodes.values() if new != view.node(new.id)]
 
 
 def _format_slot(slot: Slot) -> str:

@@ -32,9 +32,9 @@ from swarmd.model.service import Service
 from swarmd.model.settings import home_label, is_one_off, min_running
 from swarmd.model.spec import SECOND
 from swarmd.model.storage.operation import Action, Mode, Operation, Phase, operation_id
-from swarmd.model.storage.volumes import old_copy_label
 from swarmd.model.task import Task, TaskState, ending
 from swarmd.ports import Timestamp
+from swarmd.store.data_labels import switch_homes, unmark_old
 from swarmd.store.entry import (
     Change,
     Delete,
@@ -45,7 +45,6 @@ from swarmd.store.entry import (
     PutTask,
     level_of,
 )
-from swarmd.store.homes import relabelled
 from swarmd.store.losses import end_loss, record_new_home
 from swarmd.store.view import View
 from swarmd.volumes import scratch, trial
@@ -487,25 +486,20 @@ def _describe_one_off(view: View, services: Sequence[Service]) -> str:
 def _rehome(view: View, operation: Operation, now: Timestamp) -> Iterator[Change]:
     """Make the operation's node the slot's only home, and mark the volumes that it leaves behind."""
     source, reason = view.node(operation.source), Reason(Cause.OPERATION, operation.title)
-    if source and source.id == operation.node_id:
-        replaced = {old_copy_label(volume.name) for volume in operation.volumes}
-        labels = {key: text for key, text in source.spec.labels.items() if key not in replaced}
-        if labels != source.spec.labels:
-            yield PutNode(record=relabelled(view, source, labels, now), reason=reason)
+    target = view.nodes()[operation.node_id]
+    names = [volume.name for volume in operation.volumes]
+    if operation.source == target.id:
+        if (unmarked := unmark_old(view, target, names, now)).spec != target.spec:
+            yield PutNode(record=unmarked, reason=reason)
         return
+    label = home_label(operation.service, operation.slot)
     # A sharer may have had a home of its own there, to which a rollback would return it.
     former = {home_label(name, 1) for name in operation.sharers}
-    moved = {home_label(operation.service, operation.slot)}
-    moved |= former.intersection(source.spec.labels if source else ())
-    # An older leader would remove these labels only for a shared home.
-    may_mark = operation.sharers or level_of(view.cluster) >= LOSSES_LEVEL
-    marks = {old_copy_label(volume.name) for volume in operation.volumes if may_mark}
+    moved = {label, *former.intersection(source.spec.labels if source else ())}
     if operation.action is Action.IMPORT:
-        marks = {old_copy_label(operation.volumes[0].name)}
-        yield from record_new_home(
-            view, view.nodes()[operation.node_id], home_label(operation.service, operation.slot)
-        )
-    for node in filter(None, (source, view.node(operation.node_id))):
-        labels = {key: text for key, text in node.spec.labels.items() if key not in moved | marks}
-        labels |= dict.fromkeys(sorted(moved if node.id == operation.node_id else marks), "yes")
-        yield PutNode(record=relabelled(view, node, labels, now), reason=reason)
+        names = names[:1]
+        yield from record_new_home(view, target, label)
+    elif not operation.sharers and level_of(view.cluster) < LOSSES_LEVEL:
+        names = []  # an older leader would remove their labels only for a shared home
+    for node in switch_homes(view, source, target, moved, names, now):
+        yield PutNode(record=node, reason=reason)

@@ -21,8 +21,8 @@ from swarmd.ports import Timestamp, Volume
 from swarmd.stacks.content import EXPIRE, KINDS, Key, everything, forked, revisions
 from swarmd.stacks.expiring import end_expiry
 from swarmd.stacks.recording import Author, purged, recorded
+from swarmd.store.data_labels import remove_labels
 from swarmd.store.entry import Change, Delete, Kind, PutNode
-from swarmd.store.homes import relabelled
 from swarmd.store.view import View
 from swarmd.volumes.states import node_volumes
 
@@ -215,8 +215,7 @@ def _list_kept(view: View, expiry: Expiry, inventory: Inventory) -> list[str] | 
 def _forget_homes(view: View, stack: str, now: Timestamp) -> Iterator[Change]:
     for node in view.nodes().values():
         if obsolete := set(list_data_labels(view, stack, node.spec.labels)):
-            labels = {key: value for key, value in node.spec.labels.items() if key not in obsolete}
-            yield PutNode(record=relabelled(view, node, labels, now))
+            yield PutNode(record=remove_labels(view, node, obsolete, now))
     for label in list_data_labels(view, stack, view.losses()):
         yield Delete(kind=Kind.LOSS, id=label)
     for label in list_data_labels(view, stack, view.failovers()):

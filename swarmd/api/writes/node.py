@@ -26,16 +26,15 @@ from swarmd.model.settings import (
     move_after,
 )
 from swarmd.ports import Timestamp
+from swarmd.store.data_labels import relabelled, unmark_named_copies
 from swarmd.store.entry import Change, Delete, Kind, PutCluster, PutNode, level_of
 from swarmd.store.find import find_unique_node
-from swarmd.store.homes import relabelled
 from swarmd.store.losses import (
     find_newest_copy,
     list_stranded_slots,
     list_switched_homes,
     record_relabelling,
     record_removal,
-    unmark_named_copies,
 )
 from swarmd.store.sequencer import check_version
 from swarmd.store.view import View

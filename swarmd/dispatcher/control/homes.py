@@ -18,15 +18,16 @@ from swarmd.model.settings import home_label, home_service, is_one_off, is_stick
 from swarmd.model.spec import SECOND
 from swarmd.model.storage.homes import Lease, Leases
 from swarmd.model.storage.operation import Action, operation_id
-from swarmd.model.storage.volumes import OLD_COPY, old_copy_label
+from swarmd.model.storage.volumes import OLD_COPY
 from swarmd.model.task import Task, TaskState
 from swarmd.ports import Timestamp
+from swarmd.store.data_labels import add_home_label, remove_labels, unmark_old
 from swarmd.store.entry import Change, PatchTask, PutNode, PutTask
-from swarmd.store.homes import homes_of, is_down_since_restore, overruled, relabelled, whereabouts
-from swarmd.store.losses import record_loss, record_new_home, unmark_named_copies
-from swarmd.store.old_copies import list_old_mounts
+from swarmd.store.homes import homes_of, is_down_since_restore, overruled, whereabouts
+from swarmd.store.losses import record_loss, record_new_home
+from swarmd.store.old_copies import list_old_mounts, list_old_volumes
 from swarmd.store.view import View
-from swarmd.store.volume_records import make_home_label
+from swarmd.store.volume_records import find_sticky_slot, make_home_label
 from swarmd.store.volume_requests import request_home
 
 #: The shortest lease, in heartbeat periods: it must outlast an election.
@@ -60,17 +61,17 @@ def _bind(view: View, node: Node, label: str, reason: Reason, now: Timestamp) ->
     """Make the node the home of the slot with this label."""
     for change in record_new_home(view, node, label):
         yield msgspec.structs.replace(change, reason=reason)
-    labels = {**node.spec.labels, label: "yes"}
-    if reason.cause is Cause.HOME_FOUND:  # the slot has returned since its copy there was marked
-        labels = unmark_named_copies(view, node, labels)
-    yield PutNode(record=relabelled(view, node, labels, now), reason=reason)
+    # A slot that is found on a node has returned there since its copy was marked.
+    if reason.cause is Cause.HOME_FOUND and (slot := find_sticky_slot(view, label)):
+        node = unmark_old(view, node, list_old_volumes(view, *slot, node), now)
+    yield PutNode(record=add_home_label(view, node, label, now), reason=reason)
 
 
 def move_home(view: View, label: str, node: Node, now: Timestamp) -> Iterator[Change]:
     """Make the node that has a slot's data its only home."""
     reason = Reason(Cause.DATA_FOLLOWED, home_service(label))
     for former in homes_of(view, label):
-        yield PutNode(record=_remove_label(view, former, label, now), reason=reason)
+        yield PutNode(record=remove_labels(view, former, [label], now), reason=reason)
     yield from _bind(view, node, label, reason, now)
 
 
@@ -81,9 +82,9 @@ def _unmark_written_copies(view: View, service: Service, now: Timestamp) -> Iter
     """
     reason, tasks = Reason(Cause.HOME_BOUND, service.name), view.tasks_of(service.id).values()
     for task in [task for task in tasks if task.is_wanted and may_run(view, task)]:
-        for name in list_old_mounts(view, task, view.nodes()[task.node_id]):
-            node = _remove_label(view, view.nodes()[task.node_id], old_copy_label(name), now)
-            yield PutNode(record=node, reason=reason)
+        node = view.nodes()[task.node_id]
+        if names := list_old_mounts(view, task, node):
+            yield PutNode(record=unmark_old(view, node, names, now), reason=reason)
 
 
 def _correct_homes(view: View, service: Service, now: Timestamp) -> Iterator[Change]:
@@ -98,7 +99,7 @@ def _correct_homes(view: View, service: Service, now: Timestamp) -> Iterator[Cha
             yield from _bind(view, location.heir, label, reason, now)
         if location.heir or location.outdated != location.homes:
             for node in location.outdated:
-                yield PutNode(record=_remove_label(view, node, label, now), reason=reason)
+                yield PutNode(record=remove_labels(view, node, [label], now), reason=reason)
 
 
 def placed_again(view: View, now: Timestamp) -> Iterator[Change]:
@@ -222,7 +223,7 @@ def release_homes(view: View, service: Service, now: Timestamp) -> Step:
                 wake = earliest(wake, release_at)
             else:
                 label = home_label(service.name, task.slot)
-                changed[node.id] = _remove_label(view, changed.get(node.id, node), label, now)
+                changed[node.id] = remove_labels(view, changed.get(node.id, node), [label], now)
                 if not any(label in changed.get(n.id, n).spec.labels for n in homes(view, task)):
                     losses += record_loss(view, node, (service.name, task.slot), now)
     reason = Reason(Cause.HOME_LOST, service.name)
@@ -243,8 +244,3 @@ def _awaits_restore(view: View, service: Service, task: Task, home: Node) -> boo
     if restore and (not restore.has_ended or restore.queued_at > home.status.since):
         return True
     return bool(backup and backup.backup and is_down_since_restore(view, home))
-
-
-def _remove_label(view: View, node: Node, label: str, now: Timestamp) -> Node:
-    labels = {key: value for key, value in node.spec.labels.items() if key != label}
-    return relabelled(view, node, labels, now)

@@ -22,10 +22,11 @@ from swarmd.model.storage.stamps import (
     StampReport,
 )
 from swarmd.model.storage.volume_record import VolumeRecord
-from swarmd.model.storage.volumes import VOLUME_NAME, old_copy_label
+from swarmd.model.storage.volumes import VOLUME_NAME
 from swarmd.ports import Timestamp
+from swarmd.store.data_labels import mark_old
 from swarmd.store.entry import Change, PutNode
-from swarmd.store.homes import homes_of, relabelled
+from swarmd.store.homes import homes_of
 from swarmd.store.view import View
 from swarmd.store.volume_records import (
     find_record_on,
@@ -157,6 +158,4 @@ def _store_other(
     before, copy = record.find_copy(node_id), changed.find_copy(node_id)
     is_new = copy is not None and not copy.is_rival and before is None
     if is_new and view.node(changed.node_id) and not has_open_loss(view, record):
-        node = view.nodes()[node_id]
-        labels = {**node.spec.labels, old_copy_label(record.name): "yes"}
-        yield PutNode(record=relabelled(view, node, labels, now))
+        yield PutNode(record=mark_old(view, view.nodes()[node_id], record.name, now))

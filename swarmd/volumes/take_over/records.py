@@ -4,12 +4,13 @@ from collections.abc import Collection, Iterable, Mapping
 
 from swarmd.dispatcher.control.draft import Draft
 from swarmd.model.ids import NodeID
+from swarmd.model.node import Node
 from swarmd.model.storage import volume_record
 from swarmd.model.storage.volume_record import VolumeRecord
-from swarmd.model.storage.volumes import old_copy_label
 from swarmd.ports import Timestamp
+from swarmd.store.data_labels import add_home_label, mark_old, remove_labels, unmark_old
 from swarmd.store.entry import Change, Delete, Kind, PutNode
-from swarmd.store.homes import homes_of, relabelled
+from swarmd.store.homes import homes_of
 from swarmd.store.losses import end_loss
 from swarmd.store.view import View
 from swarmd.store.volume_records import (
@@ -37,8 +38,9 @@ class Ownership:
             self._draft.add(list(store_record(self._draft.after, released)))
             nodes = {*nodes, *record.node_ids}
             self.set_homes(dict.fromkeys(record.homes))
-        for node_id in sorted(nodes):
-            self._set_label(node_id, old_copy_label(name), is_set=True)
+        view = self._draft.after
+        for node in filter(None, map(view.node, sorted(nodes))):
+            self._put(mark_old(view, node, name, self._now))
 
     def claim(self, name: str, former_nodes: Collection[NodeID] = ()) -> None:
         """The host's volume of this name is the current copy."""
@@ -46,7 +48,8 @@ class Ownership:
             generation = next_generation(self._draft.after, record, self._now)
             chosen = volume_record.take_over(record, self._host, generation)
             self._draft.add(list(store_record(self._draft.after, chosen)))
-        self._set_label(self._host, old_copy_label(name), is_set=False)
+        if host := self._draft.after.node(self._host):
+            self._put(unmark_old(self._draft.after, host, [name], self._now))
 
     def set_homes(self, homes: Mapping[str, NodeID | None]) -> None:
         """Give each slot without a service this home or none, and forget what it has lost."""
@@ -55,9 +58,10 @@ class Ownership:
             if find_sticky_slot(view, label):
                 continue
             for home in homes_of(view, label):
-                self._set_label(home.id, label, is_set=home.id == node_id)
-            if node_id:
-                self._set_label(node_id, label, is_set=True)
+                if home.id != node_id:
+                    self._put(remove_labels(view, home, [label], self._now))
+            if node_id and (node := view.node(node_id)) and label not in node.spec.labels:
+                self._put(add_home_label(view, node, label, self._now))
             self._draft.add(end_loss(view, label))
             if label in view.mirrors():
                 self._draft.add([Delete(kind=Kind.MIRROR, id=label)])
@@ -68,10 +72,6 @@ class Ownership:
         found += (record for record in view.volumes_named(name) if record.stack == self._stack)
         return list({record.id: record for record in found if record}.values())
 
-    def _set_label(self, node_id: NodeID, label: str, *, is_set: bool) -> None:
-        view = self._draft.after
-        if (node := view.node(node_id)) and (label in node.spec.labels) != is_set:
-            labels = {key: value for key, value in node.spec.labels.items() if key != label}
-            if is_set:
-                labels[label] = "yes"
-            self._draft.add([PutNode(record=relabelled(view, node, labels, self._now))])
+    def _put(self, node: Node) -> None:
+        if node.spec != self._draft.after.nodes()[node.id].spec:
+            self._draft.add([PutNode(record=node)])
