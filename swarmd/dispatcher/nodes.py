@@ -27,8 +27,8 @@ from swarmd.model.node import (
 from swarmd.model.spec import SECOND
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, PutNode, level_of
-from swarmd.store.homes import forgotten_changes
 from swarmd.store.marks import ENGINELESS, with_tunnel_key
+from swarmd.store.old_rules import forgotten_changes
 from swarmd.store.view import View
 
 #: Why a node gets no tasks, and after a grace is DOWN, though its daemon lives.

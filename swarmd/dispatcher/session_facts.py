@@ -21,7 +21,8 @@ from swarmd.model.storage.stamps import ExpectedCopy
 from swarmd.ports import Peer, Timestamp
 from swarmd.store.apply import Touched
 from swarmd.store.entry import Kind
-from swarmd.store.homes import homes_of, recorded_changes
+from swarmd.store.homes import homes_of
+from swarmd.store.old_rules import recorded_changes
 from swarmd.store.saves import NO_DATA, find_data, list_snapshots
 from swarmd.store.view import View
 from swarmd.store.volume_records import can_stamp

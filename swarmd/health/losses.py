@@ -7,7 +7,7 @@ from swarmd.dispatcher.scheduler.lost_data import (
     choose_restore_command,
     summarize_loss,
 )
-from swarmd.dispatcher.scheduler.misplaced_data import describe_unusable, list_unusable
+from swarmd.dispatcher.scheduler.misplaced_data import describe_unusable
 from swarmd.dispatcher.scheduler.reverted_data import describe_mirror_conflict
 from swarmd.dispatcher.scheduler.stateful import doubt, label_of
 from swarmd.health.problem import CERTAIN, Problem, Topic, of_service
@@ -20,6 +20,7 @@ from swarmd.model.settings import is_sticky, move_after
 from swarmd.model.storage.volume_record import VolumeRecord
 from swarmd.model.storage.volumes import SHARED_HOME, home_slot
 from swarmd.ports import Timestamp
+from swarmd.store.data_location import locate_data
 from swarmd.store.losses import find_newest_copy, find_returned_host, keeps_data, parse_slots
 from swarmd.store.view import View
 from swarmd.volumes.status import has_lost_owner
@@ -86,7 +87,7 @@ def find_unusable_volumes(view: View, now: Timestamp) -> Iterator[Problem]:
         owner, _ = home_slot(spec.labels, spec.name, 1)
         slots = {*range(1, spec.replicas + 1), *(slot for name, slot in homes if name == owner)}
         for slot in sorted(slots):
-            for record in list_unusable(view, spec, slot):
+            for record in locate_data(view, spec, slot).unusable:
                 title, cause = describe_unusable(view, spec, slot, record, now)
                 problem = Problem(
                     key=unusable_key(record),

@@ -11,7 +11,6 @@ from swarmd.dispatcher.control.restart import given_up_task
 from swarmd.dispatcher.control.slots import key_of
 from swarmd.dispatcher.control.spared import is_serving_unattended
 from swarmd.dispatcher.control.versions import last_good
-from swarmd.dispatcher.scheduler.misplaced_data import list_unusable
 from swarmd.dispatcher.scheduler.readiness import waits
 from swarmd.dispatcher.scheduler.stateful import doubt, homes, label_of
 from swarmd.explain.service import name_image_id, refusing_nodes
@@ -45,6 +44,7 @@ from swarmd.model.task import NOT_HEALTHY, UNPLACED_STATES, Task, TaskState, end
 from swarmd.stacks.crashes import find_crashes, group_by_slot, has_ended_by_itself, is_pause
 from swarmd.stacks.progress import Judge, State
 from swarmd.stacks.stopped import find_stopped_servers, is_declared_server
+from swarmd.store.data_location import locate_data
 
 #: Each diagnosis of waiting tasks examines every node, so one list has only this many.
 _DIAGNOSES = 5
@@ -188,7 +188,7 @@ class Examiner:
             follows = loss_key(loss.id)
         elif doubt(view, service, first.slot):
             follows = doubt_key(label_of(view, service, first.slot))
-        elif is_sticky(spec.labels) and (records := list_unusable(view, spec, first.slot)):
+        elif is_sticky(spec.labels) and (records := locate_data(view, spec, first.slot).unusable):
             follows = unusable_key(records[0])
         return replace(
             base,

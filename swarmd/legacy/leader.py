@@ -8,8 +8,10 @@ from swarmd.health.doctor import swarm_findings
 from swarmd.health.doctor.facts import Finding
 from swarmd.legacy.hook import keep_old_names
 from swarmd.model.service import Service, StoredSpec
-from swarmd.model.spec import Mount
+from swarmd.model.spec import Mount, ServiceSpec
+from swarmd.model.storage.volume_record import VolumeRecord
 from swarmd.ports import Timestamp
+from swarmd.store.data_location import locate_data
 from swarmd.store.view import View
 
 #: The length of a log subscription's queue in version 0.2.0.
@@ -20,6 +22,11 @@ def digest_of(view: View, service: Service) -> str:
     """Return the image digest of the service's spec; empty until a node has reported it."""
     stored = view.stored_spec(service.id, service.spec_version)
     return stored.digest if stored else ""
+
+
+def list_unusable(view: View, spec: ServiceSpec, slot: int) -> list[VolumeRecord]:
+    """The records of a sticky slot whose current copy is gone, cannot be told, or was never seen."""
+    return list(locate_data(view, spec, slot).unusable)
 
 
 def obstacle(view: View, service: Service) -> str:

@@ -9,11 +9,13 @@ rows       one row per kind of object, for generic code
 find       looks objects up by id, name or prefix
 usage      the resources that each node's tasks use
 marks      the keys by which nodes are indexed
-homes      compares the homes of slots with what nodes remember
+homes      looks up the homes of slots
+data_location  tells where a slot's data is
 data_labels  writes the labels of homes and old copies
-losses     records that a slot has lost its home, and finds its old copies
+losses     records that a slot has lost its home, and finds what is left of its data
 old_copies  matches the volumes of specs with the labels of old copies
-volume_records  finds the records of a slot's volumes, and where they say that its data is
+old_rules  what hosts remember, and how that and old labels become records
+volume_records  finds the records of a slot's volumes
 volume_requests  turns labels and other decisions of users into transitions of those
 stacks     copies objects into stack revisions
 saves      looks up what is saved of a stack's data, and which copy an undo takes

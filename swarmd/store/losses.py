@@ -1,4 +1,4 @@
-"""Records that a slot has lost its home, ends that record, and finds the slot's old copies.
+"""Records that a slot has lost its home, ends that record, and finds what is left of its data.
 
     the home is removed, and there is a copy      the slot awaits its restore
     the home is lost in any other way             it starts empty, on a node without an old copy
@@ -8,7 +8,6 @@ A restore, the return of the last home, or a user's acceptance ends the loss.
 
 from collections.abc import Iterable, Iterator, Mapping
 
-import msgspec
 from msgspec.structs import replace
 
 from swarmd.legacy.hook import keep_old_names
@@ -21,14 +20,16 @@ from swarmd.model.storage.loss import Loss
 from swarmd.model.storage.mirror import Mirror
 from swarmd.model.storage.operation import Action, Backup, Mode, operation_id
 from swarmd.model.storage.volume_record import VolumeRecord
-from swarmd.model.storage.volumes import SHARED_HOME, home_slot, volumes
+from swarmd.model.storage.volumes import SHARED_HOME, home_slot
 from swarmd.ports import Timestamp
+from swarmd.store.data_location import was_last_home, whereabouts
 from swarmd.store.entry import Change, Delete, Kind, PutLoss, level_of
-from swarmd.store.homes import homes_of, whereabouts
-from swarmd.store.marks import former_home_labels, former_home_mark
-from swarmd.store.old_copies import find_marked_copies, list_home_members
+from swarmd.store.homes import homes_of
+from swarmd.store.marks import former_home_labels
+from swarmd.store.old_copies import find_marked_copies
+from swarmd.store.old_rules import find_former_homes
 from swarmd.store.view import View
-from swarmd.store.volume_records import can_stamp, find_recorded_old_copies, list_kept_mounts
+from swarmd.store.volume_records import list_written_sources
 
 #: A service's name and a slot's number.
 Slot = tuple[str, int]
@@ -129,19 +130,7 @@ def _find_sticky_spec(view: View, slot: Slot) -> ServiceSpec | None:
 def keeps_data(view: View, slot: Slot) -> bool:
     """Whether a service exists that writes to the disk of this slot's home."""
     spec = _find_sticky_spec(view, slot)
-    return spec is not None and bool(spec.labels.get(SHARED_HOME) or _list_sources(spec))
-
-
-def _list_sources(spec: ServiceSpec) -> list[str]:
-    """The local volumes and the directories that the spec writes to, with their templates."""
-    container = spec.task_template.container_spec
-    mounts = container.mounts if container else ()
-    local = (volume for volume in volumes(msgspec.to_builtins(spec)) if volume.is_local)
-    paths = (mount.source for mount in mounts if mount.type == "bind" and not mount.read_only)
-    return [
-        *(volume.name for volume in local if volume.keeps_data),
-        *(path for path in paths if not path.endswith(".sock")),
-    ]
+    return spec is not None and bool(spec.labels.get(SHARED_HOME) or list_written_sources(spec))
 
 
 def record_relabelling(
@@ -181,24 +170,17 @@ def find_returned_host(view: View, loss: Loss) -> Node | None:
     if spec is None or not (_is_first_loss(loss) and homes_of(view, loss.id)):
         return None
     outdated = find_marked_copies(view, spec, loss.slot)
-    for node in _find_former_homes(view, slot):
+    for node in find_former_homes(view, home_label(*slot)):
         if (node.id == loss.node_id or node.hostname == loss.hostname) and node not in outdated:
             return node
     return None
-
-
-def _find_former_homes(view: View, slot: Slot) -> list[Node]:
-    """The ready nodes that the slot has left."""
-    nodes = view.nodes_marked(former_home_mark(slot[0]))
-    ready = (node for node in nodes if node.status.state is NodeState.READY)
-    return [node for node in ready if home_label(*slot) in former_home_labels(node)]
 
 
 def find_left_copies(view: View, slot: Slot) -> list[Node]:
     """The ready nodes on which a move or restore has left a copy of the slot's data."""
     spec = _find_sticky_spec(view, slot)
     marked = find_marked_copies(view, spec, slot[1]) if spec else []
-    return [node for node in _find_former_homes(view, slot) if node in marked]
+    return [node for node in find_former_homes(view, home_label(*slot)) if node in marked]
 
 
 def record_removal(view: View, node: Node, now: Timestamp) -> Iterator[Change]:
@@ -208,7 +190,7 @@ def record_removal(view: View, node: Node, now: Timestamp) -> Iterator[Change]:
     # A user has given these slots up.  Without a record, an earlier home would pass for the last.
     for service, number in parse_slots(former_home_labels(node) - view.losses().keys()):
         label = home_label(service, number)
-        if _was_last_home(view, node, label) and not whereabouts(view, label).claimant:
+        if was_last_home(view, node, label) and not whereabouts(view, label).claimant:
             loss = Loss(
                 service=service,
                 slot=number,
@@ -281,57 +263,6 @@ def accept_loss(view: View, loss: Loss) -> list[Change]:
 def end_loss(view: View, label: str) -> list[Change]:
     """The changes that delete the loss of the slot with this home label, if it has one."""
     return [Delete(kind=Kind.LOSS, id=label)] if label in view.losses() else []
-
-
-def find_old_copies(view: View, spec: ServiceSpec, slot: int) -> list[Node]:
-    """The nodes on which a sticky slot without a home could find old data.
-
-    This follows from the records: nobody has looked whether the volumes are still there.
-    """
-    owner, number = home_slot(spec.labels, spec.name, slot)
-    label, is_shared = home_label(owner, number), bool(spec.labels.get(SHARED_HOME))
-    if not is_sticky(spec.labels) or homes_of(view, label):
-        return []
-    members = list_home_members(view, spec)
-    sources = [source for member in members for source in _list_sources(member)]
-    copies = [*find_marked_copies(view, spec, slot), *find_recorded_old_copies(view, spec, slot)]
-    # The labels of a shared home's copies are exact: `down --volumes` removes them with the data.
-    loss = view.losses().get(label)
-    if sources and (loss or not is_shared):
-        has_common_source = any(".Task.Slot" not in source for source in sources)
-        former = _find_outdated_homes(view, label, of_any_slot=has_common_source)
-        kept = {mount.source for member in members for mount in list_kept_mounts(member)}
-        is_settled = is_shared and loss and loss.is_accepted and kept.issuperset(sources)
-        copies += (node for node in former if not (is_settled and can_stamp(view, node)))
-    return list({node.id: node for node in copies}.values())
-
-
-def _find_outdated_homes(view: View, label: str, *, of_any_slot: bool) -> Iterator[Node]:
-    """Yield the nodes that were a home of the slot, but not its last one.
-
-    With `of_any_slot`, the service's other slots count too, on nodes that are now home to none.
-    """
-    service = home_service(label)
-    for node in view.nodes_marked(former_home_mark(service)):
-        labels = {key for key in former_home_labels(node) if home_service(key) == service}
-        if not of_any_slot or service in map(home_service, node.spec.labels):
-            labels &= {label}
-        if any(not _was_last_home(view, node, key) for key in labels):
-            yield node
-
-
-def _was_last_home(view: View, node: Node, label: str) -> bool:
-    """Return whether the node was the most recent home of a slot that it no longer has."""
-    location = whereabouts(view, label)
-    if location.homes or location.claimant:
-        return node is location.claimant
-    if loss := view.losses().get(label):
-        return node.id == loss.node_id
-    if level_of(view.cluster) < LOSSES_LEVEL:
-        return False  # a later home may have been removed without a trace
-    former_homes = view.nodes_marked(former_home_mark(home_service(label)))
-    times = {n.id: n.home_changes[label].at for n in former_homes if label in n.home_changes}
-    return times.get(node.id, 0) == max(times.values(), default=0)
 
 
 keep_old_names(__name__)

@@ -32,6 +32,11 @@ def list_home_members(view: View, spec: ServiceSpec) -> list[ServiceSpec]:
     return [spec, *(other for other in sharers if other.name != spec.name)]
 
 
+def is_marked_old(node: Node, name: str) -> bool:
+    """Whether the node's volume of this name has the label of an old copy."""
+    return old_copy_label(name) in node.spec.labels
+
+
 def list_old_volumes(view: View, spec: ServiceSpec, slot: int, node: Node) -> list[str]:
     """The volumes that the slot or its sharers write to, and that the node has only as old copies."""
     if not _has_old_copies(node):
@@ -41,7 +46,7 @@ def list_old_volumes(view: View, spec: ServiceSpec, slot: int, node: Node) -> li
         for member in list_home_members(view, spec)
         for name in _expand_sources(view, member, slot, node)
     }
-    return sorted(name for name in names if old_copy_label(name) in node.spec.labels)
+    return sorted(name for name in names if is_marked_old(node, name))
 
 
 def list_old_mounts(view: View, task: Task, node: Node) -> list[str]:
@@ -50,7 +55,7 @@ def list_old_mounts(view: View, task: Task, node: Node) -> list[str]:
         return []
     spec, placed = view.spec_of(task), replace(task, node_id=node.id)
     names = {volume_name(source, placed, spec, node) for source in _list_sources(spec)}
-    return sorted(name for name in names if old_copy_label(name) in node.spec.labels)
+    return sorted(name for name in names if is_marked_old(node, name))
 
 
 def find_old_mounts(view: View, task: Task) -> dict[NodeID, list[str]]:

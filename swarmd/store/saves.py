@@ -15,10 +15,10 @@ from swarmd.model.service import StoredSpec
 from swarmd.model.settings import BACKUP_TO, home_label, mirror_interval, value
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.storage.saves import Save, SavedHome, StackData
-from swarmd.model.storage.volumes import old_copy_label
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, PutStackRevision
 from swarmd.store.homes import homes_of
+from swarmd.store.old_copies import is_marked_old
 from swarmd.store.view import View
 
 NO_DATA = StackData()
@@ -135,7 +135,7 @@ def has_old_copies(view: View, home: SavedHome) -> bool:
     if node is None or not home.old_copies:
         return False
     left = (name for name, old_copy in home.old_copies.items() if name == old_copy)
-    return all(old_copy_label(name) in node.spec.labels for name in left)
+    return all(is_marked_old(node, name) for name in left)
 
 
 def _describe_absence(node: Node) -> str:

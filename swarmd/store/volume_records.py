@@ -1,13 +1,12 @@
-"""Finds the records of a slot's kept volumes, and tells where they say that its data is.  Pure.
+"""Finds the records of a slot's kept volumes, and stores them.  Pure."""
 
-A home label only points to a node.  The records know whether that node still has the current copy.
-"""
-
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
+import msgspec
 from msgspec.structs import replace
 
+from swarmd.legacy.hook import keep_old_names
 from swarmd.lib.memo import Memo
 from swarmd.model.cluster import to_logical_time
 from swarmd.model.deployment.project import is_compose
@@ -27,12 +26,11 @@ from swarmd.model.storage.volumes import (
     SHARED_HOME,
     VOLUME_NAME,
     home_slot,
-    old_copy_label,
+    volumes,
 )
-from swarmd.model.storage.writers import is_system_path
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, Delete, Kind, PutVolume, level_of
-from swarmd.store.old_copies import expand_source, list_home_members
+from swarmd.store.old_copies import expand_source, is_marked_old, list_home_members
 from swarmd.store.view import View
 
 #: Stands in for the home of a slot that has none.  No record has a name that is made with it.
@@ -89,14 +87,14 @@ def has_open_loss(view: View, record: VolumeRecord) -> bool:
 def find_current_node(view: View, record: VolumeRecord) -> Node | None:
     """The node with the current copy, unless it was removed or a user has labelled that as old."""
     node = view.node(record.node_id)
-    return None if node is None or old_copy_label(record.name) in node.spec.labels else node
+    return None if node is None or is_marked_old(node, record.name) else node
 
 
 def list_rivals(view: View, record: VolumeRecord) -> list[Node]:
     """The nodes with a rival copy that no user has labelled as old, the latest generation last."""
     rivals = sorted((c for c in record.copies if c.is_rival), key=lambda copy: copy.generation)
     nodes = filter(None, (view.node(copy.node_id) for copy in rivals))
-    return [node for node in nodes if old_copy_label(record.name) not in node.spec.labels]
+    return [node for node in nodes if not is_marked_old(node, record.name)]
 
 
 def find_record_on(view: View, name: str, node_id: str) -> VolumeRecord | None:
@@ -122,6 +120,18 @@ def list_kept_mounts(spec: ServiceSpec) -> tuple[KeptMount, ...]:
             is_declared = options.labels.get(NAMESPACE_LABEL) == stack
             mounts.append(KeptMount(source, stack if is_declared else ""))
     return tuple(mounts)
+
+
+def list_written_sources(spec: ServiceSpec) -> list[str]:
+    """The local volumes and the directories that the spec writes to, with their templates."""
+    container = spec.task_template.container_spec
+    mounts = container.mounts if container else ()
+    local = (volume for volume in volumes(msgspec.to_builtins(spec)) if volume.is_local)
+    paths = (mount.source for mount in mounts if mount.type == "bind" and not mount.read_only)
+    return [
+        *(volume.name for volume in local if volume.keeps_data),
+        *(path for path in paths if not path.endswith(".sock")),
+    ]
 
 
 def list_kept_names(view: View, spec: ServiceSpec, slot: int, node: Node | None) -> dict[str, str]:
@@ -168,12 +178,19 @@ def list_home_volumes(
 ) -> list[KeptVolume]:
     """`list_own_volumes` of all services that share the slot's home."""
     number = home_slot(spec.labels, spec.name, slot)[1]
-    volumes = {
+    by_name = {
         volume.name: volume
         for member in list_home_members(view, spec)
         for volume in list_own_volumes(view, member, number, home)
     }
-    return list(volumes.values())
+    return list(by_name.values())
+
+
+def list_slot_records(view: View, label: str, node: Node) -> list[VolumeRecord]:
+    """The records of the slot with this home label, if its home were that node."""
+    if slot := find_sticky_slot(view, label):
+        return [volume.record for volume in list_home_volumes(view, *slot, node) if volume.record]
+    return view.volumes_of_home(label)
 
 
 def _find_record(
@@ -217,53 +234,4 @@ def find_sticky_slot(view: View, label: str) -> tuple[ServiceSpec, int] | None:
     return (spec, slot) if is_sticky(spec.labels) and make_home_label(spec, slot) == label else None
 
 
-def list_elsewhere(
-    view: View, volumes: Sequence[KeptVolume], label: str, home: Node | None
-) -> dict[str, Node]:
-    """The volumes whose current copy is not at home, each with its node.  A request overrules that.
-
-    A slot that has lost its home does not look for what it left there.
-    """
-    loss = view.losses().get(label)
-    home_id = home.id if home else loss.node_id if loss else NO_NODE
-    return {
-        record.name: node
-        for record in (volume.record for volume in volumes if volume.record)
-        if record.condition is not Condition.UNCHECKED
-        if (node := find_current_node(view, record)) and node.id != home_id
-        if home is None or record.requested_node != home_id
-    }
-
-
-def find_recorded_old_copies(view: View, spec: ServiceSpec, slot: int) -> list[Node]:
-    """The nodes that have an old copy of one of the slot's volumes, by the records."""
-    records = (volume.record for volume in list_home_volumes(view, spec, slot, None))
-    copies = (copy for record in records if record for copy in record.copies if not copy.is_rival)
-    return [node for copy in copies if (node := view.node(copy.node_id))]
-
-
-def find_data_node(view: View, spec: ServiceSpec, slot: int, home: Node | None) -> Node | None:
-    """The node that should be the slot's home in place of `home`, because all its data is there.
-
-    A home stays if it may have data without a record, such as a bound folder.
-    """
-    volumes, label = list_home_volumes(view, spec, slot, home), make_home_label(spec, slot)
-    elsewhere = list_elsewhere(view, volumes, label, home)
-    nodes = {node.id: node for node in elsewhere.values()}
-    if len(nodes) != 1:
-        return None
-    has_left_home = home is None or all(
-        record and name in elsewhere and _has_left(record, label, home)
-        for name, _, record in volumes
-    )
-    has_folders = home is not None and any(
-        mount.type == "bind" and not is_system_path(mount.source)
-        for member in list_home_members(view, spec)
-        for mount in list_data_mounts(member)
-    )
-    return nodes.popitem()[1] if has_left_home and not has_folders else None
-
-
-def _has_left(record: VolumeRecord, label: str, home: Node) -> bool:
-    copy = record.find_copy(home.id)
-    return not copy.is_rival if copy else label in record.homes
+keep_old_names(__name__)

@@ -8,6 +8,7 @@ a removed service's last label goes   no slot of that name returns to the volume
 
 from collections.abc import Iterable, Iterator, Mapping
 
+from swarmd.legacy.hook import keep_old_names
 from swarmd.model.ids import NO_NODE, NodeID
 from swarmd.model.node import Node
 from swarmd.model.settings import home_service
@@ -15,17 +16,17 @@ from swarmd.model.storage import volume_record
 from swarmd.model.storage.volume_record import VolumeRecord
 from swarmd.model.storage.volumes import OLD_COPY, old_copy_label
 from swarmd.ports import Timestamp
+from swarmd.store.data_location import whereabouts
 from swarmd.store.entry import Change
-from swarmd.store.homes import claims, homes_of, whereabouts
+from swarmd.store.homes import homes_of
 from swarmd.store.view import View
 from swarmd.store.volume_records import (
     can_stamp,
-    find_current_node,
     find_record_on,
     find_sticky_slot,
     has_open_loss,
-    list_home_volumes,
     list_rivals,
+    list_slot_records,
     next_generation,
     store_record,
 )
@@ -51,7 +52,9 @@ def _list_requested(view: View, node: Node, labels: Mapping[str, str]) -> Iterat
     old = node.spec.labels
     for label in filter(home_service, labels):
         if old.get(label) != labels[label]:
-            named = _list_named_records(view, node, label, labels)
+            named = list_slot_records(view, label, node)
+            if not find_sticky_slot(view, label):  # then the label names no labelled old copy
+                named = [record for record in named if old_copy_label(record.name) not in labels]
             yield from (record for record in named if record.node_id != node.id or label in old)
     for label in sorted(old.keys() - labels.keys()):
         # An older node does not report a removed copy, whose label `volume rm` takes off too.
@@ -59,39 +62,6 @@ def _list_requested(view: View, node: Node, labels: Mapping[str, str]) -> Iterat
             record = find_record_on(view, label.removeprefix(OLD_COPY), node.id)
             if record and record.node_id != node.id:
                 yield record
-
-
-def _list_named_records(
-    view: View, node: Node, label: str, labels: Mapping[str, str]
-) -> list[VolumeRecord]:
-    """The records that a home label is about.  Without a service, it names no labelled old copy."""
-    if slot := find_sticky_slot(view, label):
-        return [volume.record for volume in list_home_volumes(view, *slot, node) if volume.record]
-    records = view.volumes_of_home(label)
-    return [record for record in records if old_copy_label(record.name) not in labels]
-
-
-def request_home(view: View, label: str, node: Node) -> Iterator[Change]:
-    """The changes that ask for the copies on a node that claims a slot.
-
-    Its claim does not count against a copy that went on elsewhere under another name.
-    """
-    for record in _list_named_records(view, node, label, {}):
-        copy = record.find_copy(node.id)
-        is_heard = (copy and copy.is_rival) or not _has_moved_on(view, record, label, node)
-        if record.node_id != node.id and is_heard:
-            followed = volume_record.follow_claim(record, node.id, can_stamp=can_stamp(view, node))
-            yield from store_record(view, followed)
-
-
-def _has_moved_on(view: View, record: VolumeRecord, label: str, claimant: Node) -> bool:
-    """Whether the current copy is no longer that of the slot which the node claims."""
-    current, loss = find_current_node(view, record), view.losses().get(label)
-    if current is None or label in current.spec.labels:
-        return False
-    is_last_home = loss is not None and loss.node_id == current.id
-    others = current.spec.labels.keys() - claims(claimant).keys()
-    return not is_last_home or not others.isdisjoint(record.homes)
 
 
 def accept_copies(view: View, records: Iterable[VolumeRecord], now: Timestamp) -> Iterator[Change]:
@@ -118,3 +88,6 @@ def _find_heir(view: View, record: VolumeRecord, removed: Node) -> NodeID:
     heirs = (whereabouts(view, home).heir for home in record.homes if home in removed.spec.labels)
     heir = next(filter(None, heirs), None)
     return heir.id if heir and can_stamp(view, heir) else NO_NODE
+
+
+keep_old_names(__name__)

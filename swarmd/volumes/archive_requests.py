@@ -34,10 +34,10 @@ from swarmd.model.storage.operation import (
     Operation,
     SlotVolume,
 )
-from swarmd.model.storage.volumes import VOLUME_NAME, old_copy_label
+from swarmd.model.storage.volumes import VOLUME_NAME
+from swarmd.store.data_location import find_old_copies, whereabouts
 from swarmd.store.entry import PutService, PutSpec
-from swarmd.store.homes import whereabouts
-from swarmd.store.losses import find_old_copies
+from swarmd.store.old_copies import is_marked_old
 from swarmd.store.view import View
 from swarmd.volumes.lookups import absence, name_of
 from swarmd.volumes.slots import (
@@ -155,7 +155,7 @@ def reads_old_copy(view: View, operation: Operation) -> bool:
     """Whether the operation exports a copy that a move, fail-over or mirror left off the home."""
     node, name = view.node(operation.node_id), operation.volumes[0].name
     labels = node.spec.labels if node else {}
-    is_old = bool(KEPT_SUFFIX.search(name)) or old_copy_label(name) in labels
+    is_old = bool(KEPT_SUFFIX.search(name) or (node and is_marked_old(node, name)))
     is_home = home_label(operation.service, operation.slot) in labels
     return operation.action is Action.EXPORT and is_old and not is_home
 

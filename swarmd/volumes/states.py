@@ -23,7 +23,8 @@ from swarmd.model.storage.stamps import Condition, CopyRole, ExpectedCopy, admit
 from swarmd.model.storage.volume_record import VolumeRecord
 from swarmd.model.storage.volumes import home_slot, old_copy_label
 from swarmd.ports import Volume
-from swarmd.store.homes import claims
+from swarmd.store.data_location import is_old_copy, list_claimed_homes
+from swarmd.store.old_copies import is_marked_old
 from swarmd.store.view import View
 from swarmd.store.volume_records import can_stamp, find_current_node, find_record_on, has_open_loss
 from swarmd.volumes.local import name_kept_copy
@@ -263,18 +264,16 @@ def _classify(
     if _ANONYMOUS.fullmatch(volume.name):
         exited = (name for name in volume.stopped if name.rpartition(".")[2] in exited_servers)
         waiting += [_task_name(view, name) for name in exited]
-    is_marked = old_copy_label(volume.name) in node.spec.labels
-    if waiting or (stopped and not is_marked):
+    if waiting or (stopped and not is_marked_old(node, volume.name)):
         return State.IDLE, [*stopped, *waiting]
     if _INCOMING.search(volume.name) or _is_being_switched(view, node, volume.name):
         return State.IN_USE, ["a move or restore"]
     users = [*stopped, *(reference.title for reference in references)]
-    if not is_marked and (record := find_record_on(view, volume.name, node.id)):
-        copy = record.find_copy(node.id)
-        if copy and not copy.is_rival and record.requested_node != node.id:
-            return State.OLD_COPY, users
+    if is_old_copy(view, node, volume.name):
+        return State.OLD_COPY, users
+    if find_record_on(view, volume.name, node.id):
         return State.IDLE if references else State.ORPHAN, users
-    is_old = references or is_marked or KEPT_SUFFIX.search(volume.name)
+    is_old = references or KEPT_SUFFIX.search(volume.name)
     return State.OLD_COPY if is_old else State.ORPHAN, users
 
 
@@ -339,7 +338,7 @@ class _VolumeIndex:
             if not slot or ".Slot" not in template:
                 return [self._make_service_reference(node, volume, service)]
             label = home_label(*home_slot(spec.labels, service.name, slot))
-            is_elsewhere = label in self._labels and label not in _list_home_claims(
+            is_elsewhere = label in self._labels and label not in list_claimed_homes(
                 self._view, node
             )
             is_home_old = any(label in old.spec.labels for old in self._list_marked(volume))
@@ -350,7 +349,7 @@ class _VolumeIndex:
     def _make_service_reference(self, node: Node, volume: Volume, service: Service) -> _Reference:
         """Build the reference for a volume name that all slots of the service share."""
         owner, _ = home_slot(self._view.spec(service).labels, service.name, 1)
-        is_here = owner in map(home_service, _list_home_claims(self._view, node))
+        is_here = owner in map(home_service, list_claimed_homes(self._view, node))
         old_homes = (label for old in self._list_marked(volume) for label in old.spec.labels)
         is_home_old = owner in map(home_service, old_homes)
         is_elsewhere = owner in self._with_homes and not (is_here or is_home_old)
@@ -367,9 +366,3 @@ class _VolumeIndex:
         """Whether only the copy at home counts."""
         is_local = volume.driver == "local" and not volume.options
         return is_local and is_sticky(self._view.spec(service).labels)
-
-
-def _list_home_claims(view: View, node: Node) -> set[str]:
-    """The node's labels, and the homes that it claims or had last: its copy may be the newest."""
-    losses = (loss for loss in view.losses().values() if loss.node_id == node.id)
-    return {*node.spec.labels, *claims(node), *(loss.id for loss in losses)}

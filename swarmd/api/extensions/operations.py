@@ -25,7 +25,6 @@ from swarmd.dispatcher.scheduler.lost_data import (
     describe_loss,
     is_lost,
 )
-from swarmd.dispatcher.scheduler.misplaced_data import list_unusable
 from swarmd.dispatcher.scheduler.reverted_data import find_mirror_conflict
 from swarmd.errors import (
     BadRequestError,
@@ -50,8 +49,8 @@ from swarmd.model.storage.stamps import Condition
 from swarmd.model.storage.volume_record import VolumeRecord
 from swarmd.model.user import Rights
 from swarmd.ports import Timestamp
+from swarmd.store.data_location import locate_data, whereabouts
 from swarmd.store.entry import Change, Kind, PutFailover, PutOperation, PutSlotVolumes, level_of
-from swarmd.store.homes import whereabouts
 from swarmd.store.losses import (
     Slot,
     accept_loss,
@@ -188,7 +187,7 @@ def _find_unusable(view: View, reference: str) -> tuple[Slot, list[VolumeRecord]
     records = {
         record.id: record
         for spec in list_home_members(view, view.spec(service))
-        for record in list_unusable(view, spec, number)
+        for record in locate_data(view, spec, number).unusable
         if record.condition is Condition.MISSING or not record.node_id
     }
     return (service.name, number), list(records.values())

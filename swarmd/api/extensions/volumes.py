@@ -26,9 +26,10 @@ from swarmd.model.user import Rights
 from swarmd.ports import Connection, Timestamp, Volume
 from swarmd.ports.engine import Writer
 from swarmd.stacks.stopped import find_stopped_servers
+from swarmd.store.data_location import whereabouts
 from swarmd.store.entry import PutOperation
 from swarmd.store.find import find_node, find_unique_node
-from swarmd.store.homes import homes_of, whereabouts
+from swarmd.store.homes import homes_of
 from swarmd.store.losses import find_newest_copy, list_stranded_slots
 from swarmd.store.view import View
 from swarmd.store.volume_records import find_current_node

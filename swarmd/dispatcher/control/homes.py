@@ -22,13 +22,14 @@ from swarmd.model.storage.volumes import OLD_COPY
 from swarmd.model.task import Task, TaskState
 from swarmd.ports import Timestamp
 from swarmd.store.data_labels import add_home_label, remove_labels, unmark_old
+from swarmd.store.data_location import whereabouts
 from swarmd.store.entry import Change, PatchTask, PutNode, PutTask
-from swarmd.store.homes import homes_of, is_down_since_restore, overruled, whereabouts
+from swarmd.store.homes import homes_of, is_down_since_restore
 from swarmd.store.losses import record_loss, record_new_home
 from swarmd.store.old_copies import list_old_mounts, list_old_volumes
+from swarmd.store.old_rules import overruled, request_home
 from swarmd.store.view import View
 from swarmd.store.volume_records import find_sticky_slot, make_home_label
-from swarmd.store.volume_requests import request_home
 
 #: The shortest lease, in heartbeat periods: it must outlast an election.
 _MIN_LEASE_PERIODS = 4

@@ -19,28 +19,24 @@ from swarmd.model.ids import id_from
 from swarmd.model.node import Node
 from swarmd.model.reason import Cause, Reason
 from swarmd.model.service import Service
-from swarmd.model.settings import home_label
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.storage import volume_record
-from swarmd.model.storage.operation import Action, Phase
 from swarmd.model.storage.volume_record import VolumeRecord
-from swarmd.model.storage.volumes import old_copy_label
 from swarmd.model.task import Task, TaskState
 from swarmd.ports import Timestamp
+from swarmd.store.data_location import DataLocation, Verdict, locate_data
 from swarmd.store.entry import Change, PutTask
-from swarmd.store.homes import homes_of, whereabouts
+from swarmd.store.homes import homes_of
 from swarmd.store.losses import end_loss
+from swarmd.store.old_copies import is_marked_old
+from swarmd.store.old_rules import add_known_copies
 from swarmd.store.view import View
 from swarmd.store.volume_records import (
     KeptVolume,
     can_stamp,
     find_current_node,
-    find_data_node,
-    find_record_on,
     find_sticky_slot,
-    list_elsewhere,
     list_home_volumes,
-    list_kept_mounts,
     list_kept_names,
     list_own_volumes,
     make_home_label,
@@ -76,37 +72,37 @@ def _settle(
     view: View, spec: ServiceSpec, slot: int, tasks: Sequence[Task], now: Timestamp
 ) -> Iterator[Change]:
     label = make_home_label(spec, slot)
-    location = whereabouts(view, label)
-    if not location.homes:
-        if not location.claimant and any(not task.node_id for task in tasks):
-            yield from _bind_to_data(view, spec, slot, now)
+    homes = homes_of(view, label)
+    if not homes:
+        if any(not task.node_id for task in tasks):
+            yield from _bind_to_data(view, locate_data(view, spec, slot), label, now)
         return
-    if len(location.homes) > 1 or not list_kept_mounts(spec):
+    home = homes[0]
+    if len(homes) > 1 or not (volumes := list_own_volumes(view, spec, slot, home)):
         return
-    (home,) = location.homes
-    for volume in list_own_volumes(view, spec, slot, home):
+    for volume in volumes:
         yield from _take_home_copy(view, volume, label, home, tasks, now)
-    volumes = list_own_volumes(view, spec, slot, home)
-    if not list_elsewhere(view, volumes, label, home):
-        is_settled = all(task.node_id in ("", home.id) for task in tasks)
-        if is_settled and not whereabouts(view, label).is_in_doubt:
-            for volume in volumes:
-                yield from _adopt(view, volume, label, home, now)
-    elif node := find_data_node(view, spec, slot, home):
+    location = locate_data(view, spec, slot)
+    is_settled = all(task.node_id in ("", home.id) for task in tasks)
+    if location.target:
         yield from evict_slots(view, home, [label], now)
-        yield from move_home(view, label, node, now)
+        yield from move_home(view, label, location.target, now)
+    elif location.verdict is Verdict.IN_PLACE and is_settled and not location.nodes.is_in_doubt:
+        for volume in location.own:
+            yield from _adopt(view, volume, label, home, now)
 
 
-def _bind_to_data(view: View, spec: ServiceSpec, slot: int, now: Timestamp) -> Iterator[Change]:
+def _bind_to_data(
+    view: View, location: DataLocation, label: str, now: Timestamp
+) -> Iterator[Change]:
     """Give a slot without a home the node that has its data, unless it awaits a restore of more."""
-    if (node := find_data_node(view, spec, slot, None)) is None:
+    if location.target is None:
         return
-    label, volumes = make_home_label(spec, slot), list_home_volumes(view, spec, slot, None)
-    if len(list_elsewhere(view, volumes, label, None)) == len(volumes):
+    if not location.rest:
         # A home that it has lost had only an old copy: the data went on under another name.
         yield from end_loss(view, label)
     if not ((loss := view.losses().get(label)) and loss.awaits_restore):
-        yield from move_home(view, label, node, now)
+        yield from move_home(view, label, location.target, now)
 
 
 def _take_home_copy(
@@ -192,14 +188,9 @@ def _adopt(
     if record and record.node_id == home.id:
         if not record.is_full:  # or its slots would push one another out in each round
             yield from store_record(view, volume_record.add_home(record, label, volume.stack))
-    elif not (record or old_copy_label(volume.name) in home.spec.labels) and can_stamp(view, home):
+    elif not (record or is_marked_old(home, volume.name)) and can_stamp(view, home):
         record = _make_record(view, volume, label, home, now)
-        for node in view.nodes_marked(old_copy_label(volume.name)):
-            if find_record_on(view, volume.name, node.id) is None:
-                record = volume_record.add_old_copy(record, node.id)
-        if rival := _find_former_target(view, volume.name, home):
-            record = volume_record.add_rival(record, rival.id)
-        yield from store_record(view, record)
+        yield from store_record(view, add_known_copies(view, record, home))
 
 
 def _make_record(
@@ -210,27 +201,6 @@ def _make_record(
     return volume_record.create(
         identity, volume.name, node.id, generation, stack=volume.stack, label=label
     )
-
-
-def _find_former_target(view: View, name: str, home: Node) -> Node | None:
-    """The node to which the volume last went from this home, if no label has taken that back.
-
-    Before there were records, a rollback across a rename could return to the copy that had stayed.
-    """
-    switches = [
-        operation
-        for operation in view.operations().values()
-        if operation.phase is Phase.DONE
-        and operation.action in (Action.MOVE, Action.RESTORE, Action.IMPORT)
-        and any(volume.name == name for volume in operation.volumes)
-        and home.id in (operation.source, operation.node_id)
-    ]
-    last = max(switches, key=lambda operation: operation.since, default=None)
-    if last is None or last.node_id == home.id or (node := view.node(last.node_id)) is None:
-        return None
-    is_home = home_label(last.service, last.slot) in node.spec.labels
-    has_record = any(record.node_id == node.id for record in view.volumes_named(name))
-    return node if is_home and not has_record else None
 
 
 def _is_obsolete(view: View, task: Task) -> bool:

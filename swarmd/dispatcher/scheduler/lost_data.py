@@ -15,8 +15,9 @@ from swarmd.model.storage.mirror import Mirror
 from swarmd.model.storage.operation import Action, Backup, Phase
 from swarmd.model.storage.volumes import home_slot, old_copy_label
 from swarmd.ports import Timestamp
+from swarmd.store.data_location import whereabouts
 from swarmd.store.find import refer_to_node
-from swarmd.store.homes import homes_of, whereabouts
+from swarmd.store.homes import homes_of
 from swarmd.store.losses import (
     Slot,
     describe_unreachable_mirror,
@@ -26,7 +27,7 @@ from swarmd.store.losses import (
     find_newest_copy,
     find_returned_host,
 )
-from swarmd.store.old_copies import list_old_volumes
+from swarmd.store.old_copies import is_marked_old, list_old_volumes
 from swarmd.store.view import View
 from swarmd.wire.times import rfc3339
 
@@ -229,4 +230,4 @@ def _find_last_target(view: View, volume: str, slot: int) -> Node | None:
     ]
     last = max(switches, key=lambda operation: operation.since, default=None)
     node = view.node(last.node_id) if last else None
-    return node if node and old_copy_label(volume) not in node.spec.labels else None
+    return node if node and not is_marked_old(node, volume) else None

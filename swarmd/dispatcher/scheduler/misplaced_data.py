@@ -1,6 +1,7 @@
 """Why the records of a slot's volumes forbid its start, and how a person decides.  Pure."""
 
 from swarmd.dispatcher.scheduler.lost_data import format_age
+from swarmd.legacy.hook import keep_old_names
 from swarmd.model.node import Node
 from swarmd.model.settings import home_label
 from swarmd.model.spec import ServiceSpec
@@ -8,13 +9,11 @@ from swarmd.model.storage.stamps import Condition
 from swarmd.model.storage.volume_record import VolumeRecord
 from swarmd.model.storage.volumes import home_slot
 from swarmd.ports import Timestamp
-from swarmd.store.homes import homes_of, whereabouts
+from swarmd.store.data_location import Verdict, locate_data
+from swarmd.store.homes import homes_of
 from swarmd.store.losses import Slot, find_newest_copy, find_saved_slot
 from swarmd.store.view import View
 from swarmd.store.volume_records import (
-    find_data_node,
-    list_elsewhere,
-    list_home_volumes,
     list_own_volumes,
     make_home_label,
 )
@@ -41,26 +40,19 @@ def _advise_switch(label: str, home: Node, target: Node) -> str:
 
 def describe_misplaced(view: View, spec: ServiceSpec, slot: int) -> str:
     """Which of a sticky slot's volumes are not at its home, if it cannot follow them; else empty."""
+    location = locate_data(view, spec, slot)
+    if location.verdict is not Verdict.SCATTERED:
+        return ""
     label = make_home_label(spec, slot)
-    homes = homes_of(view, label)
-    if len(homes) > 1:
-        return ""
-    home, subject = homes[0] if homes else None, "{}.{}".format(*_find_slot(spec, slot))
-    if home is None and whereabouts(view, label).claimant:
-        return ""
-    list_volumes = list_own_volumes if home else list_home_volumes
-    if not list_elsewhere(view, list_volumes(view, spec, slot, home), label, home):
-        return ""
-    if find_data_node(view, spec, slot, home):
-        return ""
-    volumes = list_home_volumes(view, spec, slot, home)
-    elsewhere = list_elsewhere(view, volumes, label, home)
+    home = next(iter(location.nodes.homes), None)
+    subject = "{}.{}".format(*_find_slot(spec, slot))
+    elsewhere = location.elsewhere
     places = ", and ".join(f"volume {name} is on {_name(n)}" for name, n in elsewhere.items())
     nodes = list({node.id: node for node in elsewhere.values()}.values())
     together = "Mount only the volumes of one node, and bring them to the other with `volume move`"
     if home is None:
         return f"{subject} needs its data on one node, but {places}. {together}"
-    has_data = any(record and record.node_id == home.id for _, _, record in volumes)
+    has_data = any(record and record.node_id == home.id for _, _, record in location.rest)
     if len(nodes) == 1 and not has_data:
         together = f"To go there, {_advise_switch(label, home, nodes[0])}"
     return (
@@ -73,27 +65,10 @@ def _find_slot(spec: ServiceSpec, slot: int) -> Slot:
     return home_slot(spec.labels, spec.name, slot)
 
 
-def list_unusable(view: View, spec: ServiceSpec, slot: int) -> list[VolumeRecord]:
-    """The records of a sticky slot whose current copy is gone, cannot be told, or was never seen."""
-    label = make_home_label(spec, slot)
-    homes = homes_of(view, label)
-    if not homes and label in view.losses():
-        return []
-    home_ids = {node.id for node in homes}
-    volumes = list_own_volumes(view, spec, slot, next(iter(homes), None))
-    return [
-        record
-        for record in (volume.record for volume in volumes)
-        if record and record.condition.blocks_starts
-        if not record.node_id or record.node_id in home_ids
-        if home_ids != {record.requested_node}
-    ]
-
-
 def describe_unusable(
     view: View, spec: ServiceSpec, slot: int, record: VolumeRecord, now: Timestamp | None
 ) -> tuple[str, str]:
-    """What is wrong with one of `list_unusable`, and the remedies, the safe one first."""
+    """What is wrong with one of `DataLocation.unusable`, and the remedies, the safe one first."""
     label, node = make_home_label(spec, slot), view.node(record.node_id)
     subject = "{}.{}".format(*_find_slot(spec, slot))
     accept = f"To go on without that data, run `swarmd volume accept-loss {subject}`"
@@ -136,7 +111,7 @@ def explain_data_wait(view: View, spec: ServiceSpec, slot: int) -> str:
     """Why the records let no task of a sticky spec start in this slot; empty if they do."""
     if reason := describe_misplaced(view, spec, slot):
         return f"waiting for a decision: {reason}"
-    for record in list_unusable(view, spec, slot):
+    for record in locate_data(view, spec, slot).unusable:
         return "waiting for its data: {}: {}".format(
             *describe_unusable(view, spec, slot, record, None)
         )
@@ -157,3 +132,6 @@ def _explain_former_loss(view: View, spec: ServiceSpec, slot: int) -> str:
                     f"To go on without that data, run `swarmd volume accept-loss {loss.subject}`"
                 )
     return ""
+
+
+keep_old_names(__name__)

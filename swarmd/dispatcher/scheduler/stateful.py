@@ -2,7 +2,7 @@
 
 A slot's *home* is the node that has its data.  It is stored as a label of that node, so it outlives
 the service as the volumes do, ends with the node, and can be changed by the operator.  The host
-remembers it too, and `store.homes` compares the two.  All slots of the services with one
+remembers it too, and `store.data_location` compares the two.  All slots of the services with one
 `swarmd.shared-home` have one home.
 """
 
@@ -38,13 +38,13 @@ from swarmd.model.storage.volumes import PROTECTED, SHARED_HOME, home_slot
 from swarmd.model.storage.writers import describe_source
 from swarmd.model.task import Task
 from swarmd.ports import Timestamp
-from swarmd.store.homes import homes_of, whereabouts
-from swarmd.store.losses import Slot, find_newest_copy, find_old_copies, keeps_data, parse_slots
+from swarmd.store.data_location import Verdict, find_old_copies, locate_data, whereabouts
+from swarmd.store.homes import homes_of
+from swarmd.store.losses import Slot, find_newest_copy, keeps_data, parse_slots
 from swarmd.store.old_copies import find_old_mounts
 from swarmd.store.view import View
 from swarmd.store.volume_records import (
     can_stamp,
-    find_data_node,
     list_kept_mounts,
     list_own_volumes,
     make_home_label,
@@ -265,8 +265,7 @@ def _is_earlier_rival(view: View, label: str, node: Node) -> bool:
 
 def describe_wrong_home(view: View, spec: ServiceSpec, slot: int) -> str:
     """Why a sticky slot's home lacks current data, unless the slot can follow that; else empty."""
-    nodes = homes_of(view, make_home_label(spec, slot))
-    if len(nodes) == 1 and find_data_node(view, spec, slot, nodes[0]):
+    if locate_data(view, spec, slot).verdict is Verdict.FOLLOWS:
         return ""
     return describe_misplaced(view, spec, slot) or describe_old_home(view, spec, slot)
 

@@ -24,6 +24,7 @@ from swarmd.model.storage.volumes import SHARED_HOME, old_copy_label
 from swarmd.model.task import Task
 from swarmd.ports import Volume
 from swarmd.store.homes import homes_of, is_owner
+from swarmd.store.old_copies import is_marked_old
 from swarmd.store.view import View
 from swarmd.store.volume_records import (
     find_record_on,
@@ -253,7 +254,7 @@ class HomeFinder:
         """Its state does not tell that while a service without a home could mount it."""
         record = find_record_on(self._view, volume.name, volume.node_id)
         copy = record.find_copy(volume.node_id) if record else None
-        is_marked = old_copy_label(volume.name) in self._view.nodes()[volume.node_id].spec.labels
+        is_marked = is_marked_old(self._view.nodes()[volume.node_id], volume.name)
         return is_marked or (copy is not None and not copy.is_rival)
 
     def _locate(self, specs: Sequence[ServiceSpec], slot: int, in_use: set[NodeID]) -> Node:

@@ -1,7 +1,7 @@
 """Applies a node's report of its stamps to the records of volumes.  Pure.
 
 A node is believed about its own copies.  What it says never moves a slot by itself: the slot's home
-has to agree that its copy is old (`store.homes`).
+has to agree that its copy is old (`store.data_location`).
 """
 
 from collections.abc import Iterator

@@ -7,7 +7,6 @@ from msgspec.structs import replace
 from swarmd.dispatcher.scheduler.misplaced_data import (
     describe_misplaced,
     describe_unusable,
-    list_unusable,
 )
 from swarmd.dispatcher.scheduler.reverted_data import find_mirror_conflict
 from swarmd.errors import PreconditionError
@@ -21,6 +20,7 @@ from swarmd.model.storage.operation import KEPT_SUFFIX, Action, Operation
 from swarmd.model.storage.stamps import Condition, CopyRole, Stamp
 from swarmd.model.storage.volume_record import VolumeRecord
 from swarmd.ports import Timestamp
+from swarmd.store.data_location import locate_data
 from swarmd.store.entry import Change
 from swarmd.store.homes import homes_of
 from swarmd.store.old_copies import list_home_members
@@ -68,7 +68,7 @@ def check_current(view: View, operation: Operation, service: Service) -> None:
     for spec in list_home_members(view, view.spec(service)):
         if reason := describe_misplaced(view, spec, operation.slot):
             raise PreconditionError(reason)
-        for record in list_unusable(view, spec, operation.slot):
+        for record in locate_data(view, spec, operation.slot).unusable:
             problem, remedy = describe_unusable(view, spec, operation.slot, record, None)
             raise PreconditionError(f"{problem}: {remedy}")
 

@@ -24,7 +24,8 @@ from swarmd.model.storage.volume_record import VolumeRecord
 from swarmd.model.storage.writers import describe_source, is_system_path, is_within
 from swarmd.model.task import Task
 from swarmd.ports.compose import ComposeContainer
-from swarmd.store.homes import homes_of, whereabouts
+from swarmd.store.data_location import whereabouts
+from swarmd.store.homes import homes_of
 from swarmd.store.old_copies import expand_source
 from swarmd.store.view import View
 from swarmd.store.volume_records import (

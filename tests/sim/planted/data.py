@@ -7,8 +7,8 @@ import pytest
 
 from swarmd.agent.leases import LeaseKeeper
 from swarmd.api.writes import policies
-from swarmd.dispatcher.control import kept_volumes
-from swarmd.dispatcher.scheduler import filters, misplaced_data
+from swarmd.dispatcher.scheduler import filters
+from swarmd.store import data_location
 from swarmd.volumes import states
 from swarmd.volumes.mirrors import keeper as mirror_keeper
 from swarmd.volumes.stamps import keeper
@@ -53,8 +53,7 @@ def a_stamp_never_confirmed(patch: pytest.MonkeyPatch) -> None:
 
 @breaks("a slot follows its volumes", RENAMED, "lacks row")
 def a_home_that_ignores_the_record(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(kept_volumes, "find_data_node", lambda *_: None)
-    patch.setattr(misplaced_data, "list_elsewhere", lambda *_: {})
+    patch.setattr(data_location, "_list_elsewhere", lambda *_: {})
 
 
 @breaks(

@@ -1,8 +1,4 @@
-"""Each transition of a volume's record, as rows of the record before, the event, and the record after.
-
-`a@10 stamped, b@5 old, c@7 rival` has generation 10 on node a, and two other copies.  `old+` has writes
-of its own, `-` is no node, and `asks b` is a request.
-"""
+"""Each transition of a volume's record, as rows: the record before, the event, the record after."""
 
 import inspect
 from collections.abc import Callable
@@ -13,46 +9,16 @@ from msgspec.structs import replace
 
 from swarmd.model.ids import NO_NODE, NodeID
 from swarmd.model.storage import volume_record
-from swarmd.model.storage.stamps import Condition, CopyRole, Sighting, Stamp
-from swarmd.model.storage.volume_record import Copy, VolumeRecord
+from swarmd.model.storage.stamps import CopyRole, Sighting, Stamp
+from swarmd.model.storage.volume_record import VolumeRecord
+from tests.unit.store.helpers.volume_records import HOME, parse
 
-HOME = "swarmd.home.db.1"
 OTHER_HOME = "swarmd.home.db.2"
 #: The number for a new generation.
 NEXT = 20
 
 
-def parse(text: str) -> VolumeRecord:
-    current, *others = text.split(", ")
-    node, generation, condition = current.replace("@", " ").split()
-    record = VolumeRecord(
-        id="id",
-        name="data",
-        homes=(HOME,),
-        generation=int(generation),
-        node_id=NodeID(node.strip("-")),
-        condition=Condition(condition),
-    )
-    for other in others:
-        match other.replace("@", " ").split():
-            case ["asks", node]:
-                record = replace(record, requested_node=node)
-            case ["chosen", "at", generation]:
-                record = replace(record, chosen_at=int(generation))
-            case [node, generation, "old" | "old+" | "rival" as role]:
-                copy = Copy(
-                    node_id=NodeID(node),
-                    generation=int(generation),
-                    is_rival=role == "rival",
-                    has_own_writes=role == "old+",
-                )
-                record = replace(record, copies=(*record.copies, copy))
-            case _:
-                raise ValueError(other)
-    return record
-
-
-def stamp(generation: int, role: str = "current", identity: str = "id") -> Stamp:
+def stamp(generation: int, role: str = "current", identity: str = "data") -> Stamp:
     return Stamp(name="data", id=identity, generation=generation, role=CopyRole(role))
 
 
@@ -322,7 +288,7 @@ def test_no_event_gives_a_node_two_copies_or_drops_a_copy_unasked() -> None:
 
 
 def test_a_new_record_awaits_its_stamp() -> None:
-    assert volume_record.create("id", "data", NodeID("a"), 10, label=HOME) == parse("a@10 new")
+    assert volume_record.create("data", "data", NodeID("a"), 10, label=HOME) == parse("a@10 new")
 
 
 def test_a_stamp_without_a_record_starts_no_task_by_itself() -> None:

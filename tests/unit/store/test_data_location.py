@@ -1,0 +1,135 @@
+"""Where a slot's data is, as rows of its homes, the records of its volumes, and the answer."""
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+import pytest
+from msgspec.structs import replace
+
+from swarmd.model.ids import NodeID
+from swarmd.model.node import Availability, Node, NodeSpec, Role
+from swarmd.model.settings import STICKY
+from swarmd.model.spec import Mount, ServiceSpec
+from swarmd.model.storage.loss import Loss
+from swarmd.model.storage.volumes import old_copy_label
+from swarmd.store.data_location import is_old_copy, locate_data
+from swarmd.store.entry import Kind
+from swarmd.store.rows import ROW_OF
+from swarmd.store.tables import Tables
+from tests.unit.dispatcher.cluster import spec
+from tests.unit.store.helpers.volume_records import HOME, parse
+
+VOLUMES = ("data", "logs")
+
+
+class Facts(NamedTuple):
+    #: one letter for each node, of a, b and c
+    homes: str
+    #: of the first `VOLUMES`, which the slot mounts; empty for one without a record
+    records: Sequence[str]
+    #: the nodes on which the first is labelled as an old copy
+    marked: str = ""
+    #: the home that the slot has lost
+    lost: str = ""
+    folder: str = ""
+
+    def make_view(self) -> Tables:
+        tables = Tables()
+        for name in "abc":
+            labels = {HOME: "yes"} if name in self.homes else {}
+            if name in self.marked:
+                labels[old_copy_label(VOLUMES[0])] = "yes"
+            node_spec = NodeSpec(labels=labels, role=Role.WORKER, availability=Availability.ACTIVE)
+            tables.put_node(Node(id=NodeID(name), spec=node_spec))
+        for name, text in zip(VOLUMES, self.records, strict=False):
+            if text:
+                tables.put_volume(parse(text, name))
+        if self.lost:
+            loss = Loss(service="db", slot=1, hostname="", lost_at=1, node_id=NodeID(self.lost))
+            ROW_OF[Kind.LOSS].write(tables, loss)
+        return tables
+
+    def make_spec(self) -> ServiceSpec:
+        names = VOLUMES[: len(self.records)]
+        mounts = [Mount(type="volume", source=name, target=f"/{name}") for name in names]
+        if self.folder:
+            mounts.append(Mount(type="bind", source=self.folder, target="/files"))
+        plain = spec(1, name="db", labels={STICKY: "yes"})
+        container = replace(plain.task_template.container_spec, mounts=tuple(mounts))
+        return replace(plain, task_template=replace(plain.task_template, container_spec=container))
+
+
+def describe(facts: Facts) -> str:
+    location = locate_data(facts.make_view(), facts.make_spec(), 1)
+    parts = [location.verdict.name.lower().replace("_", " ")]
+    if location.target:
+        parts[0] += f" to {location.target.id}"
+    parts += (f"{record.name} is unusable" for record in location.unusable)
+    parts += (f"{node.id} is outdated" for node in location.nodes.outdated)
+    if claimant := location.nodes.claimant:
+        parts.append(f"{claimant.id} {'inherits' if location.nodes.heir else 'claims'}")
+    return ", ".join(parts)
+
+
+MOVED = "b@20 stamped, a@10 old"
+ROWS = {
+    "a new slot": (Facts("", [""]), "in place"),
+    "a home from before the records": (Facts("a", [""]), "in place"),
+    "the home has the current copy": (Facts("b", [MOVED]), "in place"),
+    "a slot without a home goes to its data": (Facts("", [MOVED]), "follows to b"),
+    "so does one whose home has an old copy": (Facts("a", [MOVED]), "follows to b"),
+    "unless a person has asked for that copy": (Facts("a", [f"{MOVED}, asks a"]), "in place"),
+    "or has labelled the current one as old": (Facts("a", [MOVED], marked="b"), "in place"),
+    "a slot leaves no folder behind": (Facts("a", [MOVED], folder="/srv/files"), "scattered"),
+    "nor a volume": (Facts("a", [MOVED, "a@10 stamped"]), "scattered"),
+    "nor one without a record": (Facts("a", [MOVED, ""]), "scattered"),
+    "nor a rival": (Facts("a", ["b@20 stamped, a@10 rival"]), "scattered"),
+    "volumes on two nodes give no home": (Facts("", [MOVED, "c@10 stamped"]), "scattered"),
+    "a new volume is created beside the other": (Facts("", [MOVED, ""]), "follows to b"),
+    "a driver's volume pulls no slot": (Facts("a", ["b@20 unchecked"]), "in place"),
+    "nor does a removed node": (Facts("", ["gone@20 stamped"]), "in place"),
+    "nor the home that the slot has lost": (Facts("", [MOVED], lost="b"), "in place"),
+    "of two homes, a person removes one": (Facts("ab", [MOVED]), "undecided"),
+    "a pruned volume": (Facts("a", ["a@10 missing"]), "in place, data is unusable"),
+    "an unreadable stamp": (Facts("a", ["a@10 damaged"]), "in place, data is unusable"),
+    "which a person has overruled": (Facts("a", ["a@10 damaged, asks a"]), "in place"),
+    "only old copies": (Facts("", ["-@0 replaced, a@10 old"]), "in place, data is unusable"),
+    "a loss says that already": (Facts("", ["-@0 replaced, a@10 old"], lost="c"), "in place"),
+    "a rival alone moves nothing": (Facts("a", ["a@10 stamped, b@20 rival"]), "in place, b claims"),
+    "nor counts if it is labelled as old": (
+        Facts("a", ["a@10 stamped, b@20 rival"], marked="b"),
+        "in place",
+    ),
+    "it inherits if the home agrees": (
+        Facts("a", ["a@10 replaced, b@20 rival"]),
+        "in place, data is unusable, a is outdated, b inherits",
+    ),
+    "but not beside a second rival": (
+        Facts("a", ["a@10 replaced, b@20 rival, c@30 rival"]),
+        "in place, data is unusable, c claims",
+    ),
+    "it inherits from a removed home": (
+        Facts("", ["gone@10 stamped, b@20 rival"]),
+        "undecided, b inherits",
+    ),
+}
+
+
+@pytest.mark.parametrize(("facts", "answer"), ROWS.values(), ids=ROWS)
+def test_where_the_data_is(facts: Facts, answer: str) -> None:
+    assert describe(facts) == answer
+
+
+@pytest.mark.parametrize(
+    ("facts", "old"),
+    [
+        (Facts("a", ["a@20 stamped, b@10 old, c@15 rival"]), "b"),
+        (Facts("a", ["a@20 stamped, b@10 old, asks b"]), ""),
+        (Facts("a", ["a@20 stamped, c@15 rival"], marked="c"), "c"),
+        (Facts("a", [""], marked="b"), "b"),
+    ],
+)
+def test_which_copies_are_old(facts: Facts, old: str) -> None:
+    view = facts.make_view()
+    nodes = view.nodes().values()
+    assert "".join(node.id for node in nodes if is_old_copy(view, node, "data")) == old
