@@ -23,11 +23,10 @@ from swarmd.model.storage.protection import NamedVolume, NewHome, has_own_settin
 from swarmd.model.storage.volumes import SHARED_HOME, old_copy_label
 from swarmd.model.task import Task
 from swarmd.ports import Volume
+from swarmd.store.data_location import is_old_copy
 from swarmd.store.homes import homes_of, is_owner
-from swarmd.store.old_copies import is_marked_old
 from swarmd.store.view import View
 from swarmd.store.volume_records import (
-    find_record_on,
     list_kept_mounts,
     list_kept_names,
     make_home_label,
@@ -248,14 +247,8 @@ class HomeFinder:
         nodes = self._view.nodes()
         names = {key: self._list_names(specs, slot, nodes[key]) for key in self._answered}
         copies = (volume for volume in self._volumes if volume.name in names[volume.node_id])
-        return [copy for copy in copies if not self._is_old(copy)]
-
-    def _is_old(self, volume: NodeVolume) -> bool:
-        """Its state does not tell that while a service without a home could mount it."""
-        record = find_record_on(self._view, volume.name, volume.node_id)
-        copy = record.find_copy(volume.node_id) if record else None
-        is_marked = is_marked_old(self._view.nodes()[volume.node_id], volume.name)
-        return is_marked or (copy is not None and not copy.is_rival)
+        # A volume's state does not tell that while a service without a home could mount it.
+        return [c for c in copies if not is_old_copy(self._view, nodes[c.node_id], c.name)]
 
     def _locate(self, specs: Sequence[ServiceSpec], slot: int, in_use: set[NodeID]) -> Node:
         """The node of the tasks, or else the one that has been the home, or has the only volumes."""
