@@ -7,7 +7,6 @@ from msgspec.structs import replace
 from swarmd.dispatcher.scheduler.misplaced_data import (
     describe_misplaced,
     describe_unusable,
-    list_unusable,
 )
 from swarmd.dispatcher.scheduler.reverted_data import find_mirror_conflict
 from swarmd.errors import PreconditionError
@@ -21,6 +20,7 @@ from swarmd.model.storage.operation import KEPT_SUFFIX, Action, Operation
 from swarmd.model.storage.stamps import Condition, CopyRole, Stamp
 from swarmd.model.storage.volume_record import VolumeRecord
 from swarmd.ports import Timestamp
+from swarmd.store.data_location import locate_data
 from swarmd.store.entry import Change
 from swarmd.store.homes import homes_of
 from swarmd.store.old_copies import list_home_members
@@ -68,7 +68,7 @@ def check_current(view: View, operation: Operation, service: Service) -> None:
     for spec in list_home_members(view, view.spec(service)):
         if reason := describe_misplaced(view, spec, operation.slot):
             raise PreconditionError(reason)
-        for record in list_unusable(view, spec, operation.slot):
+        for record in locate_data(view, spec, operation.slot).unusable:
             problem, remedy = describe_unusable(view, spec, operation.slot, record, None)
             raise PreconditionError(f"{problem}: {remedy}")
 
@@ -110,16 +110,11 @@ def record_switch(view: View, operation: Operation, now: Timestamp) -> Iterator[
     stamps = {stamp.name: stamp for stamp in operation.new_stamps}
     # The swarm may have reached its level, or a volume got its record, since the operation began.
     for name, stack, known in _list_kept(view, operation):
-        stamp, identity = stamps.get(name), id_from("volume", name, operation.run)
-        record = known or VolumeRecord(
-            id=identity, name=name, generation=1, node_id=operation.source
-        )
+        identity = id_from("volume", name, operation.run)
+        record = known or volume_record.create(identity, name, operation.source, generation=1)
         yield from _forget_set_aside(view, record, node.id)
-        if stamp and stamp.id == record.id and can_stamp(view, node):
-            generation, condition = stamp.generation, Condition.STAMPED
-        else:
-            generation, condition = next_generation(view, record, now), Condition.CHOSEN
-        switched = volume_record.switch(record, node.id, generation, condition)
+        stamp = stamps.get(name) if can_stamp(view, node) else None
+        switched = volume_record.fill(record, node.id, next_generation(view, record, now), stamp)
         if find_mirror_conflict(view, label):  # a task may have written to the reverted disk
             switched = volume_record.note_own_writes(switched, operation.source)
         yield from store_record(view, volume_record.add_home(switched, label, stack))
@@ -144,8 +139,9 @@ def forecast_switch(view: View, label: str, node_id: NodeID) -> list[VolumeRecor
     if (slot := find_sticky_slot(view, label)) is None:
         return []
     home = next(iter(homes_of(view, label)), None)
-    return [
-        volume_record.switch(record, node_id, record.generation + 1, Condition.STAMPED)
-        for _, _, record in list_home_volumes(view, *slot, home)
-        if record
-    ]
+    moved = []
+    for _, _, record in list_home_volumes(view, *slot, home):
+        if record:
+            stamp = record.make_stamp(record.generation + 1, CopyRole.INCOMING)
+            moved.append(volume_record.fill(record, node_id, stamp.generation, stamp))
+    return moved
