@@ -153,7 +153,8 @@ def _list_used_repositories(view: View) -> set[str]:
     used = {
         operation.service
         for operation in view.operations().values()
-        if operation.action is Action.BACKUP and last_good(view, operation)
+        if operation.action is Action.BACKUP and (backup := last_good(view, operation))
+        if backup.id not in backup.former_names.values()  # that is in a former name's repository
         if operation.service == _STATE or view.service_named(operation.service)
     }
     return used | {_STATE} if used else used
