@@ -11,7 +11,19 @@ import pytest
 from tests.real.swarm import RealSwarm
 
 RCLONE = Path(__file__).parents[2] / ".rclone" / "bin" / "rclone"
-_KEY, _SECRET = "swarmd-tests", "not-a-real-secret"
+
+
+class Keys(NamedTuple):
+    """The only keys that the server takes."""
+
+    key_id: str
+    secret: str
+
+    def list_variables(self) -> list[str]:
+        return [f"AWS_ACCESS_KEY_ID={self.key_id}", f"AWS_SECRET_ACCESS_KEY={self.secret}"]
+
+
+KEYS = Keys("swarmd-tests", "not-a-real-secret")
 
 
 class Store(NamedTuple):
@@ -23,23 +35,28 @@ class Store(NamedTuple):
 
 @contextlib.contextmanager
 def s3(swarm: RealSwarm, folder: Path) -> Iterator[Store]:
+    variables = [f"RESTIC_PASSWORD={secrets.token_hex(32)}", *KEYS.list_variables()]
+    (folder / "store.env").write_text("".join(f"{line}\n" for line in variables))
+    with serve_bucket(swarm, folder, KEYS) as location:
+        yield Store(location, folder / "store.env")
+
+
+@contextlib.contextmanager
+def serve_bucket(swarm: RealSwarm, folder: Path, keys: Keys) -> Iterator[str]:
+    """Yield its location.  To serve the folder again with other keys revokes the former ones."""
     if not RCLONE.exists():
         pytest.fail("no rclone to serve S3: install micromamba, and run `make .rclone/bin/rclone`")
     outside = swarm.numbers[-1] + 1
     host, address = swarm.host(outside), f"{swarm.ip(outside)}:9000"
-    (folder / "buckets" / "backups").mkdir(parents=True)
-    (folder / "store.env").write_text(
-        f"RESTIC_PASSWORD={secrets.token_hex(32)}\n"
-        f"AWS_ACCESS_KEY_ID={_KEY}\nAWS_SECRET_ACCESS_KEY={_SECRET}\n"
-    )
-    flags = (f"--addr={address}", f"--auth-key={_KEY},{_SECRET}", "--config=/dev/null")
+    (folder / "buckets" / "backups").mkdir(parents=True, exist_ok=True)
+    flags = (f"--addr={address}", f"--auth-key={keys.key_id},{keys.secret}", "--config=/dev/null")
     argv = [str(RCLONE), "serve", "s3", *flags, str(folder / "buckets")]
-    with (folder / "s3.log").open("w") as output:
+    with (folder / "s3.log").open("a") as output:
         server = swarm.lab.popen(host, argv, output=output.fileno())
         try:
             wait = ["curl", "-s", "--noproxy", "*", "--retry-connrefused", "--retry", "9"]
             swarm.lab.run(host, [*wait, f"http://{address}/"])
-            yield Store(f"s3:http://{address}/backups", folder / "store.env")
+            yield f"s3:http://{address}/backups"
         finally:
             server.terminate()
             server.wait()

@@ -1,10 +1,13 @@
 """A PostgreSQL of `docker stack deploy`, whose file has no constraint and no label of swarmd."""
 
+import json
 import signal
 import subprocess
 import sys
 from pathlib import Path
 
+from tests.real.pools import run_on
+from tests.real.s3 import Keys
 from tests.real.swarm import RealSwarm
 from tools.images import bases, oci
 
@@ -32,20 +35,32 @@ class Database:
         #: the number of the host that has the rows
         self.home = 0
 
-    def create(self) -> None:
-        """Deploy it with its rows.  Host 1 is paused for that, and stays so."""
-        image = self.folder / "image.tar"
-        image.write_bytes(oci.archive(bases.postgres(), _IMAGE))
-        for number in self.swarm.numbers:
-            self.swarm.engine_docker(number, "load", "--input", str(image))
+    def create(self, **services: object) -> None:
+        """Deploy it with its rows.  Host 1 is paused for that, and stays so.
+
+        `services` are those of a second file, which adds to the first.
+        """
+        self.load_image()
         (self.folder / "stack.yml").write_text(_STACK)
+        (self.folder / "more.yml").write_text(json.dumps({"services": services}))
         self.swarm.docker(1, "node", "update", "--availability=pause", self.swarm.host(1))
         self.deploy()
         self.home, _ = self.query(f"CREATE TABLE orders AS SELECT generate_series(1, {ROWS})")
 
+    def load_image(self) -> None:
+        image = self.folder / "image.tar"
+        image.write_bytes(oci.archive(bases.postgres(), _IMAGE))
+        for number in self.swarm.numbers:
+            self.swarm.engine_docker(number, "load", "--input", str(image))
+
     def deploy(self) -> None:
-        file = str(self.folder / "stack.yml")
-        self.swarm.docker(1, "stack", "deploy", "--resolve-image=never", "-c", file, "app")
+        files = [f"--compose-file={self.folder / name}" for name in ("stack.yml", "more.yml")]
+        self.swarm.docker(1, "stack", "deploy", "--resolve-image=never", *files, "app")
+
+    def protect(self, location: str, keys: Keys) -> str:
+        """The file for a rebuild goes to `swarmd` in the folder."""
+        variables = " ".join((f"XDG_CONFIG_HOME={self.folder}", *keys.list_variables()))
+        return run_on(self.swarm, 1, f"{variables} swarmd protect --yes --backup-to {location} app")
 
     def query(self, statement: str) -> tuple[int, str]:
         """Wait for the server, and return its host with its answer or its error."""
