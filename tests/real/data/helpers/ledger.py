@@ -59,6 +59,10 @@ class Ledger:
             except OSError as error:
                 self.errors.append(repr(error))
 
+    def clear(self) -> None:
+        """Judge only the rows from now on."""
+        self._confirmed.clear()
+
     def list_confirmed(self, before: float) -> set[int]:
         return {row for row, at in self._confirmed.copy().items() if at < before}
 
