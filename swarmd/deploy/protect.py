@@ -41,17 +41,26 @@ def _encode(options: Options) -> object:
 
 
 def await_deployment(client: Client, stack: str, progress: _Progress) -> None:
-    """Give a deployment some time to end before a first plan, which refuses if it still matters."""
+    """Give a deployment some time to end, and promoted nodes to get their votes, before a plan.
+
+    A first plan refuses if the deployment still matters.  Without those votes, it sets no fail-over.
+    """
     statuses = poll(
         lambda: fetch_status(client, stack),
         interval_s=_POLL_INTERVAL_S,
         timeout_s=_DEPLOYMENT_WAIT_S,
     )
-    for attempt, status in enumerate(statuses):
-        if status.is_protected or not status.is_deploying:
+    shown = ""
+    for status in statuses:
+        if status.is_deploying and not status.is_protected:
+            line = f"Waiting for the deployment of {stack}"
+        elif status.awaits_managers:
+            line = "Waiting for the new managers to catch up"
+        else:
             return
-        if attempt == 0:
-            progress(f"Waiting for the deployment of {stack}")
+        if line != shown:
+            progress(line)
+            shown = line
 
 
 def apply_protection(

@@ -230,3 +230,5 @@ class Status(_Message, frozen=True, kw_only=True):
     exposures: Sequence[str] = ()
     #: sentences that follow the outcomes: the limit of a fail-over, and the loss of all hosts
     details: Sequence[str] = ()
+    #: a node that is up has been promoted, and has no vote yet
+    awaits_managers: bool = False

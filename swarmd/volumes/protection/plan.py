@@ -301,7 +301,8 @@ def _describe_pool_costs(pools: Sequence[NewPool]) -> Iterator[str]:
     files = [pool for pool in pools if not pool.device]
     if any(not pool.size_bytes for pool in files):
         yield (
-            "A pool's file grows by itself to 2.5 times its data and about 3GiB, and never shrinks. "
+            "A pool's file grows by itself to 2.5 times its data and about 3GiB, to more under heavy "
+            "writes, and never shrinks. "
             f"It leaves a fifth of its disk free, and at least {size_text(MIN_RESERVE_BYTES)}."
         )
     if any(pool.size_bytes for pool in files):

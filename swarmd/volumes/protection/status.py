@@ -9,7 +9,7 @@ from swarmd.dispatcher.scheduler.lost_data import RESTORE_LOST
 from swarmd.dispatcher.scheduler.reverted_data import describe_mirror_conflict
 from swarmd.lib.golang import duration_text
 from swarmd.model.deployment.project import short_name
-from swarmd.model.node import Node
+from swarmd.model.node import Node, Role
 from swarmd.model.routing.routes import routes_of
 from swarmd.model.settings import BACKUP, FLOATING_ADDRESS, home_label
 from swarmd.model.spec import SECOND, ServiceSpec
@@ -20,6 +20,7 @@ from swarmd.model.storage.protection import HomeStatus, Status, is_protected
 from swarmd.model.storage.volumes import FAILOVER_MAX_LOSS, MIRROR, SHARED_HOME
 from swarmd.model.storage.writers import is_system_path
 from swarmd.ports import Timestamp
+from swarmd.store.marks import MANAGING
 from swarmd.store.view import View
 from swarmd.volumes.lookups import absence, describe_idle_pool, has_enough_managers, name_of
 from swarmd.volumes.mirrors.plan import find_move_into_pool
@@ -73,8 +74,13 @@ def assess(view: View, stack: str, now: Timestamp) -> Status:
         homes=states,
         outcomes=[_describe_death(forecasts) for forecasts in by_home],
         details=details,
+        awaits_managers=any(map(_awaits_vote, view.nodes_marked(MANAGING))),
         exposures=list(dict.fromkeys(exposures)),
     )
+
+
+def _awaits_vote(node: Node) -> bool:
+    return node.is_ready and node.spec.role is Role.MANAGER and not node.is_voter
 
 
 def _find_mirror(view: View, home: Home) -> Mirror | None:
@@ -237,6 +243,8 @@ def _list_home_exposures(view: View, home: Home, state: HomeStatus) -> Iterator[
             "A fail-over needs three managers: promote more, or add a small host with "
             f"`swarmd node add --witness`, {_AGAIN}."
         )
+    elif is_protected(labels) and labels.get(MIRROR) and FAILOVER_MAX_LOSS not in labels:
+        yield f"There is no fail-over of {state.title} yet: `swarmd protect` can set one now."
 
 
 def _list_project_exposures(

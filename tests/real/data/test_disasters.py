@@ -84,7 +84,6 @@ class User:
 
     def do_promote(self) -> None:
         self._type(f"swarmd node promote {self._swarm.host(2)} {self._swarm.host(3)}")
-        self._await_dry_run("the new managers vote", lambda said: "on that mirror if" in said)
 
     def do_protect(self) -> None:
         print(self._database.protect(self._location, KEYS))  # noqa: T201

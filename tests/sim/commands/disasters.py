@@ -20,6 +20,7 @@ from swarmd.client.http import Client
 from swarmd.sim.fakes.volumes import SimArchive
 from swarmd.sim.workloads.data import LOCATION
 from swarmd.sim.world import Machine
+from tests.forecasts import parse_failover_delay, parse_loss
 from tests.sim.commands.judge import DATA
 from tests.sim.commands.user import User
 
@@ -36,17 +37,10 @@ _PASSWORD = "a password that is long enough"
 _GROWTH_STEPS = 4
 _GROWTH_BYTES = 1 << 30
 
-_FAILOVER = re.compile(r"another host starts .+ after about (\w+),")
 _RESTORE = re.compile(r"`swarmd (volume restore --lost)` brings")
-_LOSS = re.compile(r"the last (\w+) or so|which is (\w+) old")
 _REDO = re.compile(r"To undo this, run `swarmd ([^`]+)`")
 _DOUBT = "may not come back"
 _WARNING = re.compile("may not come back|is lost|the swarm stops with it")
-
-
-def _parse_seconds(duration: str) -> int:
-    units = {"h": 3600, "m": 60, "s": 1}
-    return sum(int(number) * units[unit] for number, unit in re.findall(r"(\d+)([hms])", duration))
 
 
 class WarnedUser(User):
@@ -179,7 +173,7 @@ class WarnedUser(User):
         self._log(f"$ swarmd protect\n{said}")
         if _DOUBT in said:
             self._check_doubt(said)
-        elif self._is_sound and self._has_three_managers and not _FAILOVER.search(said):
+        elif self._is_sound and self._has_three_managers and parse_failover_delay(said) is None:
             self.judge.failures.append(f"the forecast denies a sound project its fail-over: {said}")
         return status
 
@@ -193,10 +187,10 @@ class WarnedUser(User):
 
     def _allow_loss(self, sentence: str) -> None:
         """The database may return without the rows that the sentence gives up, and no others."""
-        if not (stated := _LOSS.search(sentence)):
+        if (loss_s := parse_loss(sentence)) is None:
             self.judge.accept(DATA, self._read_last_backup(DATA))
             return
-        since = self._loop.now - _parse_seconds(stated[1] or stated[2]) - _LOSS_TOLERANCE_S
+        since = self._loop.now - loss_s - _LOSS_TOLERANCE_S
         rows = self.judge.required[DATA]
         self.judge.accept(DATA, {row for row, time in rows.items() if time < since})
 
@@ -227,9 +221,9 @@ class WarnedUser(User):
         host = self._find_service_host(service) or home
         move_delay_s = self._read_move_delay(host)
         (sentence,) = self._read_forecast()["Outcomes"]
-        failover = _FAILOVER.search(sentence)
+        delay_s = parse_failover_delay(sentence)
         restore = _RESTORE.search(sentence)
-        if host is home and (failover or restore):
+        if host is home and (delay_s or restore):
             self._allow_loss(sentence)
         elif host is home:
             self.judge.accept(DATA)
@@ -239,8 +233,8 @@ class WarnedUser(User):
         self._loop.call_soon(lambda: self._world.kill(host, power=True))
         if move_delay_s is not None:
             self._await_return("web", host, start + move_delay_s, "its host's death")
-        if host is home and failover:
-            self._await_return("db", host, start + _parse_seconds(failover[1]), "its host's death")
+        if host is home and delay_s:
+            self._await_return("db", host, start + delay_s, "its host's death")
         elif host is home and restore:
             self._terminal.wait(max(start - self._loop.now, 0))
             self._run_promised(restore[1], self._manager)
@@ -268,7 +262,7 @@ class WarnedUser(User):
         """A fail-over from the mirror is promised for this too."""
         home = self.judge.find_last_host(DATA)
         (sentence,) = self._read_forecast()["Outcomes"]
-        if not (_FAILOVER.search(sentence) and " or so" in sentence):
+        if not (parse_failover_delay(sentence) and " or so" in sentence):
             return
         self._allow_loss(sentence)
         home.engine.pool_fault = "read-only"

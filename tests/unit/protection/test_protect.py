@@ -232,3 +232,11 @@ def test_an_earlier_backup_does_not_pass_for_the_first(one_host: Blog) -> None:
     blog.run(UP)
     assert judge()[0] == "unsaved"
     assert "--allow-empty" in blog.run("swarmd protect -y", 1)
+
+
+def test_it_waits_for_managers_that_were_just_promoted(one_host: Blog) -> None:
+    blog = one_host
+    blog.grow("worker")
+    blog.deploy()
+    blog.run("swarmd node promote h2 h3")
+    assert "another host starts" in blog.run(PROTECT)
