@@ -93,7 +93,8 @@ def check_copies(stack: str, status: Status) -> None:
     for home in status.homes:
         if home.failure:
             raise PreconditionError(
-                f"{home.title} may not come back, because {home.failure}. {_GOES_ON.format(stack)}"
+                f"{home.title} may not come back, because {home.failure}. The settings stay: see "
+                f"`swarmd status`, and after a repair run `swarmd protect --trial {stack}`"
             )
 
 

@@ -94,6 +94,8 @@ def _describe_risk(
     view: View, service: Service, slot: int, home: Node, now: Timestamp
 ) -> Problem | None:
     recovery = forecast_recovery(view, service, slot, home, now)
+    if recovery.is_after_restore:
+        return None  # there is nothing to do but to wait
     if recovery.obstacle:
         title = f"could not fail over if {name_of(home)} died"
         problem = _make_problem(service, slot, title, recovery.obstacle)

@@ -24,7 +24,8 @@ from swarmd.dispatcher.local_images import (
     name_image,
 )
 from swarmd.errors import PreconditionError
-from swarmd.model.cluster import to_logical_time
+from swarmd.lib.golang import duration_text
+from swarmd.model.cluster import BEGINNING, to_logical_time
 from swarmd.model.names import built_parts
 from swarmd.model.node import Node, NodeState
 from swarmd.model.service import Service
@@ -32,6 +33,7 @@ from swarmd.model.settings import BACKUP, failover_max_loss, home_label
 from swarmd.model.storage.credentials import is_key_refusal
 from swarmd.model.storage.operation import Action, Backup, Operation, operation_id
 from swarmd.ports import Timestamp
+from swarmd.store.homes import may_follow_former_managers
 from swarmd.store.losses import describe_unreachable_mirror, find_newest_copy
 from swarmd.store.view import View
 from swarmd.volumes import failover
@@ -92,6 +94,8 @@ class Recovery(NamedTuple):
     is_broken: bool = False
     #: the obstacle is only that the home has yet to confirm its fence
     awaits_fence: bool = False
+    #: the obstacle is a recent restore or recovery of the swarm, and ends by itself
+    is_after_restore: bool = False
     #: why a fail-over takes the backup, although the mirror is newer
     passed_over_mirror: str = ""
     #: of a rebuild: the volumes that the slot has got since its last backup
@@ -142,6 +146,9 @@ def _forecast_death(view: View, slot: _Slot, now: Timestamp) -> Recovery:
             awaits_fence=not plan.obstacle,
         )
     is_down = slot.home.status.state is NodeState.DOWN
+    if not is_down and may_follow_former_managers(view, slot.home, now):
+        obstacle = f"the swarm was restored or recovered less than {duration_text(BEGINNING)} ago"
+        return _forecast_restore(view, slot, now)._replace(obstacle=obstacle, is_after_restore=True)
     failure = _describe_copy_failure(view, slot, plan.backup)
     risk = failure or _describe_copy_limit(view, slot, plan.backup)
     if is_down:  # while the home lives, that is an obstacle
@@ -290,7 +297,7 @@ def _list_backup_failures(view: View, slot: _Slot, backup: Backup) -> Iterator[s
     if is_damaged(view, slot.service.name, slot.number):
         yield "its repository is damaged"
     trial = _find_operation(view, slot, Action.TRIAL)
-    if trial and trial.failure:
+    if trial and trial.failure and not is_key_refusal(location_of(view), trial.failure):
         yield "the last trial of its copies has failed"
     saved_at = to_logical_time(view.cluster, backup.at)
     has_newer_volumes = any(

@@ -228,6 +228,11 @@ def _list_home_exposures(view: View, home: Home, state: HomeStatus) -> Iterator[
         )
         yield f"There is no mirror of {state.title}, because {reason}."
         return
+    yield from _list_failover_exposures(view, home, state)
+
+
+def _list_failover_exposures(view: View, home: Home, state: HomeStatus) -> Iterator[str]:
+    labels = view.spec(home.owner).labels
     if labels.get(FAILOVER_MAX_LOSS) and not has_enough_managers(view):
         yield f"A manager's death stops {state.title}: a fail-over needs three managers."
     if SHARED_HOME not in labels or labels.get(FAILOVER_MAX_LOSS):

@@ -173,9 +173,13 @@ class WarnedUser(User):
         self._log(f"$ swarmd protect\n{said}")
         if _DOUBT in said:
             self._check_doubt(said)
-        elif self._is_sound and self._has_three_managers and parse_failover_delay(said) is None:
+        elif self._expects_failover(said) and parse_failover_delay(said) is None:
             self.judge.failures.append(f"the forecast denies a sound project its fail-over: {said}")
         return status
+
+    def _expects_failover(self, said: str) -> bool:
+        is_excused = self._has_swarm_backup and "restored or recovered" in said
+        return self._is_sound and self._has_three_managers and not is_excused
 
     def _check_doubt(self, said: str) -> None:
         is_protected = self._is_protected(self._name_service("db"))

@@ -125,6 +125,10 @@ FOUND = {
         53,
         f"{_RUN};finish;free_placement;promote;protect;disaster all",
     ),
+    "a fail-over is promised in the minutes after a restore of the swarm": (
+        1,
+        "save_swarm;restore_swarm;finish;free_placement;promote;protect;disaster host db",
+    ),
     "a volume that no service mounts is pruned after a second join": (
         41,
         "layout plain;rejoin home;prune home system;layout together",
