@@ -50,6 +50,10 @@ def test_later_volumes_are_covered(blog: Blog) -> None:
     blog.run(PROTECT)
     blog.up(db=DB, web=WEB, cache={"volumes": ["more:/more"]})
     blog.write("cache", "more", "an entry")
+    blog.user.wait(120)
+    status = blog.user.run(blog.swarm.first, "swarmd status").out
+    assert "its last backup lacks volume blog_more" in status
+    blog.run(status.partition("next: ")[2].partition("\n")[0])
     blog.survive()
     assert "an entry" in blog.read("cache", "more")
 
