@@ -36,7 +36,7 @@ _SOON = 14 * DAY
 #: A swarm saves its state daily, and looks for those of others only then.
 _TWIN_SILENCE = 2 * DAY
 #: Of restic's words, so that a cause has room for the advice.
-_QUOTED_CHARS = 350
+_QUOTED_CHARS = 300
 
 
 def backups(view: View, now: Timestamp) -> Iterator[Problem]:
@@ -120,7 +120,8 @@ def _describe_closed_location(view: View, cause: str) -> Problem:
         topic=Topic.BACKUP,
         severity=Severity.CRITICAL,
         title=describe_repository_failure(view),
-        cause=f"{cause[:_QUOTED_CHARS]}. No backup can be made or restored. {advice}",
+        cause=f"{cause[:_QUOTED_CHARS]}. The leader has found that, so backups and restores "
+        f"may fail on all nodes. {advice}",
         command=command,
         grace=CERTAIN,
     )

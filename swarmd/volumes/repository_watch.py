@@ -35,10 +35,11 @@ from swarmd.volumes.repository import (
 
 log = logging.getLogger(__name__)
 
-#: These three add up to the minute within which a failure is known.
+#: These two leave time for a probe in the minute within which a failure is known.
 _INTERVAL_S: Seconds = 30.0
 _CONFIRMATION_DELAY_S: Seconds = 15.0
-_PROBE_TIMEOUT_S: Seconds = 15.0
+#: As long as a backup waits, so that a slow storage is not taken for a lost one.
+_PROBE_TIMEOUT_S: Seconds = 30.0
 #: restic spends up to half a CPU second on a password, and a twentieth of that on a probe without.
 _PASSWORD_INTERVAL_S: Seconds = 600.0
 #: So the cost does not grow with the swarm.

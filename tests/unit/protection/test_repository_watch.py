@@ -121,9 +121,9 @@ def test_a_storage_that_hangs_and_a_changed_password_are_noticed(
     blog = alone
     with monkeypatch.context() as patch:
         patch.setattr(SimArchive, "probe", lambda *_, **__: asyncio.sleep(3600))
-        blog.user.wait(NOTICE_S)
+        blog.user.wait(91)
         assert "does not answer" in blog.run("swarmd status", 1)
-    blog.user.wait(NOTICE_S)
+    blog.user.wait(NOTICE_S + 1)
     assert "Nothing is wrong" in blog.run("swarmd status")
 
     blog.world.storage.passwords[f"{BUCKET}/swarm"] = "another password"
