@@ -85,10 +85,11 @@ def make_lazy_loops(
 
 def list_needed_loops(view: View, touched: Sequence[Touched] | None) -> Iterator[str]:
     """Yield the names of the loops that these changes give work.  None stands for all records."""
-    if touches(touched, Kind.CLUSTER) and any(list_followed(view.cluster)):
-        yield _BRANCHES
-    if touches(touched, Kind.CLUSTER) and location_of(view):
-        yield _REPOSITORIES
+    if touches(touched, Kind.CLUSTER):
+        if any(list_followed(view.cluster)):
+            yield _BRANCHES
+        if location_of(view):
+            yield _REPOSITORIES
     if view.expiries():
         yield _EXPIRY
     if view.handovers():
