@@ -53,6 +53,7 @@ class WarnedUser(User):
     _is_sound = False
     _is_final = False
     _has_notes = False
+    _are_keys_refused = False
     _has_three_managers = False
 
     def do_free_placement(self) -> None:
@@ -131,6 +132,8 @@ class WarnedUser(User):
 
     def do_damage(self) -> None:
         """The database's backups can no longer be read, and a trial finds that."""
+        if self._are_keys_refused:
+            return  # no trial could find it
         contents = self._world.storage.contents
         for snapshot in [snapshot for snapshot, saved in contents.items() if DATA in saved]:
             contents[snapshot] = {}
@@ -144,6 +147,7 @@ class WarnedUser(User):
         """The bucket gets other keys.  With `rotate`, a backup fails, and then swarmd gets them."""
         self._world.storage.revoke_keys()
         self._keys = self._world.storage.issue_keys()
+        self._are_keys_refused = then != "rotate"
         if then == "rotate":
             self.type(f"volume backup {self._name_service('db')}")
             self._was_protected = True
