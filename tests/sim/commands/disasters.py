@@ -49,7 +49,7 @@ class WarnedUser(User):
     #: the bucket's keys, where the user has changed them at the provider
     _keys: dict[str, str] | None = None
     _has_grown = 0
-    #: `protect` has succeeded on the final project, and no wear has broken a copy since
+    #: `protect` has succeeded on the final project, no host is drained, and no wear has broken a copy since
     _is_sound = False
     _is_final = False
     _has_notes = False
@@ -66,7 +66,7 @@ class WarnedUser(User):
     def type(self, command: str, host: Machine | None = None):
         ran = super().type(command, host)
         if self._is_final and command == "protect --yes":
-            self._is_sound = ran is not None and ran.code == 0
+            self._is_sound = ran is not None and ran.code == 0 and "is drained" not in ran.out
         return ran
 
     def do_promote(self) -> None:
