@@ -64,14 +64,14 @@ def backups(view: View, now: Timestamp) -> Iterator[Problem]:
 
 
 def examine_last_backups(view: View, now: Timestamp) -> Iterator[Problem | None]:
-    """For each slot with a schedule: that its last backup lacks a volume, or None."""
+    """For each slot with a schedule: that its last backup is not of its volumes, or None."""
     for service, slot, home in bound_slots(view):
         if not (view.spec(service).labels.get(BACKUP) and follows_schedule(view, service, slot)):
             continue
         rebuild = forecast_recovery(
             view, service, slot, home, now, disaster=Disaster.ALL_HOSTS_LOST
         )
-        if not rebuild.missing_volumes:
+        if not rebuild.outdated_backup:
             yield None
             continue
         problem = Problem(
@@ -79,8 +79,7 @@ def examine_last_backups(view: View, now: Timestamp) -> Iterator[Problem | None]
             topic=Topic.BACKUP,
             severity=Severity.WARNING,
             title=f"{service.name}.{slot} needs a new backup",
-            cause=f"its last backup lacks volume {', '.join(rebuild.missing_volumes)}. Make one now, "
-            "or wait for the next one of its schedule",
+            cause=f"{rebuild.outdated_backup}. Make one now, or wait for the next one of its schedule",
             command=f"swarmd volume backup {service.name}.{slot}",
             grace=SLOW,
             follows=node_key(home.id),

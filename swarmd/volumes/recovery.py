@@ -23,13 +23,16 @@ from swarmd.dispatcher.local_images import (
     locate_images,
     name_image,
 )
+from swarmd.dispatcher.scheduler.constraints import matches
 from swarmd.errors import PreconditionError
 from swarmd.lib.golang import duration_text
 from swarmd.model.cluster import BEGINNING, to_logical_time
+from swarmd.model.ids import NO_NODE
 from swarmd.model.names import built_parts
-from swarmd.model.node import Node, NodeState
+from swarmd.model.node import Availability, Node, NodeDescription, NodeSpec, NodeState, Role
 from swarmd.model.service import Service
 from swarmd.model.settings import BACKUP, failover_max_loss, home_label
+from swarmd.model.spec import Platform
 from swarmd.model.storage.credentials import is_key_refusal
 from swarmd.model.storage.operation import Action, Backup, Operation, operation_id
 from swarmd.ports import Timestamp
@@ -98,8 +101,10 @@ class Recovery(NamedTuple):
     is_after_restore: bool = False
     #: why a fail-over takes the backup, although the mirror is newer
     passed_over_mirror: str = ""
-    #: of a rebuild: the volumes that the slot has got since its last backup
-    missing_volumes: Sequence[str] = ()
+    #: of a rebuild: why the last backup is not of the slot's present volumes
+    outdated_backup: str = ""
+    #: of a rebuild: the constraints of the slot's services that the first new host does not meet
+    unmet_constraints: Sequence[str] = ()
 
 
 class _Slot(NamedTuple):
@@ -263,8 +268,23 @@ def _forecast_rebuild(view: View, slot: _Slot, now: Timestamp) -> Recovery:
         risk=failure or _describe_unsaved_volume(view, slot),
         ageing=_describe_backup_ageing(view, slot, now),
         is_broken=bool(failure),
-        missing_volumes=_list_missing_volumes(view, slot, backup),
+        outdated_backup=_describe_outdated_backup(view, slot, backup),
+        unmet_constraints=_list_unmet_constraints(view, slot),
     )
+
+
+def _list_unmet_constraints(view: View, slot: _Slot) -> list[str]:
+    """A rebuild begins on a manager without labels.  Its platform is taken to be the home's."""
+    platform = slot.home.description.platform if slot.home.description else Platform()
+    new_host = Node(
+        id=NO_NODE,
+        spec=NodeSpec(labels={}, role=Role.MANAGER, availability=Availability.ACTIVE),
+        description=NodeDescription(platform=platform),
+        role=Role.MANAGER,
+    )
+    members = sharers(view, slot.service, slot.number)
+    constraints = {text for member in members for text in view.spec(member).constraints}
+    return sorted(text for text in constraints if not matches([text], new_host))
 
 
 def _describe_state_failure(view: View, slot: _Slot) -> str:
@@ -274,6 +294,14 @@ def _describe_state_failure(view: View, slot: _Slot) -> str:
     if state is None or state.at < slot.service.meta.created_at:
         return "no backup of the swarm's state has its service"
     return "the backups of the swarm's state are damaged" if is_damaged(view, "", 0) else ""
+
+
+def lacks_last_deployment(view: View, stack: str) -> bool:
+    """Whether a rebuild would bring the stack back as it was before its last change."""
+    operation = view.operations().get(operation_id("", 0, Action.BACKUP))
+    state = last_good(view, operation) if operation else None
+    revisions = view.stacks().get(stack, {}).values()
+    return state is not None and any(revision.changed_at > state.at for revision in revisions)
 
 
 def list_unsaved_images(view: View, service: Service) -> list[str]:
@@ -292,19 +320,25 @@ def _list_backup_failures(view: View, slot: _Slot, backup: Backup) -> Iterator[s
         yield failure
     if backup.location != location_of(view):
         yield "its last backup is at another location than the swarm's backups"
-    for name in _list_missing_volumes(view, slot, backup):
-        yield f"its last backup lacks volume {name}"
+    if outdated := _describe_outdated_backup(view, slot, backup):
+        yield outdated
     if is_damaged(view, slot.service.name, slot.number):
         yield "its repository is damaged"
     trial = _find_operation(view, slot, Action.TRIAL)
     if trial and trial.failure and not is_key_refusal(location_of(view), trial.failure):
         yield "the last trial of its copies has failed"
+
+
+def _describe_outdated_backup(view: View, slot: _Slot, backup: Backup) -> str:
+    if names := _list_missing_volumes(view, slot, backup):
+        return f"its last backup lacks volume {', '.join(names)}"
     saved_at = to_logical_time(view.cluster, backup.at)
     has_newer_volumes = any(
         record.generation > saved_at for record in view.volumes_of_home(slot.label)
     )
     if backup.at < slot.service.meta.created_at and has_newer_volumes:
-        yield "its last backup may be of earlier volumes"
+        return "its last backup may be of earlier volumes"
+    return ""
 
 
 def _describe_unsaved_volume(view: View, slot: _Slot) -> str:

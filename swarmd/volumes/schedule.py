@@ -3,13 +3,14 @@
 A due time that passed without a leader is made up for, once.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from msgspec.structs import replace
 
 from swarmd.model.cluster import HOUR
 from swarmd.model.features import OPERATIONS_LEVEL, REPOSITORY_CHECKS_LEVEL
 from swarmd.model.ids import id_from
+from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.scheduling.schedule import backup_schedule
 from swarmd.model.service import Service
 from swarmd.model.settings import BACKUP, BACKUP_TRIAL, home_label
@@ -36,6 +37,7 @@ from swarmd.volumes.trial import delete_unused_networks
 RETRY = HOUR * 31 // 60
 #: The minimum interval between prunes of a slot, and the maximum between backups of the state.
 _DAY = 23 * HOUR
+_MINUTE = HOUR // 60
 
 
 def due(view: View, now: Timestamp) -> list[Change]:
@@ -124,7 +126,7 @@ def _list_due_for_slot(view: View, service: Service, slot: int, now: Timestamp) 
 
 
 def _list_due_for_state(view: View, now: Timestamp) -> Iterator[Action]:
-    """Yield the state's due actions.  It is saved after each round of backups, and daily."""
+    """Yield the state's due actions.  It is saved after backups and deployments, and daily."""
     if not location_of(view):
         return
     state = _find_latest(view, "", 0, Action.BACKUP)
@@ -147,12 +149,40 @@ def _list_due_for_state(view: View, now: Timestamp) -> Iterator[Action]:
         backup.phase is Phase.DONE and backup.since > state.queued_at for backup in backups
     )
     is_round_over = not any(backup.is_under_way for backup in backups) or now - state.since > HOUR
-    if (has_new_backups and is_round_over) or (
-        state.phase is Phase.DONE and not last_good(view, state)
+    if (
+        (has_new_backups and is_round_over)
+        or (state.phase is Phase.DONE and not last_good(view, state))
+        or _lacks_deployment(view, state, backups, now)
     ):
         yield Action.BACKUP
     elif _has_saved(state) and _needs_prune(view, state, now):
         yield Action.PRUNE
+
+
+def _lacks_deployment(
+    view: View, state: Operation, backups: Iterable[Operation], now: Timestamp
+) -> bool:
+    """Whether a project with a backup has changed since the state was saved.
+
+    A change counts from the next full minute, so a busy swarm saves its state once a minute at most.
+    The end of an update counts too, because a rebuilt swarm would go on with an unfinished one.
+    """
+    services = (view.service_named(backup.service) for backup in backups if backup.backup)
+    times = (
+        time for service in filter(None, services) for time in _list_change_times(view, service)
+    )
+    return any(state.queued_at < time <= now - now % _MINUTE for time in times)
+
+
+def _list_change_times(view: View, service: Service) -> Iterator[Timestamp]:
+    """When the service's stack last changed, and when each last update there began and ended."""
+    stack = view.spec(service).labels.get(NAMESPACE_LABEL, "")
+    if revisions := view.stacks().get(stack):
+        yield max(revision.changed_at for revision in revisions.values())
+    for member in view.services_in(stack) if stack else [service]:
+        if status := member.update_status:
+            yield status.started_at
+            yield status.completed_at
 
 
 def _is_of_former_epoch(view: View, state: Operation) -> bool:

@@ -30,6 +30,7 @@ from swarmd.volumes.recovery import (
     Method,
     Recovery,
     forecast_recovery,
+    lacks_last_deployment,
     list_unsaved_images,
 )
 from swarmd.volumes.repository import last_good, location_of
@@ -63,6 +64,11 @@ def assess(view: View, stack: str, now: Timestamp) -> Status:
     exposures = [text for pair in pairs for text in _list_home_exposures(view, *pair)]
     exposures += _list_project_exposures(view, specs, homes)
     details = [text for forecasts in by_home for text in _list_details(view, forecasts)]
+    if any(forecasts.rebuild.copy for forecasts in by_home) and lacks_last_deployment(view, stack):
+        details.append(
+            "The last deployment is not saved yet, which normally takes a minute. Until then a "
+            "rebuild brings back an earlier one."
+        )
     images = sorted({name for service in services for name in list_unsaved_images(view, service)})
     if images and location_of(view):
         details.append(
@@ -206,6 +212,9 @@ def _describe_recovery(title: str, recovery: Recovery) -> str:
         text = f"another host starts {title} after about {delay}, without {loss}."
     else:
         text = f"`{_COMMANDS[recovery.method]}` brings {title} back, without {loss}."
+    if recovery.unmet_constraints:
+        constraints = join_words(recovery.unmet_constraints)
+        text += f" That waits until a new host meets {constraints}, or you change the constraints."
     if recovery.obstacle:
         text += f" That does not happen by itself, because {recovery.obstacle}."
     if recovery.passed_over_mirror:

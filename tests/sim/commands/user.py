@@ -28,6 +28,7 @@ _SETTLE_S = 4
 _START_S = 10
 #: While a host is dead, most commands only wait.
 _MAX_DEAD_STEPS = 4
+_HANDED_BACK = re.compile(r"Docker Compose on (\w+), which has its data: let Compose create")
 #: The commands after which the newest rows may be gone, by the user's word.
 _GIVES_UP = re.compile(
     r"accept-loss|--label-add swarmd\.home|--label-rm swarmd\.old|import|--volumes"
@@ -600,6 +601,12 @@ class User:
         for volume in (DATA, FILES):
             self.judge.accept(volume)
 
+    def _take_over_again(self, name: str) -> None:
+        host = next(host for host in self._world.machines if host.name == name)
+        compose.create(host)
+        self.type(f"{self._up} --take-over")
+        compose.remove(host)
+
     def finish(self) -> None:
         """With all hosts back, the advice leads to a database that serves."""
         self._terminal.calls_left = None
@@ -620,6 +627,8 @@ class User:
             if "mark it `external: true`" in ran.err:  # a preview came first after `down --volumes`
                 self._is_external = True
                 self._write_project()
+            elif host := _HANDED_BACK.search(ran.err):  # the swarm has forgotten a take-over
+                self._take_over_again(host[1])
             elif not self._follow(ran.err, attempt // 3):
                 self.do_advice(str(attempt // 3))
             self._terminal.wait(_SETTLE_S)

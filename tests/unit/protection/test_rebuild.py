@@ -7,7 +7,7 @@ import pytest
 
 from swarmd.cli.commands import rebuild
 from swarmd.sim.fakes.volumes import SimArchive
-from tests.unit.protection.conftest import PROTECT, Blog
+from tests.unit.protection.conftest import DB, PROTECT, WEB, Blog
 
 pytestmark = [
     pytest.mark.slow,
@@ -45,6 +45,10 @@ def lost(blog: Blog, monkeypatch: pytest.MonkeyPatch) -> Blog:
     blog.user.wait(120)
     blog.run("swarmd volume backup blog_db")
     blog.user.wait(120)
+    return lose_all_hosts(blog, monkeypatch)
+
+
+def lose_all_hosts(blog: Blog, monkeypatch: pytest.MonkeyPatch) -> Blog:
     for host in blog.world.machines[:3]:
         blog.stop(host, power=True)
     new = blog.swarm.first = blog.world.machines[3]
@@ -87,3 +91,34 @@ def test_protect_on_the_one_rebuilt_host_says_where_it_stands(lost: Blog) -> Non
     assert "If h4 dies, the swarm stops with it" in said
     assert "There is no mirror of db and web" in said
     assert lost.world.loop.now - began < 60
+
+
+def test_a_deployment_is_saved_without_a_backup(
+    blog: Blog, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    blog.run(PROTECT)
+    blog.user.wait(61 - blog.swarm.loop.now % 60)
+    blog.write_file(db=DB, web=WEB, cache={"restart": "always"})
+    blog.run("swarmd up -d --pull never")
+    assert "The last deployment is not saved yet" in blog.run("swarmd protect --dry-run")
+    blog.user.wait(62)
+    assert "is not saved yet" not in blog.run("swarmd protect --dry-run")
+
+    restore(lose_all_hosts(blog, monkeypatch))
+    assert blog.view.service_named("blog_cache")
+
+
+def test_the_forecast_names_what_a_new_host_lacks(
+    blog: Blog, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for node in ("h1", "h2", "h3"):
+        blog.run(f"swarmd node update --label-add disk=ssd {node}")
+    constraints = ["node.labels.disk==ssd", "node.role==manager", "node.platform.os==linux"]
+    blog.up(db={**DB, "deploy": {"placement": {"constraints": constraints}}}, web=WEB)
+    assert "That waits until a new host meets node.labels.disk==ssd, or you" in blog.run(PROTECT)
+
+    lose_all_hosts(blog, monkeypatch)
+    with pytest.raises(AssertionError, match="the command does not end"):
+        restore(blog)
+    blog.run("swarmd node update --label-add disk=ssd h4")
+    assert "a row" in blog.read("db", "data")
