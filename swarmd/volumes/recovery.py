@@ -48,7 +48,12 @@ from swarmd.volumes.repository import (
     last_good,
     location_of,
 )
-from swarmd.volumes.slots import has_new_home, list_read_only_volumes, slot_volumes
+from swarmd.volumes.slots import (
+    has_new_home,
+    list_placed_members,
+    list_read_only_volumes,
+    slot_volumes,
+)
 from swarmd.volumes.status import overdue
 
 
@@ -282,7 +287,7 @@ def _list_unmet_constraints(view: View, slot: _Slot) -> list[str]:
         description=NodeDescription(platform=platform),
         role=Role.MANAGER,
     )
-    members = sharers(view, slot.service, slot.number)
+    members = list_placed_members(view, slot.service, slot.number)
     constraints = {text for member in members for text in view.spec(member).constraints}
     return sorted(text for text in constraints if not matches([text], new_host))
 

@@ -360,8 +360,7 @@ def _make_placement_check(
             member,
             own_counts(fork, member.id),
         )
-        for member in sharers(view, service, slot)
-        if member is service or _limits_placement(view.spec(member))
+        for member in list_placed_members(view, service, slot)
     ]
 
     def find_refusal(node: Node) -> str:
@@ -374,6 +373,15 @@ def _make_placement_check(
         return _find_name_conflict(view, service, slot, node)
 
     return find_refusal
+
+
+def list_placed_members(view: View, service: Service, slot: int) -> list[Service]:
+    """The services that a new home of the slot has to suit."""
+    return [
+        member
+        for member in sharers(view, service, slot)
+        if member is service or _limits_placement(view.spec(member))
+    ]
 
 
 def _limits_placement(spec: ServiceSpec) -> bool:

@@ -39,6 +39,7 @@ _GROWTH_BYTES = 1 << 30
 
 _RESTORE = re.compile(r"`swarmd (volume restore --lost)` brings")
 _REDO = re.compile(r"To undo this, run `swarmd ([^`]+)`")
+_UNSAVED = "The last deployment is not saved yet"
 _DOUBT = "may not come back"
 _WARNING = re.compile("may not come back|is lost|the swarm stops with it")
 
@@ -309,6 +310,10 @@ class WarnedUser(User):
         sentence = next((text for text in said if text.startswith("If all hosts")), "")
         is_promised = "brings" in sentence if sentence else status["Homes"][0]["HasBackup"]
         if not is_promised:
+            return
+        if any(_UNSAVED in text for text in said):  # no new host meets the earlier constraints
+            if not self._are_keys_refused:
+                self.judge.failures.append("the forecast says that a deployment is still not saved")
             return
         self._allow_loss(sentence)
         for host in self._world.machines:
