@@ -61,6 +61,7 @@ def await_deployment(client: Client, stack: str, progress: _Progress) -> None:
         if line != shown:
             progress(line)
             shown = line
+    progress("That takes too long, so the plan is made now. `swarmd status` may tell why")
 
 
 def apply_protection(

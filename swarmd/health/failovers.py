@@ -94,10 +94,11 @@ def _describe_risk(
     view: View, service: Service, slot: int, home: Node, now: Timestamp
 ) -> Problem | None:
     recovery = forecast_recovery(view, service, slot, home, now)
-    if recovery.is_after_restore:
-        return None  # there is nothing to do but to wait
     if recovery.obstacle:
         title = f"could not fail over if {name_of(home)} died"
+        if recovery.is_after_restore:
+            cause = f"{recovery.obstacle}. That ends by itself, so you need not do anything"
+            return replace(_make_problem(service, slot, title, cause), grace=None)
         problem = _make_problem(service, slot, title, recovery.obstacle)
         if not recovery.lacks_nodes:
             return replace(problem, grace=_choose_grace(view, service, slot))

@@ -267,6 +267,16 @@ def test_a_volume_that_the_last_backup_lacks_is_a_problem(cluster: ProtectedClus
     assert problem.command == "swarmd volume backup p1_db.1"
 
 
+async def test_no_failover_is_promised_just_after_a_restore(cluster: ProtectedCluster) -> None:
+    cluster.now += 2 * SECOND
+    restored = replace(cluster.tables.view().cluster, begun_at=cluster.now - SECOND)
+    cluster.commit(PutCluster(record=restored))
+    said = await read_all(cluster)
+    assert "does not happen by itself, because the swarm was restored" in said["protect"]
+    assert "could not fail over if host-n1 died: the swarm was restored" in said["status"]
+    assert "you need not do anything" in said["status"]
+
+
 def test_a_failed_backup_leaves_the_one_before(cluster: ProtectedCluster) -> None:
     age_backup(cluster, 600)
     cluster.record(Action.BACKUP, **FAILED)
