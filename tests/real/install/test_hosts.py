@@ -49,7 +49,9 @@ def write_shop(outside: Outside) -> None:
 
 def add_hosts(outside: Outside) -> None:
     swarmd = outside.swarmd
-    assert "this command's version" in swarmd("node", "add", "--dry-run", LOGINS[0])
+    alone = ("node", "add", "--dry-run", LOGINS[0])
+    assert "--subnet 192.0.2.0/24" in swarmd(*alone, status=1)
+    assert "this command's version" in swarmd(*alone, "--subnet", "192.0.2.0/24")
     shutil.copy(newest(), outside.dist)
     said = swarmd("node", "add", LOGINS[0], "root@10.1.0.2:23", status=1)
     assert "cannot log in to root@10.1.0.2:23" in said

@@ -239,6 +239,19 @@ def test_a_swarm_on_the_loopback_gets_an_address_and_keeps_its_state(site: Site)
     assert "password" in site.user.ok(second, "swarmd secret ls")
 
 
+def test_a_first_host_keeps_its_tasks_when_it_is_given_an_address(site: Site) -> None:
+    first, second, _ = site.world.machines
+    site.user.ok(first, "swarmd service create --detach --no-resolve-image --name web busybox")
+    site.user.wait(10)
+    (container,) = first.engine.containers.values()
+    with pytest.raises(PreconditionError) as refusal:
+        joining.addresses({"h2": ["2"]}, {"h2": []}, ["10.10.0.5"], has_one_node=True)
+    site.user.follow(first, str(refusal.value), ADDRESS=first.host.address)
+    site.join(second, first, "manager")
+    site.user.wait(10)
+    assert first.engine.containers[container.id].status == "running"
+
+
 def test_a_host_is_taken_out_of_another_swarm(site: Site) -> None:
     first, second, _ = site.form(managers=2)
     host = Facts("h2", "debian 12", state="active", node_id=second.node_id)

@@ -5,6 +5,7 @@ checkout  finds the packages that `make package` built, for commands without `--
 installed packs the Debian package again that this command is from, likewise
 source    bundles this command's code, from which a host builds the package if none fits
 joining   decides which hosts can join, by which address, and which become managers
+_first_address  chooses the address of a host that forms a swarm alone
 turns     decides the order of hosts, and whether the swarm can spare one
 remote    runs scripts on a host as root, and waits
 add       `node add`

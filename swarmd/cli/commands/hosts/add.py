@@ -13,6 +13,7 @@ import click
 
 from swarmd.cli.command import Parsed, Session, command, repeated, switch
 from swarmd.cli.commands.hosts import finishing, joining, remote, turns
+from swarmd.cli.commands.hosts._first_address import choose_first_address
 from swarmd.cli.commands.hosts.facts import Facts, Package, package_for
 from swarmd.client import named_swarms, remembered, ssh
 from swarmd.client.http import ApiError, Client, Json, SwarmHost, resolve_host
@@ -180,11 +181,14 @@ def _addresses(
     located = [replace(host, ssh_address=ssh.find_address(remote.url(host.name))) for host in hosts]
     ranked = joining.candidates(located, known, subnet)
     offered = {host.name: ranked[host.name] for host in new}
+    first = hosts[0]
+    if len(hosts) == 1 and not nodes and subnet is None and offered[first.name]:
+        return {first.name: choose_first_address(first, offered[first.name])}
     reached = {}
     for host in hosts:
         asked = [address for name, own in offered.items() if name != host.name for address in own]
         reached[host.name] = remote.reached(host.name, asked + (known if host in new else []))
-    return joining.addresses(offered, reached, known)
+    return joining.addresses(offered, reached, known, has_one_node=len(nodes) == 1)
 
 
 def _prepare(host: Facts, package: Package | None) -> None:

@@ -28,7 +28,7 @@ case $swarm in pending* | error*)
   say managers $(info /run/swarmd.sock '{{range .Swarm.RemoteManagers}}{{.NodeID}} {{end}}')
 esac
 say members $(timeout 60 swarmd -H unix:///run/swarmd.sock node ls --quiet 2>/dev/null)
-say addresses $(ip -o addr show up scope global | awk '$2 !~ /^(docker|br-|virbr|veth)/ && !/temporary/ {print $4}')
+say addresses $(ip -o addr show up scope global | awk '$2 !~ /^(docker|br-|virbr|veth)/ && !/temporary/ {print $4 "@" $2}')
 """
 
 
@@ -62,6 +62,8 @@ class Facts:
     error: str = ""
     #: in the states "pending" and "error": the ids of the managers that it knows
     managers: tuple[str, ...] = ()
+    #: the name of the interface of each of the `addresses`
+    interfaces: tuple[str, ...] = ()
 
     @property
     def can_run_package(self) -> bool:
@@ -88,6 +90,7 @@ def facts_of(name: str, output: str) -> Facts:
     lines = (line.partition("swarmd.")[2].partition("=") for line in output.splitlines())
     said = {key: value.strip() for key, _, value in lines}
     state, _, node_id = said.get("swarm", "").partition(" ")
+    addresses = [word.partition("@") for word in said.get("addresses", "").split()]
     return Facts(
         name=name,
         system=said.get("system", ""),
@@ -101,9 +104,10 @@ def facts_of(name: str, output: str) -> Facts:
         state=state,
         node_id=node_id,
         members=tuple(said.get("members", "").split()),
-        addresses=tuple(said.get("addresses", "").split()),
+        addresses=tuple(address for address, _, _ in addresses),
         error=said.get("error", ""),
         managers=tuple(said.get("managers", "").split()),
+        interfaces=tuple(interface for _, _, interface in addresses),
     )
 
 

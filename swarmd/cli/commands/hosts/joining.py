@@ -3,12 +3,20 @@
 from collections.abc import Collection, Mapping, Sequence
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_interface
 
+from swarmd.cli.commands.hosts._first_address import may_be_local
 from swarmd.cli.commands.hosts.facts import ARCHITECTURES, Facts, Package, package_for
 from swarmd.client.http import Json
 from swarmd.client.nodes import refer_to_node
 from swarmd.errors import PreconditionError
 from swarmd.lib.printable import quote_word
 from swarmd.wire.errors import IS_REMOVED, LEAVE_SWARM_MODE
+
+#: Only for a swarm of one node: further ones would have to join again.
+_READDRESS = (
+    " If no other host can reach that address, give the manager another one of its own: run "
+    "`swarmd swarm init --force-new-cluster --advertise-addr ADDRESS` there. Its services and data "
+    "stay."
+)
 
 
 def refusal(
@@ -102,11 +110,13 @@ def candidates(
 ) -> dict[str, list[str]]:
     """Each host's addresses, the best first.  `known` are those of the swarm's managers.
 
-    The best is in a subnet with the managers, then with most other hosts, and then private:
-    overlay networks are not encrypted.  An address that two hosts have leads to neither.
+    The best is in a subnet with the managers.  Otherwise it is private, since overlay networks are
+    not encrypted, unless the managers have only public addresses.  Next comes a subnet with most
+    other hosts.  An address that two hosts have leads to neither.
     The last is the one by which ssh reaches the host, for hosts in different private networks.
     """
     found = {}
+    is_public_swarm = bool(known) and all(ip_address(address).is_global for address in known)
     for host in hosts:
         others = [
             ip_interface(interface).ip
@@ -123,8 +133,9 @@ def candidates(
             key=lambda interface: (
                 not any(ip_address(address) in interface.network for address in known),
                 interface.version,
-                not interface.ip.is_private,
+                not (interface.ip.is_global if is_public_swarm else interface.ip.is_private),
                 -sum(address in interface.network for address in others),
+                may_be_local(host, interface),
             )
         )
         taken = {*map(str, others), *known, *(str(interface.ip) for interface in own)}
@@ -141,6 +152,8 @@ def addresses(
     offered: Mapping[str, Sequence[str]],
     reached: Mapping[str, Collection[str]],
     known: Collection[str],
+    *,
+    has_one_node: bool = False,
 ) -> dict[str, str]:
     """For each new host, its best address that all others reach.  Raises PreconditionError."""
     chosen, problems = {}, []
@@ -152,6 +165,7 @@ def addresses(
             problems.append(
                 f"{name} does not reach the manager at {missed[0]}: {remedy}. If that address is "
                 "in another private network, first connect the two networks."
+                + (_READDRESS if has_one_node else "")
             )
         elif not own:
             problems.append(f"{name} has no address to join by: check `ip addr` and --subnet.")
