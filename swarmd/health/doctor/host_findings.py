@@ -63,6 +63,7 @@ def findings(facts: HostFacts, node_id: str = "") -> list[Finding]:
     kept = partial(_kept, node_id=node_id)
     looks = (
         _engine,
+        _check_snap,
         _tools,
         _ports,
         _kernel,
@@ -114,6 +115,14 @@ def _engine(facts: HostFacts) -> Iterator[Finding]:
         yield _problem(
             "The Docker Engine runs rootless, in a network of its own: the swarm's networks do not "
             "reach it. Use an engine that root runs.",
+        )
+
+
+def _check_snap(facts: HostFacts) -> Iterator[Finding]:
+    if facts.engine and facts.engine.root_dir.startswith("/var/snap/"):
+        yield _warning(
+            "The Docker Engine is Docker's snap: no task is withdrawn before it stops, and it does "
+            "not wait for a pool. See 'Docker's snap' in docs/reference/install.md."
         )
 
 

@@ -12,7 +12,12 @@ _ARCHIVE = b"!<arch>\n"
 #: Prints a line for each fact, and changes nothing.  A login script may print other lines.
 SURVEY = r"""
 say() { key=$1; shift; echo "swarmd.$key=$*"; }
-info() { timeout 60 docker -H "unix://$1" info --format "$2" 2>/dev/null; }
+docker=$(command -v docker) snap=
+# The snap's command is confined, and may not open swarmd's socket.
+case $docker in /snap/*) docker=/snap/docker/current/bin/docker; snap=yes; esac
+for verb in is-enabled is-active; do systemctl $verb snap.docker.dockerd >/dev/null 2>&1 && snap=yes; done
+[ -z "$snap" ] || say snap "$(snap get docker data-root 2>/dev/null || echo /var/snap/docker/common/var-lib-docker)"
+info() { timeout 60 "$docker" -H "unix://$1" info --format "$2" 2>/dev/null; }
 say system "$(. /etc/os-release && echo "$ID $VERSION_ID")"
 say architecture $(dpkg --print-architecture 2>/dev/null)
 say boot $(cat /proc/sys/kernel/random/boot_id)
@@ -64,6 +69,8 @@ class Facts:
     managers: tuple[str, ...] = ()
     #: the name of the interface of each of the `addresses`
     interfaces: tuple[str, ...] = ()
+    #: the data directory of Docker's snap; empty unless that is in use
+    snap_root: str = ""
 
     @property
     def can_run_package(self) -> bool:
@@ -108,6 +115,7 @@ def facts_of(name: str, output: str) -> Facts:
         error=said.get("error", ""),
         managers=tuple(said.get("managers", "").split()),
         interfaces=tuple(interface for _, _, interface in addresses),
+        snap_root=said.get("snap", ""),
     )
 
 

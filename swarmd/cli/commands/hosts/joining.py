@@ -60,6 +60,7 @@ def refusal(
                 "there. If that fails, `journalctl -u swarmd` says what to do"
             ),
         ),
+        (bool(host.snap_root), _refuse_snap(host)),
         (
             not host.can_run_package and (not host.state or packages),
             (
@@ -93,6 +94,27 @@ def refusal(
         ),
     )
     return next((f"{host.name} {text}." for applies, text in checks if applies), "")
+
+
+def _refuse_snap(host: Facts) -> str:
+    """The steps delete nothing, and the first one fails if another engine has data there."""
+    refused = (
+        "has Docker's snap, whose engine swarmd cannot work with. Do not remove the snap yet: that "
+        "deletes its data"
+    )
+    if host.engine not in ("", "inactive"):
+        return (
+            f"{refused}. First replace this node of Docker's swarm by a host that has the package "
+            "docker.io"
+        )
+    volumes = quote_word(f"{host.snap_root}/volumes")
+    return (
+        f"{refused}. To move to the package docker.io, stop your containers, and run "
+        f"`mkdir /var/lib/docker && snap disable docker && cp -a {volumes} /var/lib/docker/ && "
+        "apt-get update && apt-get install docker.io docker-compose-v2` there as root. That copies "
+        "the volumes, but no images and containers, so give each anonymous volume with data a name "
+        "first. See 'Docker's snap' in docs/reference/install.md for that, and if a step fails"
+    )
 
 
 def _was_removed(host: Facts, members: Collection[str]) -> bool:

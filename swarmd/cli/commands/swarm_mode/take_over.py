@@ -129,7 +129,8 @@ def _choose_packages(hosts: Sequence[Facts], files: Sequence[str]) -> dict[str, 
     for host in hosts:
         offered = found if host in takers else []
         # As the host will be without Docker's swarm, and without another version of swarmd.
-        after = replace(host, engine=host.engine and "inactive")
+        # The refusal of a snap must know of that swarm.
+        after = host if host.snap_root else replace(host, engine=host.engine and "inactive")
         if host in takers:
             after = replace(after, version="")
         how_to_get = remote.explain_missing_package(host)
