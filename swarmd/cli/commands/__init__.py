@@ -24,6 +24,7 @@ explain history whatif stats     why, who, what if, and how much
 rebalance doctor importing       the commands of these names
 backup recover                   backup and restore, and recovery from a lost majority
 docker_cli                       commands that the docker CLI carries out on swarmd's socket
+_old_api                         lets the docker CLI talk to a swarm with an old engine
 front front_units                make the docker CLI see the swarm without -H
 console console_run              the web console
 version                          the versions of the command, the daemon and the engine

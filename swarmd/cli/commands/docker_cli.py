@@ -15,6 +15,7 @@ from typing import Any
 import click
 
 from swarmd.cli.command import Session
+from swarmd.cli.commands._old_api import API_VARIABLE, fetch_old_version
 from swarmd.cli.commands.daily.target import fetch_container_name, find_task
 from swarmd.cli.commands.stats import is_available, show
 from swarmd.client import https
@@ -49,6 +50,8 @@ class Passed(click.Command):
                 f"`swarmd {self.name}` needs the docker command: install it (`apt install docker-cli`, "
                 "or docker.io before Debian 13)"
             )
+        if not os.environ.get(API_VARIABLE) and (version := fetch_old_version(session.client)):
+            os.environ[API_VARIABLE] = version
         flags = ["-it"] if self.name == "exec" and wants_terminal(ctx.args) else []
         command = [str(self.name), *flags, *args]
         if session.host.startswith("https://"):

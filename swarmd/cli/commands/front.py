@@ -13,6 +13,7 @@ from pathlib import Path
 import click
 
 from swarmd.cli.command import Session, SeveralError, command
+from swarmd.cli.commands._old_api import describe_old_version, fetch_old_version
 from swarmd.cli.commands.front_units import DOCKER, DROP_INS, FALLBACK, NAMES, SCRIPT, SOCKET, units
 from swarmd.cli.format.tables import Json
 from swarmd.client.http import Client, resolve_host
@@ -103,6 +104,8 @@ def context(session: Session, args: list[str]) -> None:
     )
     for line in remarks(os.environ, user):
         click.echo(line, err=True)
+    if version := fetch_old_version(session.client):
+        click.echo(describe_old_version(version), err=True)
 
 
 def remarks(environment: Mapping[str, str], user: str) -> list[str]:

@@ -11,6 +11,7 @@ import click
 
 from swarmd.ca.api_certificates import client_certificate
 from swarmd.cli.command import Session, command
+from swarmd.cli.commands._old_api import describe_old_version, fetch_old_version
 from swarmd.cli.commands.token import IS_OFF, stored
 from swarmd.cli.flags.rights import ttl_flag
 from swarmd.cli.format.tables import utc_now
@@ -52,6 +53,8 @@ def context(session: Session, args: list[str], *, address: str, ttl: int) -> Non
     }
     sys.stdout.buffer.write(_archive(files, now))
     click.echo(f"Certificate {name} was created. `swarmd token rm {name}` revokes it.", err=True)
+    if version := fetch_old_version(client):
+        click.echo(describe_old_version(version), err=True)
 
 
 def _address(client: Client, labels: dict[str, str], given: str) -> str:

@@ -18,6 +18,7 @@ class Answer(NamedTuple):
 
     body: Any = None
     status: int = 200
+    api_version: str = ""
 
 
 class Asked(NamedTuple):
@@ -75,6 +76,8 @@ class _Handler(socketserver.StreamRequestHandler):
 
     def _send(self, answer: Answer) -> None:
         head = f"HTTP/1.1 {answer.status} X\r\nContent-Type: application/json\r\n"
+        if answer.api_version:
+            head += f"Api-Version: {answer.api_version}\r\n"
         if isinstance(answer.body, list) and answer.body and isinstance(answer.body[0], bytes):
             self.wfile.write(f"{head}Transfer-Encoding: chunked\r\n\r\n".encode())
             for piece in answer.body:

@@ -78,6 +78,8 @@ def add(session: Session, args: list[str], /, **flags: Any) -> int:
         goal = "forms a new swarm" if host == first and not members else f"joins {through}"
         step = f"{goal}, at {chosen[host.name]}" if host in new else "is in the swarm already"
         remote.say(f"{host.name}: {step}")
+        if warning := joining.describe_old_engine(host):
+            remote.say(warning)
     if any(ip_address(address).is_global for address in chosen.values()):
         remote.say(_PUBLIC_NOTE)
     if flags["dry_run"]:

@@ -127,6 +127,17 @@ def _was_removed(host: Facts, members: Collection[str]) -> bool:
     return host.error == IS_REMOVED or (knows_members and host.state in ("pending", "error"))
 
 
+def describe_old_engine(host: Facts) -> str:
+    """The warning if `--install-engine` would give the host one that is too old for some clients."""
+    if host.has_docker or host.system != "debian 12":
+        return ""
+    return (
+        f"{host.name}: Debian 12's engine is Docker 20.10. swarmd works with it, but docker 29.0 to "
+        "29.2 reach it only with DOCKER_API_VERSION=1.41, and other new clients may not at all. For "
+        "a newer one, install Docker's own package docker-ce there first, or use Debian 13."
+    )
+
+
 def candidates(
     hosts: Sequence[Facts], known: Collection[str], subnet: IPv4Network | IPv6Network | None
 ) -> dict[str, list[str]]:

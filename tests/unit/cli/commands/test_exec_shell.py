@@ -5,6 +5,7 @@ import shutil
 
 import pytest
 
+from tests.unit.cli.canned import Answer
 from tests.unit.cli.conftest import Cli
 
 
@@ -30,6 +31,22 @@ def test_only_a_bare_shell_gets_the_terminal(
     monkeypatch.setattr(os, "execv", lambda _, argv: ran.extend(argv))
     cli(*typed.split())
     assert ran[3:] == passed.split()
+
+
+@pytest.mark.parametrize(
+    ("offered", "given", "passed"),
+    [("1.41", "", "1.41"), ("1.43", "", "1.43"), ("1.44", "", ""), ("1.41", "1.40", "1.40")],
+)
+def test_docker_is_told_of_a_version_that_it_may_not_negotiate(
+    cli: Cli, monkeypatch: pytest.MonkeyPatch, offered: str, given: str, passed: str
+) -> None:
+    seen = []
+    monkeypatch.setenv("DOCKER_API_VERSION", given)
+    monkeypatch.setattr(shutil, "which", lambda name: name)
+    monkeypatch.setattr(os, "execv", lambda *_: seen.append(os.environ["DOCKER_API_VERSION"]))
+    cli.answers({"GET /_ping": Answer(b"OK", api_version=offered)})
+    cli("top", "web.2")
+    assert seen == [passed]
 
 
 def test_stats_alone_shows_all_nodes(cli: Cli) -> None:

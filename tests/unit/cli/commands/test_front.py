@@ -12,6 +12,7 @@ import pytest
 from swarmd.cli.commands.front import _write, holders, remarks, way_in
 from swarmd.cli.commands.front_units import DROP_INS, SCRIPT, SOCKET, script, units
 from swarmd.cli.main import run
+from tests.unit.cli.canned import Answer
 from tests.unit.cli.conftest import Cli
 
 #: As systemd answers when the front socket is there and Docker's unit has these commands.
@@ -195,6 +196,12 @@ def test_a_context_is_chosen_when_swarmd_answers(docker: Path, cli: Cli) -> None
         f"context create swarmd --docker host={cli.canned.host}",
         "context use swarmd",
     ]
+
+
+@pytest.mark.usefixtures("docker")
+def test_a_context_of_an_old_engine_comes_with_its_version(cli: Cli) -> None:
+    cli.answers({"GET /version": {}, "GET /_ping": Answer(b"OK", api_version="1.41")})
+    assert "`export DOCKER_API_VERSION=1.41`" in cli("context").err
 
 
 def test_no_context_is_chosen_that_leads_nowhere(

@@ -7,9 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from swarmd.cli.commands.hosts import joining, remote
+from swarmd.cli.commands.hosts import add, joining, remote
 from swarmd.cli.commands.hosts.facts import SURVEY, Facts, Package, facts_of
 from swarmd.cli.commands.swarm_mode import take_over
+from swarmd.client import ssh
 from swarmd.errors import SwarmError
 from tests.unit.cli.commands.helpers.hosts import BARE
 
@@ -79,3 +80,18 @@ def test_a_take_over_advises_no_steps_that_would_leave_dockers_swarm_behind(monk
     with pytest.raises(SwarmError, match="First replace this node") as refusal:
         take_over._choose_packages([replace(BARE, snap_root=SNAP_ROOT, engine="active")], [])
     assert "snap disable" not in str(refusal.value)
+
+
+@pytest.mark.parametrize(
+    ("system", "has_docker", "is_warned"),
+    [("debian 12", False, True), ("debian 12", True, False), ("debian 13", False, False)],
+)
+def test_an_old_engine_is_named_before_it_is_installed(
+    cli, monkeypatch, system: str, has_docker: bool, is_warned: bool
+) -> None:
+    host = replace(BARE, system=system, has_docker=has_docker, addresses=("10.0.0.1/24",))
+    monkeypatch.setattr(add, "_current_manager", lambda *_: None)
+    monkeypatch.setattr(add, "_checked", lambda *_: ([host], {}))
+    monkeypatch.setattr(ssh, "find_address", lambda _: "")
+    ran = cli("node", "add", "--install-engine", "--dry-run", "h")
+    assert (ran.code, "Docker 20.10" in ran.out) == (0, is_warned)

@@ -1,0 +1,30 @@
+"""Lets the docker command talk to a swarm whose engine is older than Docker 25.
+
+docker 29.0 to 29.2 negotiate no version below 1.44, and then send their own newest one.
+"""
+
+from swarmd.client.http import Client
+from swarmd.engine.version import ApiVersion, parse_version
+from swarmd.errors import SwarmError
+
+API_VARIABLE = "DOCKER_API_VERSION"
+_OLDEST_NEGOTIATED = ApiVersion(1, 44)
+
+
+def fetch_old_version(client: Client) -> str:
+    """The version that the daemon offers, if docker must be told of it; otherwise empty."""
+    try:
+        response = client.call("GET", "/_ping")
+        response.read()
+    except SwarmError:  # docker will say so itself, unless it is only asked for help
+        return ""
+    offered = parse_version(response.headers.get("api-version", ""))
+    return str(offered) if offered and offered < _OLDEST_NEGOTIATED else ""
+
+
+def describe_old_version(version: str) -> str:
+    """The warning for a user of a docker context."""
+    return (
+        f"The manager's engine has API {version}, for which docker 29.0 to 29.2 are too new. With "
+        f"those, run `export {API_VARIABLE}={version}` first."
+    )
