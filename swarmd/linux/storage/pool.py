@@ -21,7 +21,7 @@ from swarmd.lib.golang import size_text
 from swarmd.linux import programs
 from swarmd.linux.confinement import OldKernel
 from swarmd.linux.peer_socket import run_connected
-from swarmd.linux.storage._scrub_speed import limit_scrub_speed
+from swarmd.linux.storage._scrub_speed import find_limit_options, limit_scrub_speed
 from swarmd.model.storage.pool import (
     PARTIAL_SUFFIX,
     POOL_NAME,
@@ -257,8 +257,9 @@ class BtrfsPool:
 
     async def scrub(self, path: str) -> Scrub:
         """See `Pool`.  `-f` ignores the status file of a scrub that a crash has ended."""
+        options = ("-B", "-f", "-c3", *await find_limit_options())
         with limit_scrub_speed(await asyncio.to_thread(_locate_in_sysfs, Path(path))):
-            ended = await programs.run(("btrfs", "scrub", "start", "-B", "-f", "-c3", path))
+            ended = await programs.run(("btrfs", "scrub", "start", *options, path))
         if ended.status != _DAMAGED:
             _check(ended)
         outcome = Scrub(at=time.time_ns(), has_found_damage=ended.status == _DAMAGED)
