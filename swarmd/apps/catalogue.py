@@ -14,6 +14,7 @@ import msgspec
 
 from swarmd.deploy import git
 from swarmd.errors import InvalidArgumentError, PreconditionError
+from swarmd.lib.large_files import choose_large_temp_dir
 from swarmd.lib.printable import one_line, quote_word
 
 TEMPLATE_FILE, COMPOSE_FILE, _META_FILE = "template.toml", "docker-compose.yml", "meta.json"
@@ -128,7 +129,9 @@ def _write_cache(cache: Path, entries: list[Entry]) -> None:
 
 def _fetch(source: str) -> list[Entry]:
     url, _, ref = source.partition("#")
-    with tempfile.TemporaryDirectory(prefix="swarmd-catalogue-") as parent:
+    with tempfile.TemporaryDirectory(
+        prefix="swarmd-catalogue-", dir=choose_large_temp_dir()
+    ) as parent:
         # A repository that is a single template gives it its name.
         folder = Path(parent, Path(git.redact(url)).stem.strip("."))
         commit = git.fetch(url, ref or "HEAD", folder)

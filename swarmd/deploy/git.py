@@ -12,6 +12,7 @@ from pathlib import Path
 from urllib.parse import unquote
 
 from swarmd.errors import InvalidArgumentError, ProgramError
+from swarmd.lib.large_files import choose_large_temp_dir
 from swarmd.model.deployment.branch import REF_PATTERN
 
 _TIMEOUT_S, _LOOKUP_TIMEOUT_S = 300.0, 30.0
@@ -83,7 +84,9 @@ def fetch(
         url, login_options = redact(url), ["-c", "credential.helper=", "-c", helper]
 
     def check_out(hash_name: str) -> str:
-        with tempfile.TemporaryDirectory(prefix="swarmd-git-") as git_dir:
+        with tempfile.TemporaryDirectory(
+            prefix="swarmd-git-", dir=choose_large_temp_dir()
+        ) as git_dir:
 
             def run(variables: Mapping[str, str], *args: str) -> str:
                 return _run(

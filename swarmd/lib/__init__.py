@@ -7,6 +7,7 @@ timeouts     timeouts of equal length that share one timer
 settled      lets callers wait until a loop has applied their change
 decoding     the exceptions that malformed input raises
 reading      reads a body that arrives in chunks
+large_files  where temporary files go that may be large
 redact       hides secret fields in a record's repr
 printable    makes untrusted text safe to print
 clients      what limits count as one client

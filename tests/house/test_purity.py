@@ -83,7 +83,7 @@ IO = {
     "kept_logs": "gather keeper lines search",
     "legacy": "cli console daemon",
     "legacy.worker_crypto": "certificates",
-    "lib": "bell tasks timeouts",
+    "lib": "bell large_files tasks timeouts",
     "linux": (
         "background ca_roots clock confinement core_dumps disk exec_guard log_files "
         "memory_files meters mounts patching peer_socket programs sandbox task_probes thread"

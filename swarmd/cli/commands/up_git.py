@@ -11,6 +11,7 @@ import click
 from swarmd.cli.command import Parsed, Session, given_names, repeated
 from swarmd.cli.flags.parse import positive_duration
 from swarmd.errors import InvalidArgumentError
+from swarmd.lib.large_files import choose_large_temp_dir
 
 _OPTIONS = (
     click.option("--git", metavar="URL[#REF]", help="Deploy the project of a git repository"),
@@ -55,7 +56,9 @@ def git_flags(up: Callable[..., int]) -> Callable[..., int]:
             raise InvalidArgumentError("to follow a branch, give both --git and --follow-branch")
         _refuse(given & {"build", "take_over"}, "with --git")
         session.keep_swarm()
-        with tempfile.TemporaryDirectory(prefix="swarmd-up-") as folder:
+        with tempfile.TemporaryDirectory(
+            prefix="swarmd-up-", dir=choose_large_temp_dir()
+        ) as folder:
             return up(
                 session, names, **flags | from_git.fetch_commit(Path(folder, "repository"), flags)
             )

@@ -16,6 +16,7 @@ from swarmd.client.http import Json
 from swarmd.engine.archive import layers_of
 from swarmd.engine.built import GZIP_MAGIC, ZSTD_MAGIC
 from swarmd.errors import PreconditionError
+from swarmd.lib.large_files import choose_large_temp_dir
 
 if sys.version_info >= (3, 14):
     from compression import zstd
@@ -123,7 +124,7 @@ def _read_saved(saved: Path, digests: tuple[str, ...], known: int) -> Iterator[I
             if (unpacked := decompress(layer)) is layer:
                 yield layer
                 continue
-            with unpacked, tempfile.TemporaryFile() as plain:
+            with unpacked, tempfile.TemporaryFile(dir=choose_large_temp_dir()) as plain:
                 shutil.copyfileobj(unpacked, plain)
                 yield plain
 

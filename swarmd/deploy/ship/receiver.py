@@ -21,6 +21,7 @@ import msgspec
 
 from swarmd.deploy.ship.archives import decompress
 from swarmd.engine.archive import digest_of
+from swarmd.lib.large_files import choose_large_temp_dir
 
 _CHUNK_BYTES = 1 << 20
 _TLS_HANDSHAKE = b"\x16"
@@ -106,7 +107,8 @@ class Receiver(socketserver.ThreadingTCPServer):
     def add_blob(self, blob: IO[bytes]) -> None:
         """Keep the blob's content if it is a wanted layer."""
         with contextlib.ExitStack() as cleanup, decompress(blob) as source:
-            file, hasher = cleanup.enter_context(tempfile.TemporaryFile()), hashlib.sha256()
+            file = cleanup.enter_context(tempfile.TemporaryFile(dir=choose_large_temp_dir()))
+            hasher = hashlib.sha256()
             while not self.is_complete and (chunk := source.read(_CHUNK_BYTES)):
                 hasher.update(chunk)
                 file.write(chunk)
@@ -190,7 +192,7 @@ class _Handler(BaseHTTPRequestHandler):
 
     def _receive_blob(self) -> int:
         """Return the body's size.  An engine sends a whole blob in one request."""
-        with tempfile.TemporaryFile() as blob:
+        with tempfile.TemporaryFile(dir=choose_large_temp_dir()) as blob:
             blob.writelines(self._read_body())
             if size := blob.tell():
                 self.server.add_blob(blob)

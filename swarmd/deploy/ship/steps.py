@@ -27,6 +27,7 @@ from swarmd.deploy.ship.platforms import architecture_of, node_platforms
 from swarmd.deploy.ship.recipes import Recipe, recipes
 from swarmd.engine.archive import digest_of, layers_of
 from swarmd.errors import PreconditionError, SwarmError
+from swarmd.lib.large_files import choose_large_temp_dir
 from swarmd.lib.printable import one_line
 from swarmd.model.names import BUILT, built_name, is_image, is_mutable
 
@@ -244,7 +245,7 @@ class _Shipper:
         """The bytes that were sent, and the answer."""
         is_zstd = self._known.reads_zstd
         with (
-            tempfile.TemporaryDirectory(prefix="swarmd-") as folder,
+            tempfile.TemporaryDirectory(prefix="swarmd-", dir=choose_large_temp_dir()) as folder,
             contextlib.ExitStack() as cleanup,
         ):
             file, saved, stream = Path(folder, "sent"), Path(folder, "saved"), None

@@ -7,6 +7,7 @@ import tempfile
 from pathlib import Path
 
 from swarmd.errors import ProgramError
+from swarmd.lib.large_files import choose_large_temp_dir
 
 _PROGRAM = "/usr/lib/swarmd/swarmd"
 #: What dpkg adds to a package's own fields.
@@ -22,7 +23,7 @@ def is_package() -> bool:
 
 def package() -> bytes:
     """The .deb.  It needs no root.  Raises ProgramError."""
-    with tempfile.TemporaryDirectory(prefix="swarmd-") as folder:
+    with tempfile.TemporaryDirectory(prefix="swarmd-", dir=choose_large_temp_dir()) as folder:
         tree, file = Path(folder, "tree"), Path(folder, "swarmd.deb")
         for name in _query("--listfiles").splitlines():
             _copy(name, tree)

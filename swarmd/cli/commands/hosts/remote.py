@@ -55,7 +55,7 @@ command -v {program} >/dev/null || add --no-install-recommends {package} ||
 """
 #: HAProxy is only recommended, and some clouds' images leave such packages out.
 _INSTALL = "add --reinstall --install-recommends"
-_PACKAGE = f"""folder=$(mktemp -d); trap 'rm -rf "$folder"' EXIT; chmod 755 "$folder"
+_PACKAGE = f"""folder=$(mktemp -d -p /var/tmp); trap 'rm -rf "$folder"' EXIT; chmod 755 "$folder"
 cat >"$folder/swarmd.deb"; {_INSTALL} "$folder/swarmd.deb" """
 #: Not in /tmp, where a host may forbid programs.  Only the package outlasts the build.
 _BUILD_FOLDER = "/var/cache/swarmd-build"
