@@ -52,6 +52,7 @@ class Entrance:
             floating.reach = Reach(ports.probe, read_planes) if read_planes else None
             self.handlers[methods.CHECK_FLOATING] = floating.answer_check
             self.handlers[methods.RELAY_FLOATING] = floating.answer_relay
+            self.handlers[methods.FLOATING_STANDING] = floating.answer_standing
             proxy.holds_address = lambda: floating.is_holder
             proxy.may_hand_over = lambda: floating.may_hand_over
         #: the arguments of `start`, until the loop runs

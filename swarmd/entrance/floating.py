@@ -10,6 +10,7 @@ from functools import partial
 
 from msgspec.structs import replace
 
+from swarmd.entrance._claimant import Standing, choose_claimant
 from swarmd.entrance._reach import Reach
 from swarmd.entrance.obstacles import check_start, check_unused, configure
 from swarmd.errors import PreconditionError, ProgramError, SwarmError
@@ -30,6 +31,12 @@ _CHECK_INTERVAL_S: Seconds = 1.0
 #: The holder repeats its program, because a second holder may have run its own meanwhile.
 _CLAIM_INTERVAL_S: Seconds = 60.0
 _RETRY_INTERVAL_S: Seconds = 5.0
+#: How often a holder asks the others while there are several.
+_RIVALS_INTERVAL_S: Seconds = 2.0
+#: A router that hears nobody has taken the address within this time from its start.
+_LISTENING_S: Seconds = 10.0
+#: How long a swarmd that has just started waits for the plan, which names the other candidates.
+_PLAN_TIMEOUT_S: Seconds = 5.0
 #: The steps of a hand-over.  Together they must take less than `RELAY_LIFETIME_S`.
 _CALL_TIMEOUT_S: Seconds = 3.0
 _ELECTION_TIMEOUT_S: Seconds = 4.0
@@ -41,8 +48,8 @@ _HOLDER_RESTART_DELAY_S: Seconds = 10.0
 _MAX_RESTART_DELAY_S: Seconds = 300.0
 _FORMER_PEER_S: Seconds = 2 * FITNESS_LIFETIME_S
 
-#: Calls a method of another node, without a payload.  Raises SwarmError or OSError.
-CallNode = Callable[[NodeID, str], Awaitable[object]]
+#: Calls a method of another node without a payload, and returns the answer.  Raises SwarmError or OSError.
+CallNode = Callable[[NodeID, str], Awaitable[bytes]]
 
 
 class FloatingLoop:
@@ -70,6 +77,15 @@ class FloatingLoop:
         #: whether that fitness takes a drain into account
         self._has_drained = False
         self._is_retaining = False
+        #: when this swarmd began to supervise the present router
+        self._supervised_since: Seconds = 0.0
+        #: the address has just come from a holder that the router heard, so VRRP passes
+        self._is_elected = False
+        #: whether it has run the program, and no other holder has taken that over since
+        self._is_claimant = False
+        self._has_rivals = False
+        #: when the program is due again
+        self._claim_at: Seconds = 0.0
         #: when each peer that the plan no longer has is dropped
         self._former_peers: dict[str, Seconds] = {}
         self._router_problem = self._claim_problem = self._restart_problem = ""
@@ -146,8 +162,15 @@ class FloatingLoop:
             raise ProgramError(str(error)) from error
         return b""
 
+    async def answer_standing(self, peer: Peer | None, _payload: bytes) -> bytes:
+        """→ `Standing`.  Raises PreconditionError."""
+        if not (self._plan and peer and peer.node_id in self._plan.candidates):
+            raise PreconditionError("only candidates ask each other about the floating address")
+        return pack(self._describe_standing())
+
     async def run(self, is_removed: Callable[[], bool]) -> None:
         """Supervise the router until cancelled; it goes on afterwards."""
+        self._supervised_since = asyncio.get_running_loop().time()
         async with asyncio.TaskGroup() as group:
             group.create_task(self._claim_while_holding())
             if self.reach:
@@ -219,6 +242,7 @@ class FloatingLoop:
         if config:
             await check_start(self._vrrp, config, await self._kernel.list_links())
             await self._vrrp.start(config)
+            self._supervised_since = asyncio.get_running_loop().time()
             await self._vrrp.set_fitness(self._judge_fitness())
 
     async def _is_restart_due(self, config: VrrpConfig) -> bool:
@@ -258,6 +282,7 @@ class FloatingLoop:
     async def _restart_router(self, config: VrrpConfig) -> None:
         async def restart() -> None:
             await self._vrrp.restart(config)
+            self._supervised_since = asyncio.get_running_loop().time()
             await self._vrrp.set_fitness(self._judge_fitness())
 
         log.info("restarting keepalived, because it was updated")
@@ -325,6 +350,10 @@ class FloatingLoop:
         was_holder, self._held = self.is_holder, config
         if self.is_holder != was_holder:
             log.info("the floating address has moved", extra={"is_here": self.is_holder})
+            listened_s = asyncio.get_running_loop().time() - self._supervised_since
+            self._is_elected = self.is_holder and listened_s > _LISTENING_S
+            self._is_claimant = False
+            self._has_rivals = False
             self._claim_bell.ring()
 
     async def _claim_while_holding(self) -> None:
@@ -332,7 +361,7 @@ class FloatingLoop:
         while True:
             try:
                 if (config := self._held) and self._program:
-                    await self._vrrp.run_program(self._program, config.address)
+                    await self._claim(config.address)
                 elif config:
                     await check_unused(self._vrrp, config, await self._kernel.list_links())
                 self._claim_problem = ""
@@ -340,9 +369,57 @@ class FloatingLoop:
                 if str(error) != self._claim_problem:
                     log.warning("the floating address may not lead here", extra={"reason": error})
                 self._claim_problem = str(error)
-            await self._claim_bell.wait(
-                _RETRY_INTERVAL_S if self._claim_problem else _CLAIM_INTERVAL_S
-            )
+            interval_s = _RIVALS_INTERVAL_S if self._has_rivals else _CLAIM_INTERVAL_S
+            await self._claim_bell.wait(_RETRY_INTERVAL_S if self._claim_problem else interval_s)
+
+    async def _claim(self, address: str) -> None:
+        """Run the program if it is due, unless that falls to another holder."""
+        # A question would only wait for the dead holder, after an election and in its retries.
+        is_alone = self._is_elected or (bool(self._claim_problem) and not self._has_rivals)
+        self._is_elected = False
+        rivals = {} if is_alone else await self._find_rivals(address)
+        self._has_rivals = bool(rivals)
+        own = self._describe_standing()
+        claimant = choose_claimant({**rivals, self._node_id: own})
+        if own.address != address or claimant != self._node_id:
+            self._is_claimant = False
+            return
+        now = asyncio.get_running_loop().time()
+        if not (self._is_claimant and rivals) or now >= self._claim_at:
+            self._is_claimant = True
+            self._claim_at = now
+            await self._vrrp.run_program(self._program, address)
+            self._claim_at = now + _CLAIM_INTERVAL_S
+
+    def _describe_standing(self) -> Standing:
+        return Standing(
+            address=self._held.address if self._held else "",
+            fitness=int(self._judge_fitness() or Fitness.FAILING),
+            is_claimant=self._is_claimant,
+        )
+
+    async def _find_rivals(self, address: str) -> dict[NodeID, Standing]:
+        """The other holders that answer."""
+        loop = asyncio.get_running_loop()
+        while not self._knows_plan and loop.time() < self._supervised_since + _PLAN_TIMEOUT_S:  # noqa: ASYNC110 - only after a start
+            await asyncio.sleep(_POLL_INTERVAL_S)
+        candidates = self._plan.candidates if self._plan else ()
+        async with asyncio.TaskGroup() as group:
+            asked = {
+                node_id: group.create_task(self._ask_standing(node_id))
+                for node_id in candidates
+                if node_id != self._node_id
+            }
+        standings = {node_id: task.result() for node_id, task in asked.items()}
+        return {key: standing for key, standing in standings.items() if standing.address == address}
+
+    async def _ask_standing(self, node_id: NodeID) -> Standing:
+        """A node that does not answer holds nothing: two claimants do less harm than none."""
+        try:
+            async with asyncio.timeout(_CALL_TIMEOUT_S):
+                return unpack(await self._call_node(node_id, methods.FLOATING_STANDING), Standing)
+        except (OSError, SwarmError):
+            return Standing()
 
 
 def _has_address(links: Sequence[Link], config: VrrpConfig) -> bool:

@@ -10,9 +10,23 @@ from swarmd.dispatcher.session_facts import floating_plan
 from swarmd.health.node_faults import REPORTED, Reported
 from swarmd.health.problem import Problem, Topic
 from swarmd.model.faults import FaultKind
+from swarmd.model.features import ONE_CLAIMANT_LEVEL
 from swarmd.model.networking.floating import NO_CANDIDATE
 from swarmd.model.receiver import Severity
 from swarmd.store.view import View
+
+_ONE_CLAIMANT = (
+    "so they agree through swarmd which one runs its program, and a restart of swarmd can move the "
+    "address"
+)
+_IN_ONE_NETWORK = (
+    "Allow IP protocol 112 (VRRP) between them in all firewalls, and give a node at another site the "
+    "label swarmd.proxy=no"
+)
+_AT_A_HOSTER = (
+    "Allow IP protocol 112 (VRRP) between them in all firewalls. If the hoster's has no such rule, "
+    "filter on the hosts instead, or use its load balancer"
+)
 
 
 def find_floating_problems(view: View, reported: Sequence[Reported]) -> Iterator[Problem]:
@@ -36,14 +50,18 @@ def find_floating_problems(view: View, reported: Sequence[Reported]) -> Iterator
             grace=REPORTED,
         )
     elif len(holders) > 1:
+        has_one_claimant = plan.is_routed and all(
+            item.node.feature_level >= ONE_CLAIMANT_LEVEL for item in holders
+        )
+        effect = _ONE_CLAIMANT if has_one_claimant else "so connections may break"
+        remedy = _AT_A_HOSTER if plan.is_routed else _IN_ONE_NETWORK
         yield Problem(
             key="floating-address/several",
             topic=Topic.FLOATING_ADDRESS,
-            severity=Severity.CRITICAL,
+            severity=Severity.WARNING if has_one_claimant else Severity.CRITICAL,
             title=f"{len(holders)} nodes hold the floating address {plan.address}",
             cause=f"{' and '.join(item.node.hostname for item in holders)} do not hear each other, "
-            "so connections may break. Allow IP protocol 112 (VRRP) between them in all firewalls, "
-            "and give a node at another site the label swarmd.proxy=no",
+            f"{effect}. {remedy}",
             command="swarmd doctor",
             since=max(item.since for item in holders),
             grace=REPORTED,

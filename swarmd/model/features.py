@@ -249,6 +249,8 @@ REDO_LEVEL = 11
 BACKUP_KEYS_LEVEL = 11
 #: Adds to the cluster which repositories of backups the leader cannot open.
 REPOSITORY_PROBES_LEVEL = 11
+#: Of several holders of a floating address, one alone runs its program.
+ONE_CLAIMANT_LEVEL = 11
 
 
 keep_old_names(__name__)

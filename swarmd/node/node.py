@@ -434,10 +434,10 @@ class Node:
     def _address_of(self, node: PlaneNode) -> str:
         return locate_plane_node(self.identity, node)
 
-    async def _call_node(self, node_id: NodeID, method: str) -> None:
+    async def _call_node(self, node_id: NodeID, method: str) -> bytes:
         if (node := self.planes.node(node_id)) is None:
             raise ConnectionError("its address is not known yet")
-        await self.peers.call(self._address_of(node), method, b"", timeout_s=None)
+        return await self.peers.call(self._address_of(node), method, b"", timeout_s=None)
 
     async def _answers(self, node_id: NodeID) -> bool:
         node = self.planes.node(node_id)

@@ -69,6 +69,8 @@ FAILED_REQUESTS = "node.failed_requests"
 CHECK_FLOATING = "node.check_floating"
 #: The caller is about to give up the floating address, and wants its open connections relayed.
 RELAY_FLOATING = "node.relay_floating"
+#: The caller holds the floating address, and asks whether this node does too.
+FLOATING_STANDING = "node.floating_standing"
 WITHDRAWN = "node.withdrawn"
 OPEN_REQUESTS = "node.open_requests"
 EXAMINE = "node.examine"
@@ -163,6 +165,7 @@ RULES: Mapping[str, Access] = {
     FAILED_REQUESTS: Access.MANAGERS,
     CHECK_FLOATING: Access.MANAGERS,
     RELAY_FLOATING: Access.NODES,
+    FLOATING_STANDING: Access.NODES,
     WITHDRAWN: Access.NODES,
     OPEN_REQUESTS: Access.NODES,
     EXAMINE: Access.MANAGERS,

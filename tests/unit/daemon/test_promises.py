@@ -90,6 +90,7 @@ def test_a_worker_answers_another_worker_only_about_stopped_tasks_and_offered_im
             methods.SEND_IMAGE,
             methods.SEND_LAYERS,
             methods.RELAY_FLOATING,  # only for the candidates in the leader's plan
+            methods.FLOATING_STANDING,  # likewise
             methods.WITHDRAWN,
             methods.OPEN_REQUESTS,
         ]

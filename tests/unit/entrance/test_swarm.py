@@ -13,6 +13,7 @@ from swarmd.ports import Link, Peer
 from swarmd.ports.vrrp import VrrpConfig
 from swarmd.routes.haproxy import health
 from swarmd.sim.fakes.vrrp import SimVrrp
+from tests.unit.health.helpers.find import listed
 from tests.unit.routes.helpers.swarm import create, do, proxies
 from tests.unit.stacks.simulated import simulated
 
@@ -236,6 +237,64 @@ def test_each_new_holder_runs_its_program_until_that_succeeds(shop, world):
     world.segment.routers[new].program_fails = False
     shop.wait(6)
     assert world.segment.routed_to == new
+
+
+@pytest.fixture
+def claims(shop, world, monkeypatch):
+    """Gives all nodes a program.  The list has the name of a host for each run of it."""
+    runs = []
+    run_program = SimVrrp.run_program
+
+    async def record(vrrp, path, address):
+        await run_program(vrrp, path, address)
+        runs.append(world.segment.routed_to)
+
+    monkeypatch.setattr(SimVrrp, "run_program", record)
+    world.grants = ("floating-program=/usr/local/bin/claim",)
+    for machine in world.machines:
+        world.kill(machine)
+        shop.revive(machine)
+        shop.wait(10)
+    return runs
+
+
+def test_without_vrrp_one_holder_alone_runs_its_program_and_needs_no_leader(shop, world, claims):
+    machines = {machine.name: machine for machine in world.machines}
+    for router in world.segment.routers.values():
+        router.is_blocked = True
+    do(shop, f"{SET} 192.0.2.10", wait_s=30)
+    first = world.segment.routed_to
+    claims.clear()
+    shop.wait(125)
+    assert (len(world.segment.list_holders()), claims) == (3, [first, first])
+    assert "warning: 3 nodes hold the floating address 192.0.2.10" in listed(shop)
+
+    do(shop, f"node update --availability drain {first}", wait_s=4)
+    second = world.segment.routed_to
+    assert second != first
+    claims.clear()
+    do(shop, f"node update --availability active {first}", wait_s=20)
+    (third,) = machines.keys() - {first, second}
+    world.kill(machines[third], power=False)
+    shop.revive(machines[third])
+    shop.wait(70)
+    assert set(claims) == {second}
+
+    world.kill(machines[first], power=True)
+    world.kill(machines[second], power=True)
+    shop.wait(5.5)
+    assert world.segment.routed_to == third
+
+
+def test_an_elected_holder_runs_its_program_at_once_without_a_leader(shop, world, claims):
+    do(shop, f"{SET} 192.0.2.10", wait_s=30)
+    old = holder(world)
+    other, last = (machine for machine in world.machines if machine is not old)
+    assert set(claims) == {old.name}
+    world.kill(other, power=True)
+    world.kill(old, power=True)
+    shop.wait(3)
+    assert world.segment.routed_to == last.name
 
 
 @pytest.mark.parametrize(
