@@ -195,6 +195,8 @@ class Created(_Tagged, frozen=True, kw_only=True):
     container_id: str
     #: the id of the version's local image, if that is gone and the tag stands in for it
     lost_image: str = ""
+    #: the engine's, such as that it has discarded a limit
+    warnings: tuple[str, ...] = ()
 
 
 class Inspected(_Tagged, frozen=True, kw_only=True):

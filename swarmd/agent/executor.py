@@ -371,9 +371,14 @@ class Executor:
             run = volume and volume.labels.get(OPERATION_LABEL)
             if run and run != action.spec.labels.get(OPERATION_LABEL):
                 raise PreconditionError(describe_incoming_mount(name))
+        warnings: list[str] = []
         async with self._networks.local.standing(request.node_local):
-            container_id = await self._create_and_connect(action.task, request)
-        return Created(container_id=container_id, lost_image="" if image else action.local_image)
+            container_id = await self._create_and_connect(action.task, request, warnings.append)
+        return Created(
+            container_id=container_id,
+            lost_image="" if image else action.local_image,
+            warnings=tuple(warnings),
+        )
 
     async def _resolve_image(self, action: Create) -> str:
         """The name or id of the version's image; empty if its local image is gone."""
@@ -384,10 +389,14 @@ class Executor:
                 return action.local_image if is_present else ""
         return action.image
 
-    async def _create_and_connect(self, task: Task, request: ContainerRequest) -> str:
+    async def _create_and_connect(
+        self, task: Task, request: ContainerRequest, on_warning: Callable[[str], None]
+    ) -> str:
         """Create the container, connect its networks, and return its id."""
         try:
-            container_id = await self._engine.create_container(request.name, request.body)
+            container_id = await self._engine.create_container(
+                request.name, request.body, on_warning
+            )
         except EngineError as error:
             raise await self._files.explained(task, error) from error
         try:

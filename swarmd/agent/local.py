@@ -66,6 +66,8 @@ class Memory(Record, frozen=True, kw_only=True):
     pre_stop: HookRun = HookRun()
     #: None while it waits for its port, or if it waits for none
     port_state: PortState | None = None
+    #: what the engine said when it created the container
+    warnings: tuple[str, ...] = ()
 
 
 class Image(Enum):

@@ -9,7 +9,16 @@ from collections.abc import Collection, Iterator
 
 import msgspec
 
-from swarmd.agent.actions import Action, Create, HookSeen, Inspected, Outcome, Refused, Start
+from swarmd.agent.actions import (
+    Action,
+    Create,
+    Created,
+    HookSeen,
+    Inspected,
+    Outcome,
+    Refused,
+    Start,
+)
 from swarmd.lib.gotemplate.functions import escape_all
 from swarmd.lib.gotemplate.literals import from_utf8, quoted
 
@@ -31,6 +40,8 @@ def has_text(action: Action, outcome: Outcome) -> bool:
             return outcome.status not in _NAME_STATUSES
         case Refused():
             return isinstance(action, Start)
+        case Created():
+            return bool(outcome.warnings)
         case HookSeen():
             return bool(outcome.problem)
         case Inspected(container=container) if container:
@@ -48,6 +59,8 @@ def mask_outcome(outcome: Outcome, secrets: Collection[bytes] | None) -> Outcome
     match outcome:
         case Refused():
             return replace(outcome, message=hide(outcome.message))
+        case Created():
+            return replace(outcome, warnings=tuple(map(hide, outcome.warnings)))
         case HookSeen():
             return replace(outcome, problem=hide(outcome.problem))
         case Inspected(container=container) if container:

@@ -36,7 +36,7 @@ from swarmd.agent.actions import (
 )
 from swarmd.agent.hooks import after_hook
 from swarmd.agent.local import Image, Local, Memory, Sighting
-from swarmd.agent.statuses import ended, with_status
+from swarmd.agent.statuses import ended, with_memory, with_status
 from swarmd.agent.task import KILL_AGAIN, Rules, is_alive, is_going
 from swarmd.model.labels import TASK_ID_LABEL
 from swarmd.model.spec import SECOND
@@ -72,6 +72,7 @@ def after(local: Local, action: Action, outcome: Outcome, *, now: Timestamp, rul
         case FilesReady(files_at=files_at):
             changes = {"files_at": files_at}
         case Created(container_id=container_id, lost_image=lost):
+            local = with_memory(local, warnings=outcome.warnings)
             changes = _changes_after_create(local, container_id) | {
                 "lost_image": lost or local.lost_image
             }

@@ -52,6 +52,8 @@ def with_status(local: Local, status: TaskStatus) -> Local:
         return local
     if status.state.is_terminal and (problem := local.memory.pre_stop.problem):
         status = msgspec.structs.replace(status, message=problem, err=status.err or problem)
+    if warnings := local.memory.warnings or previous.warnings:
+        status = msgspec.structs.replace(status, warnings=warnings)
     if msgspec.structs.replace(status, timestamp=previous.timestamp) == previous:
         return local
     return with_memory(local, status=status)

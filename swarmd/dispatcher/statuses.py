@@ -19,6 +19,7 @@ from swarmd.lib.golang import int64_or_zero
 from swarmd.model.assignment import FoundImage, StatusUpdate
 from swarmd.model.features import (
     DIGESTS_LEVEL,
+    ENGINE_WARNINGS_LEVEL,
     GOOD_VERSIONS_LEVEL,
     HISTORY_LEVEL,
     INTERRUPTIONS_LEVEL,
@@ -48,6 +49,9 @@ _MAX_ID_CHARS = 64
 #: How many volumes a status may name, and how long a name may be.
 _MAX_VOLUMES = 64
 _MAX_VOLUME_CHARS = 255
+#: Likewise for the engine's warnings.
+_MAX_WARNINGS = 16
+_MAX_WARNING_CHARS = 300
 _STARTED = (TaskState.STARTING, TaskState.RUNNING, TaskState.COMPLETE)
 _PORTS = range(1 << 16)
 _DIGEST = re.compile(r"sha256:[0-9a-f]{64}")
@@ -167,8 +171,10 @@ def _sanitize_status(status: TaskStatus, level: int) -> TaskStatus:
             if level >= SLOT_VOLUMES_LEVEL
             else None,
         )
+    warnings = status.warnings[:_MAX_WARNINGS] if level >= ENGINE_WARNINGS_LEVEL else ()
     return msgspec.structs.replace(
         status,
+        warnings=tuple(warning[:_MAX_WARNING_CHARS] for warning in warnings),
         err=status.err[:MOST_TEXT_CHARS],
         message=status.message[:MOST_TEXT_CHARS],
         container=container,

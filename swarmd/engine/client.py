@@ -122,14 +122,18 @@ class DockerEngine:
         """Inspect a container by id or name; None if it does not exist."""
         return await self._inspected(f"/containers/{_quoted(reference)}/json", observe.container)
 
-    async def create_container(self, name: str, body: bytes) -> str:
+    async def create_container(
+        self, name: str, body: bytes, on_warning: Callable[[str], None] | None = None
+    ) -> str:
         """Create a container and return its id.
 
         Raises EngineError 409 if the name is taken, and 404 if the image is missing.
         """
-        return observe.identifier(
-            await self._calls.call("POST", "/containers/create", {"name": name}, body=body)
-        )
+        answer = await self._calls.call("POST", "/containers/create", {"name": name}, body=body)
+        if on_warning:
+            for warning in observe.list_warnings(answer):
+                on_warning(warning)
+        return observe.identifier(answer)
 
     async def start_container(self, container_id: str) -> None:
         """Start a container.  No error if it is already running."""

@@ -144,6 +144,10 @@ class _Identified(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     id: str
 
 
+class _Warned(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
+    warnings: list[str] | None = None
+
+
 class _Swarm(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     local_node_state: str = ""
 
@@ -186,6 +190,7 @@ class _Info(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     security_options: list[str] | None = None
     docker_root_dir: str = ""
     live_restore_enabled: bool = False
+    memory_limit: bool = True
     firewall_backend: _Firewall = _Firewall()
     generic_resources: list[_GenericResource] | None = None
 
@@ -307,6 +312,11 @@ def identifier(data: bytes) -> str:
     return decoded(data, _Identified).id
 
 
+def list_warnings(data: bytes) -> list[str]:
+    """The `Warnings` about what was created."""
+    return decoded(data, _Warned).warnings or []
+
+
 def execution(data: bytes) -> Exec:
     """`GET /exec/{id}/json`."""
     found = decoded(data, _Exec)
@@ -362,6 +372,7 @@ def info(data: bytes, version: bytes, api_version: str) -> EngineInfo:
         security_options=tuple(seen.security_options or ()),
         has_live_restore=seen.live_restore_enabled,
         root_dir=seen.docker_root_dir,
+        can_limit_memory=seen.memory_limit,
         has_nftables=seen.firewall_backend.driver.startswith("nftables"),
         generic_resources=tuple(
             (spec.kind, spec.value)

@@ -131,6 +131,8 @@ class Explanation(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     quota: str = ""
     #: the addresses of its HTTP routes
     routes: tuple[str, ...] = ()
+    #: each that an engine has given about a current task's container, with the nodes
+    warnings: tuple[str, ...] = ()
 
 
 def explain(view: View, service: Service, now: Timestamp = 0) -> Explanation:
@@ -168,6 +170,7 @@ def explain(view: View, service: Service, now: Timestamp = 0) -> Explanation:
         or _unready(view, wanted)
         or _no_run(view, service),
         failures=_failures(view, service, troubled),
+        warnings=_list_warnings(view, wanted),
         remedy=shortest_remedy(nodes)
         or (_way_back(view, service) if state is UpdateState.PAUSED else ""),
     )
@@ -328,6 +331,17 @@ def _restarts_after_success(tasks: Sequence[Task]) -> bool:
     ended = {key_of(t): t for t in sorted(tasks, key=lambda task: task.created_at) if t.is_terminal}
     starting = {key_of(t) for t in tasks if t.is_wanted and not (t.is_running or t.is_terminal)}
     return any(t.state is TaskState.COMPLETE for key, t in ended.items() if key in starting)
+
+
+def _list_warnings(view: View, tasks: Sequence[Task]) -> tuple[str, ...]:
+    hostnames: dict[str, set[str]] = {}
+    for task in tasks:
+        for warning in task.status.warnings:
+            node = view.node(task.node_id)
+            hostnames.setdefault(warning, set()).add(node.hostname if node else task.node_id)
+    return tuple(
+        f"on {', '.join(sorted(names))}: {warning}" for warning, names in sorted(hostnames.items())
+    )
 
 
 def _canary(service: Service) -> str:

@@ -251,6 +251,8 @@ BACKUP_KEYS_LEVEL = 11
 REPOSITORY_PROBES_LEVEL = 11
 #: Of several holders of a floating address, one alone runs its program.
 ONE_CLAIMANT_LEVEL = 11
+#: Adds to a task's status the engine's warnings about its container.
+ENGINE_WARNINGS_LEVEL = 11
 
 
 keep_old_names(__name__)

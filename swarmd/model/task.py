@@ -134,6 +134,8 @@ class TaskStatus(Record, frozen=True, kw_only=True, gc=False):
     is_unready: bool = False
     #: of a RUNNING task that has waited for its port; from `features.ROLLOUT_LEVEL` on
     port_state: PortState | None = None
+    #: the engine's, about its container; from `features.ENGINE_WARNINGS_LEVEL` on
+    warnings: tuple[str, ...] = ()
 
     @property
     def has_lost_port(self) -> bool:

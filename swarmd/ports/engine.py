@@ -108,6 +108,8 @@ class EngineInfo(msgspec.Struct, frozen=True, kw_only=True):
     start_id: str = ""
     #: its `node-generic-resources`: (kind, count or name of a unit)
     generic_resources: tuple[tuple[str, int | str], ...] = ()
+    #: the kernel's memory controller is on
+    can_limit_memory: bool = True
 
     @property
     def image_dir(self) -> str:
@@ -236,8 +238,13 @@ class Engine(Protocol):
         """By id or name; None if there is none (404)."""
         ...
 
-    async def create_container(self, name: str, body: bytes) -> str:
-        """Returns the id.  EngineError 404 "No such image: …" if the image is not here."""
+    async def create_container(
+        self, name: str, body: bytes, on_warning: Callable[[str], None] | None = None
+    ) -> str:
+        """Returns the id.  EngineError 404 "No such image: …" if the image is not here.
+
+        `on_warning` gets each of the engine's warnings, such as that it has discarded a limit.
+        """
         ...
 
     async def start_container(self, container_id: str) -> None: ...

@@ -51,6 +51,8 @@ class _Status(msgspec.Struct, frozen=True, omit_defaults=True, rename="pascal"):
     message: str = ""
     err: str = ""
     container_status: _ContainerStatus | None = None
+    #: swarmd's own
+    warnings: tuple[str, ...] = ()
 
 
 class _Attachment(msgspec.Struct, frozen=True, rename="pascal", omit_defaults=True):
@@ -148,6 +150,7 @@ def _status(status: TaskStatus, spec: ServiceSpec) -> _Status:
         state=status.state.value,
         message=status.message,
         err=status.err,
+        warnings=status.warnings,
         # Docker shows an empty container where none was made but the agent had its say.
         container_status=_ContainerStatus(
             container.container_id, container.pid, container.exit_code

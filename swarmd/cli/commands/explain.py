@@ -83,6 +83,8 @@ def told(found: Json, now: float = 0) -> Iterator[str]:
             )
     elif running < wanted and not waiting and not found["Update"]:
         yield from ("", f"The state of the other tasks: swarmd service ps {name}")
+    if found.get("Warnings"):
+        yield from ("", "Warnings of the engine:", *(f"  {line}" for line in found["Warnings"]))
     if found.get("Data"):
         yield from ("", "Its data:", *(f"  {line}" for line in found["Data"]))
     if found.get("RouteProblems"):

@@ -125,6 +125,20 @@ def print_tasks(
     click.echo(text, nl=False)
     if errors:
         click.echo("\n".join(["", "Errors in full, the latest first:", *errors]), err=True)
+    if is_default:
+        print_warnings(named)
+
+
+def print_warnings(named: Sequence[tuple[str, Json]]) -> None:
+    """Print each warning of the engines once, with the names of the current tasks that have it."""
+    found: dict[str, set[str]] = {}
+    for name, task in named:
+        if task.get("DesiredState") not in ("shutdown", "remove"):
+            for warning in task.get("Status", {}).get("Warnings", ()):
+                found.setdefault(warning, set()).add(name)
+    if found:
+        lines = (_format_remark(warning, slots) for warning, slots in found.items())
+        click.echo("\n".join(["", "Warnings of the engine:", *lines]), err=True)
 
 
 def _task_name(task: Json, names: Names, *, is_dockers: bool) -> str:
@@ -142,10 +156,14 @@ def _cut_errors(named: Sequence[tuple[str, Json]]) -> Iterator[str]:
         if ellipsis(error, _ERROR_WIDTH) != error:
             found.setdefault(error, set()).add(name)
     for error, slots in list(found.items())[:_ERRORS]:
-        more = f" and {len(slots) - _NAMED} more" if len(slots) > _NAMED else ""
-        yield one_line(f"  {', '.join(sorted(slots, key=natural_key)[:_NAMED])}{more}: {error}")
+        yield _format_remark(error, slots)
     if len(found) > _ERRORS:
         yield "  To see the others, use --no-trunc."
+
+
+def _format_remark(text: str, slots: set[str]) -> str:
+    more = f" and {len(slots) - _NAMED} more" if len(slots) > _NAMED else ""
+    return one_line(f"  {', '.join(sorted(slots, key=natural_key)[:_NAMED])}{more}: {text}")
 
 
 def task_row(task: Json, now: float, *, is_truncating: bool) -> dict[str, str]:

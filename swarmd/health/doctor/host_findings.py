@@ -64,6 +64,7 @@ def findings(facts: HostFacts, node_id: str = "") -> list[Finding]:
     looks = (
         _engine,
         _check_snap,
+        _check_memory_controller,
         _tools,
         _ports,
         _kernel,
@@ -123,6 +124,16 @@ def _check_snap(facts: HostFacts) -> Iterator[Finding]:
         yield _warning(
             "The Docker Engine is Docker's snap: no task is withdrawn before it stops, and it does "
             "not wait for a pool. See 'Docker's snap' in docs/reference/install.md."
+        )
+
+
+def _check_memory_controller(facts: HostFacts) -> Iterator[Finding]:
+    if facts.engine and not facts.engine.can_limit_memory:
+        yield _warning(
+            "The kernel's memory controller is off: memory limits have no effect, usage reads zero, "
+            "and swarmd's secrets can be swapped to disk. On Raspberry Pi OS, add "
+            "cgroup_enable=memory to the end of the one line in /boot/firmware/cmdline.txt. "
+            "Elsewhere, take cgroup_disable=memory out of the kernel's command line. Then reboot."
         )
 
 

@@ -103,7 +103,9 @@ class SimEngine:
         await self._call()
         return self._find(reference)
 
-    async def create_container(self, name: str, body: bytes) -> str:
+    async def create_container(
+        self, name: str, body: bytes, on_warning: Callable[[str], None] | None = None
+    ) -> str:
         """As `Engine.create_container`."""
         state = await self._call(0.005, 0.05)
         if self._find(name) is not None:
@@ -141,6 +143,9 @@ class SimEngine:
             state.volume(volume, labels.get(volume) or {})
         state.put(container, "create")
         state.on_act("create", container)
+        if on_warning:
+            for warning in state.warnings:
+                on_warning(warning)
         return container.id
 
     async def start_container(self, container_id: str) -> None:

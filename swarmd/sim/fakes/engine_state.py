@@ -204,6 +204,8 @@ class EngineState:
         self.is_hanging = False
         #: "active" if the engine has a swarm of its own
         self.swarm_state = "inactive"
+        #: what it says about each container that it creates
+        self.warnings: Sequence[str] = ()
         self.containers: dict[str, Container] = {}
         #: container → what of the host's files it has mounted
         self.sources: dict[str, tuple[str, ...]] = {}

@@ -40,9 +40,9 @@ def hostnames(monkeypatch):
     found = {}
     create = SimEngine.create_container
 
-    async def record(engine, name, body):
+    async def record(engine, name, body, on_warning=None):
         found[name] = json.loads(body).get("Hostname")
-        return await create(engine, name, body)
+        return await create(engine, name, body, on_warning)
 
     monkeypatch.setattr(SimEngine, "create_container", record)
     return found

@@ -229,7 +229,9 @@ class FakeEngine:
         await self._enter("inspect_container")
         return self.machine.find(reference)
 
-    async def create_container(self, name: str, body: bytes) -> str:
+    async def create_container(
+        self, name: str, body: bytes, _on_warning: Callable[[str], None] | None = None
+    ) -> str:
         await self._enter("create_container")
         return self.machine.create(name, body)
 

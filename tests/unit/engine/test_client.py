@@ -159,6 +159,15 @@ async def test_a_refusal_keeps_the_engines_status_and_words(
     assert caught.value.status == 409
 
 
+async def test_the_warnings_of_a_creation_are_passed_on(
+    fake: FakeEngine, engine: DockerEngine
+) -> None:
+    fake.on("POST /containers/create", lambda: says('{"Id":"c1","Warnings":["a","b"]}', 201))
+    warnings: list[str] = []
+    assert await engine.create_container("web.1", b"{}", warnings.append) == "c1"
+    assert warnings == ["a", "b"]
+
+
 async def test_a_container_is_created_by_name_with_the_body_as_given(
     fake: FakeEngine, engine: DockerEngine
 ) -> None:

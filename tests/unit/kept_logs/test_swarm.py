@@ -210,9 +210,9 @@ def test_only_a_new_swarm_rotates_logs_and_only_where_nobody_chose_otherwise(
     async def described(engine: SimEngine) -> EngineInfo:
         return msgspec.structs.replace(await info(engine), has_endless_logs=is_endless)
 
-    async def created(engine: SimEngine, name: str, body: bytes) -> str:
+    async def created(engine: SimEngine, name: str, body: bytes, on_warning=None) -> str:
         options.append(json.loads(body)["HostConfig"].get("LogConfig", {}).get("Config") or None)
-        return await create(engine, name, body)
+        return await create(engine, name, body, on_warning)
 
     monkeypatch.setattr(SimEngine, "info", described)
     monkeypatch.setattr(SimEngine, "create_container", created)

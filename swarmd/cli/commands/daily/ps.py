@@ -14,7 +14,7 @@ from swarmd.cli.commands.daily.target import (
 )
 from swarmd.cli.format import tables
 from swarmd.cli.format.listing import listed
-from swarmd.cli.format.tasks import Names
+from swarmd.cli.format.tasks import Names, print_warnings
 from swarmd.client.http import Json
 from swarmd.compose.convert import IMAGE_LABEL
 from swarmd.errors import InvalidArgumentError
@@ -59,7 +59,8 @@ def ps(session: Session, names: list[str], /, **flags: Any) -> None:
             if origin and (origin in names or not names):
                 services.append(service)
     found = _build_rows(target, services, is_whole=flags["no_trunc"] or flags["quiet"])
-    rows = [row for row in found if row["State"] in states]
+    shown = [(row, task) for row, task in found if row["State"] in states]
+    rows = [row for row, _ in shown]
     rows.sort(key=lambda row: tables.natural_key(row["Name"]))
     if flags["quiet"] or flags["services"]:
         cells = dict.fromkeys(row["ID" if flags["quiet"] else "Service"] for row in rows)
@@ -68,9 +69,14 @@ def ps(session: Session, names: list[str], /, **flags: Any) -> None:
         default = "\t".join(f"{{{{.{column}}}}}" for column in _COLUMNS)
         text = listed(rows, _HEADINGS, format_=flags["format"], default=default, is_quiet=False)
     click.echo(text, nl=False)
+    if not (flags["quiet"] or flags["services"] or flags["format"]):
+        print_warnings([(row["Name"], task) for row, task in shown])
 
 
-def _build_rows(target: Target, services: Sequence[Json], *, is_whole: bool) -> Iterator[Json]:
+def _build_rows(
+    target: Target, services: Sequence[Json], *, is_whole: bool
+) -> Iterator[tuple[Json, Json]]:
+    """Yield each row with its task."""
     by_id, names = {service["ID"]: service for service in services}, Names(target.client)
     slots: dict[tuple[str, object], list[Json]] = {}
     for task in sorted(
@@ -99,9 +105,8 @@ def _build_rows(target: Target, services: Sequence[Json], *, is_whole: bool) -> 
                 "Status": status,
                 "Ports": _describe_ports(service, task) if state == "running" else "",
             }
-            yield {key: one_line(cell) for key, cell in row.items()} | {
-                "ExitCode": _exit_code(task)
-            }
+            cells = {key: one_line(cell) for key, cell in row.items()}
+            yield cells | {"ExitCode": _exit_code(task)}, task
 
 
 def _name_image(service: Json, task: Json) -> str:

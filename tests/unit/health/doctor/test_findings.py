@@ -39,6 +39,7 @@ def of_engine(**changes: object) -> dict[str, object]:
         (of_engine(security_options=("name=seccomp", "name=rootless")), "runs rootless", ""),
         ({"missing_commands": ("ip", "nft", "bridge")}, "missing: ip, nft, bridge", "apt-get install iproute2 nftables"),
         (of_engine(root_dir="/var/snap/docker/common/var-lib-docker"), "is Docker's snap", ""),
+        (of_engine(can_limit_memory=False), "cgroup_enable=memory", ""),
         ({"missing_commands": ("new",)}, "missing: new", "apt-get install new"),
         ({"nft_version": "nftables v0.9.8 (E.D.S.)\n"}, "nftables 0.9.8 is too old", ""),
         ({"missing_features": ("VXLAN",)}, "has no VXLAN", "linux-modules-extra"),
