@@ -30,7 +30,7 @@ from swarmd.model.node import Availability, Node, NodeState
 from swarmd.model.service import Service
 from swarmd.model.settings import failover_max_loss, home_label, is_ordered, is_sticky
 from swarmd.model.spec import ServiceSpec
-from swarmd.model.storage.databases import find_database_volumes
+from swarmd.model.storage.databases import share_database_files
 from swarmd.model.storage.migration import find_written_data
 from swarmd.model.storage.operation import Action, operation_id
 from swarmd.model.storage.stamps import Condition
@@ -185,12 +185,11 @@ def _find_handed_over_data(view: View, old: Task, new: Task) -> str:
 
 def find_other_server(view: View, task: Task, node_id: NodeID) -> str:
     """The task that runs a database's server on the files on which this one would; else empty."""
-    sources = set(find_database_volumes(view.spec_of(task)))
     for other in view.tasks_on(node_id).values():
         if other.id != task.id and other.takes_room:
             spec = view.spec_of(other)
             is_own_slot = (other.service_id, other.slot) == (task.service_id, task.slot)
-            if not is_own_slot and sources.intersection(find_database_volumes(spec)):
+            if not is_own_slot and share_database_files(view.spec_of(task), spec):
                 stacks = {s.labels.get(NAMESPACE_LABEL) for s in (spec, view.spec_of(task))}
                 return other.short_name(spec.name) if len(stacks) == 1 else "another stack's server"
     return ""
