@@ -179,7 +179,8 @@ def _list_change_times(view: View, service: Service) -> Iterator[Timestamp]:
     stack = view.spec(service).labels.get(NAMESPACE_LABEL, "")
     if revisions := view.stacks().get(stack):
         yield max(revision.changed_at for revision in revisions.values())
-    for member in view.services_in(stack) if stack else [service]:
+    members = view.services_in(stack) if stack else [service]
+    for member in members:
         if status := member.update_status:
             yield status.started_at
             yield status.completed_at

@@ -157,7 +157,7 @@ def test_a_newer_wheel_upgrades_the_package(client: Path, tmp_path: Path) -> Non
     module.write_text(module.read_text().replace(f'"{__version__}"', '"99.0.0"'))
     with boot_cloud(tmp_path, client, 1) as outside:
         swarmd, (host,) = outside.swarmd, outside.hosts
-        swarmd("node", "add", LOGINS[0])
+        swarmd("node", "add", "--subnet", f"{LINKS[0]}.0/24", LOGINS[0])
         assert "Let this host reach PyPI" in swarmd(*UPGRADE, status=1)
         assert __version__ in host.run("swarmd", "--version")
 
