@@ -35,7 +35,7 @@ def ports(value: Json, at: Place) -> list[Json]:
     for index, item in enumerate(shapes.listed(value, at)):
         place = at / index
         if isinstance(item, dict):
-            found.append(_long(item, place))
+            found.extend(_long(item, place))
         elif isinstance(item, bool) or not isinstance(item, str | int):
             raise place.mismatch("must be a number, string or mapping")
         else:
@@ -61,19 +61,25 @@ def _expanded(spec: str, at: Place) -> list[dict[str, Json]]:
     at.spend(len(targets) - 1)
     if not published or not published.strip("0"):
         return [_port(target, 0, protocol) for target in targets]
+    if len(targets) == 1:
+        return [_port(targets[0], port, protocol) for port in _list_published(published, at)]
     first, last = _range(published, at, "hostPort")
     wanted = range(first, last + 1)
-    if len(targets) == 1:
-        at.spend(len(wanted) - 1)
-        if len(wanted) > 1 and at.is_compose:
-            at.note(Severity.DIFFERENT, f"all of {published} are published, and not one of them")
-        return [_port(targets[0], port, protocol) for port in wanted]
     if len(targets) != len(wanted):
         raise at.refusal(
             "invalid ranges specified for container and host Ports: "
             f"{match['target']} and {published}"
         )
     return [_port(*pair, protocol) for pair in zip(targets, wanted, strict=True)]
+
+
+def _list_published(published: str, at: Place) -> range:
+    """The ports that lead to one target."""
+    first, last = _range(published, at, "hostPort")
+    at.spend(last - first)
+    if first < last and at.is_compose:
+        at.note(Severity.DIFFERENT, f"all of {published} are published, and not one of them")
+    return range(first, last + 1)
 
 
 def _range(text: str, at: Place, what: str) -> tuple[int, int]:
@@ -94,13 +100,20 @@ def _port(target: int, published: int, protocol: str) -> dict[str, Json]:
 
 
 def _number(value: Json, at: Place) -> int:
-    """Newer files quote published ports; a range or a variable may stand in the quotes."""
+    """Newer files quote published ports."""
     if isinstance(value, str) and re.fullmatch(r"[0-9]{1,5}", value):
         value = int(value)
     port = shapes.integer(value, at)
     if not 0 <= port <= 65535:
         raise at.refusal(f"invalid port: {port}")
     return port
+
+
+def _published(value: Json, at: Place) -> int | str | None:
+    """To Compose it is a text, which may be a range, or empty because a variable is."""
+    if at.is_compose and isinstance(value, str) and not value.isdecimal():
+        return str(value) or None
+    return _number(value, at)
 
 
 def _target(value: Json, at: Place) -> int:
@@ -131,7 +144,7 @@ _FIELDS: shapes.Shape = shapes.fields(
     {
         "mode": _mode,
         "target": _target,
-        "published": _number,
+        "published": _published,
         "protocol": _protocol,
         "name": shapes.text,
         "host_ip": _host_ip,
@@ -140,8 +153,13 @@ _FIELDS: shapes.Shape = shapes.fields(
 )
 
 
-def _long(value: Json, at: Place) -> Json:
+def _long(value: Json, at: Place) -> list[dict[str, Json]]:
     port = shapes.mapped(_FIELDS(value, at), at)
     if "target" not in port:
         raise at.refusal("missing mandatory field 'target'")
-    return {"mode": "ingress", "protocol": "tcp"} | port if at.is_compose else port
+    if not at.is_compose:
+        return [port]
+    port = {"mode": "ingress", "protocol": "tcp"} | port
+    if isinstance(published := port.get("published"), str):
+        return [port | {"published": number} for number in _list_published(published, at)]
+    return [port]

@@ -246,3 +246,23 @@ def test_a_check_takes_secrets_and_external_networks_to_exist() -> None:
     more = "secrets: {pw: {file: secret.txt}}\nnetworks: {edge: {external: true}}"
     found = composed(service("secrets: [pw]\nnetworks: [edge]", more=more))
     assert found["shop_web"]["Networks"][0]["Target"] == "edge"
+
+
+@pytest.mark.parametrize(
+    ("long", "short"),
+    [
+        ("{target: 80, published: 8000-8002}", "8000-8002:80"),
+        ("{target: 53, published: 53-54, protocol: udp, host_ip: '::1'}", "[::1]:53-54:53/udp"),
+        ("{target: 80, published: '${UNSET-}'}", "80"),
+    ],
+)
+def test_a_long_port_means_what_the_short_one_does(long: str, short: str) -> None:
+    ours, theirs = read(service(f"ports: [{long}]")), read(service(f"ports: ['{short}']"))
+    assert (ours.model, ours.notes) == (theirs.model, theirs.notes)
+    assert refusal(service(f"ports: [{long}]")).key == "ports.0.published"  # as Docker's stacks do
+
+
+@pytest.mark.parametrize("published", ["9-8", "1-70000", "http"])
+def test_a_long_port_with_a_bad_range_is_refused(published: str) -> None:
+    with pytest.raises(ComposeError, match=f"0.yml:4: .* invalid hostPort: {published}"):
+        read(service(f"ports: [{{target: 80, published: {published}}}]"))
