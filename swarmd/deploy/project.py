@@ -16,6 +16,7 @@ from swarmd.compose.project.mounts import Folder, LocalFile
 from swarmd.compose.reading.document import Place, parse
 from swarmd.compose.reading.envfile import parse_as_compose
 from swarmd.compose.reading.interpolate import interpolate
+from swarmd.compose.reading.paths import describe_remote_file, is_remote
 from swarmd.deploy.files import load_files
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.storage.folders import FINDER_FILE
@@ -181,6 +182,9 @@ def find(
         raise NoProjectError(
             f"there is no {_DEFAULT_FILES[0]} in {start} or above it: name a file with --file"
         )
+    for file in files:
+        if is_remote(file) and not Path(file).exists():
+            raise InvalidArgumentError(describe_remote_file(file))
     folder = _project_directory(asked, files)
     if folder != start and not asked.env_files:
         variables = _load_variables(asked, folder, variables, warn, root)

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 
 from swarmd.compose.reading.budget import file_steps
 from swarmd.compose.reading.document import Document, Place, parse
+from swarmd.compose.reading.paths import describe_remote_file, is_remote
 from swarmd.errors import InvalidArgumentError
 
 #: A path from the first file's folder → the text.  Raises OSError, InvalidArgumentError.
@@ -59,6 +60,7 @@ class Folder:
         try:
             text = self._read(path, at)
         except FileNotFoundError as error:
-            raise at.refusal(f"{path} not found") from error
+            problem = describe_remote_file(path) if is_remote(path) else f"{path} not found"
+            raise at.refusal(problem) from error
         name = posixpath.normpath(posixpath.join(self.shown, path))
         return parse(name, text, at.document.budget, is_compose=at.is_compose)

@@ -3,7 +3,6 @@
 import csv
 import io
 import posixpath
-import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any, cast
@@ -11,11 +10,9 @@ from typing import Any, cast
 from swarmd.compose import Loaded
 from swarmd.compose.format import shapes
 from swarmd.compose.reading.document import Json, Place
-from swarmd.compose.reading.paths import absolute
+from swarmd.compose.reading.paths import absolute, is_remote
 from swarmd.deploy.ship.platforms import chosen
 
-#: A context that is not a folder: a URL, a repository of git, an image.
-_REMOTE = re.compile(r"[a-z][a-z0-9+.-]*://|git@|github\.com/")
 _SECRET = shapes.fields({"source": shapes.text, "target": shapes.text})
 
 
@@ -77,7 +74,7 @@ class Recipe:
     @property
     def is_remote(self) -> bool:
         """Whether the builder fetches the context itself."""
-        return _REMOTE.match(self.context) is not None
+        return is_remote(self.context)
 
 
 def recipes(loaded: Loaded, folder: str, nodes: dict[str, list[str]]) -> list[Recipe]:
@@ -148,7 +145,7 @@ class _Reading:
         return str(listed[0]) if listed else ""
 
     def _path(self, text: str) -> str:
-        if _REMOTE.match(text):
+        if is_remote(text):
             return text
         return absolute(text, folder=self._folder, environment=self._loaded.environment)
 
@@ -158,7 +155,7 @@ class _Reading:
             if name:
                 raise ValueError("it has dockerfile and dockerfile_inline: remove one")
             return "-"
-        return posixpath.join(context, name) if name and not _REMOTE.match(context) else name
+        return posixpath.join(context, name) if name and not is_remote(context) else name
 
     def _flags(self) -> Iterator[str]:
         build = self._build

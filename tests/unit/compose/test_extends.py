@@ -6,6 +6,8 @@ import pytest
 
 from swarmd.compose import ComposeError, Loaded, load
 from swarmd.compose.format.schema import FORBIDDEN
+from swarmd.deploy.project import Asked, find
+from swarmd.errors import InvalidArgumentError
 
 MAIN = "deploy/stack.yml"
 
@@ -210,3 +212,16 @@ def test_the_including_files_change_an_included_service(texts: tuple[str, ...]) 
     assert web["deploy"]["labels"] == {"swarmd.route": "shop.test:80"}
     assert not web["deploy"].get("resources", {}).get("limits")
     assert found.written["volumes"]["data"]["external"]
+
+
+@pytest.mark.parametrize(
+    "address",
+    ["git://a.test/b.git#main", "https://me:pw@a.test/b.git", "git@a.test:b.git", "oci://a.test/b"],
+)
+def test_a_remote_file_is_not_called_missing(address: str) -> None:
+    cause = f"swarmd does not fetch Compose files such as {address.replace('me:pw@', '')}: put a"
+    assert cause in refusal({"main": f"include: ['{address}']"})
+    extending = f"services: {{a: {{extends: {{file: '{address}', service: b}}}}}}"
+    assert cause in refusal({"main": extending})
+    with pytest.raises(InvalidArgumentError, match=cause):
+        find(Asked(files=[address]), {}, pytest.fail)
