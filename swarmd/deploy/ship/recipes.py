@@ -47,6 +47,16 @@ _FLAGS = {
     "cache_from": "--cache-from",
     "cache_to": "--cache-to",
 }
+#: The other keys of Compose, each with the values that ask for nothing.
+_IDLE_VALUES: Mapping[str, tuple[Json, ...]] = {
+    "entitlements": ([],),
+    "isolation": ("", "default"),
+    "privileged": (False, "false"),
+    "provenance": (False, "false", ""),
+    "sbom": (False, "false", ""),
+    "tags": ([],),
+    "ulimits": ({},),
+}
 _OF_BUILDX = ("additional_contexts", "cache_to", "secrets", "ssh")
 
 
@@ -93,7 +103,10 @@ class _Reading:
     def __init__(self, loaded: Loaded, folder: str, name: str, service: Mapping[str, Json]) -> None:
         self._loaded, self._folder, self._name, self._service = loaded, folder, name, service
         self._at = at = loaded.place("services", name, "build")
-        given = shapes.mapped(service["build"], at, "must be a string or mapping")
+        written = shapes.mapped(service["build"], at, "must be a string or mapping")
+        given = {
+            key: value for key, value in written.items() if value not in _IDLE_VALUES.get(key, ())
+        }
         for key in given:
             if key not in _KEYS and not key.startswith("x-"):
                 raise loaded.place("services", name, "build", key).refusal(

@@ -79,6 +79,14 @@ def test_docker_need_not_see_the_file_that_an_image_is_saved_in(tmp_path, monkey
         Docker().save("absent", tmp_path / "saved")
 
 
+@pytest.mark.parametrize(
+    "keys",
+    ["provenance: false, sbom: 'false'", "privileged: false, entitlements: [], tags: []"],
+)
+def test_a_key_that_asks_for_nothing_changes_no_build(keys: str) -> None:
+    assert recipe(f"build: {{context: ., {keys}}}").flags == recipe("build: .").flags
+
+
 def test_a_secret_is_on_no_command_line() -> None:
     found = recipe("build: {secrets: [token]}")
     assert found.flags[1] == "--secret=id=token,env=SWARMD_BUILD_SECRET_0"
@@ -89,6 +97,8 @@ def test_a_secret_is_on_no_command_line() -> None:
     ("service", "said"),
     [
         ("build: {privileged: true}", "service web: build.privileged: swarmd does not build with"),
+        ("build: {provenance: mode=max}", "build.provenance: swarmd does not build with"),
+        ("build: {sbom: true}", "build.sbom: swarmd does not build with"),
         ("build: [a]", "must be a string or mapping"),
         ("build: {target: [a]}", "target must be a string"),
         ("build: {secrets: [absent]}", "the secret absent needs"),
