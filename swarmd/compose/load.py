@@ -120,7 +120,7 @@ def load(  # noqa: PLR0913 - all that the outcome depends on
             **written,
             "services": {name: translation.service for name, translation in services.items()},
         },
-        notes=_notes(documents, left_out),
+        notes=_notes(documents, left_out, _list_built(written) if is_compose else ()),
         documents=documents,
         environment=variables,
         written=written,
@@ -211,8 +211,14 @@ def _version(documents: Sequence[Document]) -> str:
     return versions[0]
 
 
-def _notes(documents: Sequence[Document], left_out: Sequence[str]) -> tuple[Note, ...]:
-    """By file and line; of a service that is left out, that alone."""
+def _list_built(written: Model) -> set[str]:
+    return {name for name, service in written["services"].items() if "build" in service}
+
+
+def _notes(
+    documents: Sequence[Document], left_out: Sequence[str], built: Collection[str]
+) -> tuple[Note, ...]:
+    """By file and line; of a service that is left out, that alone.  A build honours `platform`."""
     for name in left_out:
         _place(documents, ("services", name, "profiles")).note(Severity.LEFT_OUT, _PROFILES)
     gone = set(left_out)
@@ -221,6 +227,7 @@ def _notes(documents: Sequence[Document], left_out: Sequence[str]) -> tuple[Note
         for document in documents
         for note in sorted(document.notes, key=lambda note: (note.line, note.key))
         if note.service not in gone or note.severity is Severity.LEFT_OUT
+        if not (note.key == "platform" and note.service in built)
     ]
     # What two services extend was read twice.
     return tuple(dict.fromkeys(found))

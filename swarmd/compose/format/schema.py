@@ -306,7 +306,9 @@ SERVICE_KEYS: Mapping[str, shapes.Shape] = {
     "annotations": _ignored("annotations are not passed to the containers of a service"),
     "attach": boolean,
     "blkio_config": _unsupported("services of a swarm have no block I/O limits"),
-    "build": _unsupported("images are built only with `stack deploy --build`"),
+    "build": _of_compose(
+        _translated, _unsupported("images are built only with `stack deploy --build`")
+    ),
     "cap_add": unique,
     "cap_drop": unique,
     "cgroupns_mode": _unsupported("the engine's default is used"),

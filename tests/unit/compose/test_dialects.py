@@ -266,3 +266,9 @@ def test_a_long_port_means_what_the_short_one_does(long: str, short: str) -> Non
 def test_a_long_port_with_a_bad_range_is_refused(published: str) -> None:
     with pytest.raises(ComposeError, match=f"0.yml:4: .* invalid hostPort: {published}"):
         read(service(f"ports: [{{target: 80, published: {published}}}]"))
+
+
+def test_only_a_stack_is_told_that_nothing_is_built() -> None:
+    text = service("build: .\nplatform: linux/amd64")
+    assert read(text).notes == ()
+    assert told(text) == ["build", "platform"]
