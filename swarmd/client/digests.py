@@ -33,7 +33,8 @@ class Digests:
         self._client = client
         #: image → the registry's answer; None if there was none
         self._found: dict[str, Json | None] = {}
-        self._told: set[str] = set()
+        #: each reason that was given, and whether its image had a digest
+        self._told: set[tuple[str, bool]] = set()
 
     def pinned(self, spec: Json, headers: dict[str, str]) -> tuple[Json, str]:
         """The tagged spec with its image's digest and platforms, and a warning or ""."""
@@ -59,9 +60,10 @@ class Digests:
         except (ApiError, UnavailableError) as error:
             reason = one_line(error.message if isinstance(error, ApiError) else str(error))
             advice = login_advice(reason, image, has_login=bool(headers))
-            if (advice or reason) in self._told:
+            told = (advice or reason, "@" in image)
+            if told in self._told:
                 return f"image {image} could not be accessed either, for the same reason."
-            self._told.add(advice or reason)
+            self._told.add(told)
             return f"{_warning(image)}Reason: {reason}\n{advice}".rstrip() + "\n"
         return ""
 
@@ -92,6 +94,11 @@ def _platforms(found: Json) -> list[Json]:
 
 
 def _warning(image: str) -> str:
+    if "@" in image:  # its digest is known, so all nodes run the same version
+        return (
+            f"image {image} could not be accessed on a registry,\n"
+            "so a node that lacks it may fail to pull it.\n"
+        )
     return (
         f"image {image} could not be accessed on a registry to record\n"
         "its digest. Each node will access "

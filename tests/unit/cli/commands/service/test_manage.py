@@ -107,6 +107,19 @@ def test_a_registry_that_wants_a_login_is_told_of_once_with_the_flag(cli: Cli) -
     assert len(cli.canned.queries(asked[0])) == 1
 
 
+def test_only_an_image_without_a_digest_may_have_different_versions(cli: Cli) -> None:
+    images = (f"hub.example/app@sha256:{'0' * 64}", "hub.example/db:1")
+    refusal = Answer({"message": "no route to host"}, 500)
+    cli.answers({f"GET {path('distribution', image, 'json')}": [refusal] for image in images})
+    digests = Digests(Client(cli.canned.host))
+    exact, tag = (
+        digests.pinned({"TaskTemplate": {"ContainerSpec": {"Image": image}}}, {})[1]
+        for image in images
+    )
+    assert exact.endswith("a node that lacks it may fail to pull it.\nReason: no route to host\n")
+    assert ("different" in exact, "different" in tag) == (False, True)
+
+
 def test_services_that_nobody_knows_are_said_and_nothing_is_listed(cli: Cli) -> None:
     cli.answers({"GET /services": []})
     ran = cli("service", "ps", "a", "b")
