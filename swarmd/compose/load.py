@@ -74,6 +74,7 @@ def load(  # noqa: PLR0913 - all that the outcome depends on
     read_file: ReadFile | None = None,
     folder: str = "",
     is_compose: bool = False,
+    with_env_files: bool = True,
 ) -> Loaded:
     """Read compose files: (name, text) in the order in which they override each other.
 
@@ -84,6 +85,7 @@ def load(  # noqa: PLR0913 - all that the outcome depends on
     `asked_profiles` are those whose services are wanted; empty = as COMPOSE_PROFILES says.
     `named` are services whose own profiles are wanted too.
     `is_compose` chooses the dialect: that of `docker compose`, and not of `docker stack deploy`.
+    Without `with_env_files`, a project's services lack the variables of their `env_file`.
     Several documents in one file override each other as files do.  Raises ComposeError.
     """
     if not files:
@@ -107,9 +109,12 @@ def load(  # noqa: PLR0913 - all that the outcome depends on
         others=[],
         extended={},
     )
-    merged = combined(documents, reader)
+    find_left_out = partial(
+        profiles.left_out, asked=asked_profiles, environment=variables, named=named
+    )
+    merged = combined(documents, reader, find_idle=find_left_out if with_env_files else set)
     documents = (*reader.others, *documents)
-    left_out = profiles.left_out(section(merged, "services"), asked_profiles, variables, named)
+    left_out = find_left_out(section(merged, "services"))
     merged = profiles.without(merged, left_out)
     model = {**{section: {} for section in SECTIONS}, **merged, "version": version}
     # The shapes of `schema.FILE` and `resources` are what the types of `model` describe.

@@ -19,6 +19,7 @@ def load_files(  # noqa: PLR0913 - all that the outcome depends on
     named: Sequence[str] = (),
     interpolate: bool = True,
     is_compose: bool = False,
+    with_env_files: bool = True,
 ) -> tuple[compose.Loaded, list[dict[str, str]]]:
     """Load Compose files, each of which overrides those before it.
 
@@ -28,7 +29,7 @@ def load_files(  # noqa: PLR0913 - all that the outcome depends on
     `folder` is the first file's, absolute.
     `read_text` gets each of `names` as it is, and every other file by its absolute path.
     With `is_compose` they have Compose's meaning, and `variables` include those of the `.env`.
-    Without it, notes say where that meaning would differ.
+    Without it, notes say where that meaning would differ.  For `with_env_files`, see `compose.load`.
 
     Raises:
         InvalidArgumentError: a file is wrong.
@@ -53,6 +54,7 @@ def load_files(  # noqa: PLR0913 - all that the outcome depends on
         interpolate=interpolate,
         read_file=read,
         folder=str(folder),
+        with_env_files=with_env_files,
     )
     loaded = load(is_compose=is_compose)
     if interpolate and not is_compose:

@@ -135,6 +135,19 @@ class Project:
             is_compose=True,
         )
 
+    def load_all(self) -> compose.Loaded:
+        """Load the services of all profiles, to find their data.  Some may lack their `env_file`."""
+        loaded, _ = load_files(
+            list(self.texts),
+            ["*"],
+            variables=self.variables,
+            folder=self.folder,
+            read_text=self._read_and_record,
+            is_compose=True,
+            with_env_files=False,
+        )
+        return loaded
+
 
 def confine(root: Path | None, path: str) -> str:
     """Return the path.  Raises InvalidArgumentError unless its content is in the repository `root`."""

@@ -33,7 +33,7 @@ def resolve_target(client: Client, project: Project, asked: Target, source: str 
         return replace(
             asked, slot=name_in(project.name, asked.slot.removeprefix(f"{project.name}_"))
         )
-    services = project.load(["*"])[0].model["services"]
+    services = project.load_all().model["services"]
     name, _, number = asked.slot.rpartition(".")
     if not (name and number.isdecimal()):
         name, number = asked.slot, ""

@@ -390,7 +390,9 @@ def down(session: Session, _args: list[str], /, **flags: Any) -> None:
         raise InvalidArgumentError("--hand-back gives the data to Compose: leave out --volumes")
     project, client = _open_project(session, flags, needs_files=False)
     try:
-        loaded = project.load(["*"] if flags["volumes"] else [])[0] if project.texts else None
+        loaded = None
+        if project.texts:
+            loaded = project.load_all() if flags["volumes"] else project.load()[0]
     except InvalidArgumentError as error:
         other = f"`swarmd stack rm {project.name}` reads no files, and keeps all volumes."
         raise SeveralError([str(error), other]) from error

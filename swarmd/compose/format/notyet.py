@@ -7,6 +7,7 @@ files.)  Whoever implements a part removes its lines here.
 
 from swarmd.compose import model
 from swarmd.compose.errors import NotYetError
+from swarmd.compose.format.schema import REFUSED
 from swarmd.compose.load import Loaded
 from swarmd.compose.reading.document import Place
 
@@ -23,6 +24,9 @@ def refuse_not_yet(loaded: Loaded) -> None:
 
 
 def _refuse_service(loaded: Loaded, name: str, service: model.Service) -> None:
+    for key, why in REFUSED.items():
+        if loaded.is_compose and service.get(key):
+            raise NotYetError(loaded.place("services", name, key).refusal(why), key)
     if "config" in service.get("credential_spec", {}):
         at = loaded.place("services", name, "credential_spec", "config")
         raise _unsupported(

@@ -46,6 +46,13 @@ FORBIDDEN = {
         "`volumes` option and specify the driver there."
     ),
 }
+#: Service keys without which a project would not be what was asked for, each with its remedy.
+REFUSED = {
+    "models": "a swarm has no model runner: run the model as a service",
+    "pre_start": "run these steps as a job, and name it in `depends_on`",
+    "provider": "a swarm runs only containers: name an `image`",
+    "use_api_socket": "mount the socket in `volumes`",
+}
 
 
 def _ignored(why: str) -> shapes.Shape:
@@ -66,16 +73,15 @@ def _of_compose(shape: shapes.Shape, otherwise: shapes.Shape) -> shapes.Shape:
     return shapes.by_dialect(stack=otherwise, compose=shape)
 
 
-def _refused(why: str) -> shapes.Shape:
-    """Without it the service would not be what was asked for.  Docker's stacks refuse no less."""
+def _refused(key: str) -> shapes.Shape:
+    """It is only noted here, because its service may not be deployed; see `notyet`."""
+    noted = _unsupported(REFUSED[key])
 
-    @accepts(lambda: {"description": f"Not supported: {why}."})
-    def refuse(value: Json, at: Place) -> Json:
-        if value:
-            raise at.refusal(why)
-        return None
+    @accepts(lambda: {"description": f"Not supported: {REFUSED[key]}."})
+    def read(value: Json, at: Place) -> Json:
+        return noted(value, at) if value else plain(value)
 
-    return _of_compose(refuse, _unsupported(why))
+    return _of_compose(read, noted)
 
 
 def _pull_policy(value: Json, at: Place) -> Json:
@@ -300,7 +306,6 @@ _HOOK = fields(
         "environment": shapes.environment,
     }
 )
-_NO_MODELS = "a swarm has no model runner: run the model as a service"
 #: The keys of a service.
 SERVICE_KEYS: Mapping[str, shapes.Shape] = {
     "annotations": _ignored("annotations are not passed to the containers of a service"),
@@ -361,7 +366,7 @@ SERVICE_KEYS: Mapping[str, shapes.Shape] = {
     "mem_reservation": shapes.size,
     "mem_swappiness": _unsupported("services of a swarm cannot set it"),
     "memswap_limit": _swap,
-    "models": _refused(_NO_MODELS),
+    "models": _refused("models"),
     "network_mode": _translated,
     "networks": _networks,
     "oom_kill_disable": _unsupported("services of a swarm cannot set it"),
@@ -370,11 +375,11 @@ SERVICE_KEYS: Mapping[str, shapes.Shape] = {
     "platform": _ignored("nodes are chosen by what the image offers; see placement"),
     "ports": ports,
     "post_start": _of_compose(each(_HOOK), _unsupported(_ONLY_UP)),
-    "pre_start": _refused("run these steps as a job, and name it in `depends_on`"),
+    "pre_start": _refused("pre_start"),
     "pre_stop": _of_compose(each(_HOOK), _unsupported(_ONLY_UP)),
     "privileged": _translated,
     "profiles": unique,
-    "provider": _refused("a swarm runs only containers: name an `image`"),
+    "provider": _refused("provider"),
     "pull_policy": _pull_policy,
     "pull_refresh_after": _ignored("images are pulled by the nodes that need them"),
     "read_only": boolean,
@@ -393,7 +398,7 @@ SERVICE_KEYS: Mapping[str, shapes.Shape] = {
     "tmpfs": _of_compose(shapes.strings, _translated),
     "tty": boolean,
     "ulimits": named(_ulimit),
-    "use_api_socket": _refused("mount the socket in `volumes`"),
+    "use_api_socket": _refused("use_api_socket"),
     "user": text,
     "oom_score_adj": integer,
     "userns_mode": _unsupported("the engine's default is used"),
@@ -470,7 +475,8 @@ FILE = fields(
         "volumes": named(or_null(_VOLUME)),
         "secrets": named(_SECRET),
         "configs": named(_CONFIG),
-        "models": _unsupported(_NO_MODELS),
+        # In a project, only the service that uses one is in the way.
+        "models": _of_compose(_translated, _unsupported(REFUSED["models"])),
     },
     keeps=("services",),
     needs=("services",),

@@ -6,7 +6,7 @@ files are not merged, so a name that both declare must have the same definition.
 """
 
 import posixpath
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from swarmd.compose.format import shapes
@@ -37,14 +37,23 @@ def _copy_steps(file: Mapping[str, Json]) -> int:
 
 
 def combined(
-    documents: Sequence[Document], reader: Reader, above: Sequence[Sequence[str]] = ()
+    documents: Sequence[Document],
+    reader: Reader,
+    above: Sequence[Sequence[str]] = (),
+    find_idle: Callable[[Mapping[str, Json]], Collection[str]] = lambda _services: (),
 ) -> dict[str, Json]:
     """Merge the documents, in normal form; `above` are the files that include them.
 
+    `find_idle` names the services that will not run: as in Compose, their `env_file` is not read.
     Raises ComposeError.
     """
     draft = _merge_documents(documents, reader, above)
-    services = {name: draft.finish("services", name) for name in section(draft.file, "services")}
+    services = section(draft.file, "services")
+    idle = set(find_idle(services))
+    services = {
+        name: service if name in idle else draft.finish("services", name)
+        for name, service in services.items()
+    }
     return {**draft.file, "services": services}
 
 

@@ -11,6 +11,7 @@ from swarmd import compose
 from swarmd.compose import api
 from swarmd.compose.dialects.relations import name_in
 from swarmd.compose.fixed_options import check_volume_options
+from swarmd.compose.format.notyet import refuse_not_yet
 from swarmd.compose.notes import Remark, Risk, Severity
 from swarmd.compose.project.backups import describe_backup_stops
 from swarmd.compose.project.binds import Binds
@@ -254,6 +255,7 @@ def plan_project(
     warnings: list[str] = []
     warn = record_warnings(SILENT._replace(warn=warn), warnings.append).warn
     read, files = project.load(request.profiles, request.names)
+    refuse_not_yet(read)  # before anything that would follow from it
     wanted = chosen(read, request.names, with_dependencies=request.with_dependencies)
     deployed = request.deployed or facts.fetch_project(project.name)  # before all other facts
     swarm = replace(

@@ -4,9 +4,9 @@ from collections.abc import Mapping, Sequence
 
 import pytest
 
-from swarmd.compose import Loaded, load
+from swarmd.compose import ComposeError, Loaded, load, specs
 from swarmd.compose.render import render
-from tests.unit.compose.files import stack
+from tests.unit.compose.files import read_data, stack
 
 TEXT = """
 services:
@@ -63,3 +63,24 @@ def test_what_is_printed_deploys_the_same_services_again() -> None:
 def test_profiles_may_stand_in_a_later_file() -> None:
     over = "services: {b: {profiles: [x]}}"
     assert list(stack("services: {a: {image: x}, b: {image: x}}", over).services) == ["shop_a"]
+
+
+@pytest.mark.parametrize(
+    "key",
+    ["use_api_socket: true", "models: [m]", "provider: {type: x}", "pre_start: [{command: x}]",
+     "env_file: absent.env"],
+)  # fmt: skip
+def test_only_a_service_that_runs_is_refused(key: str) -> None:
+    text = f"services: {{web: {{image: a}}, extra: {{image: a, profiles: [extra], {key}}}}}"
+    files = [("f.yml", f"{text}\nmodels: {{m: {{model: x}}}}")]
+
+    def read_file(path: str) -> str:
+        raise FileNotFoundError(path)
+
+    def read(*profiles: str) -> Loaded:
+        return load(files, {}, asked_profiles=profiles, read_file=read_file, is_compose=True)
+
+    assert list(specs(read(), "s", read_data=read_data).services) == ["s_web"]
+    assert [note.key for note in read().notes] == ["profiles"]
+    with pytest.raises(ComposeError, match=f"f.yml:1: service extra: {key.partition(':')[0]}: "):
+        specs(read("extra"), "s", read_data=read_data)
