@@ -22,7 +22,7 @@ from swarmd.errors import (
 )
 from swarmd.lib.bell import Bell
 from swarmd.lib.timeouts import Timeouts
-from swarmd.model.ids import Version
+from swarmd.model.ids import RequestID, Version
 from swarmd.ports import Clock, Seconds, Timestamp
 from swarmd.store.apply import Touched, apply, restore, snapshot
 from swarmd.store.batching import Batching
@@ -30,8 +30,10 @@ from swarmd.store.clock import FAR_OFF_NS, ClusterTime
 from swarmd.store.entry import (
     ARRAY_HEAD_BYTES,
     KEY_ROOM,
+    Change,
     Entry,
     Kind,
+    PutSpec,
     count_time_resets,
     decode,
     encode,
@@ -481,6 +483,15 @@ def _build_command(part: list[Decided], encoded: list[bytes]) -> bytes:
     return joined(encoded, keys)
 
 
+def check_fits(changes: Sequence[Change]) -> None:
+    """For a plan: raise the EntryTooLargeError that a write of these changes would get."""
+    _encode_checked(
+        Entry(
+            feature_level=0, time=0, proposer="", request_id=RequestID(""), changes=tuple(changes)
+        )
+    )
+
+
 def _encode_checked(entry: Entry) -> bytes:
     """Encode an entry.  Raises EntryTooLargeError if it, or a number in it, is too large."""
     try:
@@ -490,8 +501,10 @@ def _encode_checked(entry: Entry) -> bytes:
             "the request holds a number that does not fit into 64 bits"
         ) from error
     if len(data) + ARRAY_HEAD_BYTES + KEY_ROOM * len(keys_of(entry.changes)) > MOST_BYTES:
+        has_spec = any(isinstance(change, PutSpec) for change in entry.changes)
+        advice = ". Move a service's long variables and labels into configs" if has_spec else ""
         raise EntryTooLargeError(
             f"the request is too large: it takes {len(data)} bytes of the swarm's log, and the "
-            f"limit is {MOST_BYTES}"
+            f"limit is {MOST_BYTES}{advice}"
         )
     return data

@@ -28,6 +28,7 @@ from swarmd.model.ids import RequestID, id_from
 from swarmd.model.user import Rights
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change
+from swarmd.store.store import check_fits
 from swarmd.store.view import View
 
 #: Objects and fields compared between two turns of the loop.
@@ -95,6 +96,7 @@ class _PlannedCall(Call):
         view, now = self.view, self._forecast.now
         changes = self.permitted(view, decide(view, now), now)
         check_refusals(view, changes, now)
+        check_fits(changes)
         self._forecast.change(*releasing_ports(view, changes))
         self.index = self.view.index
 

@@ -18,6 +18,7 @@ from swarmd.model.spec import ServiceSpec
 from swarmd.model.validation.spec_size import body_problem
 from swarmd.model.validation.validate import check_service, normalised
 from swarmd.store.entry import FEATURE_LEVEL, PutCluster
+from swarmd.store.store import check_fits
 from swarmd.store.tables import Tables
 from swarmd.wire.container import check_templates
 from swarmd.wire.network import decode_create
@@ -49,7 +50,9 @@ def rehearse(specs: StackSpecs) -> None:
     ):
         for name, body in bodies.items():
             try:
-                draft.add(decider(body)(draft.after, 0))
+                changes = decider(body)(draft.after, 0)
+                check_fits(changes)
+                draft.add(changes)
             except (SwarmError, msgspec.DecodeError) as error:
                 raise specs.declared[f"{kind} {name}"].refusal(str(error)) from error
 
