@@ -13,6 +13,8 @@ from swarmd.lib.printable import one_line
 from swarmd.model.names import BUILT, built_parts, login_advice, tagged_image
 
 _ARM = "arm"
+#: Ends the warning for an image after the first.
+SAME_REASON = "could not be accessed either, for the same reason."
 
 
 def tagged(spec: Json) -> Json:
@@ -62,7 +64,7 @@ class Digests:
             advice = login_advice(reason, image, has_login=bool(headers))
             told = (advice or reason, "@" in image)
             if told in self._told:
-                return f"image {image} could not be accessed either, for the same reason."
+                return f"image {image} {SAME_REASON}"
             self._told.add(told)
             return f"{_warning(image)}Reason: {reason}\n{advice}".rstrip() + "\n"
         return ""

@@ -1,11 +1,15 @@
 """Notes: what a compose file says and swarmd does not do, and why.  Also the kinds of a plan's lines."""
 
 import re
-from dataclasses import dataclass
+from collections.abc import Iterable
+from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Self
 
 from swarmd.lib.printable import one_line
+
+#: Of the lines, services and keys of a merged note.
+_MAX_NAMED = 5
 
 
 class Severity(StrEnum):
@@ -41,23 +45,54 @@ class Note:
     key: str
     #: why
     text: str
+    #: the notes that say the same of other places; see `merge_notes`
+    repetitions: tuple["Note", ...] = ()
 
     def __str__(self) -> str:
-        return self._format(f"{self.key} ({self.severity})")
+        return self._format(f"{_join(note.key for note in self._list_all())} ({self.severity})")
 
     def describe(self) -> str:
         """For a project's plan: without an item's number, or a severity that the text implies."""
-        key = re.sub(r"\.\d+$", "", self.key)
+        keys = _join(_strip_number(note.key) for note in self._list_all())
         return self._format(
-            key if self.severity is Severity.DOUBTFUL else f"{key} ({self.severity})"
+            keys if self.severity is Severity.DOUBTFUL else f"{keys} ({self.severity})"
         )
 
+    def _list_all(self) -> tuple["Note", ...]:
+        return (self, *self.repetitions)
+
     def _format(self, subject: str) -> str:
-        place = f"{self.file}:{self.line}: "
+        notes = self._list_all()
+        lines = (str(n.line) if n.file == self.file else f"{n.file}:{n.line}" for n in notes)
+        place = f"{self.file}:{_join(lines)}: "
         if not self.key:
             return f"{place}{self.text}"
-        where = f"service {self.service}: " if self.service else ""
+        services = {note.service: None for note in notes if note.service}
+        noun = "services" if len(services) > 1 else "service"
+        where = f"{noun} {_join(services)}: " if services else ""
         return f"{place}{where}{subject}: {self.text}"
+
+
+def merge_notes(notes: Iterable[Note]) -> list[Note]:
+    """One note for each thing that is said, with all its places.
+
+    A probable mistake, such as an unset variable, is the same one under any key.
+    """
+    groups: dict[tuple[Severity, str, str], list[Note]] = {}
+    for note in notes:
+        key = "" if note.severity is Severity.DOUBTFUL else _strip_number(note.key)
+        groups.setdefault((note.severity, key, note.text), []).append(note)
+    return [replace(first, repetitions=tuple(others)) for first, *others in groups.values()]
+
+
+def _strip_number(key: str) -> str:
+    return re.sub(r"\.\d+$", "", key)
+
+
+def _join(words: Iterable[str], separator: str = ", ") -> str:
+    distinct = list(dict.fromkeys(filter(None, words)))
+    more = f" and {len(distinct) - _MAX_NAMED} more" if distinct[_MAX_NAMED:] else ""
+    return separator.join(distinct[:_MAX_NAMED]) + more
 
 
 class Risk(str):

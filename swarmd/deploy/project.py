@@ -18,6 +18,7 @@ from swarmd.compose.reading.envfile import parse_as_compose
 from swarmd.compose.reading.interpolate import interpolate
 from swarmd.compose.reading.paths import describe_remote_file, is_remote
 from swarmd.deploy.files import load_files
+from swarmd.deploy.messages import SILENT, record_warnings
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.storage.folders import FINDER_FILE
 
@@ -79,6 +80,8 @@ class Project:
     edited: Sequence[str] = ()
     #: absolute path → text of the other files that `load` has read
     read: dict[str, str] = field(default_factory=dict, repr=False, compare=False)
+    #: what `find` has said of the `.env`, which may be a service's `env_file` too
+    warnings: Collection[str] = field(default=(), compare=False)
 
     @property
     def pin(self) -> Pin | None:
@@ -186,6 +189,8 @@ def find(
     `own` is the client's environment.  Without `needs_files`, a name is enough.
     Raises InvalidArgumentError, and OSError for a file that cannot be read.
     """
+    warnings: list[str] = []
+    warn = record_warnings(SILENT._replace(warn=warn), warnings.append).warn
     start = _project_directory(asked, asked.files)
     variables = _load_variables(asked, start, own, warn, root)
     named = _list_named_files(variables)
@@ -211,6 +216,7 @@ def find(
         texts=texts,
         variables={**variables, NAME_VARIABLE: name},
         root=root,
+        warnings=warnings,
     )
 
 

@@ -17,6 +17,7 @@ from swarmd.client.services import is_scheduled, warnings_of
 from swarmd.compose import api
 from swarmd.compose.data_notes import placement_notes
 from swarmd.compose.fixed_options import find_changed_networks, find_changed_volumes
+from swarmd.compose.notes import merge_notes
 from swarmd.compose.payloads import ReadData
 from swarmd.compose.unstartable import start_notes
 from swarmd.deploy import answers
@@ -27,6 +28,7 @@ from swarmd.deploy.remove import remove_all
 from swarmd.deploy.revision import Deployment, has_progress
 from swarmd.errors import ErrorCode, PreconditionError, SwarmError
 from swarmd.lib.printable import in_lines
+from swarmd.model.containers.task_api import socket_warning
 from swarmd.model.names import BUILT, NAMESPACE_LABEL
 from swarmd.model.routing.routes import ROUTE
 
@@ -61,7 +63,7 @@ def prepare(
 ) -> compose.StackSpecs:
     """The stack's specs for this swarm.  Each key without effect, or unsafe volume, gets a warning."""
     loaded = compose.within_grants(loaded, lambda: _fetch_grants(client))
-    for note in (*loaded.notes, *start_notes(loaded)):
+    for note in merge_notes((*loaded.notes, *start_notes(loaded))):
         messages.warn(in_lines(str(note)))
     specs = compose.specs(loaded, stack, read_data=read_data)
     if specs.secrets.generators:
@@ -176,6 +178,12 @@ def _execute_with_replan(
 def _is_for_service(operation: compose.Operation) -> bool:
     """Whether it creates or updates a service; a removal does not count."""
     return isinstance(operation, compose.CreateService | compose.UpdateService)
+
+
+def _list_noted(spec: api.ServiceSpec) -> tuple[str, ...]:
+    """The warnings that the files' notes have given by line, and that a dry run gets again."""
+    mounts = spec["TaskTemplate"]["ContainerSpec"].get("Mounts", ())
+    return tuple(filter(None, (socket_warning(mount.get("Source", "")) for mount in mounts)))
 
 
 def _fetch_grants(client: Client) -> list[list[str]]:
@@ -295,8 +303,10 @@ class _Deployer:
         write, warning = prepared or self._build_request(operation)
         response = self._client.post(write.path, write.body, write.query, write.headers)
         if isinstance(operation, compose.CreateService | compose.UpdateService):
+            noted = _list_noted(operation.spec)
             for text in warnings_of(response, warning, about=operation.name):
-                self._messages.warn(text)
+                if not text.endswith(noted):
+                    self._messages.warn(text)
         return response if isinstance(response, dict) else {}
 
     def _create(self, operation: compose.Operation) -> str:

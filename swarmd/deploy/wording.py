@@ -4,11 +4,13 @@ Whatever is not marked as a `Remark` is shown, so that no new warning is hidden 
 Commands keep the swarm's names, and so do the volumes in a warning: the user has to type those.
 """
 
+import itertools
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple, Self
 
+from swarmd.client.digests import SAME_REASON
 from swarmd.client.http import Json
 from swarmd.compose.dialects.relations import name_in
 from swarmd.compose.notes import Remark, Risk
@@ -36,6 +38,7 @@ _WORD = re.compile(
     r"|(?<![^\s(,])(?<!volume )(?<!secret )(?<!network )(?P<name>[\w.-]+?)(?=(\.\d+)?\.?([\s,;)']|: |$))"
 )
 _ABOUT_SERVICE = re.compile(r"service (\S+): (.*)", re.DOTALL)
+_LIKEWISE = re.compile(rf"image \S+ {re.escape(SAME_REASON)}")
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,7 +120,7 @@ def word_plan(plan: "Plan", warnings: Iterable[str], *, is_verbose: bool = False
         return WordedPlan(risks, list(map(str, lines)), [])
     reword = FileNames.from_plan(plan).reword
     return WordedPlan(
-        [reword(risk) for risk in _merge_services(risks)],
+        [reword(risk) for risk in _merge_images(_merge_services(risks))],
         [reword(line) for line in abridge(lines)],
         [str(t) for t in lines if isinstance(t, Remark) and not t.brief],
     )
@@ -147,6 +150,18 @@ def _merge_services(warnings: Iterable[str]) -> Iterator[str]:
         else:
             subjects.setdefault(warning, [])
     return (f"{', '.join(names)}: {text}" if names else text for text, names in subjects.items())
+
+
+def _merge_images(warnings: Iterable[str]) -> Iterator[str]:
+    """A registry that does not answer gets a warning for each further image."""
+    for is_likewise, run in itertools.groupby(
+        warnings, lambda text: bool(_LIKEWISE.fullmatch(text))
+    ):
+        texts = list(run)
+        if is_likewise and texts[1:]:
+            yield f"images {', '.join(text.split()[1] for text in texts)} {SAME_REASON}"
+        else:
+            yield from texts
 
 
 def word_differences(names: FileNames, differences: Sequence[Json]) -> list[Json]:

@@ -184,7 +184,7 @@ class Reader:
         try:
             text = self.folder.text(path, at)
             if entry.get("format") != "raw" and (at.is_compose or has_compose_syntax(text)):
-                return {**variables_of(text, self.environment, path, at)}
+                return {**variables_of(text, self.environment, posixpath.normpath(path), at)}
             lines = parse_service_env(text, path)
         except FileNotFoundError as error:
             if entry.get("required") is False:

@@ -16,6 +16,8 @@ from swarmd.model.storage.merge import FolderState, is_directory
 from swarmd.ports.trees import ROOT
 
 _MAX_NAMED_PATHS = 10
+#: Sending is routine, and loses nothing.
+_MAX_NAMED_SENT = 3
 #: The usual names of folders that people or programs on the host fill or read.
 _FOR_EXCHANGE = re.compile(
     r"/(consume|import|export|inbox|outbox|incoming|ingest|watch|scan|download|backup|dump)s?$",
@@ -52,12 +54,12 @@ class FolderPlan:
             and self.version not in self.state.stored
         )
 
-    def join(self, paths: Collection[str]) -> str:
+    def join(self, paths: Collection[str], most: int = _MAX_NAMED_PATHS) -> str:
         """Name the first of these paths in the folder, for a message."""
-        folder, more = self.folder, len(paths) - _MAX_NAMED_PATHS
+        folder, more = self.folder, len(paths) - most
         shown = (
             folder.shown if folder.file_name or name == ROOT else f"{folder.shown}/{name}"
-            for name in sorted(paths)[:_MAX_NAMED_PATHS]
+            for name in sorted(paths)[:most]
         )
         return ", ".join(shown) + (f" and {more:,} more" if more > 0 else "")
 
@@ -141,8 +143,9 @@ def describe_changes(item: FolderPlan) -> Iterator[str]:
     size = size_text(sum(entry.size for entry in files.values() if entry))
     store = make_store_target(item.folder.volume, item.version)
     databases = "copied once, and never updated" if item.is_seeded else "left as the volume has it"
+    if sent := [name for name, entry in files.items() if entry]:
+        yield f"sent ({size}): {item.join(sent, _MAX_NAMED_SENT)}"
     for label, paths in (
-        (f"sent ({size})", [name for name, entry in files.items() if entry]),
         ("deleted", [name for name, entry in files.items() if not entry]),
         (
             f"overwritten, with the application's copy in {store}/{REPLACED}",

@@ -12,7 +12,7 @@ from swarmd.compose import api
 from swarmd.compose.dialects.relations import name_in
 from swarmd.compose.fixed_options import check_volume_options
 from swarmd.compose.format.notyet import refuse_not_yet
-from swarmd.compose.notes import Remark, Risk, Severity
+from swarmd.compose.notes import Remark, Risk, Severity, merge_notes
 from swarmd.compose.project.backups import describe_backup_stops
 from swarmd.compose.project.binds import Binds
 from swarmd.compose.project.data import Swarm
@@ -128,8 +128,7 @@ class Plan:
         if self.request.is_one_off:
             return
         yield from self.list_risks()
-        notes = self.data.files.loaded.notes
-        yield from (note.describe() for note in notes if note.severity is not Severity.LEFT_OUT)
+        yield from (note.describe() for note in self._list_notes())
         is_followed = self.request.source is Source.BRANCH
         for line in self.data.files.lines:
             if is_followed and line.endswith(EMPTY_MOUNT):
@@ -142,6 +141,14 @@ class Plan:
         if self.take_over:
             yield from self.take_over.list_warnings(self.specs)
         yield from self._describe_orphans()
+
+    def _list_notes(self) -> list[compose.Note]:
+        """The notes on the deployed services that the user has not seen yet, each once."""
+        return merge_notes(
+            note
+            for note in self.data.files.loaded.notes
+            if note.severity is not Severity.LEFT_OUT and note.text not in self.project.warnings
+        )
 
     def _describe_orphans(self) -> Iterator[str]:
         """Yield warnings about the deployed services that the files lack, and whose they may be."""

@@ -97,7 +97,7 @@ def test_ten_thousand_files_travel_beside_raft_and_an_edit_travels_alone(project
 
     (project.folder / "site/0").rename(project.folder / "site/100")
     write(project.folder, {"site/0/covered": "by another mount"})
-    measure("and 9,990 more")
+    measure("and 9,997 more")
     script = "find . -type f | LC_ALL=C sort | grep -v covered | xargs cat | md5sum"
     local = subprocess.check_output(["sh", "-c", script], cwd=project.folder / "site", text=True)
     assert project.execute(f"cd /site; {script}") == local.split()

@@ -34,3 +34,34 @@ def test_a_plan_refuses_a_spec_that_cannot_be_stored(shop: Shop) -> None:
         assert "the limit is 1572864. Move a service's long variables" in ran.err
     assert shop.state().keys() == {"ingress"}
     assert up(shop, "--dry-run", web=write_variables(31)).code == 2
+
+
+def test_each_warning_is_given_once(shop: Shop, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(shop.folder)
+    (shop.folder / "app.env").write_text('KEY="${UNSET_KEY}"')
+    (shop.folder / ".env").write_text('OTHER="${UNSET_OTHER}"')
+    service = {
+        "env_file": ["app.env", "./.env"],
+        "environment": {"URL": "https://${UNSET_HOST}", "HOST": "${UNSET_HOST}"},
+        "volumes": ["/var/run/docker.sock:/var/run/docker.sock"],
+    }
+    services = dict.fromkeys("abc", service)
+    stack = shop.write(services)
+    for flags in ("--dry-run --node h1", "--detach --node h1"):
+        other, key, host, socket = up(shop, flags, **services).err.splitlines()
+        assert other.startswith(".env:1: OTHER names a variable")
+        assert "services a, b, c: environment.HOST, environment.URL: variable UNSET_HOST" in host
+        assert "services a, b, c: volumes: /var/run/docker.sock makes the task root" in socket
+        assert "services a, b, c: env_file: app.env:1: KEY names a variable" in key
+    assert len(shop("config").err.splitlines()) == 4
+    for command in ("plan", "deploy -d"):
+        said = shop(f"stack {command} {stack}2").err
+        assert (said.count("makes the task root"), said.count("UNSET_HOST is not")) == (1, 1)
+
+
+def test_the_images_of_a_registry_that_does_not_answer_share_two_warnings(shop: Shop) -> None:
+    shop.missing = {"absent"}
+    services = {name: {"image": f"absent:{name}"} for name in "abcd"}
+    said = up(shop, "--dry-run --pull always", **services).err
+    assert said.count("WARNING") == 2
+    assert "images absent:b, absent:c, absent:d could not be accessed either" in said

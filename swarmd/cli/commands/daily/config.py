@@ -5,6 +5,7 @@ import os
 import click
 
 from swarmd.cli.commands.daily.target import warn
+from swarmd.compose.notes import merge_notes
 from swarmd.compose.render import render
 from swarmd.deploy.project import Asked, NoProjectError, find
 
@@ -20,7 +21,7 @@ def print_project(ctx: click.Context, *, is_quiet: bool, lists_services: bool) -
         click.echo(ctx.get_help())
         return
     loaded, _ = project.load(flags.get("profile", ()))
-    for note in loaded.notes:
+    for note in merge_notes(note for note in loaded.notes if note.text not in project.warnings):
         warn(str(note))
     if lists_services and not is_quiet:
         click.echo("\n".join(sorted(loaded.written["services"])))
