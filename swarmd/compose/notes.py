@@ -47,6 +47,8 @@ class Note:
     text: str
     #: the notes that say the same of other places; see `merge_notes`
     repetitions: tuple["Note", ...] = ()
+    #: whether the user can do more about it than delete the key; if not, a plan does not warn
+    has_remedy: bool = True
 
     def __str__(self) -> str:
         return self._format(f"{_join(note.key for note in self._list_all())} ({self.severity})")
@@ -57,6 +59,15 @@ class Note:
         return self._format(
             keys if self.severity is Severity.DOUBTFUL else f"{keys} ({self.severity})"
         )
+
+    def to_line(self) -> str:
+        """As a line of a project's plan.  The keys without effect share one, unless it is verbose."""
+        if self.severity is Severity.DIFFERENT:
+            return self.describe()
+        key = _strip_number(self.key)
+        services = _join((note.service for note in self._list_all()), "/")
+        item = f"{key} of {services}" if services else key
+        return Remark(self.describe(), "keys without effect", item)
 
     def _list_all(self) -> tuple["Note", ...]:
         return (self, *self.repetitions)

@@ -4,7 +4,12 @@ import re
 from collections.abc import Callable, Mapping
 
 from swarmd.compose import model
-from swarmd.compose.dialects.relations import SHARED_MEMORY, Services, network_owner
+from swarmd.compose.dialects.relations import (
+    SHARED_MEMORY,
+    Services,
+    describe_absent,
+    network_owner,
+)
 from swarmd.compose.dialects.translation import Translation
 from swarmd.compose.format import shapes
 from swarmd.compose.notes import Severity
@@ -108,7 +113,9 @@ def translate_single_host(services: Services, *, is_honoured: bool) -> None:
 def _network_mode(translation: Translation, value: Json, at: Place) -> str:
     mode = str(value)
     if at.is_compose and mode in ("bridge", "default"):
-        at.note(Severity.DIFFERENT, "the service joins the project's default network")
+        at.note(
+            Severity.DIFFERENT, "the service joins the project's default network", has_remedy=False
+        )
         return "networks (default)"
     if mode == "none" and not at.is_compose:
         raise InvalidArgumentError("use `swarmd up`, or a network with `internal: true`")
@@ -124,7 +131,7 @@ def _links(value: Json, at: Place, services: Services) -> str:
     for link in shapes.texts(value, at):
         name, _, alias = link.partition(":")
         if name not in services:
-            at.note(Severity.IGNORED, f"{name} is not part of this deployment")
+            at.note(Severity.IGNORED, describe_absent(name))
         elif alias not in ("", name):
             network_owner(services[name], services).add_alias(alias)
     return "network aliases of the linked services"

@@ -57,6 +57,11 @@ def name_in(stack: str, name: str) -> str:
     return f"{stack}_{name.replace('.', '-')}"
 
 
+def describe_absent(name: str) -> str:
+    """What to say of a service that a key names, and that is not deployed."""
+    return f"{name} is not part of this deployment: add that service, or enable its profile"
+
+
 def network_owner(one: Translation, services: Services) -> Translation:
     """The service whose network namespace this one's containers are in; itself, as a rule."""
     while "network_of" in one.service:
@@ -143,13 +148,14 @@ def _depend(
 ) -> None:
     at = translation.at("depends_on")
     if name not in services:
-        at.note(Severity.IGNORED, f"{name} is not part of this deployment")
+        at.note(Severity.IGNORED, describe_absent(name))
         return
     if entry.get("required") is False:
         at.note(Severity.IGNORED, f"{name} is optional, so tasks do not wait for it")
         return
     if entry.get("restart"):
-        (at / name / "restart").note(Severity.IGNORED, f"tasks keep running when {name} is updated")
+        why = f"tasks keep running when {name} is updated"
+        (at / name / "restart").note(Severity.IGNORED, why, has_remedy=False)
     condition = _CONDITIONS[str(entry.get("condition", "service_started"))]
     translation.service.setdefault("waits_for", {})[name] = condition.value
     if condition is Condition.COMPLETED:
@@ -193,9 +199,7 @@ def _partner(translation: Translation, key: str, services: Services) -> str:
     """The NAME of `key: service:NAME`; empty for other values.  Raises InvalidArgumentError."""
     kind, _, name = str(translation.written(key)).partition(":")
     if kind == "service" and name not in services:
-        raise InvalidArgumentError(
-            f"{name} is not part of this deployment: add that service, or enable its profile"
-        )
+        raise InvalidArgumentError(describe_absent(name))
     return name if kind == "service" else ""
 
 

@@ -24,7 +24,9 @@ from swarmd.model.containers.task_api import socket_warning
 
 _PROPAGATIONS = ("rprivate", "private", "rshared", "shared", "rslave", "slave")
 _IGNORED = Severity.IGNORED
-_NO_RELABELLING = "services of a swarm cannot relabel mounts for SELinux"
+_NO_RELABELLING = (
+    "services of a swarm cannot relabel mounts for SELinux: where it is enforced, use chcon"
+)
 
 
 @accepts(lambda: list_of(either(STRING, describe(_FIELDS))))

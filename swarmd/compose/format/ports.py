@@ -78,7 +78,8 @@ def _list_published(published: str, at: Place) -> range:
     first, last = _range(published, at, "hostPort")
     at.spend(last - first)
     if first < last and at.is_compose:
-        at.note(Severity.DIFFERENT, f"all of {published} are published, and not one of them")
+        why = f"all of {published} are published, and not one of them"
+        at.note(Severity.DIFFERENT, why, has_remedy=False)
     return range(first, last + 1)
 
 

@@ -72,7 +72,9 @@ def _check_external(noun: str, entry: Mapping[str, Json], at: Place) -> None:
                 f'conflicting parameters "external" and "{key}" specified for volume '
                 f'"{at.path[-1]}"'
             )
-        (at / key).note(Severity.IGNORED, f"the {noun} is external: it is used as it is")
+        (at / key).note(
+            Severity.IGNORED, f"the {noun} is external: it is used as it is", has_remedy=False
+        )
 
 
 def _check_content(noun: str, entry: Mapping[str, Json], at: Place) -> None:

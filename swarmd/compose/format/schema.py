@@ -56,11 +56,16 @@ REFUSED = {
 
 
 def _ignored(why: str) -> shapes.Shape:
-    return without_effect(Severity.IGNORED, why)
+    return without_effect(Severity.IGNORED, why, has_remedy=False)
 
 
-def _unsupported(why: str) -> shapes.Shape:
-    return without_effect(Severity.UNSUPPORTED, why)
+def _unsupported(remedy: str) -> shapes.Shape:
+    return without_effect(Severity.UNSUPPORTED, remedy)
+
+
+def _impossible(why: str) -> shapes.Shape:
+    """Unsupported, and nothing can take its place."""
+    return without_effect(Severity.UNSUPPORTED, why, has_remedy=False)
 
 
 def _translated(value: Json, _at: Place) -> Json:
@@ -214,14 +219,15 @@ _REFERENCE: shapes.Shape = fields(
     {"source": text, "target": text, "uid": text, "gid": text, "mode": _mode}, keeps=("mode",)
 )
 _ON_ALL_NODES = "addresses are chosen by the swarm"
+_FIXED_ADDRESS = without_effect(Severity.IGNORED, f"{_ON_ALL_NODES}: use the service's name")
 _SERVICE_NETWORKS: shapes.Shape = named(
     or_null(
         fields(
             {
                 "aliases": unique,
                 "driver_opts": options,
-                "ipv4_address": _ignored(_ON_ALL_NODES),
-                "ipv6_address": _ignored(_ON_ALL_NODES),
+                "ipv4_address": _FIXED_ADDRESS,
+                "ipv6_address": _FIXED_ADDRESS,
                 "link_local_ips": _ignored(_ON_ALL_NODES),
                 "mac_address": _ignored(_ON_ALL_NODES),
                 "interface_name": _ignored("interfaces are named by the swarm"),
@@ -310,15 +316,15 @@ _HOOK = fields(
 SERVICE_KEYS: Mapping[str, shapes.Shape] = {
     "annotations": _ignored("annotations are not passed to the containers of a service"),
     "attach": boolean,
-    "blkio_config": _unsupported("services of a swarm have no block I/O limits"),
+    "blkio_config": _impossible("services of a swarm have no block I/O limits"),
     "build": _of_compose(
         _translated, _unsupported("images are built only with `stack deploy --build`")
     ),
     "cap_add": unique,
     "cap_drop": unique,
-    "cgroupns_mode": _unsupported("the engine's default is used"),
-    "cgroup": _unsupported("the engine's default is used"),
-    "cgroup_parent": _unsupported("the engine's default is used"),
+    "cgroupns_mode": _impossible("the engine's default is used"),
+    "cgroup": _impossible("the engine's default is used"),
+    "cgroup_parent": _impossible("the engine's default is used"),
     "command": shapes.command,
     "configs": _references,
     "container_name": _of_compose(text, without_effect(Severity.DEPRECATED, _NO_NAME)),
@@ -326,8 +332,8 @@ SERVICE_KEYS: Mapping[str, shapes.Shape] = {
     "cpu_percent": _ignored("it applies to Windows only"),
     "cpu_period": count,
     "cpu_quota": integer,
-    "cpu_rt_period": _unsupported("services of a swarm cannot set it"),
-    "cpu_rt_runtime": _unsupported("services of a swarm cannot set it"),
+    "cpu_rt_period": _impossible("services of a swarm cannot set it"),
+    "cpu_rt_runtime": _impossible("services of a swarm cannot set it"),
     "cpu_shares": count,
     "cpuset": shapes.text_or_number,
     # This and the three with `mem` and `pids` go to deploy.resources, see `reader`.
@@ -336,7 +342,7 @@ SERVICE_KEYS: Mapping[str, shapes.Shape] = {
     "depends_on": _translated,
     "deploy": or_null(_DEPLOY),
     "develop": _translated,
-    "device_cgroup_rules": _unsupported(_NOT_PRIVILEGED),
+    "device_cgroup_rules": _unsupported(f"{_NOT_PRIVILEGED}: name each of the `devices`"),
     "devices": _translated,
     "dns": shapes.strings,
     "dns_opt": unique,
@@ -361,15 +367,15 @@ SERVICE_KEYS: Mapping[str, shapes.Shape] = {
     "label_file": shapes.strings,
     "links": _translated,
     "logging": fields({"driver": text, "options": options}),
-    "mac_address": _unsupported(_ON_ALL_NODES),
+    "mac_address": _impossible(_ON_ALL_NODES),
     "mem_limit": shapes.size,
     "mem_reservation": shapes.size,
-    "mem_swappiness": _unsupported("services of a swarm cannot set it"),
+    "mem_swappiness": _impossible("services of a swarm cannot set it"),
     "memswap_limit": _swap,
     "models": _refused("models"),
     "network_mode": _translated,
     "networks": _networks,
-    "oom_kill_disable": _unsupported("services of a swarm cannot set it"),
+    "oom_kill_disable": _impossible("services of a swarm cannot set it"),
     "pid": _of_compose(text, _unsupported(_ONLY_UP)),
     "pids_limit": _pids,
     "platform": _ignored("nodes are chosen by what the image offers; see placement"),
@@ -393,7 +399,7 @@ SERVICE_KEYS: Mapping[str, shapes.Shape] = {
     "stdin_open": boolean,
     "stop_grace_period": duration,
     "stop_signal": text,
-    "storage_opt": _unsupported("services of a swarm cannot set it"),
+    "storage_opt": _impossible("services of a swarm cannot set it"),
     "sysctls": pairs,
     "tmpfs": _of_compose(shapes.strings, _translated),
     "tty": boolean,
@@ -401,8 +407,8 @@ SERVICE_KEYS: Mapping[str, shapes.Shape] = {
     "use_api_socket": _refused("use_api_socket"),
     "user": text,
     "oom_score_adj": integer,
-    "userns_mode": _unsupported("the engine's default is used"),
-    "uts": _unsupported(_NOT_PRIVILEGED),
+    "userns_mode": _impossible("the engine's default is used"),
+    "uts": _unsupported(f"{_NOT_PRIVILEGED}: write hostname: '{{{{.Node.Hostname}}}}'"),
     "volume_driver": _unsupported("set `driver` on a top-level volume instead"),
     "volumes": volumes,
     "volumes_from": unique,

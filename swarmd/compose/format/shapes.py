@@ -329,12 +329,12 @@ def one_of(*words: str) -> Shape:
     return read
 
 
-def without_effect(severity: Severity, why: str) -> Shape:
+def without_effect(severity: Severity, why: str, *, has_remedy: bool = True) -> Shape:
     """A shape that accepts any value unchanged, and adds the note `why`."""
 
     @accepts(lambda: {"description": f"Note: {why}."})
     def read(value: Json, at: Place) -> Json:
-        at.note(severity, why)
+        at.note(severity, why, has_remedy=has_remedy)
         return plain(value)
 
     return read

@@ -11,7 +11,7 @@ earlier ones, `!override` replaces its value instead of merging the two.
 
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import TypeAlias
 
 import yaml
@@ -216,9 +216,9 @@ class Place:
         if not self.document.budget.take(steps):
             raise self.refusal(TOO_LARGE)
 
-    def note(self, severity: Severity, text: str) -> None:
+    def note(self, severity: Severity, text: str, *, has_remedy: bool = True) -> None:
         """Record a note that this key has no effect, or an unexpected one."""
-        self.document.notes.append(self.remark(severity, text))
+        self.document.notes.append(replace(self.remark(severity, text), has_remedy=has_remedy))
 
     def remark(self, severity: Severity, text: str) -> Note:
         """A note on this key, for those who find something after the load."""

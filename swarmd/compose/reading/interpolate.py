@@ -30,7 +30,7 @@ _BRACED = re.compile(rf"(?P<name>{_NAME.pattern})(?:(?P<operator>:?[-?+])(?P<wor
 _BRACE_OR_ESCAPE = re.compile(r"\$\$|\$\{|\}")
 _MAX_NESTING = 20
 #: Ends the note on a variable that has no value.
-UNSET_NOTE = "is not set: using an empty string"
+UNSET_NOTE = "is not set: using an empty string. Set it in .env, or give it a default with :-"
 
 
 class Substituted(str):

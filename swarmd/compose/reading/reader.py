@@ -101,7 +101,9 @@ class Reader:
             found["build"] = build.normal(found["build"], self.folder)
         deploy = shapes.mapped(found.get("deploy", {}), at / "deploy")
         if "restart" in found and "restart_policy" in deploy:
-            (at / "restart").note(Severity.IGNORED, "deploy.restart_policy is given")
+            (at / "restart").note(
+                Severity.IGNORED, "deploy.restart_policy is given", has_remedy=False
+            )
         found = _with_all_in_deploy(found)
         if "extends" not in found:
             return found

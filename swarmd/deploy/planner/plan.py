@@ -109,9 +109,14 @@ class Plan:
         return self.take_over.filled if self.take_over else set()
 
     def list_kept_warnings(self) -> list[str]:
-        """Return the warnings that the revision keeps.  Those about images' volumes are only shown."""
+        """Return the warnings that the revision keeps.  Those about images' volumes are only shown.
+
+        It also keeps the notes without a remedy, since nobody may have seen the plan's lines.
+        """
         only_shown = self.volumes.warnings() if self.volumes else ()
-        return [*(text for text in self.list_warnings() if text not in only_shown), *self.warnings]
+        warnings = (text for text in self.list_warnings() if text not in only_shown)
+        notes = (note.describe() for note in self._list_notes() if not note.has_remedy)
+        return [*warnings, *notes, *self.warnings]
 
     def keep_volume_warnings(self) -> Self:
         """Return the plan whose revision keeps those too, for a caller that shows it to nobody."""
@@ -128,7 +133,7 @@ class Plan:
         if self.request.is_one_off:
             return
         yield from self.list_risks()
-        yield from (note.describe() for note in self._list_notes())
+        yield from (note.describe() for note in self._list_notes() if note.has_remedy)
         is_followed = self.request.source is Source.BRANCH
         for line in self.data.files.lines:
             if is_followed and line.endswith(EMPTY_MOUNT):
@@ -208,6 +213,7 @@ class Plan:
         yield from self.data.lines()
         if self.volumes:
             yield from self.volumes.lines(self._list_filled())
+        yield from (note.to_line() for note in self._list_notes() if not note.has_remedy)
         yield from self.tasks.lines(self.specs)
         yield from describe_backup_stops(self.specs, self._list_untouched())
         yield from self._describe_kept_settings()

@@ -173,6 +173,6 @@ def test_a_variable_that_is_not_set_is_named_with_its_place() -> None:
     assert list(map(str, found.notes)) == [
         (
             "one.yml:4: service web: environment.PW (doubtful): variable PW is not set: "
-            "using an empty string"
+            "using an empty string. Set it in .env, or give it a default with :-"
         )
     ]

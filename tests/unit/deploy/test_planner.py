@@ -20,6 +20,7 @@ from swarmd.deploy.planner.plan import Plan, plan_project
 from swarmd.deploy.project import Project
 from swarmd.deploy.request import Request
 from swarmd.deploy.sources import DeployedProject
+from swarmd.deploy.wording import word_plan
 from swarmd.errors import SwarmError
 
 DB = "db: {image: db, volumes: [data:/data]}"
@@ -225,3 +226,33 @@ def test_what_a_pulled_image_declares_makes_a_new_plan() -> None:
     home, _ = plan_commit(second).writes
     assert (home.service, home.node_id) == ("s_web", "n2")
     assert list_steps(first) == steps
+
+
+@pytest.mark.parametrize(
+    ("keys", "line"),
+    [
+        ("userns_mode: host", "keys without effect: userns_mode of a/b"),
+        ("platform: linux/amd64, cgroup: host", "without effect: cgroup of a/b, platform of a/b"),
+        ("depends_on: {web: {restart: true}}", "without effect: depends_on.web.restart of a/b"),
+        ("network_mode: bridge", "the service joins the project's default network"),
+    ],
+)
+def test_what_has_no_remedy_is_a_line_of_the_plan_and_no_warning(keys: str, line: str) -> None:
+    made = plan(Known(), WEB, *(f"{name}: {{image: x, {keys}}}" for name in "ab"))
+    worded = word_plan(made, made.list_warnings())
+    assert worded.risks == []
+    assert sum(shown.endswith(line) for shown in worded.lines) == 1
+    assert "c.yml:1: services a, b: " in made.list_kept_warnings()[0]
+
+
+@pytest.mark.parametrize(
+    ("keys", "remedy"),
+    [
+        ("depends_on: [absent]", "add that service, or enable its profile"),
+        ("command: [$UNSET]", "Set it in .env, or give it a default with :-"),
+        ("uts: host", "write hostname: '{{.Node.Hostname}}'"),
+    ],
+)
+def test_a_warning_ends_with_its_remedy(keys: str, remedy: str) -> None:
+    (warning,) = plan(Known(), f"web: {{image: web, {keys}}}").list_warnings()
+    assert warning.endswith(remedy)
