@@ -267,6 +267,8 @@ class Service(TypedDict, total=False):
     options: dict[str, Labels]
     #: service → condition
     waits_for: dict[str, str]
+    #: those of `waits_for` that may be absent or fail
+    optional: list[str]
     #: another service waits for it to complete, and it is no job
     is_one_shot: bool
     network_of: str

@@ -26,7 +26,7 @@ def chosen(loaded: Loaded, names: Sequence[str], *, with_dependencies: bool) -> 
     while waiting:
         if (name := waiting.pop()) in services and name not in found:
             found.add(name)
-            # Tasks do not wait for an optional dependency, but Compose starts it.
+            # Tasks do not wait for a dependency that would close a cycle, but it is deployed.
             written = cast("Collection[str]", services[name].get("depends_on", ()))
             waiting += [*awaited(services[name]), *written] if with_dependencies else []
     return frozenset(found)

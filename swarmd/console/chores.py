@@ -28,7 +28,14 @@ from swarmd.deploy.wording import FileNames, word_differences, word_plan
 from swarmd.errors import PreconditionError
 from swarmd.model.deployment.project import Source
 from swarmd.model.names import NAMESPACE_LABEL
-from swarmd.model.settings import BACKUP, BACKUP_COMMAND, BACKUP_TO, DEPENDS_ON, is_one_off
+from swarmd.model.settings import (
+    BACKUP,
+    BACKUP_COMMAND,
+    BACKUP_TO,
+    DEPENDS_ON,
+    DEPENDS_ON_OPTIONAL,
+    is_one_off,
+)
 from swarmd.model.spec import SECOND
 from swarmd.model.storage.protection import Options
 
@@ -101,18 +108,19 @@ def _plan_deployment(client: Client, chore: Chore) -> _Plan:
     )
 
 
+def _list_needs(service: Json) -> list[str]:
+    texts = (
+        service["Spec"]["Labels"].get(label, "") for label in (DEPENDS_ON, DEPENDS_ON_OPTIONAL)
+    )
+    return [need.partition(":")[0] for text in texts for need in text.split(",") if need]
+
+
 def _list_in_start_order(client: Client, stack: str) -> list[Json]:
     members = _list_members(client, stack, "service")
     services = {name_of(s): s for s in members if not is_one_off(s["Spec"]["Labels"])}
     if not services:
         raise PreconditionError(f"{stack} has no services.")
-    needs = {
-        name: [
-            need.partition(":")[0]
-            for need in service["Spec"]["Labels"].get(DEPENDS_ON, "").split(",")
-        ]
-        for name, service in sorted(services.items())
-    }
+    needs = {name: _list_needs(service) for name, service in sorted(services.items())}
     try:
         order = list(graphlib.TopologicalSorter(needs).static_order())
     except graphlib.CycleError:
@@ -165,7 +173,7 @@ def _plan_order(client: Client, chore: Chore) -> _Plan:
     def apply() -> None:
         for service, target in zip(services, targets, strict=True):
             client.post(target)
-            if is_stop and DEPENDS_ON in service["Spec"]["Labels"]:
+            if is_stop and _list_needs(service):
                 _await_stop(client, service)
 
     differences = planned.outcome()["Differences"]

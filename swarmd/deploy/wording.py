@@ -32,6 +32,10 @@ _OWN_LABELS = (
     *(rollout.PORT_WAIT, rollout.PULL_POLICY),
 )
 _OWN_PREFIX, _LABELS = "io.swarmd.", "deploy.labels."
+_DEPENDENCY_FIELDS = {
+    _LABELS + settings.DEPENDS_ON: "depends_on",
+    _LABELS + settings.DEPENDS_ON_OPTIONAL: "depends_on (optional)",
+}
 #: A quotation, a command, or else a word that may be the name of a service or of its replica.
 _WORD = re.compile(
     r"""`[^`]*`|"[^"]*"|\b(?:swarmd|docker) [a-z-].*"""
@@ -234,9 +238,9 @@ def _word_field(names: FileNames, change: Json) -> Json:
     if key in ("configs", "secrets", "networks"):
         upload = names.find_upload(name)
         return change | {"Field": f"file {upload}" if upload else f"{key}.{names.shorten(name)}"}
-    if change["Field"] == _LABELS + settings.DEPENDS_ON:
+    if field_name := _DEPENDENCY_FIELDS.get(change["Field"]):
         short = {side: ", ".join(map(names.shorten, t.split(","))) for side, t in values.items()}
-        return change | {"Field": "depends_on"} | short
+        return change | {"Field": field_name} | short
     tags = {side: text.partition("@")[0] for side, text in values.items()}
     return change | tags if key == "image" and tags.get("Before") != tags.get("After") else change
 

@@ -253,6 +253,8 @@ REPOSITORY_PROBES_LEVEL = 11
 ONE_CLAIMANT_LEVEL = 11
 #: Adds to a task's status the engine's warnings about its container.
 ENGINE_WARNINGS_LEVEL = 11
+#: Adds optional dependencies.
+OPTIONAL_DEPENDENCIES_LEVEL = 11
 
 
 keep_old_names(__name__)

@@ -90,6 +90,13 @@ DEPENDS_ON = _row(
     COMMA_LIST,
     'Services that tasks wait for ("cache,db:healthy,migrate:completed")',
 )
+DEPENDS_ON_OPTIONAL = _row(
+    "swarmd.depends-on-optional",
+    COMMA_LIST,
+    'Services that tasks wait for unless they are absent or fail ("cache:healthy")',
+    level=features.OPTIONAL_DEPENDENCIES_LEVEL,
+    has_flag=False,
+)
 
 # ---- placement
 PREFER = _row(

@@ -13,7 +13,7 @@ from swarmd.errors import InvalidArgumentError
 from swarmd.model.containers.container_options import IPC_OF, NETWORK_OF, PID_OF, VOLUMES_FROM
 from swarmd.model.routing.routes import FORWARD_AUTH
 from swarmd.model.scheduling.dependencies import Condition
-from swarmd.model.settings import DEPENDS_ON, ONE_SHOT
+from swarmd.model.settings import DEPENDS_ON, DEPENDS_ON_OPTIONAL, ONE_SHOT
 
 Services = Mapping[str, Translation]
 
@@ -101,10 +101,11 @@ def _sort(needs: Mapping[str, set[str]]) -> list[str]:
 
 def service_labels(service: model.Service, stack: str) -> model.Labels:
     """The service labels for its dependencies, and for being one."""
-    entries = [
-        f"{name_in(stack, name)}:{until}" for name, until in service.get("waits_for", {}).items()
-    ]
-    labels = {DEPENDS_ON: ",".join(sorted(entries))} if entries else {}
+    entries: dict[str, list[str]] = {}
+    for name, until in service.get("waits_for", {}).items():
+        label = DEPENDS_ON_OPTIONAL if name in service.get("optional", ()) else DEPENDS_ON
+        entries.setdefault(label, []).append(f"{name_in(stack, name)}:{until}")
+    labels = {label: ",".join(sorted(texts)) for label, texts in entries.items()}
     return labels | {ONE_SHOT: "yes"} if service.get("is_one_shot") else labels
 
 
@@ -134,6 +135,13 @@ def awaited(service: model.Service) -> list[str]:
     return [*service.get("waits_for", {}), *_shared(service)]
 
 
+def list_required(service: model.Service) -> list[str]:
+    """The services without which its tasks never start."""
+    optional = service.get("optional", ())
+    waits = (name for name in service.get("waits_for", {}) if name not in optional)
+    return [*waits, *_shared(service)]
+
+
 def _entries(value: Json, at: Place) -> Iterator[tuple[str, Mapping[str, Json]]]:
     if isinstance(value, dict):
         for name, entry in value.items():
@@ -147,12 +155,17 @@ def _depend(
     translation: Translation, name: str, entry: Mapping[str, Json], services: Services
 ) -> None:
     at = translation.at("depends_on")
+    is_optional = entry.get("required") is False
     if name not in services:
-        at.note(Severity.IGNORED, describe_absent(name))
+        if not is_optional:
+            at.note(Severity.IGNORED, describe_absent(name))
         return
-    if entry.get("required") is False:
-        at.note(Severity.IGNORED, f"{name} is optional, so tasks do not wait for it")
+    if is_optional and not at.is_compose:
+        why = f"{name} is optional, so tasks do not wait for it: remove `required: false` if they must"
+        at.note(Severity.IGNORED, why)
         return
+    if is_optional:
+        translation.service.setdefault("optional", []).append(name)
     if entry.get("restart"):
         why = f"tasks keep running when {name} is updated"
         (at / name / "restart").note(Severity.IGNORED, why, has_remedy=False)
@@ -263,20 +276,25 @@ def _share_volumes(translation: Translation, services: Services) -> None:
 
 
 def _check_cycles(services: Services) -> None:
-    """Refuse cycles, except through a plain list: Docker deploys those, so they are only broken."""
+    """Refuse cycles, or break them: at an optional dependency, or a plain list, which Docker deploys."""
     while cycle := _cycle(services):
         problem = f"dependency cycle: {' → '.join(cycle)}"
-        listed = [
+        waits = [
             (services[name], other)
             for name, other in itertools.pairwise(cycle)
-            if isinstance(services[name].written("depends_on"), list)
-            and other in services[name].service.get("waits_for", {})
+            if other in services[name].service.get("waits_for", {})
         ]
-        if not listed:
+        optional = [
+            (one, other) for one, other in waits if other in one.service.get("optional", ())
+        ]
+        listed = [
+            (one, other) for one, other in waits if isinstance(one.written("depends_on"), list)
+        ]
+        if not (optional or listed):
             raise (
                 services[cycle[0]].locate().refusal(f"{problem}. Remove one of these dependencies")
             )
-        for translation, other in listed:
+        for translation, other in optional or listed:
             del translation.service["waits_for"][other]
             translation.leave_out("depends_on", f"{problem}. Tasks do not wait for {other}")
 

@@ -11,6 +11,7 @@ from swarmd.compose.containers import volume_name
 from swarmd.compose.data_notes import pins
 from swarmd.compose.dialects.relations import name_in
 from swarmd.compose.load import Loaded
+from swarmd.compose.notes import Severity
 from swarmd.compose.project.data import Group, Swarm
 from swarmd.compose.project.mounts import DATA_DIRECTORY, UNNAMED
 from swarmd.compose.selection import chosen
@@ -27,6 +28,7 @@ _NODE_LABEL = "io.swarmd.project.node"
 _DEFAULT_START_DEADLINE, _DEFAULT_HEALTH_WAIT = "10m", "1m"
 _ADDRESS_KEYS: Final = ("ipv4_address", "ipv6_address")
 _DISCOVERY_LABEL = re.compile(r"traefik\.|caddy(_\d+)?(\.|$)")
+_UPGRADE = "upgrade swarmd on all managers, then run `swarmd up` again"
 _SCALE = re.compile(r"(.+)=([0-9]{1,9})")
 
 
@@ -62,6 +64,19 @@ def add_compose_labels(loaded: Loaded) -> Loaded:
                 labels.setdefault(HEALTH_WAIT, _DEFAULT_HEALTH_WAIT)
             labels.setdefault(START_DEADLINE, _DEFAULT_START_DEADLINE)
     return loaded
+
+
+def drop_optional_waits(loaded: Loaded) -> Loaded:
+    """The project for managers that would refuse its optional dependencies, with a note on each."""
+    loaded = _copy(loaded)
+    notes = list(loaded.notes)
+    for name, service in loaded.model["services"].items():
+        if optional := service.pop("optional", None):
+            waits = service["waits_for"].items()
+            service["waits_for"] = {other: until for other, until in waits if other not in optional}
+            why = f"tasks do not wait for optional dependencies: {_UPGRADE}"
+            notes.append(loaded.place("services", name, "depends_on").remark(Severity.IGNORED, why))
+    return replace(loaded, notes=tuple(notes))
 
 
 def choose_nodes(loaded: Loaded, stack: str, swarm: Swarm, node: str | None) -> dict[str, str]:

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from swarmd import compose
 from swarmd.compose.convert import IMAGE_LABEL
-from swarmd.compose.dialects.relations import awaited, name_in
+from swarmd.compose.dialects.relations import list_required, name_in
 from swarmd.compose.notes import Remark
 from swarmd.compose.project.data import Group, Swarm, groups, tied
 from swarmd.compose.project.finder_files import keep_finder_files
@@ -217,7 +217,7 @@ def _check_dependencies(
             shares_image = (
                 "build" in services[other] and service.get("image") == services[other]["image"]
             )
-            if shares_image or other in awaited(service):
+            if shares_image or other in list_required(service):
                 needed = f"the image of {other}" if shares_image else other
                 raise PreconditionError(
                     f"{name} needs {needed}, which is not deployed: name {other} too"

@@ -387,6 +387,7 @@ def _drop_waits(loaded: compose.Loaded, names: Iterable[str]) -> None:
     """What a one-off would wait for is met already, or not wanted."""
     for name in names:
         loaded.model["services"][name].pop("waits_for", None)
+        loaded.model["services"][name].pop("optional", None)
 
 
 def _plan_networks(

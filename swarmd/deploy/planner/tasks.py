@@ -13,7 +13,7 @@ from swarmd.deploy import answers
 from swarmd.deploy.planner.facts import Facts
 from swarmd.legacy.hook import keep_old_names
 from swarmd.model.deployment.project import COMPOSE, START_DEADLINE
-from swarmd.model.features import COMPOSE_LEVEL
+from swarmd.model.features import COMPOSE_LEVEL, OPTIONAL_DEPENDENCIES_LEVEL
 from swarmd.model.settings import ONE_SHOT
 
 
@@ -131,6 +131,8 @@ def plan_tasks(  # noqa: PLR0913 - all that the outcome depends on
     loaded = project_tasks.scale_services(loaded, stack, scales)
     loaded = project_tasks.pin_services(loaded, swarm, hostnames)
     versions, progress = swarm.versions(), {}
+    if versions.get("FeatureLevel", 0) < OPTIONAL_DEPENDENCIES_LEVEL:
+        loaded = project_tasks.drop_optional_waits(loaded)
     if not _is_too_old(versions):
         loaded = project_tasks.add_compose_labels(loaded)
         if deployed := {name_in(stack, name) for name in names} & swarm.services.keys():

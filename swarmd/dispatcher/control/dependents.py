@@ -2,9 +2,9 @@
 
 from collections.abc import Iterable
 
+from swarmd.dispatcher.scheduler.readiness import list_watched_names
 from swarmd.dispatcher.scheduler.topology import neighbour_names
 from swarmd.model.ids import ServiceID
-from swarmd.model.scheduling.dependencies import awaited_names
 from swarmd.store.view import View
 
 
@@ -17,7 +17,7 @@ class Dependents:
     def subscribe(self, view: View, service_id: ServiceID) -> None:
         """Watch the services that any of its specs names: tasks of an old one may still run."""
         for stored in view.specs_of(service_id).values():
-            for name in (*awaited_names(stored.spec), *neighbour_names(stored.spec)):
+            for name in (*list_watched_names(view, stored.spec), *neighbour_names(stored.spec)):
                 self._by_name.setdefault(name, {})[service_id] = None
 
     def take(self, view: View, changed: Iterable[ServiceID]) -> dict[ServiceID, None]:

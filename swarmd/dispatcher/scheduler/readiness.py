@@ -5,6 +5,8 @@ Dependencies only delay starts.  A running task is never stopped because a depen
 An untried version waits for the release that came with it: for the current version of each
 dependency, and not for one that was rolled back.  A version that has worked takes any version of a
 server, and does not wait for a migration again.  So it heals while another release fails.
+
+An optional dependency is awaited only while it is on its way, so that its trouble stops no other.
 """
 
 from collections.abc import Sequence
@@ -14,23 +16,28 @@ from swarmd.dispatcher.control.restart import given_up_task
 from swarmd.dispatcher.control.slots import current_tasks, key_of
 from swarmd.dispatcher.control.spared import is_serving_unattended
 from swarmd.dispatcher.scheduler.constraints import matches
+from swarmd.dispatcher.scheduler.quota import waiting_for_room
+from swarmd.dispatcher.scheduler.stateful import held_back
 from swarmd.model.containers.container_options import options_of
 from swarmd.model.deployment.project import is_compose
 from swarmd.model.deployment.rollout import SAVE_BEFORE_RELEASE
+from swarmd.model.ids import ServiceID
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.node import NodeState
-from swarmd.model.scheduling.dependencies import Condition, awaited_names, dependencies
+from swarmd.model.scheduling.dependencies import Condition, awaited_names, dependencies, is_optional
 from swarmd.model.scheduling.schedule import is_scheduled
 from swarmd.model.service import Service, StoredSpec
-from swarmd.model.settings import SCHEDULE
+from swarmd.model.settings import DEPENDS_ON_OPTIONAL, SCHEDULE
 from swarmd.model.spec import ServiceSpec
-from swarmd.model.task import Task, TaskState
+from swarmd.model.task import NOT_HEALTHY, UNPLACED_STATES, Task, TaskState
 from swarmd.ports import Timestamp
 from swarmd.store.saves import find_awaited_save
 from swarmd.store.view import View
 
 #: In place of a service's name.
 _DATA = "the data"
+#: How the error of a task begins that something holds back.
+_WAITING = "waiting for "
 _GOALS = {
     Condition.STARTED: "start",
     Condition.HEALTHY: "be healthy",
@@ -61,11 +68,88 @@ def unmet(view: View, service: Service, since: Timestamp) -> str:
 
 def waiting_for(found: Sequence[Wait]) -> str:
     """Format the conditions as the error of a pending task."""
-    return f"waiting for {', '.join(map(str, found))}" if found else ""
+    return _WAITING + ", ".join(map(str, found)) if found else ""
 
 
 def waits(view: View, stored: StoredSpec, since: Timestamp) -> list[Wait]:
     """The unmet conditions of a task of this version, which has waited `since` then."""
+    outlook = _Outlook(view, since)
+    return [
+        wait
+        for wait in _list_unmet(view, stored, since)
+        if not is_optional(stored.spec, wait.name) or outlook.will_be_met(wait)
+    ]
+
+
+def list_watched_names(view: View, spec: ServiceSpec) -> list[str]:
+    """The services on which `waits` depends.  What an optional one waits for counts too."""
+    names = awaited_names(spec)
+    if DEPENDS_ON_OPTIONAL not in spec.labels:
+        return names
+    found: dict[str, None] = {}
+    while names:
+        name = names.pop()
+        if name not in found and (service := view.service_named(name)):
+            names += awaited_names(view.spec(service))
+        found[name] = None
+    return list(found)
+
+
+class _Outlook:
+    """Decides whether unmet conditions are about to be met, without a retry or anybody's help."""
+
+    def __init__(self, view: View, since: Timestamp) -> None:
+        self._view = view
+        self._since = since
+        self._is_coming: dict[ServiceID, bool] = {}
+
+    def will_be_met(self, wait: Wait) -> bool:
+        if wait.failure or wait.service is None:
+            return wait.name == _DATA and not wait.failure
+        if wait.service.id not in self._is_coming:
+            self._is_coming[wait.service.id] = False  # for a cycle, which a rollback can make
+            self._is_coming[wait.service.id] = self._judge_service(wait.service)
+        return self._is_coming[wait.service.id]
+
+    def _judge_service(self, service: Service) -> bool:
+        is_paused = service.update_status is not None and service.update_status.state.is_paused
+        if service.is_stopped or is_paused:
+            return False
+        tasks = current_tasks(self._view, service)
+        if active := [task for task in tasks if task.is_active]:
+            return any(self._judge_task(service, task) for task in active)
+        runs_later = is_scheduled(self._view.spec(service).labels) or (
+            service.job and service.job.awaits_run
+        )
+        return not runs_later and (not tasks or bool(service.order))
+
+    def _judge_task(self, service: Service, task: Task) -> bool:
+        view = self._view
+        if task.tried_since:
+            return False
+        if task.state in UNPLACED_STATES:
+            return self._may_be_placed(service, task)
+        # The probe of a new version fails until its server listens.
+        is_unready = task.status.is_unready and not view.current(service).is_untried
+        is_sick = is_unready or task.status.has_lost_port or task.status.err.startswith(NOT_HEALTHY)
+        return is_confirmed(view, task) and not is_sick
+
+    def _may_be_placed(self, service: Service, task: Task) -> bool:
+        """A wait may have ended since the task's error was written, so each is decided anew."""
+        view, stored = self._view, self._view.current(service)
+        unmet_waits = _list_unmet(view, stored, self._since)
+        required = (wait for wait in unmet_waits if not is_optional(stored.spec, wait.name))
+        if not all(map(self.will_be_met, required)):
+            return False
+        former = (other for other in view.tasks_of(service.id).values() if not other.is_wanted)
+        if any(other.takes_room and is_confirmed(view, other) for other in former):
+            return True  # its room and its data are about to be free
+        if held_back(view, service, [task]) or waiting_for_room(view, service, [task]):
+            return False
+        return not task.status.err or task.status.err.startswith(_WAITING)
+
+
+def _list_unmet(view: View, stored: StoredSpec, since: Timestamp) -> list[Wait]:
     if save := find_awaited_save(view, stored):
         problem = save.problem and (
             f"could not be saved ({save.problem}). Correct that and deploy again, or do without by "

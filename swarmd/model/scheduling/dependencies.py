@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.containers.container_options import options_of
-from swarmd.model.settings import DEPENDS_ON
+from swarmd.model.settings import DEPENDS_ON, DEPENDS_ON_OPTIONAL
 
 if TYPE_CHECKING:  # the CLI imports this module, and specs are slow to import
     from swarmd.model.spec import ServiceSpec
@@ -25,15 +25,26 @@ _ENTRY = re.compile(rf"([\w.-]+)(?::({'|'.join(Condition)}))?", re.ASCII)
 
 
 def parse_dependencies(labels: Mapping[str, str]) -> dict[str, Condition]:
-    """Service name → condition.  Raises InvalidArgumentError."""
-    text = labels.get(DEPENDS_ON, "")
+    """Service name → condition, optional or not.  Raises InvalidArgumentError."""
+    return _parse(labels, DEPENDS_ON_OPTIONAL) | _parse(labels, DEPENDS_ON)
+
+
+def is_optional(spec: "ServiceSpec", name: str) -> bool:
+    """Whether tasks start without this dependency if it is absent or fails."""
+    if DEPENDS_ON_OPTIONAL not in spec.labels or name not in dependencies(spec):
+        return False
+    return name not in _parse(spec.labels, DEPENDS_ON)
+
+
+def _parse(labels: Mapping[str, str], label: str) -> dict[str, Condition]:
+    text = labels.get(label, "")
     found: dict[str, Condition] = {}
     if text:
         for entry in text.split(","):
             match = _ENTRY.fullmatch(entry.strip())
             if match is None:
                 raise InvalidArgumentError(
-                    f'label {DEPENDS_ON}: "{entry}" is invalid: write SERVICE, SERVICE:healthy or '
+                    f'label {label}: "{entry}" is invalid: write SERVICE, SERVICE:healthy or '
                     "SERVICE:completed"
                 )
             found[match[1]] = Condition(match[2] or Condition.STARTED)

@@ -22,6 +22,7 @@ from swarmd.deploy.request import Request
 from swarmd.deploy.sources import DeployedProject
 from swarmd.deploy.wording import word_plan
 from swarmd.errors import SwarmError
+from swarmd.model.settings import DEPENDS_ON, DEPENDS_ON_OPTIONAL
 
 DB = "db: {image: db, volumes: [data:/data]}"
 WEB = "web: {image: web}"
@@ -256,3 +257,25 @@ def test_what_has_no_remedy_is_a_line_of_the_plan_and_no_warning(keys: str, line
 def test_a_warning_ends_with_its_remedy(keys: str, remedy: str) -> None:
     (warning,) = plan(Known(), f"web: {{image: web, {keys}}}").list_warnings()
     assert warning.endswith(remedy)
+
+
+OPTIONAL = "web: {image: web, depends_on: {db: {condition: service_healthy, required: false}}}"
+
+
+@pytest.mark.parametrize(
+    ("known", "services", "request_", "label", "warning"),
+    [
+        (Known(), [DB], Request(), "s_db:healthy", ""),
+        (Known(), [DB], Request(names=["web"], with_dependencies=False), "s_db:healthy", ""),
+        (Known(), ["db: {image: db, profiles: [off]}"], Request(), None, ""),
+        (Known(), ["db: {image: db, depends_on: [web]}"], Request(), None, "dependency cycle"),
+        (Known(level=10), [DB], Request(), None, "upgrade swarmd on all managers"),
+    ],
+)
+def test_an_optional_dependency_is_awaited_and_never_refused(
+    known: Known, services: list[str], request_: Request, label: str | None, warning: str
+) -> None:
+    made = plan(known, OPTIONAL, *services, request=request_)
+    labels = made.specs.services["s_web"]["Labels"]
+    assert (labels.get(DEPENDS_ON_OPTIONAL), labels.get(DEPENDS_ON)) == (label, None)
+    assert [warning in text for text in made.list_warnings()] == ([True] if warning else [])

@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.unit.stacks.helpers.bad_up import list_running
 from tests.unit.stacks.helpers.up_tasks import up
 from tests.unit.stacks.simulated import Shop
 
@@ -65,3 +66,35 @@ def test_the_images_of_a_registry_that_does_not_answer_share_two_warnings(shop: 
     said = up(shop, "--dry-run --pull always", **services).err
     assert said.count("WARNING") == 2
     assert "images absent:b, absent:c, absent:d could not be accessed either" in said
+
+
+def depend(**conditions: str) -> dict[str, object]:
+    entries = {name: {"condition": text, "required": False} for name, text in conditions.items()}
+    return {"depends_on": entries}
+
+
+def test_a_task_starts_after_its_optional_dependency(shop: Shop) -> None:
+    data = {"volumes": ["rows:/rows"]}
+    for release in ("1", "2"):
+        keys = data | {"environment": {"RELEASE": release}}
+        ran = up(shop, app=keys | depend(db="service_healthy"), db=keys)
+        assert (ran.code, ran.err) == (0, "")
+        tasks = (shop.view.task(task_id) for task_id in list_running(shop))
+        started = {shop.view.spec_of(task).name: task.running_at for task in tasks}
+        assert started["shop_db"] < started["shop_app"]
+
+
+@pytest.mark.parametrize("restart", [{}, {"restart": "no"}])
+def test_a_project_that_ran_without_optional_waits_keeps_its_tasks(
+    shop: Shop, restart: dict[str, object]
+) -> None:
+    data = {"volumes": ["rows:/rows"]}
+    assert up(shop, app=data, db=data, seed=restart).code == 0
+    [seed] = shop.view.tasks_of(shop.view.service_named("shop_seed").id).values()
+    [host] = (host for host in shop.swarm.world.machines if host.node_id == seed.node_id)
+    shop.swarm.loop.call_soon(host.engine.exited, seed.status.container.container_id, 0)
+    shop.wait(10)
+    before = {task.id: task.state for task in shop.view.tasks()}
+    waits = depend(db="service_healthy", seed="service_completed_successfully")
+    assert up(shop, app=data | waits, db=data, seed=restart).code == 0
+    assert {task.id: task.state for task in shop.view.tasks()} == before
