@@ -224,6 +224,8 @@ class NodeDescription(TypedDict, total=False):
     Hostname: str
     Platform: Platform
     Engine: Engine
+    #: `NanoCPUs` and `MemoryBytes`
+    Resources: dict[str, int]
     Grants: list[str]
 
 

@@ -36,6 +36,12 @@ _DEPENDENCY_FIELDS = {
     _LABELS + settings.DEPENDS_ON: "depends_on",
     _LABELS + settings.DEPENDS_ON_OPTIONAL: "depends_on (optional)",
 }
+#: In the scheduler's error, which is Docker's.
+_NO_ROOM = "insufficient resources"
+_LESS_RESERVED = (
+    "lower `deploy.resources.reservations` or `mem_reservation` in the files, or add a node: "
+    "unlike under Compose, a reservation keeps that room free"
+)
 #: A quotation, a command, or else a word that may be the name of a service or of its replica.
 _WORD = re.compile(
     r"""`[^`]*`|"[^"]*"|\b(?:swarmd|docker) [a-z-].*"""
@@ -191,6 +197,7 @@ def _word_object(names: FileNames, found: Json) -> Json:
         "Fields": fields,
         "Tasks": [{**task, "Task": names.shorten(task["Task"])} for task in found["Tasks"]],
         "Reason": names.reword(found["Reason"]),
+        **({"Remedy": _LESS_RESERVED} if _NO_ROOM in found["Reason"] else {}),
         "LeftVolumes": list(map(names.name_volume, found["LeftVolumes"])),
         "IsOfProject": True,
     }

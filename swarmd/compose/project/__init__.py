@@ -15,6 +15,7 @@ Modules:
 
     image_volumes  names the volumes that images declare
     adoption       what becomes of the anonymous volumes of deployed tasks; what starts empty
+    reservations   leaves out those that no node could fit
     departures     where tasks will not behave as Compose's containers do
     take_over      what becomes of the data of Docker Compose's containers
     shared_networks  which networks are bridges that the project shares with others on a host

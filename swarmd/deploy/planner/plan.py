@@ -20,6 +20,7 @@ from swarmd.compose.project.departures import describe_departures
 from swarmd.compose.project.image_volumes import Paths
 from swarmd.compose.project.inheritance import inherit
 from swarmd.compose.project.mounts import EMPTY_MOUNT
+from swarmd.compose.project.reservations import fit_reservations
 from swarmd.compose.project.risks import (
     describe_unguarded,
     describe_unmounted,
@@ -267,8 +268,7 @@ def plan_project(
     """
     warnings: list[str] = []
     warn = record_warnings(SILENT._replace(warn=warn), warnings.append).warn
-    read, files = project.load(request.profiles, request.names)
-    refuse_not_yet(read)  # before anything that would follow from it
+    read, files = _load(project, request)
     wanted = chosen(read, request.names, with_dependencies=request.with_dependencies)
     deployed = request.deployed or facts.fetch_project(project.name)  # before all other facts
     swarm = replace(
@@ -313,6 +313,7 @@ def plan_project(
         volumes = VolumePlanner(facts, data, tasks, declared)
         started = dict.fromkeys(volumes.adopters & tasks.stopped.keys(), "")
         data, tasks = volumes.plan, replace(tasks, stopped={**tasks.stopped, **started})
+    data = _fit_reservations(data)
     specs = data.specs(data.files.loaded)
     _check_data(facts, data, binds, specs, warn)
     check_generated(
@@ -338,6 +339,18 @@ def plan_project(
         binds=binds,
         loaded=read,
     )
+
+
+def _load(project: Project, request: Request) -> tuple[compose.Loaded, list[dict[str, str]]]:
+    """A key that no task can have is refused first, because other refusals may follow from it."""
+    loaded, files = project.load(request.profiles, request.names)
+    refuse_not_yet(loaded)
+    return loaded, files
+
+
+def _fit_reservations(data: DataPlan) -> DataPlan:
+    loaded = fit_reservations(data.files.loaded, data.stack, data.swarm, data.groups)
+    return replace(data, files=replace(data.files, loaded=loaded))
 
 
 def _name_checkouts(take_over: TakeOver) -> dict[str, str]:

@@ -54,12 +54,20 @@ class Known:
     #: what the nodes have under any tag
     image: NodeImage = field(default_factory=lambda: NodeImage(Hostname="n1"))
     level: int = 1000
+    #: node → its `Resources`
+    sizes: Mapping[str, dict[str, int]] = field(default_factory=dict)
 
     def look_at(self, _stack: str, ignored_nodes: Collection[str]) -> Swarm:
         node: api.Node = {"Spec": {"Labels": {}}, "Status": {"State": "ready"}}
         return Swarm(
             services=self.services,
-            nodes={key: {**node, "Description": {"Hostname": key}} for key in ("n1", "n2")},
+            nodes={
+                key: {
+                    **node,
+                    "Description": {"Hostname": key, "Resources": self.sizes.get(key, {})},
+                }
+                for key in ("n1", "n2")
+            },
             volumes=lambda: {"Volumes": [], "Missing": [], **self.volumes},
             ignored_nodes=ignored_nodes,
             versions=self.fetch_versions,
@@ -278,4 +286,46 @@ def test_an_optional_dependency_is_awaited_and_never_refused(
     made = plan(known, OPTIONAL, *services, request=request_)
     labels = made.specs.services["s_web"]["Labels"]
     assert (labels.get(DEPENDS_ON_OPTIONAL), labels.get(DEPENDS_ON)) == (label, None)
+    assert [warning in text for text in made.list_warnings()] == ([True] if warning else [])
+
+
+GIB = 1 << 30
+SIZES = {
+    "n1": {"NanoCPUs": 2 * 10**9, "MemoryBytes": 8 * GIB},
+    "n2": {"NanoCPUs": 4 * 10**9, "MemoryBytes": GIB},
+}
+UNEVEN = Known(sizes=SIZES)
+
+
+def reserve(amounts: str, more: str = "") -> str:
+    return f"deploy: {{resources: {{reservations: {{{amounts}}}}}, {more}}}"
+
+
+@pytest.mark.parametrize(
+    ("known", "keys", "kept", "warning"),
+    [
+        (UNEVEN, reserve("cpus: 4"), {"NanoCPUs": 4 * 10**9}, ""),
+        (UNEVEN, reserve("cpus: 5"), None, "cpus (ignored): no node for it has more than 4 CPUs"),
+        (UNEVEN, reserve("cpus: 3, memory: 2G"), {"MemoryBytes": 2 * GIB}, "more than 2 CPUs"),
+        (UNEVEN, "mem_reservation: 9G", None, "mem_reservation (ignored): no node for it has"),
+        (
+            UNEVEN,
+            reserve("cpus: 3", "placement: {constraints: [node.hostname==n1]}"),
+            None,
+            "2 CPUs",
+        ),
+        (
+            replace(UNEVEN, volumes={"Volumes": [DATA]}),
+            "mem_reservation: 2G, volumes: [data:/data]",
+            None,
+            "more than 1GiB of memory",
+        ),
+        (Known(sizes={"n1": SIZES["n1"]}), reserve("cpus: 5"), {"NanoCPUs": 5 * 10**9}, ""),
+    ],
+)
+def test_only_a_reservation_that_could_never_fit_is_left_out(
+    known: Known, keys: str, kept: object, warning: str
+) -> None:
+    made = plan(known, f"db: {{image: db, {keys}}}")
+    assert made.specs.services["s_db"]["TaskTemplate"]["Resources"].get("Reservations") == kept
     assert [warning in text for text in made.list_warnings()] == ([True] if warning else [])

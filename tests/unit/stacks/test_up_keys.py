@@ -98,3 +98,24 @@ def test_a_project_that_ran_without_optional_waits_keeps_its_tasks(
     waits = depend(db="service_healthy", seed="service_completed_successfully")
     assert up(shop, app=data | waits, db=data, seed=restart).code == 0
     assert {task.id: task.state for task in shop.view.tasks()} == before
+
+
+def reserve(**amounts: str) -> dict[str, object]:
+    return {"deploy": {"resources": {"reservations": amounts}}}
+
+
+def test_a_service_runs_although_it_reserves_more_than_a_node_has(shop: Shop) -> None:
+    ran = up(shop, "--timeout 60s", large=reserve(cpus="512"), small=reserve(memory="64M"))
+    assert (ran.code, ran.err.count("runs without this reservation")) == (0, 1)
+    assert shop.specs()["shop_small"].task_template.resources.reservations.memory_bytes == 64 << 20
+    running = list_running(shop)
+    assert up(shop, large={}, small=reserve(memory="64M")).code == 0
+    assert (list_running(shop), len(running)) == (running, 2)
+
+
+def test_a_plan_says_what_to_do_if_reservations_fit_only_one_by_one(shop: Shop) -> None:
+    memory = max(node.description.resources.memory_bytes for node in shop.view.nodes().values())
+    large = reserve(memory=str(memory))
+    out = up(shop, "--dry-run --node h1", a=large, b=large).out
+    assert "No node for 1 task" in out
+    assert "Try: lower `deploy.resources.reservations`" in out

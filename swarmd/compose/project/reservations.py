@@ -1,0 +1,98 @@
+"""Leaves out the reservations for which a service's nodes are too small, even when they are empty.
+
+Under Compose no reservation keeps a container from starting.  One that fits keeps a swarm's meaning,
+so no service that runs is changed.
+"""
+
+import copy
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import replace
+from typing import Literal, NamedTuple
+
+from swarmd.compose import model
+from swarmd.compose.data_notes import pins
+from swarmd.compose.dialects.relations import name_in
+from swarmd.compose.load import Loaded
+from swarmd.compose.notes import Note, Severity
+from swarmd.compose.project.data import Group, Swarm
+from swarmd.lib.golang import nano_cpus, size_text
+
+
+class _Resource(NamedTuple):
+    #: in `deploy.resources.reservations`
+    key: Literal["cpus", "memory"]
+    #: in a node's `Resources`
+    field: str
+    parse: Callable[[str], int]
+    describe: Callable[[int], str]
+
+
+#: Memory comes first, because Compose passes that on, and ignores the other.
+_RESOURCES = (
+    _Resource("memory", "MemoryBytes", int, lambda amount: f"{size_text(amount)} of memory"),
+    _Resource("cpus", "NanoCPUs", nano_cpus, lambda amount: f"{amount / 1e9:g} CPUs"),
+)
+
+
+def fit_reservations(loaded: Loaded, stack: str, swarm: Swarm, groups: Sequence[Group]) -> Loaded:
+    """The project without those reservations, and with a note on each."""
+    homes = {name: group.node_id for group in groups for name in group.services}
+    services = dict(loaded.model["services"])
+    notes = list(loaded.notes)
+    for name, service in loaded.model["services"].items():
+        deploy = service.get("deploy", {})
+        if not (reservations := deploy.get("resources", {}).get("reservations")):
+            continue
+        sizes = _list_sizes(swarm, deploy, homes.get(name_in(stack, name), ""))
+        if excess := dict(_find_excess(reservations, sizes)):
+            services[name] = _remove_reservations(service, excess)
+            notes += (_note(loaded, name, resource, most) for resource, most in excess.items())
+    return replace(loaded, model={**loaded.model, "services": services}, notes=tuple(notes))
+
+
+def _list_sizes(swarm: Swarm, deploy: model.Deploy, home: str) -> list[Mapping[str, int]]:
+    """The resources of the nodes to which the service is tied, or of all.  One that is down counts."""
+    node_ids = {home} if home else set(swarm.nodes)
+    constraints = deploy.get("placement", {}).get("constraints", [])
+    for key, value in pins({"TaskTemplate": {"Placement": {"Constraints": constraints}}}):
+        if key == "node.hostname":
+            node_ids &= set(swarm.find_named(value))
+        elif key == "node.id":
+            node_ids &= {value}
+    return [swarm.nodes[key].get("Description", {}).get("Resources", {}) for key in node_ids]
+
+
+def _find_excess(
+    reservations: model.Reservations, sizes: Sequence[Mapping[str, int]]
+) -> Iterator[tuple[_Resource, int]]:
+    """Yield each resource that fits no node beside those before it, with the most that would."""
+    if not sizes or not all(size.get(resource.field) for size in sizes for resource in _RESOURCES):
+        return  # an unknown node may be large enough
+    for resource in _RESOURCES:
+        wanted = resource.parse(reservations.get(resource.key, "0"))
+        if fitting := [size for size in sizes if size[resource.field] >= wanted]:
+            sizes = fitting
+        else:
+            yield resource, max(size[resource.field] for size in sizes)
+
+
+def _remove_reservations(service: model.Service, excess: Mapping[_Resource, int]) -> model.Service:
+    """The result is that of a file without these keys, so that removing them replaces no task."""
+    service = copy.deepcopy(service)
+    resources = service["deploy"]["resources"]
+    for resource in excess:
+        del resources["reservations"][resource.key]
+    if not resources["reservations"]:
+        del resources["reservations"]
+    return service
+
+
+def _note(loaded: Loaded, name: str, resource: _Resource, most: int) -> Note:
+    at = loaded.place("services", name, "deploy", "resources", "reservations", resource.key)
+    if resource.key == "memory" and at.document.depth(at.path) < len(at.path):
+        at = loaded.place("services", name, "mem_reservation")
+    why = (
+        f"no node for it has more than {resource.describe(most)}, so it runs without this "
+        "reservation: lower it, or remove it"
+    )
+    return at.remark(Severity.IGNORED, why)
