@@ -232,6 +232,8 @@ class Service(TypedDict, total=False):
     dns: list[str]
     dns_opt: list[str]
     dns_search: list[str]
+    #: counts only in Compose's dialect
+    domainname: str
     entrypoint: list[str]
     environment: Environment
     extra_hosts: list[str]

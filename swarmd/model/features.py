@@ -255,6 +255,8 @@ ONE_CLAIMANT_LEVEL = 11
 ENGINE_WARNINGS_LEVEL = 11
 #: Adds optional dependencies.
 OPTIONAL_DEPENDENCIES_LEVEL = 11
+#: A node gives a container its domain name.
+DOMAIN_NAME_LEVEL = 11
 
 
 keep_old_names(__name__)

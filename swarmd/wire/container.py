@@ -53,7 +53,12 @@ from swarmd.wire.container_body import (
     PortBinding,
     RestartPolicy,
 )
-from swarmd.wire.container_names import add_own_names, choose_hostname, default_hostname
+from swarmd.wire.container_names import (
+    add_own_names,
+    choose_hostname,
+    default_hostname,
+    get_domain_name,
+)
 from swarmd.wire.container_networks import (
     _ALONE,
     ALL_NETWORKS_AT_CREATE,
@@ -177,6 +182,7 @@ def container_request(  # noqa: PLR0913 - all that a container depends on
         if at_create
         else None,
         hostname=hostname,
+        domainname=get_domain_name(spec),
         env=_env(task, container, fields, secrets),
         entrypoint=container.command,
         cmd=container.args,

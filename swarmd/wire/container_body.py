@@ -118,3 +118,4 @@ class CreateBody(msgspec.Struct, frozen=True, omit_defaults=True, rename="pascal
     exposed_ports: Mapping[str, Mapping[str, str]] = {}
     #: the input ends when the first attached client ends it
     stdin_once: bool = False
+    domainname: str = ""

@@ -4,8 +4,14 @@ import hashlib
 import re
 
 from swarmd.model.containers.container_options import options_of
-from swarmd.model.deployment.project import container_name, is_compose, main_address, short_name
-from swarmd.model.settings import is_autoscaled, port_map
+from swarmd.model.deployment.project import (
+    DOMAIN_NAME,
+    container_name,
+    is_compose,
+    main_address,
+    short_name,
+)
+from swarmd.model.settings import is_autoscaled, port_map, value
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.task import Task, task_name
 
@@ -38,6 +44,11 @@ def choose_hostname(task: Task, spec: ServiceSpec, max_length: int) -> str:
     return name if len(name) <= max_length else ""
 
 
+def get_domain_name(spec: ServiceSpec) -> str:
+    """The container's domain name.  In a partner's network it has the partner's."""
+    return "" if options_of(spec).network_of else value(spec.labels, DOMAIN_NAME) or ""
+
+
 def _needs_hostname(spec: ServiceSpec) -> bool:
     is_on_host = any(network.target == "host" for network in spec.task_template.networks)
     return is_compose(spec) and not (is_on_host or options_of(spec).network_of)
@@ -56,5 +67,9 @@ def add_own_names(
     if spec.slots == 1 and not (port_map(spec.labels) or is_autoscaled(spec.labels)):
         names.append(short_name(spec))
     defined = {entry.partition(":")[0] for entry in extra_hosts}
-    valid = filter(_HOSTS_NAME.fullmatch, dict.fromkeys(names))
-    return (*extra_hosts, *(f"{name}:{address}" for name in valid if name not in defined))
+    own = [n for n in dict.fromkeys(names) if _HOSTS_NAME.fullmatch(n) and n not in defined]
+    domain = get_domain_name(spec)
+    if domain and hostname in own and f"{hostname}.{domain}" not in defined:
+        # `hostname -f` prints the first name of the first line that has the host name.
+        own[own.index(hostname)] = f"{hostname}.{domain} {hostname}"
+    return (*extra_hosts, *(f"{name}:{address}" for name in own))

@@ -73,7 +73,7 @@ OWN_SETTINGS = frozenset(
         scale-down-window scale-tolerance scale-up-window schedule shared-home sticky strategy time-limit
         time-zone timetable dump-covers one-off auto-rollback port-wait pull-policy health-wait
         compose start-deadline answer-check failover-max-loss mirror
-        depends-on-optional
+        depends-on-optional domainname
     """.split()  # noqa: SIM905
 )
 _NODE_LABEL = re.compile(r"node\.labels\.([\w.-]+)", re.IGNORECASE)

@@ -252,7 +252,8 @@ def _share_network(translation: Translation, services: Services) -> None:
             raise InvalidArgumentError(f"move the service's {' and '.join(own)} to {name} first")
         translation.service["network_of"] = name
         translation.moved["network_mode"] = f"labels.{NETWORK_OF}"
-        for key in ("hostname", "extra_hosts", "dns", "dns_opt", "dns_search"):
+        domain = ("domainname",) if translation.locate().is_compose else ()
+        for key in ("hostname", *domain, "extra_hosts", "dns", "dns_opt", "dns_search"):
             if translation.service.pop(key, None):  # type: ignore[misc]  # each is a key of Service
                 translation.leave_out(
                     key, f"the container uses the network of {name}: set it there"

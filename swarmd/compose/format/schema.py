@@ -347,7 +347,7 @@ SERVICE_KEYS: Mapping[str, shapes.Shape] = {
     "dns": shapes.strings,
     "dns_opt": unique,
     "dns_search": shapes.strings,
-    "domainname": _unsupported("only `hostname` can be set"),
+    "domainname": _of_compose(shapes.text_or_number, _unsupported(_ONLY_UP)),
     "entrypoint": shapes.command,
     "environment": shapes.environment,
     "env_file": _env_files,

@@ -17,9 +17,11 @@ from swarmd.compose.project.mounts import DATA_DIRECTORY, UNNAMED
 from swarmd.compose.selection import chosen
 from swarmd.errors import InvalidArgumentError, PreconditionError
 from swarmd.lib.printable import quote_word
+from swarmd.model import settings
 from swarmd.model.containers.task_api import is_engine_socket
-from swarmd.model.deployment.project import COMPOSE, START_DEADLINE
+from swarmd.model.deployment.project import COMPOSE, DOMAIN_NAME, START_DEADLINE
 from swarmd.model.deployment.rollout import HEALTH_WAIT
+from swarmd.model.features import DOMAIN_NAME_LEVEL
 from swarmd.model.settings import autoscaled_hint, is_autoscaled
 from swarmd.model.storage.operation import INCOMING_INFIX, KEPT_SUFFIX
 
@@ -76,6 +78,25 @@ def drop_optional_waits(loaded: Loaded) -> Loaded:
             service["waits_for"] = {other: until for other, until in waits if other not in optional}
             why = f"tasks do not wait for optional dependencies: {_UPGRADE}"
             notes.append(loaded.place("services", name, "depends_on").remark(Severity.IGNORED, why))
+    return replace(loaded, notes=tuple(notes))
+
+
+def add_domain_names(loaded: Loaded, level: int) -> Loaded:
+    """Turn each `domainname` into its label, or into a note if managers of that level would refuse it."""
+    loaded = _copy(loaded)
+    notes = list(loaded.notes)
+    for name, service in loaded.model["services"].items():
+        if not (domain := service.get("domainname")):
+            continue
+        if level < DOMAIN_NAME_LEVEL:
+            why = f"tasks do not get it: {_UPGRADE}"
+        elif not settings.value({DOMAIN_NAME: domain}, DOMAIN_NAME):
+            why = "write a domain of at most 64 characters, such as example.com"
+        else:
+            labels = service.setdefault("deploy", {}).setdefault("labels", {})
+            labels.setdefault(DOMAIN_NAME, domain)
+            continue
+        notes.append(loaded.place("services", name, "domainname").remark(Severity.UNSUPPORTED, why))
     return replace(loaded, notes=tuple(notes))
 
 

@@ -246,9 +246,10 @@ class Plan:
         return {name: deployed[name] for name in self.specs.left_out if name in deployed}
 
     def list_recreated(self) -> frozenset[str]:
-        """The services that --force-recreate restarts; as in Compose, not their dependencies."""
+        """The services that a new domain name or --force-recreate restarts, but not their dependencies."""
         named = [name_in(self.project.name, name) for name in self.request.names]
-        return frozenset((named or self.specs.services) if self.request.force_recreate else ())
+        forced = (named or self.specs.services) if self.request.force_recreate else ()
+        return frozenset((*forced, *self.tasks.list_renamed(self.specs)))
 
     def _list_images(self) -> list[str]:
         specs = self.specs.services.values()

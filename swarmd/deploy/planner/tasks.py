@@ -12,8 +12,8 @@ from swarmd.compose.project.data import Swarm
 from swarmd.deploy import answers
 from swarmd.deploy.planner.facts import Facts
 from swarmd.legacy.hook import keep_old_names
-from swarmd.model.deployment.project import COMPOSE, START_DEADLINE
-from swarmd.model.features import COMPOSE_LEVEL, OPTIONAL_DEPENDENCIES_LEVEL
+from swarmd.model.deployment.project import COMPOSE, DOMAIN_NAME, START_DEADLINE
+from swarmd.model.features import COMPOSE_LEVEL, DOMAIN_NAME_LEVEL, OPTIONAL_DEPENDENCIES_LEVEL
 from swarmd.model.settings import ONE_SHOT
 
 
@@ -52,6 +52,22 @@ class TaskPlan:
     def _list_resumed(self) -> list[str]:
         return [name for name, status in self.progress.items() if status.get("IsStopped")]
 
+    def list_renamed(self, specs: compose.StackSpecs) -> set[str]:
+        """The services whose tasks have a domain name that the files have changed or removed."""
+        return {name for name, had in self._compare_domains(specs).items() if had}
+
+    def _compare_domains(self, specs: compose.StackSpecs) -> dict[str, str]:
+        """Each deployed service that gets another domain name → the one that it has."""
+        deployed = {
+            name: self.swarm.services[name]["Labels"].get(DOMAIN_NAME, "")
+            for name in specs.services.keys() & self.swarm.services.keys()
+        }
+        return {
+            name: domain
+            for name, domain in deployed.items()
+            if domain != specs.services[name]["Labels"].get(DOMAIN_NAME, "")
+        }
+
     def lines(self, specs: compose.StackSpecs) -> Iterator[str]:
         """Yield the plan as lines for the user."""
         for hostname in sorted(self.hostnames):
@@ -70,6 +86,12 @@ class TaskPlan:
             yield (
                 f"completed, and run again only if changed: {self._format_names(completed)}. "
                 "Give a server `restart: unless-stopped`"
+            )
+        # An earlier version may have deployed the same files, and an upgrade restarts nothing.
+        if names := [name for name, had in self._compare_domains(specs).items() if not had]:
+            yield (
+                f"only new tasks of {self._format_names(names)} get the `domainname`: "
+                "--force-recreate replaces those that run"
             )
         for label, change in (
             (
@@ -104,6 +126,10 @@ class TaskPlan:
                 f"Tasks on {self.swarm.names(old)} keep a swarm's names and health checks: "
                 "upgrade swarmd there"
             )
+        if any(DOMAIN_NAME in spec["Labels"] for spec in specs.services.values()):
+            known = nodes.keys() & self.swarm.nodes.keys()
+            if old := {k for k in known if nodes[k].get("FeatureLevel", 0) < DOMAIN_NAME_LEVEL}:
+                yield f"Tasks on {self.swarm.names(old)} get no `domainname`: upgrade swarmd there"
 
     def _format_names(self, names: Collection[str]) -> str:
         return ", ".join(sorted(name.removeprefix(f"{self.stack}_") for name in names))
@@ -131,7 +157,9 @@ def plan_tasks(  # noqa: PLR0913 - all that the outcome depends on
     loaded = project_tasks.scale_services(loaded, stack, scales)
     loaded = project_tasks.pin_services(loaded, swarm, hostnames)
     versions, progress = swarm.versions(), {}
-    if versions.get("FeatureLevel", 0) < OPTIONAL_DEPENDENCIES_LEVEL:
+    level = versions.get("FeatureLevel", 0)
+    loaded = project_tasks.add_domain_names(loaded, level)
+    if level < OPTIONAL_DEPENDENCIES_LEVEL:
         loaded = project_tasks.drop_optional_waits(loaded)
     if not _is_too_old(versions):
         loaded = project_tasks.add_compose_labels(loaded)

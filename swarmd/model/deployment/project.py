@@ -4,13 +4,15 @@ They are labels, and the names below are derived from them.  In the task templat
 replace the running tasks of a project that an earlier version has deployed.
 """
 
+import re
 from collections.abc import Mapping
 from enum import StrEnum
 from typing import TYPE_CHECKING
 
-from swarmd.model.features import COMPOSE_LEVEL
+from swarmd.errors import InvalidArgumentError
+from swarmd.model.features import COMPOSE_LEVEL, DOMAIN_NAME_LEVEL
 from swarmd.model.names import NAMESPACE_LABEL
-from swarmd.model.setting_types import DURATION, YES_NO, Setting
+from swarmd.model.setting_types import DURATION, YES_NO, Setting, ValueType
 
 if TYPE_CHECKING:  # the CLI imports this module, and specs are slow to import
     from swarmd.model.spec import ServiceSpec
@@ -18,6 +20,7 @@ if TYPE_CHECKING:  # the CLI imports this module, and specs are slow to import
 
 COMPOSE = "swarmd.compose"
 START_DEADLINE = "swarmd.start-deadline"
+DOMAIN_NAME = "swarmd.domainname"
 #: No setting: the paths at which `up` has named an anonymous volume, with colons between them.
 ADOPTED_LABEL = "io.swarmd.project.adopted"
 #: The host on which Docker Compose ran the service before a take-over.
@@ -26,10 +29,30 @@ TAKEN_FROM_LABEL = "io.swarmd.project.taken-from"
 ONE_OFF_OF_LABEL = "com.docker.stack.one-off-of"
 _COMPOSE_HELP = "Tasks behave like containers of Docker Compose; `swarmd up` writes it"
 _DEADLINE_HELP = 'Give a new task at least this long to become healthy ("10m")'
+_DOMAIN_HELP = 'The domain that follows the host name of new tasks ("example.com")'
+#: The kernel takes 64 characters.
+_DOMAIN_PATTERN = r"[\w.-]{1,64}"
+
+
+def _parse_domain(label: str, text: str) -> str:
+    if not re.fullmatch(_DOMAIN_PATTERN, text, re.ASCII):
+        raise InvalidArgumentError(
+            f'label {label}: "{text}" is invalid: write a domain of at most 64 characters'
+        )
+    return text
+
+
 #: Rows of `settings.SETTINGS`.
 SETTINGS = {
     COMPOSE: Setting(COMPOSE, YES_NO, _COMPOSE_HELP, level=COMPOSE_LEVEL, has_flag=False),
     START_DEADLINE: Setting(START_DEADLINE, DURATION, _DEADLINE_HELP, level=COMPOSE_LEVEL),
+    DOMAIN_NAME: Setting(
+        DOMAIN_NAME,
+        ValueType(_parse_domain, pattern=_DOMAIN_PATTERN),
+        _DOMAIN_HELP,
+        level=DOMAIN_NAME_LEVEL,
+        has_flag=False,
+    ),
 }
 
 

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from swarmd.agent.actions import Signal
 from swarmd.model.containers.container_options import NETWORK_OF
-from swarmd.model.deployment.project import COMPOSE, START_DEADLINE
+from swarmd.model.deployment.project import COMPOSE, DOMAIN_NAME, START_DEADLINE
 from swarmd.model.mode import Replicated, ServiceMode
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.spec import SECOND, NetworkAttachmentConfig, ServiceSpec
@@ -58,6 +58,11 @@ def test_a_task_that_has_been_healthy_is_not_spared() -> None:
         (web(hostname="web"), "web", ["web", "shop-web-1"]),
         (web(hostname="web", hosts=("127.0.0.1 web",)), "web", ["shop-web-1"]),
         (replace(web(), labels={NAMESPACE_LABEL: "shop"}), None, []),
+        (
+            replace(web(hostname="mail"), labels=LABELS | {DOMAIN_NAME: "example.com"}),
+            "mail",
+            ["mail.example.com mail", "shop-web-1", "web"],
+        ),
     ],
 )
 def test_own_names_lead_to_the_projects_network(
@@ -70,6 +75,7 @@ def test_own_names_lead_to_the_projects_network(
     body = json.loads(request.body)
     entries = [entry.split(":") for entry in body["HostConfig"].get("ExtraHosts", ())]
     assert body.get("Hostname") == hostname
+    assert body.get("Domainname") == wanted.labels.get(DOMAIN_NAME)
     assert [name for name, address in entries if address == "10.1.0.5"] == names
 
 

@@ -22,6 +22,7 @@ from swarmd.deploy.request import Request
 from swarmd.deploy.sources import DeployedProject
 from swarmd.deploy.wording import word_plan
 from swarmd.errors import SwarmError
+from swarmd.model.deployment.project import DOMAIN_NAME
 from swarmd.model.settings import DEPENDS_ON, DEPENDS_ON_OPTIONAL
 
 DB = "db: {image: db, volumes: [data:/data]}"
@@ -328,4 +329,22 @@ def test_only_a_reservation_that_could_never_fit_is_left_out(
 ) -> None:
     made = plan(known, f"db: {{image: db, {keys}}}")
     assert made.specs.services["s_db"]["TaskTemplate"]["Resources"].get("Reservations") == kept
+    assert [warning in text for text in made.list_warnings()] == ([True] if warning else [])
+
+
+@pytest.mark.parametrize(
+    ("known", "keys", "label", "warning"),
+    [
+        (Known(), "domainname: example.com", "example.com", ""),
+        (Known(), "domainname: ''", None, ""),
+        (Known(), "domainname: not one", None, "write a domain"),
+        (Known(), "domainname: a.test, network_mode: 'service:db'", None, "set it there"),
+        (Known(level=10), "domainname: example.com", None, "upgrade swarmd on all managers"),
+    ],
+)
+def test_a_domain_name_is_a_label_or_a_warning(
+    known: Known, keys: str, label: str | None, warning: str
+) -> None:
+    made = plan(known, "db: {image: db}", f"web: {{image: web, {keys}}}")
+    assert made.specs.services["s_web"]["Labels"].get(DOMAIN_NAME) == label
     assert [warning in text for text in made.list_warnings()] == ([True] if warning else [])

@@ -2,6 +2,7 @@
 
 import pytest
 
+from swarmd.model.deployment.project import DOMAIN_NAME
 from tests.unit.stacks.helpers.bad_up import list_running
 from tests.unit.stacks.helpers.up_tasks import up
 from tests.unit.stacks.simulated import Shop
@@ -119,3 +120,18 @@ def test_a_plan_says_what_to_do_if_reservations_fit_only_one_by_one(shop: Shop) 
     out = up(shop, "--dry-run --node h1", a=large, b=large).out
     assert "No node for 1 task" in out
     assert "Try: lower `deploy.resources.reservations`" in out
+
+
+def test_only_a_changed_domain_name_replaces_tasks(shop: Shop) -> None:
+    def replaces_tasks(**keys: str) -> bool:
+        running = list_running(shop)
+        ran = up(shop, mail={"hostname": "mail", **keys})
+        assert (ran.code, ran.err) == (0, "")
+        assert shop.specs()["shop_mail"].labels.get(DOMAIN_NAME) == keys.get("domainname")
+        return list_running(shop) != running
+
+    assert replaces_tasks()  # as an earlier version has deployed the next file
+    assert not replaces_tasks(domainname="example.com")
+    assert replaces_tasks(domainname="example.org")
+    assert not replaces_tasks(domainname="example.org")
+    assert replaces_tasks()

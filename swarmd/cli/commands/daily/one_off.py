@@ -13,14 +13,14 @@ from swarmd.errors import PreconditionError
 from swarmd.model import settings
 from swarmd.model.containers.capabilities import capabilities
 from swarmd.model.containers.container_options import LIVE, POST_START, PRE_STOP, READY
-from swarmd.model.deployment.project import ONE_OFF_OF_LABEL
+from swarmd.model.deployment.project import DOMAIN_NAME, ONE_OFF_OF_LABEL
 from swarmd.model.deployment.rollout import PULL_POLICY
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.storage.volumes import SHARED_HOME
 
-#: They say where a task may run.  Routes, schedules, backups and scaling stay with the service.
+#: They say where and how a task may run.  Routes, schedules, backups and scaling stay with the service.
 _KEPT_LABELS = (
-    *(NAMESPACE_LABEL, IMAGE_LABEL, SHARED_HOME, PULL_POLICY),
+    *(NAMESPACE_LABEL, IMAGE_LABEL, SHARED_HOME, PULL_POLICY, DOMAIN_NAME),
     *(settings.STICKY, settings.TOLERATE, settings.SHARE_IMAGE),
 )
 
