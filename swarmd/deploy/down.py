@@ -32,9 +32,10 @@ from swarmd.lib.printable import one_line, quote_word
 from swarmd.model.deployment.project import ONE_OFF_OF_LABEL
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.settings import home_service, is_one_off
+from swarmd.model.storage.data_labels import old_copy_label
 from swarmd.model.storage.folders import FILE_SUFFIX, is_store
 from swarmd.model.storage.operation import KEPT_SUFFIX
-from swarmd.model.storage.volumes import REPLICA_SUFFIX, expand_slot, home_slot, old_copy_label
+from swarmd.model.storage.volumes import REPLICA_SUFFIX, expand_slot, home_slot
 from swarmd.model.storage.volumes import volumes as volumes_of
 from swarmd.model.storage.writers import describe_holders
 

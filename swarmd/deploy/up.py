@@ -24,7 +24,7 @@ from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.networking.port_addresses import bracketed, from_label, key_of
 from swarmd.model.routing.routes import ROUTE, option
 from swarmd.model.settings import FLOATING_ADDRESS, home_label, is_autoscaled
-from swarmd.model.storage.volumes import old_copy_label
+from swarmd.model.storage.data_labels import old_copy_label
 
 
 def set_home(client: Client, step: SetHome) -> None:

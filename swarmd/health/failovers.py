@@ -196,7 +196,7 @@ def _describe_failed_pool(
 
 def _describe_lost_writes(view: View, record: Failover, writes: LostWrites, node: Node) -> Problem:
     host, volumes = name_of(node), ", ".join(writes.volumes)
-    if record.id in node.spec.labels:  # the slot is back there, and has set that copy aside
+    if record.id in node.homes:  # the slot is back there, and has set that copy aside
         volumes += " (its name now ends in -before- and the time of the slot's return)"
     state = "is down" if node.status.state is NodeState.DOWN else "is back"
     if node.description and node.description.pool_failure:

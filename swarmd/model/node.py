@@ -211,10 +211,15 @@ class Node(Record, frozen=True, kw_only=True, weakref=True):
     certificate_expires_at: Timestamp = 0
     #: pending tasks that it holds room for during a preemption; from `PLACEMENT_LEVEL` on
     nominees: tuple[TaskID, ...] = ()
-    #: of its home labels, removed ones too; from `HOME_CHANGES_LEVEL` on
+    #: of its homes, former ones too; from `HOME_CHANGES_LEVEL` on
     home_changes: HomeChanges = NO_CHANGES
     #: it may renew an expired certificate once, until this cluster time; from `READMISSION_LEVEL` on
     readmitted_until: Timestamp = 0
+    #: the slots whose home it is, by `home_label`.  Each has a text: with another, a user chooses anew.
+    #: No level gates this field and the next: if an older manager drops them, the labels bring them back
+    homes: Labels = NO_LABELS
+    #: the volumes of which its copy is marked as old, by name, each with its label's text
+    old_copies: Labels = NO_LABELS
 
     @property
     def hostname(self) -> str:

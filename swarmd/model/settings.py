@@ -471,7 +471,7 @@ def is_stateful(labels: Mapping[str, str]) -> bool:
 
 
 def home_label(service: str, slot: int) -> str:
-    """The node label that binds a slot of a sticky service to that node."""
+    """The key of a sticky slot in all records, and the node label that shows its home."""
     return f"{_HOME}{service}.{slot}"
 
 

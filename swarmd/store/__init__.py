@@ -11,9 +11,9 @@ usage      the resources that each node's tasks use
 marks      the keys by which nodes are indexed
 homes      looks up the homes of slots
 data_location  tells where a slot's data is
-data_labels  writes the labels of homes and old copies
+node_data  changes a node's homes and old copies, and shows them as labels
 losses     records that a slot has lost its home, and finds what is left of its data
-old_copies  matches the volumes of specs with the labels of old copies
+old_copies  matches the volumes of specs with the nodes' old copies
 old_rules  what hosts remember, and how that and old labels become records
 volume_records  finds the records of a slot's volumes
 volume_requests  turns labels and other decisions of users into transitions of those

@@ -14,7 +14,6 @@ from swarmd.model.ids import NodeID, ServiceID, Version
 from swarmd.model.meta import Meta
 from swarmd.model.node import Node
 from swarmd.model.service import Service, StoredSpec
-from swarmd.model.settings import home_service
 from swarmd.model.storage.volume_record import VolumeRecord
 from swarmd.model.task import Task
 from swarmd.ports import Timestamp
@@ -115,21 +114,24 @@ def _put(tables: Tables, index: Version, now: Timestamp, change: Put) -> Touched
         tables.put_volume(record)
         return Touched(kind=row.kind, id=record.id, copy_nodes=tuple(sorted(nodes)))
     if isinstance(record, Node):
-        homes = _list_new_homes(tables.node(record.id), record)
+        former = tables.node(record.id)
         tables.put_node(record)
+        homes = _list_new_homes(former, tables.nodes()[record.id])
         return Touched(kind=row.kind, id=record.id, node_id=record.id, new_homes=homes)
     row.write(tables, record)
     return _describe_touched(row.kind, row.id_of(record), record)
 
 
 def _list_new_homes(old: Node | None, new: Node) -> tuple[str, ...]:
-    if old is None or len(new.spec.labels) <= len(old.spec.labels):
+    if old is None or len(new.homes) <= len(old.homes):
         return ()
-    added = new.spec.labels.keys() - old.spec.labels.keys()
+    added = new.homes.keys() - old.homes.keys()
     kept = {key: text for key, text in new.spec.labels.items() if key not in added}
     spec = msgspec.structs.replace(new.spec, labels=kept)
-    rest = msgspec.structs.replace(new, spec=spec, meta=old.meta, home_changes=old.home_changes)
-    return tuple(sorted(added)) if rest == old and all(map(home_service, added)) else ()
+    rest = msgspec.structs.replace(
+        new, spec=spec, meta=old.meta, home_changes=old.home_changes, homes=old.homes
+    )
+    return tuple(sorted(added)) if rest == old else ()
 
 
 def _stamp_meta(old: Meta | None, index: Version, now: Timestamp, *, spec: bool) -> Meta:

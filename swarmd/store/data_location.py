@@ -19,7 +19,7 @@ from swarmd.model.storage.volumes import SHARED_HOME
 from swarmd.model.storage.writers import is_system_path
 from swarmd.store import old_rules
 from swarmd.store.homes import homes_of
-from swarmd.store.old_copies import find_marked_copies, is_marked_old, list_home_members
+from swarmd.store.old_copies import find_marked_copies, list_home_members
 from swarmd.store.view import View
 from swarmd.store.volume_records import (
     KeptVolume,
@@ -211,7 +211,7 @@ def _add_stamps(view: View, label: str, location: Whereabouts) -> Whereabouts:
 
 def is_old_copy(view: View, node: Node, name: str) -> bool:
     """Whether another copy has replaced the node's volume of this name, and nobody has asked for it."""
-    if is_marked_old(node, name):
+    if name in node.old_copies:
         return True
     record = find_record_on(view, name, node.id)
     if record is None or record.requested_node == node.id:
@@ -223,7 +223,7 @@ def is_old_copy(view: View, node: Node, name: str) -> bool:
 def list_claimed_homes(view: View, node: Node) -> set[str]:
     """The node's labels, and the homes that it claims or had last: its copy may be the newest."""
     losses = (loss for loss in view.losses().values() if loss.node_id == node.id)
-    return {*node.spec.labels, *old_rules.claims(node), *(loss.id for loss in losses)}
+    return {*node.homes, *old_rules.claims(node), *(loss.id for loss in losses)}
 
 
 def find_old_copies(view: View, spec: ServiceSpec, slot: int) -> list[Node]:

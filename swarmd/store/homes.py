@@ -23,8 +23,8 @@ def may_follow_former_managers(view: View, node: Node, down_at: Timestamp) -> bo
 
 
 def homes_of(view: View, label: str) -> list[Node]:
-    """The nodes that have this `home_label`; several only if the operator added one."""
-    return [node for node in view.nodes_marked(label) if label in node.spec.labels]
+    """The homes of the slot with this `home_label`; several only if the operator added one."""
+    return [node for node in view.nodes_marked(label) if label in node.homes]
 
 
 def is_owner(view: View, name: str) -> bool:

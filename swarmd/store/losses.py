@@ -106,7 +106,7 @@ def parse_slots(labels: Iterable[str]) -> Iterator[Slot]:
 
 def _list_sole_slots(view: View, node: Node) -> list[Slot]:
     """Return the slots whose only home is this node."""
-    slots = parse_slots(node.spec.labels)
+    slots = parse_slots(node.homes)
     return [slot for slot in slots if homes_of(view, home_label(*slot)) == [node]]
 
 
@@ -151,7 +151,7 @@ def record_relabelling(
 
 def list_switched_homes(view: View, node: Node, labels: Mapping[str, str]) -> list[str]:
     """The home labels of lost slots that the node gives up with these labels, and another node has."""
-    removed = (node.spec.labels.keys() - labels.keys()) & view.losses().keys()
+    removed = (node.homes.keys() - labels.keys()) & view.losses().keys()
     return [label for label in sorted(removed) if len(homes_of(view, label)) > 1]
 
 

@@ -2,8 +2,8 @@
 
 from swarmd.model.node import Node, NodeState, Role
 from swarmd.model.settings import home_service
+from swarmd.model.storage.data_labels import OLD_COPY, old_copy_label
 from swarmd.model.storage.homes import NO_CHANGES
-from swarmd.model.storage.volumes import OLD_COPY
 
 #: A node that is a manager, is to become one, or has not quite ceased to be one.
 MANAGING = "managing"
@@ -11,6 +11,8 @@ MANAGING = "managing"
 REMEMBERING = "remembering"
 #: A node that is not down, although its engine does not answer.
 ENGINELESS = "engineless"
+#: A node with any copy that is marked as old.
+WITH_OLD_COPIES = OLD_COPY
 
 
 def with_tunnel_key(key: str) -> str:
@@ -23,6 +25,11 @@ def with_name(name: str) -> str:
     return f"name {name}"
 
 
+def with_old_copy(volume: str) -> str:
+    """The mark of the nodes whose copy of this volume is marked as old."""
+    return old_copy_label(volume)
+
+
 def former_home_mark(service: str) -> str:
     """The mark of the nodes that a slot of this service has left."""
     return f"former home of {service}"
@@ -31,22 +38,19 @@ def former_home_mark(service: str) -> str:
 def former_home_labels(node: Node) -> set[str]:
     """The home labels that the node lacks, and that it or its host once had."""
     remembered = node.description.homes if node.description else NO_CHANGES
-    return {*node.home_changes, *remembered} - node.spec.labels.keys()
+    return {*node.home_changes, *remembered} - node.homes.keys()
 
 
 def marks_of(node: Node) -> set[str]:
-    """Return a node's index keys: the marks above, and its old-copy and home labels.
-
-    Home labels that the node only remembers are included, and `OLD_COPY` for any old copy.
-    """
+    """Return a node's index keys: the marks above, and the homes that it has or remembers."""
     remembered = node.description.homes if node.description else NO_CHANGES
-    marks = set(filter(home_service, (*node.spec.labels, *remembered)))
-    if old_copies := [label for label in node.spec.labels if label.startswith(OLD_COPY)]:
-        marks.update((OLD_COPY, *old_copies))
+    marks = {*node.homes, *filter(home_service, remembered)}
+    if node.old_copies:
+        marks.update((WITH_OLD_COPIES, *map(with_old_copy, node.old_copies)))
     marks.update(former_home_mark(home_service(label)) for label in former_home_labels(node))
     if Role.MANAGER in (node.spec.role, node.role) or node.member is not None:
         marks.add(MANAGING)
-    if any(label not in node.spec.labels for label in remembered):
+    if any(label not in node.homes for label in remembered):
         marks.add(REMEMBERING)
     if not node.status.engine_reachable and node.status.state is not NodeState.DOWN:
         marks.add(ENGINELESS)

@@ -1,4 +1,4 @@
-"""Tells which of the volumes that a spec writes to are labelled as old copies on a node.  Pure."""
+"""Tells which of the volumes that a spec writes to are marked as old copies on a node.  Pure."""
 
 from collections.abc import Iterator
 
@@ -8,8 +8,9 @@ from swarmd.model.ids import NodeID, ServiceID, TaskID, Version
 from swarmd.model.node import Node
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.storage.coverage import list_data_mounts
-from swarmd.model.storage.volumes import OLD_COPY, SHARED_HOME, old_copy_label
+from swarmd.model.storage.volumes import SHARED_HOME
 from swarmd.model.task import Task
+from swarmd.store.marks import WITH_OLD_COPIES
 from swarmd.store.view import View
 from swarmd.wire.container import volume_name
 
@@ -32,46 +33,37 @@ def list_home_members(view: View, spec: ServiceSpec) -> list[ServiceSpec]:
     return [spec, *(other for other in sharers if other.name != spec.name)]
 
 
-def is_marked_old(node: Node, name: str) -> bool:
-    """Whether the node's volume of this name has the label of an old copy."""
-    return old_copy_label(name) in node.spec.labels
-
-
 def list_old_volumes(view: View, spec: ServiceSpec, slot: int, node: Node) -> list[str]:
     """The volumes that the slot or its sharers write to, and that the node has only as old copies."""
-    if not _has_old_copies(node):
+    if not node.old_copies:
         return []
     names = {
         name
         for member in list_home_members(view, spec)
         for name in _expand_sources(view, member, slot, node)
     }
-    return sorted(name for name in names if is_marked_old(node, name))
+    return sorted(name for name in names if name in node.old_copies)
 
 
 def list_old_mounts(view: View, task: Task, node: Node) -> list[str]:
     """The old copies that the task would write to on the node, by its own version of the spec."""
-    if not _has_old_copies(node):
+    if not node.old_copies:
         return []
     spec, placed = view.spec_of(task), replace(task, node_id=node.id)
     names = {volume_name(source, placed, spec, node) for source in _list_sources(spec)}
-    return sorted(name for name in names if is_marked_old(node, name))
+    return sorted(name for name in names if name in node.old_copies)
 
 
 def find_old_mounts(view: View, task: Task) -> dict[NodeID, list[str]]:
     """`list_old_mounts` of each node that has any."""
-    nodes = view.nodes_marked(OLD_COPY)
+    nodes = view.nodes_marked(WITH_OLD_COPIES)
     return {node.id: names for node in nodes if (names := list_old_mounts(view, task, node))}
 
 
 def find_marked_copies(view: View, spec: ServiceSpec, slot: int) -> list[Node]:
-    """The nodes that are labelled as having an old copy of one of the slot's volumes."""
-    nodes = view.nodes_marked(OLD_COPY)
+    """The nodes that are marked as having an old copy of one of the slot's volumes."""
+    nodes = view.nodes_marked(WITH_OLD_COPIES)
     return [node for node in nodes if list_old_volumes(view, spec, slot, node)]
-
-
-def _has_old_copies(node: Node) -> bool:
-    return any(label.startswith(OLD_COPY) for label in node.spec.labels)
 
 
 def _list_sources(spec: ServiceSpec) -> list[str]:

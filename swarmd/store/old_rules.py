@@ -22,14 +22,14 @@ from swarmd.model.features import HOME_CHANGES_LEVEL, LOSSES_LEVEL
 from swarmd.model.node import Node, NodeState
 from swarmd.model.settings import home_label, home_service
 from swarmd.model.storage import volume_record
+from swarmd.model.storage.data_labels import read_homes, read_old_copies
 from swarmd.model.storage.homes import NO_CHANGES, HomeChange, HomeChanges, merged, newer
 from swarmd.model.storage.operation import Action, Phase
 from swarmd.model.storage.volume_record import VolumeRecord
-from swarmd.model.storage.volumes import old_copy_label
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, level_of
 from swarmd.store.homes import homes_of
-from swarmd.store.marks import REMEMBERING, former_home_labels, former_home_mark
+from swarmd.store.marks import REMEMBERING, former_home_labels, former_home_mark, with_old_copy
 from swarmd.store.view import View
 from swarmd.store.volume_records import (
     can_stamp,
@@ -38,6 +38,24 @@ from swarmd.store.volume_records import (
     list_slot_records,
     store_record,
 )
+
+# ---- what older versions have written
+
+
+def adopt_labels(node: Node) -> Node:
+    """The node with the homes and old copies that its labels name, unless it has records of any.
+
+    A version before 0.6 writes only the labels, and drops both fields from each node that it reads.
+    So fields that are there were written together with the labels, and are never outdated.
+    """
+    if node.homes or node.old_copies or not node.spec.labels:
+        return node
+    homes = read_homes(node.spec.labels)
+    old_copies = read_old_copies(node.spec.labels)
+    if not (homes or old_copies):
+        return node
+    return msgspec.structs.replace(node, homes=homes, old_copies=old_copies)
+
 
 # ---- what hosts remember
 
@@ -49,8 +67,7 @@ def recorded_changes(view: View, node: Node) -> HomeChanges:
     """
     if level_of(view.cluster) < HOME_CHANGES_LEVEL:
         return NO_CHANGES
-    labels = filter(home_service, node.spec.labels)
-    return {**node.home_changes, **{label: _recorded_change(node, label) for label in labels}}
+    return {**node.home_changes, **{label: _recorded_change(node, label) for label in node.homes}}
 
 
 def forgotten_changes(view: View, node: Node, remembered: HomeChanges) -> HomeChanges:
@@ -77,7 +94,7 @@ def recall(view: View, label: str) -> tuple[list[Node], Node | None]:
     claimants: list[tuple[Timestamp, Node]] = []
     for node in view.nodes_marked(label):
         report = _reported_change(node, label)
-        if label in node.spec.labels:
+        if label in node.homes:
             if report and not report.is_home:
                 outdated.append(node)
             latest = report if report and report.is_home else _recorded_change(node, label)
@@ -97,9 +114,7 @@ def claims(node: Node) -> dict[str, Timestamp]:
     """The home labels that the node lacks but remembers getting, each with that time."""
     reported = node.description.homes if node.description else NO_CHANGES
     reports = (
-        (label, _reported_change(node, label))
-        for label in reported
-        if label not in node.spec.labels
+        (label, _reported_change(node, label)) for label in reported if label not in node.homes
     )
     return {label: change.at for label, change in reports if change and change.is_home}
 
@@ -155,7 +170,7 @@ def list_left_homes(view: View, label: str, *, of_any_slot: bool) -> Iterator[tu
     service = home_service(label)
     for node in view.nodes_marked(former_home_mark(service)):
         labels = {key for key in former_home_labels(node) if home_service(key) == service}
-        if not of_any_slot or service in map(home_service, node.spec.labels):
+        if not of_any_slot or service in map(home_service, node.homes):
             labels &= {label}
         yield from ((node, key) for key in labels)
 
@@ -176,7 +191,7 @@ def has_left_last(view: View, node: Node, label: str) -> bool:
 
 def add_known_copies(view: View, record: VolumeRecord, home: Node) -> VolumeRecord:
     """A volume's first record, with the copies that earlier moves and restores have left."""
-    for node in view.nodes_marked(old_copy_label(record.name)):
+    for node in view.nodes_marked(with_old_copy(record.name)):
         if find_record_on(view, record.name, node.id) is None:
             record = volume_record.add_old_copy(record, node.id)
     rival = _find_former_target(view, record.name, home)
@@ -199,7 +214,7 @@ def _find_former_target(view: View, name: str, home: Node) -> Node | None:
     last = max(switches, key=lambda operation: operation.since, default=None)
     if last is None or last.node_id == home.id or (node := view.node(last.node_id)) is None:
         return None
-    is_home = home_label(last.service, last.slot) in node.spec.labels
+    is_home = home_label(last.service, last.slot) in node.homes
     has_record = any(record.node_id == node.id for record in view.volumes_named(name))
     return node if is_home and not has_record else None
 
@@ -220,8 +235,8 @@ def request_home(view: View, label: str, node: Node) -> Iterator[Change]:
 def _has_moved_on(view: View, record: VolumeRecord, label: str, claimant: Node) -> bool:
     """Whether the current copy is no longer that of the slot which the node claims."""
     current, loss = find_current_node(view, record), view.losses().get(label)
-    if current is None or label in current.spec.labels:
+    if current is None or label in current.homes:
         return False
     is_last_home = loss is not None and loss.node_id == current.id
-    others = current.spec.labels.keys() - claims(claimant).keys()
+    others = current.homes.keys() - claims(claimant).keys()
     return not is_last_home or not others.isdisjoint(record.homes)

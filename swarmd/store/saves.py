@@ -18,7 +18,6 @@ from swarmd.model.storage.saves import Save, SavedHome, StackData
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, PutStackRevision
 from swarmd.store.homes import homes_of
-from swarmd.store.old_copies import is_marked_old
 from swarmd.store.view import View
 
 NO_DATA = StackData()
@@ -120,7 +119,7 @@ def _find_node_obstacle(view: View, home: SavedHome, node: Node) -> str:
         return _describe_failed_pool(node)
     if home.old_copies and node.feature_level < REDO_LEVEL:
         return f"{name} runs an older swarmd: upgrade it"
-    is_home = home_label(home.service, home.slot) in node.spec.labels
+    is_home = home_label(home.service, home.slot) in node.homes
     if not is_home and node.spec.availability is not Availability.ACTIVE:
         return f"{name} takes no tasks: run `swarmd node update --availability active {name}`"
     return _find_pool_obstacle(view, home, node)
@@ -135,7 +134,7 @@ def has_old_copies(view: View, home: SavedHome) -> bool:
     if node is None or not home.old_copies:
         return False
     left = (name for name, old_copy in home.old_copies.items() if name == old_copy)
-    return all(is_marked_old(node, name) for name in left)
+    return all(name in node.old_copies for name in left)
 
 
 def _describe_absence(node: Node) -> str:

@@ -40,6 +40,7 @@ from swarmd.model.storage.volumes import SHARED_HOME
 from swarmd.model.task import Task
 from swarmd.store._copy_on_write import CopyOnWrite
 from swarmd.store.marks import marks_of
+from swarmd.store.old_rules import adopt_labels
 from swarmd.store.stacks import with_content
 from swarmd.store.usage import UNUSED, NodeUsage, reservations
 from swarmd.store.view import NO_TASKS, PortKey, View, name_of
@@ -63,7 +64,8 @@ class Tables(CopyOnWrite):
     # ---- writing
 
     def put_node(self, node: Node) -> None:
-        """Add or replace a node."""
+        """Add or replace a node, which an older version may have written."""
+        node = adopt_labels(node)
         old = self._nodes.get(node.id)
         self._index_node(node.id, old, node)
         self._unshare("_nodes")

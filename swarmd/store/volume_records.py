@@ -30,7 +30,7 @@ from swarmd.model.storage.volumes import (
 )
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, Delete, Kind, PutVolume, level_of
-from swarmd.store.old_copies import expand_source, is_marked_old, list_home_members
+from swarmd.store.old_copies import expand_source, list_home_members
 from swarmd.store.view import View
 
 #: Stands in for the home of a slot that has none.  No record has a name that is made with it.
@@ -85,16 +85,16 @@ def has_open_loss(view: View, record: VolumeRecord) -> bool:
 
 
 def find_current_node(view: View, record: VolumeRecord) -> Node | None:
-    """The node with the current copy, unless it was removed or a user has labelled that as old."""
+    """The node with the current copy, unless it was removed or that is marked as old."""
     node = view.node(record.node_id)
-    return None if node is None or is_marked_old(node, record.name) else node
+    return None if node is None or record.name in node.old_copies else node
 
 
 def list_rivals(view: View, record: VolumeRecord) -> list[Node]:
-    """The nodes with a rival copy that no user has labelled as old, the latest generation last."""
+    """The nodes with a rival copy that is not marked as old, the latest generation last."""
     rivals = sorted((c for c in record.copies if c.is_rival), key=lambda copy: copy.generation)
     nodes = filter(None, (view.node(copy.node_id) for copy in rivals))
-    return [node for node in nodes if not is_marked_old(node, record.name)]
+    return [node for node in nodes if record.name not in node.old_copies]
 
 
 def find_record_on(view: View, name: str, node_id: str) -> VolumeRecord | None:

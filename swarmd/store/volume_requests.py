@@ -11,14 +11,14 @@ from collections.abc import Iterable, Iterator, Mapping
 from swarmd.legacy.hook import keep_old_names
 from swarmd.model.ids import NO_NODE, NodeID
 from swarmd.model.node import Node
-from swarmd.model.settings import home_service
 from swarmd.model.storage import volume_record
+from swarmd.model.storage.data_labels import old_copy_label, read_homes, read_old_copies
 from swarmd.model.storage.volume_record import VolumeRecord
-from swarmd.model.storage.volumes import OLD_COPY, old_copy_label
 from swarmd.ports import Timestamp
 from swarmd.store.data_location import whereabouts
 from swarmd.store.entry import Change
 from swarmd.store.homes import homes_of
+from swarmd.store.old_copies import list_old_volumes
 from swarmd.store.view import View
 from swarmd.store.volume_records import (
     can_stamp,
@@ -36,7 +36,7 @@ def record_requests(view: View, node: Node, labels: Mapping[str, str]) -> Iterat
     """The changes of records when a user gives the node these labels."""
     requested = _list_requested(view, node, labels)
     records = {record.id: volume_record.request(record, node.id) for record in requested}
-    for label in sorted(filter(home_service, node.spec.labels.keys() - labels.keys())):
+    for label in sorted(node.homes.keys() - labels.keys()):
         is_forgotten = len(homes_of(view, label)) == 1 and not find_sticky_slot(view, label)
         for record in view.volumes_of_home(label):
             latest = volume_record.withdraw(records.get(record.id, record), node.id)
@@ -49,19 +49,37 @@ def record_requests(view: View, node: Node, labels: Mapping[str, str]) -> Iterat
 
 def _list_requested(view: View, node: Node, labels: Mapping[str, str]) -> Iterator[VolumeRecord]:
     """Yield the records whose copy on the node the new labels ask for."""
-    old = node.spec.labels
-    for label in filter(home_service, labels):
-        if old.get(label) != labels[label]:
-            named = list_slot_records(view, label, node)
-            if not find_sticky_slot(view, label):  # then the label names no labelled old copy
-                named = [record for record in named if old_copy_label(record.name) not in labels]
-            yield from (record for record in named if record.node_id != node.id or label in old)
-    for label in sorted(old.keys() - labels.keys()):
-        # An older node does not report a removed copy, whose label `volume rm` takes off too.
-        if label.startswith(OLD_COPY) and can_stamp(view, node):
-            record = find_record_on(view, label.removeprefix(OLD_COPY), node.id)
+    old_copies = read_old_copies(labels)
+    for label in _list_chosen_homes(node, labels):
+        named = list_slot_records(view, label, node)
+        if not find_sticky_slot(view, label):  # then the label names no labelled old copy
+            named = [record for record in named if record.name not in old_copies]
+        yield from (record for record in named if record.node_id != node.id or label in node.homes)
+    # An older node does not report a removed copy, whose label `volume rm` takes off too.
+    if can_stamp(view, node):
+        for name in sorted(node.old_copies.keys() - old_copies.keys()):
+            record = find_record_on(view, name, node.id)
             if record and record.node_id != node.id:
                 yield record
+
+
+def _list_chosen_homes(node: Node, labels: Mapping[str, str]) -> list[str]:
+    """The home labels that are new to the node, or have another text."""
+    return [label for label, text in read_homes(labels).items() if node.homes.get(label) != text]
+
+
+def unmark_named_copies(view: View, node: Node, labels: Mapping[str, str]) -> dict[str, str]:
+    """The node's new labels, without the old-copy labels of each slot whose home label is new.
+
+    Whoever gives a node the label of an existing slot has chosen the copy there.
+    """
+    marks = {
+        old_copy_label(name)
+        for label in _list_chosen_homes(node, labels)
+        if (slot := find_sticky_slot(view, label))
+        for name in list_old_volumes(view, *slot, node)
+    }
+    return {key: text for key, text in labels.items() if key not in marks}
 
 
 def accept_copies(view: View, records: Iterable[VolumeRecord], now: Timestamp) -> Iterator[Change]:
@@ -85,7 +103,7 @@ def forget_node(view: View, node: Node) -> Iterator[Change]:
 
 def _find_heir(view: View, record: VolumeRecord, removed: Node) -> NodeID:
     """The node that claims a removed one's slot, if it can stamp."""
-    heirs = (whereabouts(view, home).heir for home in record.homes if home in removed.spec.labels)
+    heirs = (whereabouts(view, home).heir for home in record.homes if home in removed.homes)
     heir = next(filter(None, heirs), None)
     return heir.id if heir and can_stamp(view, heir) else NO_NODE
 

@@ -37,7 +37,6 @@ from swarmd.model.storage.operation import (
 from swarmd.model.storage.volumes import VOLUME_NAME
 from swarmd.store.data_location import find_old_copies, whereabouts
 from swarmd.store.entry import PutService, PutSpec
-from swarmd.store.old_copies import is_marked_old
 from swarmd.store.view import View
 from swarmd.volumes.lookups import absence, name_of
 from swarmd.volumes.slots import (
@@ -131,7 +130,7 @@ def _place_undeployed(view: View, operation: Operation, constraints: Sequence[st
     )
     prefix = operation.service.partition("_")[0] + "_"
     for node in draft.after.nodes().values():
-        has_stack_data = any(home_service(label).startswith(prefix) for label in node.spec.labels)
+        has_stack_data = any(home_service(label).startswith(prefix) for label in node.homes)
         if has_stack_data and not (absence(node) or refusal(draft.after, service, 1, node)):
             return node
     return best_node(draft.after, service, 1, None)
@@ -154,9 +153,8 @@ def _find_home(view: View, operation: Operation) -> Node | None:
 def reads_old_copy(view: View, operation: Operation) -> bool:
     """Whether the operation exports a copy that a move, fail-over or mirror left off the home."""
     node, name = view.node(operation.node_id), operation.volumes[0].name
-    labels = node.spec.labels if node else {}
-    is_old = bool(KEPT_SUFFIX.search(name) or (node and is_marked_old(node, name)))
-    is_home = home_label(operation.service, operation.slot) in labels
+    is_old = bool(KEPT_SUFFIX.search(name) or (node and name in node.old_copies))
+    is_home = node is not None and home_label(operation.service, operation.slot) in node.homes
     return operation.action is Action.EXPORT and is_old and not is_home
 
 

@@ -18,10 +18,10 @@ from swarmd.model.spec import SECOND
 from swarmd.model.storage.mirror import Mirror
 from swarmd.model.storage.operation import Action, Operation, operation_id
 from swarmd.ports import Timestamp
-from swarmd.store.data_labels import switch_homes
 from swarmd.store.entry import Change, PutNode, PutOperation, PutVolume
 from swarmd.store.find import refer_to_node
 from swarmd.store.losses import Slot, list_stranded_slots
+from swarmd.store.node_data import switch_homes
 from swarmd.store.view import View
 from swarmd.volumes.lookups import name_of
 from swarmd.volumes.messages import Departure
@@ -164,7 +164,7 @@ def _is_stalled(view: View, node: Node, now: Timestamp) -> bool:
         (operation.has_ended or operation.problem) and now - operation.since > _MAX_MOVE_WAIT
         for operation in view.operations().values()
         if operation.source == node.id
-        or home_label(operation.service, operation.slot) in node.spec.labels
+        or home_label(operation.service, operation.slot) in node.homes
     )
 
 

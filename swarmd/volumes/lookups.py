@@ -21,7 +21,7 @@ def name_of(node: Node) -> str:
 
 
 def homes_of(view: View, service: str, slot: int) -> list[Node]:
-    """The nodes with the slot's home label."""
+    """The slot's homes."""
     return homes.homes_of(view, home_label(service, slot))
 
 

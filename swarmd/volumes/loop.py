@@ -146,7 +146,7 @@ class Operations:
         A change meanwhile makes another pass due.
         """
         nodes = self._store.glance().nodes().values()
-        bound = (label for node in nodes for label in node.spec.labels if home_service(label))
+        bound = (label for node in nodes for label in node.homes)
         labels = list(dict.fromkeys((*bound, *recorded)))
         for start in range(0, len(labels), _SLOTS_PER_TURN):
             if len(labels) > _SLOTS_PER_TURN:
@@ -271,7 +271,7 @@ def _concerns_copies(view: View, change: Touched) -> bool:
     if view.failovers() or view.mirrors():
         return change.kind in (Kind.NODE, Kind.SERVICE, Kind.LOSS)
     if change.kind is Kind.NODE and (node := view.node(NodeID(change.id))):
-        names = map(home_service, node.spec.labels)
+        names = map(home_service, node.homes)
         return any(_wants_copies(view, view.service_named(name)) for name in names)
     return change.kind is Kind.SERVICE and _wants_copies(view, view.service(change.id))
 

@@ -34,7 +34,6 @@ from swarmd.model.spec import SECOND
 from swarmd.model.storage.operation import Action, Mode, Operation, Phase, operation_id
 from swarmd.model.task import Task, TaskState, ending
 from swarmd.ports import Timestamp
-from swarmd.store.data_labels import switch_homes, unmark_old
 from swarmd.store.entry import (
     Change,
     Delete,
@@ -46,6 +45,7 @@ from swarmd.store.entry import (
     level_of,
 )
 from swarmd.store.losses import end_loss, record_new_home
+from swarmd.store.node_data import switch_homes, unmark_old
 from swarmd.store.view import View
 from swarmd.volumes import scratch, trial
 from swarmd.volumes._leases import describe_lease_wait
@@ -489,13 +489,13 @@ def _rehome(view: View, operation: Operation, now: Timestamp) -> Iterator[Change
     target = view.nodes()[operation.node_id]
     names = [volume.name for volume in operation.volumes]
     if operation.source == target.id:
-        if (unmarked := unmark_old(view, target, names, now)).spec != target.spec:
+        if (unmarked := unmark_old(target, names)) != target:
             yield PutNode(record=unmarked, reason=reason)
         return
     label = home_label(operation.service, operation.slot)
     # A sharer may have had a home of its own there, to which a rollback would return it.
     former = {home_label(name, 1) for name in operation.sharers}
-    moved = {label, *former.intersection(source.spec.labels if source else ())}
+    moved = {label, *former.intersection(source.homes if source else ())}
     if operation.action is Action.IMPORT:
         names = names[:1]
         yield from record_new_home(view, target, label)

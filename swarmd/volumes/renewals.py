@@ -43,11 +43,11 @@ def _check_homes(view: View, node: Node, labels: Sequence[str]) -> None:
     """Raise PreconditionError if one of these slots has left the node, or is about to."""
     leases = leases_on(view, node)
     is_given_up = any(
-        home_label(operation.service, operation.slot) in node.spec.labels
+        home_label(operation.service, operation.slot) in node.homes
         for operation in view.open_operations().values()
         if operation.action is Action.RESTORE and operation.node_id != node.id
     )
-    has_left = any(label not in leases and label not in node.spec.labels for label in labels)
+    has_left = any(label not in leases and label not in node.homes for label in labels)
     if is_given_up or has_left or any(lease.is_revoked for lease in leases.values()):
         raise PreconditionError("a slot of this node goes on elsewhere")
 

@@ -32,6 +32,7 @@ from swarmd.model.storage.volumes import (
 )
 from swarmd.model.task import Task, TaskState, TaskStatus
 from swarmd.store.find import find_node
+from swarmd.store.node_data import assume_homes
 from swarmd.store.old_copies import expand_source
 from swarmd.store.tables import Tables
 from swarmd.store.view import View
@@ -50,7 +51,7 @@ def split_slot(reference: str) -> tuple[str, int]:
 def bound_slots(view: View, nodes: Sequence[Node] = ()) -> Iterator[tuple[Service, int, Node]]:
     """Each slot of a sticky service that has a home, with that node; of all nodes by default."""
     for node in nodes or view.nodes().values():
-        for label in filter(home_service, node.spec.labels):
+        for label in node.homes:
             if found := _find_labelled_slot(view, label):
                 yield *found, node
 
@@ -64,9 +65,9 @@ def select_bound_slots(
         return
     for label in labels:
         if found := _find_labelled_slot(view, label):
-            for node in view.nodes_marked(label):
-                if label in node.spec.labels:
-                    yield *found, node
+            service, slot = found
+            for node in homes_of(view, service.name, slot):
+                yield service, slot, node
 
 
 def _find_labelled_slot(view: View, label: str) -> tuple[Service, int] | None:
@@ -301,7 +302,7 @@ def list_new_homes(view: View, service: Service, slot: int, home: Node | None) -
     project = find_project_homes(view, service) if lost_name is None and home else set()
 
     def rank(node: Node) -> tuple[bool, bool, bool, int, int, str]:
-        slots = sum(map(bool, map(home_service, node.spec.labels))) + incoming.count(node.id)
+        slots = len(node.homes) + incoming.count(node.id)
         is_preferred = node.hostname == lost_name or node.id in project
         has_copy = bool(mirror and mirror.copy and mirror.copy.node_id == node.id)
         lacks_pool = mirror is not None and node.pool is not PoolState.READY
@@ -333,11 +334,8 @@ def assume_moved(view: View, targets: Mapping[str, str]) -> View:
 def _set_home(fork: Tables, service: Service, slot: int, home: Node | None) -> None:
     label = home_label(service.name, slot)
     for node in (*homes_of(fork, service.name, slot), *filter(None, [home])):
-        labels = {key: text for key, text in node.spec.labels.items() if key != label}
-        spec = msgspec.structs.replace(
-            node.spec, labels=labels | ({label: "yes"} if node is home else {})
-        )
-        fork.put_node(msgspec.structs.replace(node, spec=spec))
+        others = {key: text for key, text in node.homes.items() if key != label}
+        fork.put_node(assume_homes(node, others | ({label: "yes"} if node is home else {})))
 
 
 def _make_placement_check(
@@ -391,7 +389,7 @@ def _limits_placement(spec: ServiceSpec) -> bool:
 
 def _find_name_conflict(view: View, service: Service, slot: int, node: Node) -> str:
     """Describe another slot's use of the same volume name on a new home; empty if none."""
-    if home_label(service.name, slot) in node.spec.labels:
+    if home_label(service.name, slot) in node.homes:
         return ""
     members = sharers(view, service, slot)
     names = {

@@ -21,10 +21,10 @@ from swarmd.model.storage.homes import volumes_of
 from swarmd.model.storage.operation import KEPT_SUFFIX, Action, Mode, operation_id
 from swarmd.model.storage.stamps import Condition, CopyRole, ExpectedCopy, admits, parse_stamp
 from swarmd.model.storage.volume_record import VolumeRecord
-from swarmd.model.storage.volumes import home_slot, old_copy_label
+from swarmd.model.storage.volumes import home_slot
 from swarmd.ports import Volume
 from swarmd.store.data_location import is_old_copy, list_claimed_homes
-from swarmd.store.old_copies import is_marked_old
+from swarmd.store.marks import with_old_copy
 from swarmd.store.view import View
 from swarmd.store.volume_records import can_stamp, find_current_node, find_record_on, has_open_loss
 from swarmd.volumes.local import name_kept_copy
@@ -264,7 +264,7 @@ def _classify(
     if _ANONYMOUS.fullmatch(volume.name):
         exited = (name for name in volume.stopped if name.rpartition(".")[2] in exited_servers)
         waiting += [_task_name(view, name) for name in exited]
-    if waiting or (stopped and not is_marked_old(node, volume.name)):
+    if waiting or (stopped and volume.name not in node.old_copies):
         return State.IDLE, [*stopped, *waiting]
     if _INCOMING.search(volume.name) or _is_being_switched(view, node, volume.name):
         return State.IN_USE, ["a move or restore"]
@@ -308,7 +308,7 @@ class _VolumeIndex:
                     self._templated.append((name, service))
                 else:
                     self._plain.setdefault(name, []).append(service)
-        self._labels = {label for node in view.nodes().values() for label in node.spec.labels}
+        self._labels = {label for node in view.nodes().values() for label in node.homes}
         self._labels.update(view.losses())
         self._lost = {loss.id for loss in view.losses().values() if not loss.is_accepted}
         self._with_homes = set(map(home_service, self._labels))
@@ -341,7 +341,7 @@ class _VolumeIndex:
             is_elsewhere = label in self._labels and label not in list_claimed_homes(
                 self._view, node
             )
-            is_home_old = any(label in old.spec.labels for old in self._list_marked(volume))
+            is_home_old = any(label in old.homes for old in self._list_marked(volume))
             has_moved = is_elsewhere and not is_home_old and self._is_bound_to_home(service, volume)
             return [_Reference(f"{service.name}.{slot}", has_moved, label in self._lost)]
         return []
@@ -350,7 +350,7 @@ class _VolumeIndex:
         """Build the reference for a volume name that all slots of the service share."""
         owner, _ = home_slot(self._view.spec(service).labels, service.name, 1)
         is_here = owner in map(home_service, list_claimed_homes(self._view, node))
-        old_homes = (label for old in self._list_marked(volume) for label in old.spec.labels)
+        old_homes = (label for old in self._list_marked(volume) for label in old.homes)
         is_home_old = owner in map(home_service, old_homes)
         is_elsewhere = owner in self._with_homes and not (is_here or is_home_old)
         has_loss = owner in map(home_service, self._lost)
@@ -360,7 +360,7 @@ class _VolumeIndex:
 
     def _list_marked(self, volume: Volume) -> Iterable[Node]:
         """The nodes with an old copy.  While a home is among them, another copy may be current."""
-        return self._view.nodes_marked(old_copy_label(volume.name))
+        return self._view.nodes_marked(with_old_copy(volume.name))
 
     def _is_bound_to_home(self, service: Service, volume: Volume) -> bool:
         """Whether only the copy at home counts."""

@@ -1,37 +1,32 @@
-"""Few of the leader's modules know the labels of old copies.  `lint-imports` sees no single names."""
+"""No decision of the leader reads the labels of homes.
 
-import pytest
+`lint-imports` keeps the names of the other labels to a few modules.  But a home's label is also the
+slot's key in all records, so many modules have it.
+"""
 
-from tests.house.tree import files, imports, name_of
+import re
 
-DECIDING = ("dispatcher.", "explain.", "health.", "manager.", "stacks.", "store.", "volumes.")
-#: A name, and the modules in `DECIDING` that may import it, each with its reason.
-IMPORTERS = {
-    "model.storage.volumes.old_copy_label": {
-        "store.data_labels": "writes them",
-        "store.old_copies": "reads them for all others",
-        "store.old_rules": "turns them into a first record",
-        "store.volume_requests": "turns a user's write into a request",
-        "volumes.states": "judges volumes without a record",
-        "dispatcher.scheduler.lost_data": "prints a command",
-        "volumes.protection.new_homes": "prints a command",
-    },
-    "store.marks.former_home_labels": {
-        "store.old_rules": "knows what hosts remember",
-        "store.losses": "records the slots that a removed node had given up",
-    },
-    "store.data_labels.relabelled": {},  # only a user's write, in the API, replaces all labels
+from tests.house.tree import files, name_of
+
+LEADER = re.compile(
+    r"swarmd\.(api|artifacts|dispatcher|explain|health|manager|stacks|store|volumes)\."
+)
+SLOT_KEY = re.compile(r"\b(home_label|home_service|make_home_label|label_of)\b")
+NODE_LABELS = re.compile(r"(node|home|source|claimant)\.spec\.labels")
+TAINTS = re.compile(r"untolerated\([\w.]+")
+#: The modules that have both a slot's key and a node's labels, each with its reason.
+READERS = {
+    "swarmd.store.old_rules": "converts what an older version has written",
+    "swarmd.api.writes._protection": "writes a home's label as a user would",
+    "swarmd.api.access.ownership": "hides those of other stacks",
 }
 
 
-@pytest.mark.parametrize("name", IMPORTERS)
-def test_no_other_module_decides_by_the_labels(name: str) -> None:
-    modules = {name_of(file).removeprefix("swarmd."): file for file in files()}
+def test_decisions_read_a_nodes_homes_and_not_its_labels() -> None:
+    sources = {name_of(file): TAINTS.sub("", file.read_text()) for file in files()}
     found = {
         module
-        for module, file in modules.items()
-        if module.startswith(DECIDING)
-        and name.rpartition(".")[2] in file.read_text()
-        and f"swarmd.{name}" in imports(file)
+        for module, source in sources.items()
+        if LEADER.match(module) and SLOT_KEY.search(source) and NODE_LABELS.search(source)
     }
-    assert found == set(IMPORTERS[name]), "use store.data_location, or store.data_labels"
+    assert found == set(READERS), "read `Node.homes`, or ask `store.data_location`"

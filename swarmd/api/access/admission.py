@@ -43,7 +43,8 @@ from swarmd.model.spec import (
     ServiceSpec,
     VolumeOptions,
 )
-from swarmd.model.storage.volumes import OLD_COPY, SHARED_HOME
+from swarmd.model.storage.data_labels import OLD_COPY
+from swarmd.model.storage.volumes import SHARED_HOME
 from swarmd.model.user import Rights
 from swarmd.routes.secrets import find_secret, named_secrets
 from swarmd.stacks import docker_socket

@@ -21,7 +21,7 @@ from swarmd.model.node import Node
 from swarmd.model.payload import PayloadSpec
 from swarmd.model.settings import home_service
 from swarmd.model.spec import ServiceSpec
-from swarmd.model.storage.volumes import OLD_COPY
+from swarmd.model.storage.data_labels import OLD_COPY
 from swarmd.model.task import Task
 from swarmd.model.user import Rights
 from swarmd.stacks.content import KINDS, live

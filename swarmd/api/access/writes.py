@@ -258,9 +258,7 @@ class _Check:
         """The service's homes.  Under a new name it gets them only after this check."""
         view = self._after
         node_ids = [
-            node.id
-            for node in view.nodes().values()
-            if spec.name in map(home_service, node.spec.labels)
+            node.id for node in view.nodes().values() if spec.name in map(home_service, node.homes)
         ]
         if inherited := find_inherited_home(self._before, spec):
             node_ids.append(inherited)

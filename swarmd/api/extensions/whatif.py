@@ -20,9 +20,9 @@ from swarmd.health.host_failure import HostFailure, count_voters, mark_down, pre
 from swarmd.lib.golang import duration_text
 from swarmd.model.ids import NodeID, id_from
 from swarmd.model.node import Availability, Node, NodeState, NodeStatus
-from swarmd.model.settings import autoscaled_hint, home_service, is_autoscaled
+from swarmd.model.settings import autoscaled_hint, is_autoscaled
+from swarmd.model.storage.data_labels import without_data_labels
 from swarmd.model.storage.homes import volumes_of
-from swarmd.model.storage.volumes import OLD_COPY
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, PutNode
 from swarmd.store.find import find_node, find_service
@@ -181,11 +181,7 @@ def _added(view: View, text: str, now: Timestamp) -> Sequence[Change]:
     if like.description is None:
         raise BadRequestError(f"node {found[1]} has not reported its resources: name another one")
     # A new node has no data, so it is no slot's home.
-    labels = {
-        key: value
-        for key, value in like.spec.labels.items()
-        if not (home_service(key) or key.startswith(OLD_COPY))
-    }
+    labels = without_data_labels(like.spec.labels)
     taken = {node.hostname for node in view.nodes().values()}
     names = (name for n in itertools.count(1) if (name := f"new-{n}") not in taken)
     return [

@@ -43,7 +43,7 @@ def _check_owner(view: View, spec: ServiceSpec) -> None:
 def _is_at_home(view: View, record: VolumeRecord) -> bool:
     """Whether a slot has had the current copy, even if that is lost.  A node's report alone makes no owner."""
     node = view.node(record.node_id)
-    is_home = node is not None and not node.spec.labels.keys().isdisjoint(record.homes)
+    is_home = node is not None and not node.homes.keys().isdisjoint(record.homes)
     return is_home or has_open_loss(view, record)
 
 

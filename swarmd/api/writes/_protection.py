@@ -130,7 +130,7 @@ def _make_mount(stack: str, volume: NamedVolume) -> Mount:
 def _bind(write: Transaction, owner: str, slot: int, home: Node) -> None:
     """Make the node the slot's only home, as a user would who chooses its copy."""
     label = home_label(owner, slot)
-    if label not in home.spec.labels:
+    if label not in home.homes:
         _label_node(write, home, {**home.spec.labels, label: "yes"})
     for node in homes_of(write.view, owner, slot):
         if node.id != home.id:

@@ -126,7 +126,9 @@ def _invite_node(view: View, arriving: ArrivingObject, now: Timestamp) -> list[C
     assert view.cluster is not None
     spec = replace(spec, availability=limit_availability(view.cluster, spec.availability))
     invited = Node(id=NodeID(arriving.id), spec=spec, status=NodeStatus(since=now), role=spec.role)
-    return [PutNode(record=replace(view.node(arriving.id) or invited, spec=spec))]
+    # Like any node without records of its data, it gets them from its labels.
+    node = replace(view.node(arriving.id) or invited, spec=spec, homes={}, old_copies={})
+    return [PutNode(record=node)]
 
 
 def _complete(view: View) -> Iterator[Change]:

@@ -12,17 +12,17 @@ from swarmd.errors import InvalidArgumentError, PreconditionError
 from swarmd.model.deployment.stack import Expiry
 from swarmd.model.ids import NodeID
 from swarmd.model.names import NAMESPACE_LABEL
-from swarmd.model.node import NodeState
+from swarmd.model.node import Node, NodeState
 from swarmd.model.settings import home_service
+from swarmd.model.storage.data_labels import OLD_COPY, make_data_labels
 from swarmd.model.storage.folders import STORE_SUFFIX, is_store
 from swarmd.model.storage.operation import KEPT_SUFFIX, Action
-from swarmd.model.storage.volumes import OLD_COPY
 from swarmd.ports import Timestamp, Volume
 from swarmd.stacks.content import EXPIRE, KINDS, Key, everything, forked, revisions
 from swarmd.stacks.expiring import end_expiry
 from swarmd.stacks.recording import Author, purged, recorded
-from swarmd.store.data_labels import remove_labels
 from swarmd.store.entry import Change, Delete, Kind, PutNode
+from swarmd.store.node_data import remove_homes, unmark_old
 from swarmd.store.view import View
 from swarmd.volumes.states import node_volumes
 
@@ -53,6 +53,11 @@ def list_data_labels(view: View, stack: str, labels: Iterable[str]) -> Iterator[
         name = label.removeprefix(OLD_COPY) if label.startswith(OLD_COPY) else home_service(label)
         if _is_removed_service(view, stack, name):
             yield label
+
+
+def list_node_data(view: View, stack: str, node: Node) -> list[str]:
+    """The node's homes and old copies that a removed stack has left, as the labels that show them."""
+    return list(list_data_labels(view, stack, make_data_labels(node.homes, node.old_copies)))
 
 
 def is_busy(view: View, stack: str) -> bool:
@@ -106,7 +111,7 @@ def is_disposable(
 def _has_unlisted_data(view: View, stack: str, inventory: Inventory) -> bool:
     """Whether a node that has not answered may have the original of a copy."""
     silent = (node for node in view.nodes().values() if node.id not in inventory)
-    return any(any(list_data_labels(view, stack, node.spec.labels)) for node in silent)
+    return any(list_node_data(view, stack, node) for node in silent)
 
 
 def remove_objects(
@@ -202,7 +207,7 @@ def _list_kept(view: View, expiry: Expiry, inventory: Inventory) -> list[str] | 
         if node.id not in inventory:
             if node.id in expiry.clean_nodes and not node.status.has_left:
                 return None
-            if any(list_data_labels(view, expiry.id, node.spec.labels)):
+            if list_node_data(view, expiry.id, node):
                 kept.append(f"its volumes on {node.hostname}")
         for volume in inventory.get(node.id, ()):
             if is_disposable(view, expiry, node.id, volume, inventory):
@@ -214,8 +219,10 @@ def _list_kept(view: View, expiry: Expiry, inventory: Inventory) -> list[str] | 
 
 def _forget_homes(view: View, stack: str, now: Timestamp) -> Iterator[Change]:
     for node in view.nodes().values():
-        if obsolete := set(list_data_labels(view, stack, node.spec.labels)):
-            yield PutNode(record=remove_labels(view, node, obsolete, now))
+        homes = set(list_data_labels(view, stack, node.homes))
+        volumes = {name for name in node.old_copies if _is_removed_service(view, stack, name)}
+        if homes or volumes:
+            yield PutNode(record=unmark_old(remove_homes(view, node, homes, now), volumes))
     for label in list_data_labels(view, stack, view.losses()):
         yield Delete(kind=Kind.LOSS, id=label)
     for label in list_data_labels(view, stack, view.failovers()):

@@ -26,7 +26,6 @@ from swarmd.model.settings import (
     move_after,
 )
 from swarmd.ports import Timestamp
-from swarmd.store.data_labels import relabelled, unmark_named_copies
 from swarmd.store.entry import Change, Delete, Kind, PutCluster, PutNode, level_of
 from swarmd.store.find import find_unique_node
 from swarmd.store.losses import (
@@ -36,9 +35,10 @@ from swarmd.store.losses import (
     record_relabelling,
     record_removal,
 )
+from swarmd.store.node_data import relabelled
 from swarmd.store.sequencer import check_version
 from swarmd.store.view import View
-from swarmd.store.volume_requests import forget_node, record_requests
+from swarmd.store.volume_requests import forget_node, record_requests, unmark_named_copies
 from swarmd.volumes.down_hosts import advise_on_down_host
 from swarmd.wire.node import ManagerStatus
 
@@ -66,11 +66,11 @@ def update(reference: str, version: int, spec: NodeSpec, managers: Managers) -> 
 
 def put_spec(view: View, node: Node, spec: NodeSpec, now: Timestamp) -> list[Change]:
     """The changes that give a node a user's spec, with what its labels mean for homes."""
-    losses = list(record_relabelling(view, node, spec.labels, now))
-    tasks = list(evict_slots(view, node, list_switched_homes(view, node, spec.labels), now))
+    wanted = msgspec.structs.replace(relabelled(view, node, spec.labels, now), spec=spec)
+    losses = list(record_relabelling(view, node, wanted.homes, now))
+    tasks = list(evict_slots(view, node, list_switched_homes(view, node, wanted.homes), now))
     volumes = list(record_requests(view, node, spec.labels))
-    node = msgspec.structs.replace(relabelled(view, node, spec.labels, now), spec=spec)
-    return [PutNode(record=node), *losses, *volumes, *tasks]
+    return [PutNode(record=wanted), *losses, *volumes, *tasks]
 
 
 def lacks_managers(view: View, reference: str, spec: NodeSpec, managers: Managers) -> bool:

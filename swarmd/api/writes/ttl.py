@@ -8,7 +8,13 @@ from collections.abc import Iterator, Sequence
 
 from msgspec.structs import replace
 
-from swarmd.api.writes.expired import Inventory, is_stack_volume, list_data_labels, remove_objects
+from swarmd.api.writes.expired import (
+    Inventory,
+    is_stack_volume,
+    list_data_labels,
+    list_node_data,
+    remove_objects,
+)
 from swarmd.api.writes.levels import check_level
 from swarmd.errors import BadRequestError, ConflictError
 from swarmd.lib.golang import lifetime_text
@@ -101,7 +107,7 @@ def _find_traces(view: View, stack: str, inventory: Inventory) -> Iterator[str]:
                 yield f"volume {volume.name} on {node.hostname}"
             elif volume.name.startswith(f"{stack}_"):
                 yield f"a volume of another stack on {node.hostname}"
-        for label in list_data_labels(view, stack, node.spec.labels):
+        for label in list_node_data(view, stack, node):
             yield f"the label {label} of {node.hostname}"
     for label in list_data_labels(view, stack, view.losses()):
         if not (loss := view.losses()[label]).is_accepted:
@@ -109,11 +115,11 @@ def _find_traces(view: View, stack: str, inventory: Inventory) -> Iterator[str]:
 
 
 def list_data_nodes(view: View, stack: str, inventory: Inventory) -> Iterator[Node]:
-    """Yield the nodes that have data of the stack, by their answer or by their labels."""
+    """Yield the nodes that have data of the stack, by their answer or by their records."""
     for node in view.nodes().values():
-        has_label = any(list_data_labels(view, stack, node.spec.labels))
+        is_recorded = bool(list_node_data(view, stack, node))
         volumes = inventory.get(node.id, ())
-        if has_label or any(is_stack_volume(view, stack, volume) for volume in volumes):
+        if is_recorded or any(is_stack_volume(view, stack, volume) for volume in volumes):
             yield node
 
 

@@ -29,7 +29,7 @@ from swarmd.client.planned import PlannedClient
 from swarmd.errors import InvalidArgumentError, PreconditionError, SwarmError
 from swarmd.lib.printable import one_line
 from swarmd.model.settings import STANDBY, wanted_managers
-from swarmd.model.storage.volumes import OLD_COPY
+from swarmd.model.storage.data_labels import OLD_COPY
 
 #: A daemon that needs longer for one call of `vacate` hangs.
 _VACATE_CALL_TIMEOUT_S = 60

@@ -30,6 +30,7 @@ from swarmd.model.settings import (
     is_sticky,
     move_after,
 )
+from swarmd.model.storage.data_labels import old_copy_label
 from swarmd.model.storage.folders import is_folder_volume, is_store
 from swarmd.model.storage.protection import Protection
 from swarmd.model.storage.stamps import Condition
@@ -39,7 +40,6 @@ from swarmd.model.storage.volumes import (
     SHARED_HOME,
     Volume,
     home_slot,
-    old_copy_label,
     volumes,
 )
 from swarmd.model.storage.writers import is_system_path, is_within

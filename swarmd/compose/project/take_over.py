@@ -22,9 +22,10 @@ from swarmd.errors import PreconditionError
 from swarmd.lib.printable import one_line
 from swarmd.model.features import HANDOVER_LEVEL
 from swarmd.model.settings import home_label, is_sticky
+from swarmd.model.storage.data_labels import old_copy_label
 from swarmd.model.storage.folders import FILE_SUFFIX
 from swarmd.model.storage.take_over import Copy, Installation
-from swarmd.model.storage.volumes import expand_slot, home_slot, old_copy_label
+from swarmd.model.storage.volumes import expand_slot, home_slot
 from swarmd.model.storage.writers import describe_source, is_within
 from swarmd.ports.compose import ComposeContainer, ComposeMount
 

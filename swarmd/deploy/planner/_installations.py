@@ -15,8 +15,8 @@ from swarmd.deploy.planner.facts import Facts
 from swarmd.errors import ErrorCode, PreconditionError
 from swarmd.lib.printable import one_line
 from swarmd.model.deployment.project import TAKEN_FROM_LABEL
+from swarmd.model.storage.data_labels import old_copy_label
 from swarmd.model.storage.take_over import Installation, Phase
-from swarmd.model.storage.volumes import old_copy_label
 
 
 def _read_installations(

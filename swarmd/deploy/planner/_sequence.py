@@ -36,7 +36,7 @@ from swarmd.deploy.planner.images import ImagePlanner
 from swarmd.deploy.planner.plan import Plan
 from swarmd.model.scheduling.dependencies import Condition, parse_dependencies
 from swarmd.model.settings import home_label
-from swarmd.model.storage.volumes import old_copy_label
+from swarmd.model.storage.data_labels import old_copy_label
 
 #: Returns the outcome of the plan's dry run.  It is called only if that matters.
 Forecast: TypeAlias = Callable[[], answers.Outcome]

@@ -18,14 +18,14 @@ from swarmd.model.settings import home_label, home_service, is_one_off, is_stick
 from swarmd.model.spec import SECOND
 from swarmd.model.storage.homes import Lease, Leases
 from swarmd.model.storage.operation import Action, operation_id
-from swarmd.model.storage.volumes import OLD_COPY
 from swarmd.model.task import Task, TaskState
 from swarmd.ports import Timestamp
-from swarmd.store.data_labels import add_home_label, remove_labels, unmark_old
 from swarmd.store.data_location import whereabouts
 from swarmd.store.entry import Change, PatchTask, PutNode, PutTask
 from swarmd.store.homes import homes_of, is_down_since_restore
 from swarmd.store.losses import record_loss, record_new_home
+from swarmd.store.marks import WITH_OLD_COPIES
+from swarmd.store.node_data import add_homes, remove_homes, unmark_old
 from swarmd.store.old_copies import list_old_mounts, list_old_volumes
 from swarmd.store.old_rules import overruled, request_home
 from swarmd.store.view import View
@@ -43,8 +43,8 @@ def bind_homes(view: View, service: Service, now: Timestamp = 0) -> Iterator[Cha
     Apply each change to `view` before reading on.
     """
     now = now or view.time
-    if any(view.nodes_marked(OLD_COPY)):
-        yield from _unmark_written_copies(view, service, now)
+    if any(view.nodes_marked(WITH_OLD_COPIES)):
+        yield from _unmark_written_copies(view, service)
     if not is_sticky(view.spec(service).labels):
         return
     yield from _correct_homes(view, service, now)
@@ -64,28 +64,28 @@ def _bind(view: View, node: Node, label: str, reason: Reason, now: Timestamp) ->
         yield msgspec.structs.replace(change, reason=reason)
     # A slot that is found on a node has returned there since its copy was marked.
     if reason.cause is Cause.HOME_FOUND and (slot := find_sticky_slot(view, label)):
-        node = unmark_old(view, node, list_old_volumes(view, *slot, node), now)
-    yield PutNode(record=add_home_label(view, node, label, now), reason=reason)
+        node = unmark_old(node, list_old_volumes(view, *slot, node))
+    yield PutNode(record=add_homes(view, node, [label], now), reason=reason)
 
 
 def move_home(view: View, label: str, node: Node, now: Timestamp) -> Iterator[Change]:
     """Make the node that has a slot's data its only home."""
     reason = Reason(Cause.DATA_FOLLOWED, home_service(label))
     for former in homes_of(view, label):
-        yield PutNode(record=remove_labels(view, former, [label], now), reason=reason)
+        yield PutNode(record=remove_homes(view, former, [label], now), reason=reason)
     yield from _bind(view, node, label, reason, now)
 
 
-def _unmark_written_copies(view: View, service: Service, now: Timestamp) -> Iterator[Change]:
-    """Drop the old-copy label of each volume that a task writes to: no other copy has those writes.
+def _unmark_written_copies(view: View, service: Service) -> Iterator[Change]:
+    """Unmark each old copy that a task writes to: no other copy has those writes.
 
-    No task is assigned to such a copy, so the task was there before the label.
+    No task is assigned to such a copy, so the task was there before the mark.
     """
     reason, tasks = Reason(Cause.HOME_BOUND, service.name), view.tasks_of(service.id).values()
     for task in [task for task in tasks if task.is_wanted and may_run(view, task)]:
         node = view.nodes()[task.node_id]
         if names := list_old_mounts(view, task, node):
-            yield PutNode(record=unmark_old(view, node, names, now), reason=reason)
+            yield PutNode(record=unmark_old(node, names), reason=reason)
 
 
 def _correct_homes(view: View, service: Service, now: Timestamp) -> Iterator[Change]:
@@ -100,7 +100,7 @@ def _correct_homes(view: View, service: Service, now: Timestamp) -> Iterator[Cha
             yield from _bind(view, location.heir, label, reason, now)
         if location.heir or location.outdated != location.homes:
             for node in location.outdated:
-                yield PutNode(record=remove_labels(view, node, [label], now), reason=reason)
+                yield PutNode(record=remove_homes(view, node, [label], now), reason=reason)
 
 
 def placed_again(view: View, now: Timestamp) -> Iterator[Change]:
@@ -174,14 +174,13 @@ def make_lease(view: View, patience: int, grace: int) -> Lease:
 
 def leases_on(view: View, node: Node) -> Leases:
     """The leases of the slots whose home the node is."""
-    names = ((label, home_service(label)) for label in node.spec.labels)
-    services = ((label, view.service_named(name)) for label, name in names if name)
+    services = ((label, view.service_named(home_service(label))) for label in node.homes)
     leases = {
         label: lease
         for label, service in services
         if service and (lease := lease_of(view, service))
     }
-    for record in filter(None, map(view.failovers().get, node.spec.labels)):
+    for record in filter(None, map(view.failovers().get, node.homes)):
         if record.lease and record.node_id == node.id:
             leases[record.id] = record.lease
     return dict(_list_aliases(view, node, leases)) | leases if leases else leases
@@ -224,8 +223,8 @@ def release_homes(view: View, service: Service, now: Timestamp) -> Step:
                 wake = earliest(wake, release_at)
             else:
                 label = home_label(service.name, task.slot)
-                changed[node.id] = remove_labels(view, changed.get(node.id, node), [label], now)
-                if not any(label in changed.get(n.id, n).spec.labels for n in homes(view, task)):
+                changed[node.id] = remove_homes(view, changed.get(node.id, node), [label], now)
+                if not any(label in changed.get(n.id, n).homes for n in homes(view, task)):
                     losses += record_loss(view, node, (service.name, task.slot), now)
     reason = Reason(Cause.HOME_LOST, service.name)
     nodes = (PutNode(record=node) for node in changed.values())

@@ -28,7 +28,6 @@ from swarmd.store.data_location import DataLocation, Verdict, locate_data
 from swarmd.store.entry import Change, PutTask
 from swarmd.store.homes import homes_of
 from swarmd.store.losses import end_loss
-from swarmd.store.old_copies import is_marked_old
 from swarmd.store.old_rules import add_known_copies
 from swarmd.store.view import View
 from swarmd.store.volume_records import (
@@ -169,7 +168,7 @@ def _serves_other_slot(view: View, record: VolumeRecord, label: str) -> bool:
     if (node := view.node(record.node_id)) is None:
         return False
     for other in record.homes:
-        if other != label and other in node.spec.labels and (slot := find_sticky_slot(view, other)):
+        if other != label and other in node.homes and (slot := find_sticky_slot(view, other)):
             spec, number = slot
             service = view.service_named(spec.name)
             is_wanted = service is not None and number <= view.scaled_spec(service).replicas
@@ -188,7 +187,7 @@ def _adopt(
     if record and record.node_id == home.id:
         if not record.is_full:  # or its slots would push one another out in each round
             yield from store_record(view, volume_record.add_home(record, label, volume.stack))
-    elif not (record or is_marked_old(home, volume.name)) and can_stamp(view, home):
+    elif not (record or volume.name in home.old_copies) and can_stamp(view, home):
         record = _make_record(view, volume, label, home, now)
         yield from store_record(view, add_known_copies(view, record, home))
 

@@ -57,7 +57,7 @@ def _may_return(node: Node) -> bool:
 def _is_home(view: View, service: Service, task: Task, node: Node) -> bool:
     """Whether the node is the slot's home.  If the slot has a lease, that ends the task in time."""
     labels = view.spec(service).labels
-    return home_label(*home_slot(labels, service.name, task.slot)) in node.spec.labels
+    return home_label(*home_slot(labels, service.name, task.slot)) in node.homes
 
 
 def find_successor(wanted: Sequence[Task], task: Task) -> Task | None:

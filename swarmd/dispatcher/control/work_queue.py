@@ -136,7 +136,7 @@ class WorkQueue:
             if not change.new_homes or _has_label_constraints(view.spec_of(task)):
                 self._dirty[task.service_id] = None
         if node := view.node(change.id):
-            self._mark_homes(view, change.new_homes or node.spec.labels)
+            self._mark_homes(view, change.new_homes or node.homes)
 
     def _on_volume_change(self, view: View, change: Touched) -> None:
         if change.kind is Kind.SLOT_VOLUMES:

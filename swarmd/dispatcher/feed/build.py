@@ -237,7 +237,7 @@ def is_abandoned(view: View, task: Task) -> bool:
     service = view.service(task.service_id)
     if service is None or not is_sticky(labels := view.spec(service).labels):
         return False
-    return home_label(*home_slot(labels, service.name, task.slot)) not in node.spec.labels
+    return home_label(*home_slot(labels, service.name, task.slot)) not in node.homes
 
 
 def is_confined(view: View, task: Task) -> bool:

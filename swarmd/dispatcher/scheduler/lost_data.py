@@ -10,10 +10,11 @@ from swarmd.lib.printable import quote_word
 from swarmd.model.node import Availability, Node, NodeState
 from swarmd.model.settings import home_label
 from swarmd.model.spec import SECOND, ServiceSpec
+from swarmd.model.storage.data_labels import old_copy_label
 from swarmd.model.storage.loss import Loss
 from swarmd.model.storage.mirror import Mirror
 from swarmd.model.storage.operation import Action, Backup, Phase
-from swarmd.model.storage.volumes import home_slot, old_copy_label
+from swarmd.model.storage.volumes import home_slot
 from swarmd.ports import Timestamp
 from swarmd.store.data_location import whereabouts
 from swarmd.store.find import refer_to_node
@@ -27,7 +28,7 @@ from swarmd.store.losses import (
     find_newest_copy,
     find_returned_host,
 )
-from swarmd.store.old_copies import is_marked_old, list_old_volumes
+from swarmd.store.old_copies import list_old_volumes
 from swarmd.store.view import View
 from swarmd.wire.times import rfc3339
 
@@ -230,4 +231,4 @@ def _find_last_target(view: View, volume: str, slot: int) -> Node | None:
     ]
     last = max(switches, key=lambda operation: operation.since, default=None)
     node = view.node(last.node_id) if last else None
-    return node if node and not is_marked_old(node, volume) else None
+    return node if node and volume not in node.old_copies else None

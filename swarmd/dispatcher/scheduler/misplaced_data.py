@@ -27,7 +27,7 @@ def _name(node: Node) -> str:
 
 def format_confirmation(label: str, home: Node) -> str:
     """The command that lets a slot go on with whatever its home has: any new value decides."""
-    value = "yes" if home.spec.labels[label] == "anyway" else "anyway"
+    value = "yes" if home.homes[label] == "anyway" else "anyway"
     return f"{_UPDATE} --label-add {label}={value} {home.id}"
 
 

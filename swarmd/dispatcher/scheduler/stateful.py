@@ -1,7 +1,7 @@
 """Decides where and when the tasks of sticky and ordered services may be placed.
 
-A slot's *home* is the node that has its data.  It is stored as a label of that node, so it outlives
-the service as the volumes do, ends with the node, and can be changed by the operator.  The host
+A slot's *home* is the node that has its data.  It is stored in that node's record, so it outlives
+the service as the volumes do, and ends with the node.  The operator changes it by a label.  The host
 remembers it too, and `store.data_location` compares the two.  All slots of the services with one
 `swarmd.shared-home` have one home.
 """

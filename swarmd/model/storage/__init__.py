@@ -5,6 +5,7 @@ Modules:
     volumes    the volumes of a spec, and uses that lose data
     per_slot   expands the mount option `per=slot`
     homes      when a node became a slot's home, or ceased to be; its lease
+    data_labels  the labels that show a node's homes and old copies
     volume_record  a kept volume with its copies on all nodes, and all its transitions
     stamps     the file that says which data a copy is of, and when a node admits a task to it
     coverage   the mounts that a dump covers, and those that no backup holds

@@ -8,6 +8,7 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, NamedTuple, TypeAlias
 
+from swarmd.legacy.hook import keep_old_names
 from swarmd.model.features import DUMP_FILES_LEVEL, FAILOVER_LEVEL, MIRROR_LEVEL, OPERATIONS_LEVEL
 from swarmd.model.setting_types import COMMA_LIST, DURATION, TEXT, Setting
 
@@ -20,7 +21,6 @@ SHARED_HOME = "swarmd.shared-home"
 DUMP_COVERS = "swarmd.dump-covers"
 FAILOVER_MAX_LOSS = "swarmd.failover-max-loss"
 MIRROR = "swarmd.mirror"
-OLD_COPY = "swarmd.old-copy."
 #: Marks the services of a stack that `swarmd protect` covers; see `protection`.
 PROTECTED = "io.swarmd.protected"
 #: Marks a service that the take-over of a Docker swarm has made sticky.  A deployment keeps that.
@@ -47,14 +47,6 @@ SETTINGS = {
 def home_slot(labels: Mapping[str, str], service: str, slot: int) -> tuple[str, int]:
     """The slot whose home is that of a sticky service's slot: itself, unless it shares one."""
     return (labels[SHARED_HOME], 1) if labels.get(SHARED_HOME) else (service, slot)
-
-
-def old_copy_label(volume: str) -> str:
-    """The label of a node whose volume of this name a move or a restore has left behind.
-
-    A home's label has the name of a service.  This one outlasts the service, as the volume does.
-    """
-    return OLD_COPY + volume
 
 
 def expand_slot(source: str, slot: int) -> str:
@@ -125,3 +117,6 @@ def two_writers(spec: Spec) -> Iterator[str]:
                 f"the volumes {volume.name} all have the device {volume.device}, so the slots "
                 "share one directory: put {{.Task.Slot}} into the device"
             )
+
+
+keep_old_names(__name__)

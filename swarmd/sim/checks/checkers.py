@@ -4,6 +4,7 @@ from collections.abc import Iterator, Sequence
 
 from swarmd.model.labels import TASK_ID_LABEL
 from swarmd.model.node import Node, NodeState
+from swarmd.model.storage.data_labels import read_homes, read_old_copies
 from swarmd.model.task import Task, TaskState
 from swarmd.ports import Container
 from swarmd.sim.checks.agreement import Agreement
@@ -64,6 +65,7 @@ class Checkers:
             self._placed(before, view, task)
         for node in nodes.values():
             self._fits(view, node)
+            self._shows_its_data(node)
         if before is not None:
             self._same_images(before, view, touched)
         if any(not change.is_status for change in touched or ()):
@@ -114,6 +116,12 @@ class Checkers:
         quiet = self._world.loop.now - machine.undisturbed_since
         if machine.engine.is_up and quiet > QUIET_S:
             self._world.violate(f"{machine.name} was marked down although it had no fault")
+
+    def _shows_its_data(self, node: Node) -> None:
+        """An older manager would have only the labels."""
+        shown = read_homes(node.spec.labels), read_old_copies(node.spec.labels)
+        if shown != (node.homes, node.old_copies):
+            self._world.violate(f"the labels of {node.id} differ from its homes and old copies")
 
     def _fits(self, view: View, node: Node) -> None:
         """Reservations stay within what the node has."""

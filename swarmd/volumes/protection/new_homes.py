@@ -17,10 +17,11 @@ from swarmd.model.node import Node
 from swarmd.model.service import Service
 from swarmd.model.settings import STICKY, is_sticky, move_after
 from swarmd.model.spec import ModeKind, ServiceSpec
+from swarmd.model.storage.data_labels import old_copy_label
 from swarmd.model.storage.databases import find_database_volumes, list_database_directories
 from swarmd.model.storage.homes import can_share_home, explain_obstacle, list_local_volumes
 from swarmd.model.storage.protection import NamedVolume, NewHome, has_own_settings
-from swarmd.model.storage.volumes import SHARED_HOME, old_copy_label
+from swarmd.model.storage.volumes import SHARED_HOME
 from swarmd.model.task import Task
 from swarmd.ports import Volume
 from swarmd.store.data_location import is_old_copy

@@ -24,9 +24,9 @@ from swarmd.model.storage.stamps import (
 from swarmd.model.storage.volume_record import VolumeRecord
 from swarmd.model.storage.volumes import VOLUME_NAME
 from swarmd.ports import Timestamp
-from swarmd.store.data_labels import mark_old
 from swarmd.store.entry import Change, PutNode
 from swarmd.store.homes import homes_of
+from swarmd.store.node_data import mark_old
 from swarmd.store.view import View
 from swarmd.store.volume_records import (
     find_record_on,
@@ -98,7 +98,7 @@ def _apply_known(
     elif sighting is None:
         yield from store_record(view, volume_record.discard(record, node_id))
     elif stamp and _is_credible(view, node_id, record, stamp):
-        yield from _store_other(view, node_id, record, stamp, now)
+        yield from _store_other(view, node_id, record, stamp)
 
 
 def _apply_unknown(view: View, node_id: NodeID, stamp: Stamp, now: Timestamp) -> Iterator[Change]:
@@ -118,7 +118,7 @@ def _apply_unknown(view: View, node_id: NodeID, stamp: Stamp, now: Timestamp) ->
         if homes and all(home.id != node_id for home in homes):
             record = volume_record.remove_home(record, stamp.home)
     if record.name == stamp.name and _is_credible(view, node_id, record, stamp):
-        yield from _store_other(view, node_id, record, stamp, now)
+        yield from _store_other(view, node_id, record, stamp)
 
 
 def _may_be_forgotten(view: View, node_id: NodeID, stamp: Stamp) -> bool:
@@ -147,15 +147,15 @@ def _is_credible(view: View, node_id: NodeID, record: VolumeRecord, stamp: Stamp
 
 
 def _store_other(
-    view: View, node_id: NodeID, record: VolumeRecord, stamp: Stamp, now: Timestamp
+    view: View, node_id: NodeID, record: VolumeRecord, stamp: Stamp
 ) -> Iterator[Change]:
-    """Record a copy that is not the current one, and label it if it turns out to be old.
+    """Record a copy that is not the current one, and mark it if it turns out to be old.
 
-    The host of a lost slot gets no label: the slot may be asked to return to it.
+    The host of a lost slot gets no mark: the slot may be asked to return to it.
     """
     changed = volume_record.observe_other(record, node_id, stamp)
     yield from store_record(view, changed)
     before, copy = record.find_copy(node_id), changed.find_copy(node_id)
     is_new = copy is not None and not copy.is_rival and before is None
     if is_new and view.node(changed.node_id) and not has_open_loss(view, record):
-        yield PutNode(record=mark_old(view, view.nodes()[node_id], record.name, now))
+        yield PutNode(record=mark_old(view.nodes()[node_id], [record.name]))

@@ -8,10 +8,10 @@ from swarmd.model.node import Node
 from swarmd.model.storage import volume_record
 from swarmd.model.storage.volume_record import VolumeRecord
 from swarmd.ports import Timestamp
-from swarmd.store.data_labels import add_home_label, mark_old, remove_labels, unmark_old
 from swarmd.store.entry import Change, Delete, Kind, PutNode
 from swarmd.store.homes import homes_of
 from swarmd.store.losses import end_loss
+from swarmd.store.node_data import add_homes, mark_old, remove_homes, unmark_old
 from swarmd.store.view import View
 from swarmd.store.volume_records import (
     find_record_on,
@@ -40,7 +40,7 @@ class Ownership:
             self.set_homes(dict.fromkeys(record.homes))
         view = self._draft.after
         for node in filter(None, map(view.node, sorted(nodes))):
-            self._put(mark_old(view, node, name, self._now))
+            self._put(mark_old(node, [name]))
 
     def claim(self, name: str, former_nodes: Collection[NodeID] = ()) -> None:
         """The host's volume of this name is the current copy."""
@@ -49,7 +49,7 @@ class Ownership:
             chosen = volume_record.take_over(record, self._host, generation)
             self._draft.add(list(store_record(self._draft.after, chosen)))
         if host := self._draft.after.node(self._host):
-            self._put(unmark_old(self._draft.after, host, [name], self._now))
+            self._put(unmark_old(host, [name]))
 
     def set_homes(self, homes: Mapping[str, NodeID | None]) -> None:
         """Give each slot without a service this home or none, and forget what it has lost."""
@@ -59,9 +59,9 @@ class Ownership:
                 continue
             for home in homes_of(view, label):
                 if home.id != node_id:
-                    self._put(remove_labels(view, home, [label], self._now))
-            if node_id and (node := view.node(node_id)) and label not in node.spec.labels:
-                self._put(add_home_label(view, node, label, self._now))
+                    self._put(remove_homes(view, home, [label], self._now))
+            if node_id and (node := view.node(node_id)) and label not in node.homes:
+                self._put(add_homes(view, node, [label], self._now))
             self._draft.add(end_loss(view, label))
             if label in view.mirrors():
                 self._draft.add([Delete(kind=Kind.MIRROR, id=label)])
@@ -73,5 +73,5 @@ class Ownership:
         return list({record.id: record for record in found if record}.values())
 
     def _put(self, node: Node) -> None:
-        if node.spec != self._draft.after.nodes()[node.id].spec:
+        if node != self._draft.after.nodes()[node.id]:
             self._draft.add([PutNode(record=node)])

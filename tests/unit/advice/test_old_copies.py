@@ -5,7 +5,8 @@ import functools
 import pytest
 
 from swarmd.deploy.pulls import Puller
-from swarmd.model.storage.volumes import OLD_COPY, REPLICA_SUFFIX, SHARED_HOME
+from swarmd.model.storage.data_labels import OLD_COPY
+from swarmd.model.storage.volumes import REPLICA_SUFFIX, SHARED_HOME
 from tests.advice import find_commands
 from tests.unit.advice.conftest import ROW, Site
 from tests.unit.advice.helpers.backups import UP, _deploy, mount, read, rename, write  # noqa: F401

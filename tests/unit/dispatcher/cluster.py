@@ -178,6 +178,8 @@ class Cluster:
         """Replace fields of a node's record, its spec or its status."""
         node = self.tables.node(name)
         assert node is not None
+        if "labels" in parts:  # the store reads them anew, as those of an older version
+            node = msgspec.structs.replace(node, homes={}, old_copies={})
         for field, value in parts.items():
             if field in NodeSpec.__struct_fields__:
                 changed = msgspec.structs.replace(node.spec, **{field: value})

@@ -11,7 +11,6 @@ from swarmd.model.node import Availability, Node, NodeSpec, Role
 from swarmd.model.settings import STICKY
 from swarmd.model.spec import Mount, ServiceSpec
 from swarmd.model.storage.loss import Loss
-from swarmd.model.storage.volumes import old_copy_label
 from swarmd.store.data_location import is_old_copy, locate_data
 from swarmd.store.entry import Kind
 from swarmd.store.rows import ROW_OF
@@ -27,7 +26,7 @@ class Facts(NamedTuple):
     homes: str
     #: of the first `VOLUMES`, which the slot mounts; empty for one without a record
     records: Sequence[str]
-    #: the nodes on which the first is labelled as an old copy
+    #: the nodes on which the first is marked as an old copy
     marked: str = ""
     #: the home that the slot has lost
     lost: str = ""
@@ -36,11 +35,13 @@ class Facts(NamedTuple):
     def make_view(self) -> Tables:
         tables = Tables()
         for name in "abc":
-            labels = {HOME: "yes"} if name in self.homes else {}
-            if name in self.marked:
-                labels[old_copy_label(VOLUMES[0])] = "yes"
-            node_spec = NodeSpec(labels=labels, role=Role.WORKER, availability=Availability.ACTIVE)
-            tables.put_node(Node(id=NodeID(name), spec=node_spec))
+            node = Node(
+                id=NodeID(name),
+                spec=NodeSpec(labels={}, role=Role.WORKER, availability=Availability.ACTIVE),
+                homes={HOME: "yes"} if name in self.homes else {},
+                old_copies={VOLUMES[0]: "yes"} if name in self.marked else {},
+            )
+            tables.put_node(node)
         for name, text in zip(VOLUMES, self.records, strict=False):
             if text:
                 tables.put_volume(parse(text, name))

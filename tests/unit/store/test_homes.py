@@ -9,9 +9,9 @@ from swarmd.model.features import HOME_CHANGES_LEVEL
 from swarmd.model.settings import MOVE_AFTER, home_label
 from swarmd.model.storage.homes import MOST_CHANGES, MOST_LABEL_CHARS, HomeChange, merged
 from swarmd.model.task import TaskState
-from swarmd.store.data_labels import relabelled
 from swarmd.store.data_location import whereabouts
 from swarmd.store.entry import PutCluster
+from swarmd.store.node_data import relabelled
 from swarmd.store.old_rules import recorded_changes
 from swarmd.wire.packed import pack
 from tests.unit.dispatcher.scheduler.helpers.stateful import places, started, sticky

@@ -8,8 +8,9 @@ from swarmd.errors import PreconditionError
 from swarmd.model.cluster import HOUR
 from swarmd.model.settings import home_label
 from swarmd.model.spec import Mount, ServiceSpec
+from swarmd.model.storage.data_labels import old_copy_label
 from swarmd.model.storage.operation import Action, Backup, Mode, Phase
-from swarmd.model.storage.volumes import SHARED_HOME, old_copy_label
+from swarmd.model.storage.volumes import SHARED_HOME
 from swarmd.store.entry import Delete, Kind, PutCluster, PutOperation
 from swarmd.volumes.requests import queued
 from swarmd.volumes.schedule import due

@@ -6,8 +6,9 @@ import pytest
 
 from swarmd.errors import SwarmError
 from swarmd.model import settings
+from swarmd.model.storage.data_labels import old_copy_label
 from swarmd.model.storage.operation import Operation, Phase
-from swarmd.model.storage.volumes import SHARED_HOME, old_copy_label
+from swarmd.model.storage.volumes import SHARED_HOME
 from tests.unit.volumes.helpers.sharing import SHARING, create, nodes
 from tests.unit.volumes.scene import Scene
 

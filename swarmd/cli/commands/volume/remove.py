@@ -9,8 +9,8 @@ from swarmd.client.http import Client, Json, path
 from swarmd.deploy.up import relabel
 from swarmd.errors import InvalidArgumentError, NotFoundError, PreconditionError, SwarmError
 from swarmd.lib.printable import one_line
+from swarmd.model.storage.data_labels import old_copy_label
 from swarmd.model.storage.operation import KEPT_SUFFIX
-from swarmd.model.storage.volumes import old_copy_label
 from swarmd.model.storage.writers import describe_holders
 
 _OLD_COPY, _ORPHAN, _IDLE = "old copy", "orphan", "idle"
