@@ -20,8 +20,8 @@ from swarmd.model.settings import is_sticky, move_after
 from swarmd.model.storage.volume_record import VolumeRecord
 from swarmd.model.storage.volumes import SHARED_HOME, home_slot
 from swarmd.ports import Timestamp
-from swarmd.store.data_location import locate_data
-from swarmd.store.losses import find_newest_copy, find_returned_host, keeps_data, parse_slots
+from swarmd.store.data_location import find_returned_host, locate_data
+from swarmd.store.losses import find_newest_copy, keeps_data, parse_slots
 from swarmd.store.view import View
 from swarmd.volumes.status import has_lost_owner
 

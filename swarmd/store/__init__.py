@@ -9,12 +9,12 @@ rows       one row per kind of object, for generic code
 find       looks objects up by id, name or prefix
 usage      the resources that each node's tasks use
 marks      the keys by which nodes are indexed
-homes      looks up the homes of slots
+homes      looks up the present, former and claimed homes of slots
 data_location  tells where a slot's data is
 node_data  changes a node's homes and old copies, and shows them as labels
-losses     records that a slot has lost its home, and finds what is left of its data
+losses     records that a slot has lost its home, and finds its backup and mirror
 old_copies  matches the volumes of specs with the nodes' old copies
-old_rules  what hosts remember, and how that and old labels become records
+old_rules  turns old labels, and what hosts remember, into records
 volume_records  finds the records of a slot's volumes
 volume_requests  turns labels and other decisions of users into transitions of those
 stacks     copies objects into stack revisions, and finds those of one

@@ -1,4 +1,4 @@
-"""Records that a slot has lost its home, ends that record, and finds what is left of its data.
+"""Records that a slot has lost its home, ends that record, and finds its backup and mirror.
 
     the home is removed, and there is a copy      the slot awaits its restore
     the home is lost in any other way             it starts empty, on a node without an old copy
@@ -14,22 +14,19 @@ from swarmd.legacy.hook import keep_old_names
 from swarmd.model.cluster import to_logical_time
 from swarmd.model.features import LOSS_FENCES_LEVEL, LOSSES_LEVEL
 from swarmd.model.node import Node, NodeState, PoolState
-from swarmd.model.settings import home_label, home_service, is_sticky
-from swarmd.model.spec import ServiceSpec
+from swarmd.model.settings import home_label, home_service
 from swarmd.model.storage.loss import Loss
 from swarmd.model.storage.mirror import Mirror
 from swarmd.model.storage.operation import Action, Backup, Mode, operation_id
 from swarmd.model.storage.volume_record import VolumeRecord
-from swarmd.model.storage.volumes import SHARED_HOME, home_slot
+from swarmd.model.storage.volumes import SHARED_HOME
 from swarmd.ports import Timestamp
-from swarmd.store.data_location import was_last_home, whereabouts
+from swarmd.store.data_location import find_returned_host, was_last_home, whereabouts
 from swarmd.store.entry import Change, Delete, Kind, PutLoss, level_of
 from swarmd.store.homes import homes_of
 from swarmd.store.marks import former_home_labels
-from swarmd.store.old_copies import find_marked_copies
-from swarmd.store.old_rules import find_former_homes
 from swarmd.store.view import View
-from swarmd.store.volume_records import list_written_sources
+from swarmd.store.volume_records import find_sticky_slot, list_written_sources
 
 #: A service's name and a slot's number.
 Slot = tuple[str, int]
@@ -115,28 +112,23 @@ def list_stranded_slots(view: View, node: Node) -> list[Slot]:
     return [
         slot
         for slot in _list_sole_slots(view, node)
-        if _find_sticky_spec(view, slot) and not whereabouts(view, home_label(*slot)).claimant
+        if find_sticky_slot(view, label := home_label(*slot))
+        if not whereabouts(view, label).claimant
     ]
-
-
-def _find_sticky_spec(view: View, slot: Slot) -> ServiceSpec | None:
-    """Return the spec of the sticky service that owns this slot's home, if it exists."""
-    service = view.service_named(slot[0])
-    spec = view.spec(service) if service else None
-    is_own = spec and is_sticky(spec.labels) and home_slot(spec.labels, spec.name, slot[1]) == slot
-    return spec if is_own else None
 
 
 def keeps_data(view: View, slot: Slot) -> bool:
     """Whether a service exists that writes to the disk of this slot's home."""
-    spec = _find_sticky_spec(view, slot)
-    return spec is not None and bool(spec.labels.get(SHARED_HOME) or list_written_sources(spec))
+    if (found := find_sticky_slot(view, home_label(*slot))) is None:
+        return False
+    spec, _ = found
+    return bool(spec.labels.get(SHARED_HOME) or list_written_sources(spec))
 
 
 def record_relabelling(
     view: View, node: Node, labels: Mapping[str, str], now: Timestamp
 ) -> Iterator[Change]:
-    """The changes of losses when a user gives the node these labels."""
+    """The changes of losses when a user gives the node these home labels."""
     for slot in _list_sole_slots(view, node):
         if home_label(*slot) not in labels:
             yield from record_loss(view, node, slot, now)
@@ -145,7 +137,7 @@ def record_relabelling(
     for label in list_switched_homes(view, node, labels):
         loss = view.losses()[label]
         others = [home.id for home in homes_of(view, label) if home.id != node.id]
-        if others == [loss.node_id] and _is_first_loss(loss):
+        if others == [loss.node_id] and loss.is_first:
             yield from end_loss(view, label)
 
 
@@ -153,34 +145,6 @@ def list_switched_homes(view: View, node: Node, labels: Mapping[str, str]) -> li
     """The home labels of lost slots that the node gives up with these labels, and another node has."""
     removed = (node.homes.keys() - labels.keys()) & view.losses().keys()
     return [label for label in sorted(removed) if len(homes_of(view, label)) > 1]
-
-
-def _is_first_loss(loss: Loss) -> bool:
-    """Whether the loss's node had the data itself, and was not a home that came after it."""
-    return loss.bound_at <= loss.lost_at
-
-
-def find_returned_host(view: View, loss: Loss) -> Node | None:
-    """The host with the lost data, if it is back after the slot has got another home.
-
-    It has a new id if it joined again.  A host that was installed anew does not remember the slot.
-    """
-    slot = (loss.service, loss.slot)
-    spec = _find_sticky_spec(view, slot)
-    if spec is None or not (_is_first_loss(loss) and homes_of(view, loss.id)):
-        return None
-    outdated = find_marked_copies(view, spec, loss.slot)
-    for node in find_former_homes(view, home_label(*slot)):
-        if (node.id == loss.node_id or node.hostname == loss.hostname) and node not in outdated:
-            return node
-    return None
-
-
-def find_left_copies(view: View, slot: Slot) -> list[Node]:
-    """The ready nodes on which a move or restore has left a copy of the slot's data."""
-    spec = _find_sticky_spec(view, slot)
-    marked = find_marked_copies(view, spec, slot[1]) if spec else []
-    return [node for node in find_former_homes(view, home_label(*slot)) if node in marked]
 
 
 def record_removal(view: View, node: Node, now: Timestamp) -> Iterator[Change]:

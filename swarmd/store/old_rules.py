@@ -1,16 +1,12 @@
-"""The rules from before volumes had records: what hosts remember, and what labels and losses imply.
+"""Turns what older versions have left, and what hosts remember, into records.  Pure.
 
-Each host remembers when it got or lost a home label.  That memory can hold a slot back and point to a
-node, but there the stamp admits a task or not.  It decides alone only on an older node, and for a
-slot without a kept volume, such as one with a bound folder.  Pure.
+Everything else decides from those records, in one way at every feature level.  Only these entrances
+may import this module, which `lint-imports` checks:
 
-Only these entrances may import this module, which `lint-imports` checks:
-
+    a node enters the store                         `adopt_labels`
     a host reports, or is told what to remember     `forgotten_changes`, `recorded_changes`
     a volume gets its first record                  `add_known_copies`
     a restore or a second join has misled a slot    `overruled`, `request_home`
-    a slot has lost its home                        `find_former_homes`
-    `data_location` weighs the memory               `recall`, `claims`, `list_left_homes`, `has_left_last`
 """
 
 from collections.abc import Iterator
@@ -18,9 +14,9 @@ from collections.abc import Iterator
 import msgspec
 
 from swarmd.model.cluster import to_logical_time
-from swarmd.model.features import HOME_CHANGES_LEVEL, LOSSES_LEVEL
-from swarmd.model.node import Node, NodeState
-from swarmd.model.settings import home_label, home_service
+from swarmd.model.features import HOME_CHANGES_LEVEL
+from swarmd.model.node import Node
+from swarmd.model.settings import home_label
 from swarmd.model.storage import volume_record
 from swarmd.model.storage.data_labels import read_homes, read_old_copies
 from swarmd.model.storage.homes import NO_CHANGES, HomeChange, HomeChanges, merged, newer
@@ -28,8 +24,8 @@ from swarmd.model.storage.operation import Action, Phase
 from swarmd.model.storage.volume_record import VolumeRecord
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, level_of
-from swarmd.store.homes import homes_of
-from swarmd.store.marks import REMEMBERING, former_home_labels, former_home_mark, with_old_copy
+from swarmd.store.homes import claims, find_binding, homes_of
+from swarmd.store.marks import REMEMBERING, with_old_copy
 from swarmd.store.view import View
 from swarmd.store.volume_records import (
     can_stamp,
@@ -67,7 +63,7 @@ def recorded_changes(view: View, node: Node) -> HomeChanges:
     """
     if level_of(view.cluster) < HOME_CHANGES_LEVEL:
         return NO_CHANGES
-    return {**node.home_changes, **{label: _recorded_change(node, label) for label in node.homes}}
+    return {**node.home_changes, **{label: find_binding(node, label) for label in node.homes}}
 
 
 def forgotten_changes(view: View, node: Node, remembered: HomeChanges) -> HomeChanges:
@@ -83,40 +79,6 @@ def forgotten_changes(view: View, node: Node, remembered: HomeChanges) -> HomeCh
     return merged(
         NO_CHANGES, {label: change for label, change in unknown.items() if change.at < cutoff}
     )
-
-
-def recall(view: View, label: str) -> tuple[list[Node], Node | None]:
-    """The slot's homes that remember losing it, and another node that remembers getting it later."""
-    loss = view.losses().get(label)
-    # A home that is gone still overrules the claims from before its time.
-    since = loss.bound_at if loss else 0
-    outdated = []
-    claimants: list[tuple[Timestamp, Node]] = []
-    for node in view.nodes_marked(label):
-        report = _reported_change(node, label)
-        if label in node.homes:
-            if report and not report.is_home:
-                outdated.append(node)
-            latest = report if report and report.is_home else _recorded_change(node, label)
-            since = max(since, latest.at)
-        elif report and report.is_home:
-            claimants.append((report.at, node))
-    # A host that joined again twice has two records with the same claim.
-    claimed_at, claimant = max(
-        claimants,
-        key=lambda claim: (claim[0], claim[1].meta.created_at, claim[1].id),
-        default=(0, None),
-    )
-    return outdated, claimant if claimed_at >= since else None
-
-
-def claims(node: Node) -> dict[str, Timestamp]:
-    """The home labels that the node lacks but remembers getting, each with that time."""
-    reported = node.description.homes if node.description else NO_CHANGES
-    reports = (
-        (label, _reported_change(node, label)) for label in reported if label not in node.homes
-    )
-    return {label: change.at for label, change in reports if change and change.is_home}
 
 
 def overruled(view: View, now: Timestamp) -> Iterator[Node]:
@@ -137,56 +99,10 @@ def overruled(view: View, now: Timestamp) -> Iterator[Node]:
 
 def _latest_binding_time(view: View, label: str) -> Timestamp:
     """Return when the slot's newest home got its label; 0 if unknown."""
-    return max((_recorded_change(node, label).at for node in homes_of(view, label)), default=0)
+    return max((find_binding(node, label).at for node in homes_of(view, label)), default=0)
 
 
-def _recorded_change(node: Node, label: str) -> HomeChange:
-    """Return the label's last recorded change on a home; by default, a binding at time 0."""
-    return node.home_changes.get(label) or HomeChange(is_home=True, at=0)
-
-
-def _reported_change(node: Node, label: str) -> HomeChange | None:
-    """Return the label's change that the node reports, unless the recorded one is as recent."""
-    remembered = node.description.homes.get(label) if node.description else None
-    known = node.home_changes.get(label)
-    return None if remembered and known and known.at >= remembered.at else remembered
-
-
-# ---- former homes, which may have old data
-
-
-def find_former_homes(view: View, label: str) -> list[Node]:
-    """The ready nodes that the slot has left."""
-    nodes = view.nodes_marked(former_home_mark(home_service(label)))
-    ready = (node for node in nodes if node.status.state is NodeState.READY)
-    return [node for node in ready if label in former_home_labels(node)]
-
-
-def list_left_homes(view: View, label: str, *, of_any_slot: bool) -> Iterator[tuple[Node, str]]:
-    """Yield each node that was a home of the slot, with the label that it had.
-
-    With `of_any_slot`, the service's other slots count too, on nodes that are now home to none.
-    """
-    service = home_service(label)
-    for node in view.nodes_marked(former_home_mark(service)):
-        labels = {key for key in former_home_labels(node) if home_service(key) == service}
-        if not of_any_slot or service in map(home_service, node.homes):
-            labels &= {label}
-        yield from ((node, key) for key in labels)
-
-
-def has_left_last(view: View, node: Node, label: str) -> bool:
-    """Whether the node was the last home of a slot that no node has or claims."""
-    if loss := view.losses().get(label):
-        return node.id == loss.node_id
-    if level_of(view.cluster) < LOSSES_LEVEL:
-        return False  # a later home may have been removed without a trace
-    former_homes = view.nodes_marked(former_home_mark(home_service(label)))
-    times = {n.id: n.home_changes[label].at for n in former_homes if label in n.home_changes}
-    return times.get(node.id, 0) == max(times.values(), default=0)
-
-
-# ---- from these facts to records
+# ---- the records of volumes
 
 
 def add_known_copies(view: View, record: VolumeRecord, home: Node) -> VolumeRecord:

@@ -2,7 +2,7 @@
 
 import contextlib
 import re
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from datetime import UTC, datetime
 from enum import StrEnum
 from itertools import filterfalse
@@ -23,8 +23,7 @@ from swarmd.model.storage.stamps import Condition, CopyRole, ExpectedCopy, admit
 from swarmd.model.storage.volume_record import VolumeRecord
 from swarmd.model.storage.volumes import home_slot
 from swarmd.ports import Volume
-from swarmd.store.data_location import is_old_copy, list_claimed_homes
-from swarmd.store.marks import with_old_copy
+from swarmd.store.data_location import is_old_copy, may_be_newest
 from swarmd.store.view import View
 from swarmd.store.volume_records import can_stamp, find_current_node, find_record_on, has_open_loss
 from swarmd.volumes.local import name_kept_copy
@@ -338,31 +337,24 @@ class _VolumeIndex:
             if not slot or ".Slot" not in template:
                 return [self._make_service_reference(node, volume, service)]
             label = home_label(*home_slot(spec.labels, service.name, slot))
-            is_elsewhere = label in self._labels and label not in list_claimed_homes(
-                self._view, node
+            has_moved = label in self._labels and self._has_moved(
+                node, volume, service, label.__eq__
             )
-            is_home_old = any(label in old.homes for old in self._list_marked(volume))
-            has_moved = is_elsewhere and not is_home_old and self._is_bound_to_home(service, volume)
             return [_Reference(f"{service.name}.{slot}", has_moved, label in self._lost)]
         return []
 
     def _make_service_reference(self, node: Node, volume: Volume, service: Service) -> _Reference:
         """Build the reference for a volume name that all slots of the service share."""
         owner, _ = home_slot(self._view.spec(service).labels, service.name, 1)
-        is_here = owner in map(home_service, list_claimed_homes(self._view, node))
-        old_homes = (label for old in self._list_marked(volume) for label in old.homes)
-        is_home_old = owner in map(home_service, old_homes)
-        is_elsewhere = owner in self._with_homes and not (is_here or is_home_old)
-        has_loss = owner in map(home_service, self._lost)
-        return _Reference(
-            service.name, is_elsewhere and self._is_bound_to_home(service, volume), has_loss
+        has_moved = owner in self._with_homes and self._has_moved(
+            node, volume, service, lambda label: home_service(label) == owner
         )
+        return _Reference(service.name, has_moved, owner in map(home_service, self._lost))
 
-    def _list_marked(self, volume: Volume) -> Iterable[Node]:
-        """The nodes with an old copy.  While a home is among them, another copy may be current."""
-        return self._view.nodes_marked(with_old_copy(volume.name))
-
-    def _is_bound_to_home(self, service: Service, volume: Volume) -> bool:
-        """Whether only the copy at home counts."""
+    def _has_moved(
+        self, node: Node, volume: Volume, service: Service, is_user: Callable[[str], bool]
+    ) -> bool:
+        """Whether only the copy at home counts, and that is on another node."""
         is_local = volume.driver == "local" and not volume.options
-        return is_local and is_sticky(self._view.spec(service).labels)
+        is_bound = is_local and is_sticky(self._view.spec(service).labels)
+        return is_bound and not may_be_newest(self._view, node, volume.name, is_user)

@@ -8,7 +8,7 @@ from swarmd.api import respond
 from swarmd.api.cluster import Call, CallHandler
 from swarmd.api.extensions.history import newest
 from swarmd.api.message import Response
-from swarmd.dispatcher.scheduler.lost_data import describe_loss, is_lost
+from swarmd.dispatcher.scheduler.lost_data import describe_loss
 from swarmd.dispatcher.scheduler.stateful import slot_of
 from swarmd.explain.history import EventQuery
 from swarmd.explain.service import explain, with_next_run
@@ -20,6 +20,7 @@ from swarmd.model.service import Service
 from swarmd.model.settings import home_label, is_sticky
 from swarmd.ports import Timestamp
 from swarmd.routes.table import addresses
+from swarmd.store.data_location import is_lost
 from swarmd.store.entry import Kind
 from swarmd.store.find import find_named_task, find_service
 from swarmd.store.recording import subject_of

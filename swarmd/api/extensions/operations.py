@@ -23,7 +23,6 @@ from swarmd.dispatcher.scheduler.lost_data import (
     RESTORE_LOST,
     choose_restore_command,
     describe_loss,
-    is_lost,
 )
 from swarmd.dispatcher.scheduler.reverted_data import find_mirror_conflict
 from swarmd.errors import (
@@ -49,7 +48,7 @@ from swarmd.model.storage.stamps import Condition
 from swarmd.model.storage.volume_record import VolumeRecord
 from swarmd.model.user import Rights
 from swarmd.ports import Timestamp
-from swarmd.store.data_location import locate_data, whereabouts
+from swarmd.store.data_location import is_lost, locate_data, whereabouts
 from swarmd.store.entry import Change, Kind, PutFailover, PutOperation, PutSlotVolumes, level_of
 from swarmd.store.losses import (
     Slot,

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from swarmd.lib.golang import duration_text
 from swarmd.lib.printable import quote_word
-from swarmd.model.node import Availability, Node, NodeState
+from swarmd.model.node import Availability, Node
 from swarmd.model.settings import home_label
 from swarmd.model.spec import SECOND, ServiceSpec
 from swarmd.model.storage.data_labels import old_copy_label
@@ -16,19 +16,21 @@ from swarmd.model.storage.mirror import Mirror
 from swarmd.model.storage.operation import Action, Backup, Phase
 from swarmd.model.storage.volumes import home_slot
 from swarmd.ports import Timestamp
-from swarmd.store.data_location import whereabouts
+from swarmd.store.data_location import (
+    find_left_copies,
+    find_returned_host,
+    is_lost,
+    locate_data,
+)
 from swarmd.store.find import refer_to_node
 from swarmd.store.homes import homes_of
 from swarmd.store.losses import (
     Slot,
     describe_unreachable_mirror,
-    find_left_copies,
     find_mirror_copy,
     find_mirror_node,
     find_newest_copy,
-    find_returned_host,
 )
-from swarmd.store.old_copies import list_old_volumes
 from swarmd.store.view import View
 from swarmd.wire.times import rfc3339
 
@@ -124,14 +126,6 @@ def choose_restore_command(view: View, slot: Slot) -> str:
     return f"swarmd volume restore {flag}{slot[0]}.{slot[1]}"
 
 
-def is_lost(view: View, slot: Slot) -> bool:
-    """Whether the slot's home is down or gone, and its host has not joined again."""
-    label = home_label(*slot)
-    location = whereabouts(view, label)
-    is_down = all(node.status.state is NodeState.DOWN for node in location.homes)
-    return is_down and not location.claimant and bool(location.homes or label in view.losses())
-
-
 def list_last_mirrors(view: View, node: Node) -> list[Mirror]:
     """The mirrors whose copy the node has, while their slot's home is down or gone."""
     return [
@@ -199,18 +193,17 @@ def describe_old_home(view: View, spec: ServiceSpec, slot: int) -> str:
     """
     owner, number = home_slot(spec.labels, spec.name, slot)
     label = home_label(owner, number)
-    for home in homes_of(view, label):
-        if volumes := list_old_volumes(view, spec, slot, home):
-            name, update = home.hostname or home.id, "swarmd node update"
-            target = _find_last_target(view, volumes[0], number)
-            place = target.hostname if target else "NODE, which the list of volumes shows"
-            return (
-                f"{owner}.{number} has its home on {name}, where volume {', '.join(volumes)} is an "
-                f"old copy. The data went to {place}. To go there, run `{update} --label-add "
-                f"{label}=yes {target.id if target else 'NODE'}`, then `{update} --label-rm {label} "
-                f"{home.id}`. Only to give up all later writes, run "
-                f"`{format_unmarking(volumes, home)}` instead"
-            )
+    for home, volumes in locate_data(view, spec, slot).old_at_home:
+        name, update = home.hostname or home.id, "swarmd node update"
+        target = _find_last_target(view, volumes[0], number)
+        place = target.hostname if target else "NODE, which the list of volumes shows"
+        return (
+            f"{owner}.{number} has its home on {name}, where volume {', '.join(volumes)} is an "
+            f"old copy. The data went to {place}. To go there, run `{update} --label-add "
+            f"{label}=yes {target.id if target else 'NODE'}`, then `{update} --label-rm {label} "
+            f"{home.id}`. Only to give up all later writes, run "
+            f"`{format_unmarking(volumes, home)}` instead"
+        )
     return ""
 
 

@@ -14,7 +14,6 @@ from swarmd.dispatcher.scheduler.lost_data import (
     advise_if_lost,
     describe_loss,
     describe_old_home,
-    is_lost,
 )
 from swarmd.dispatcher.scheduler.misplaced_data import (
     describe_misplaced,
@@ -38,7 +37,7 @@ from swarmd.model.storage.volumes import PROTECTED, SHARED_HOME, home_slot
 from swarmd.model.storage.writers import describe_source
 from swarmd.model.task import Task
 from swarmd.ports import Timestamp
-from swarmd.store.data_location import Verdict, find_old_copies, locate_data, whereabouts
+from swarmd.store.data_location import Verdict, find_old_copies, is_lost, locate_data, whereabouts
 from swarmd.store.homes import homes_of
 from swarmd.store.losses import Slot, find_newest_copy, keeps_data, parse_slots
 from swarmd.store.old_copies import find_old_mounts
@@ -272,11 +271,10 @@ def describe_wrong_home(view: View, spec: ServiceSpec, slot: int) -> str:
 def list_eligible_homes(view: View, task: Task) -> list[Node]:
     """The task's homes.  Of several, those with current copies, as long as one of them is ready."""
     nodes = homes(view, task)
-    if len(nodes) > 1:
-        records = view.volumes_of_home(home_label(*slot_of(view, task)))
-        current = [node for node in nodes if any(r.node_id == node.id for r in records)]
-        return current if any(node.is_ready for node in current) else nodes
-    return nodes
+    if len(nodes) <= 1:
+        return nodes
+    spec = view.spec(view.services()[task.service_id])
+    return locate_data(view, spec, task.slot).eligible
 
 
 def _advise_on_lost_home(view: View, slot: Slot) -> str:

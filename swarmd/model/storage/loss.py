@@ -24,3 +24,8 @@ class Loss(SlotRecord, frozen=True, kw_only=True):
     #: cluster time at which the short lease of a last home that was down ends; from
     #: `features.LOSS_FENCES_LEVEL` on
     fenced_at: Timestamp = 0
+
+    @property
+    def is_first(self) -> bool:
+        """Whether its node had the data itself, and was not a home that came after it."""
+        return self.bound_at <= self.lost_at

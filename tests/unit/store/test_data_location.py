@@ -7,11 +7,11 @@ import pytest
 from msgspec.structs import replace
 
 from swarmd.model.ids import NodeID
-from swarmd.model.node import Availability, Node, NodeSpec, Role
+from swarmd.model.node import Availability, Node, NodeSpec, NodeState, NodeStatus, Role
 from swarmd.model.settings import STICKY
 from swarmd.model.spec import Mount, ServiceSpec
 from swarmd.model.storage.loss import Loss
-from swarmd.store.data_location import is_old_copy, locate_data
+from swarmd.store.data_location import is_lost, is_old_copy, locate_data, may_be_newest
 from swarmd.store.entry import Kind
 from swarmd.store.rows import ROW_OF
 from swarmd.store.tables import Tables
@@ -31,6 +31,7 @@ class Facts(NamedTuple):
     #: the home that the slot has lost
     lost: str = ""
     folder: str = ""
+    down: str = ""
 
     def make_view(self) -> Tables:
         tables = Tables()
@@ -38,6 +39,7 @@ class Facts(NamedTuple):
             node = Node(
                 id=NodeID(name),
                 spec=NodeSpec(labels={}, role=Role.WORKER, availability=Availability.ACTIVE),
+                status=NodeStatus(state=NodeState.DOWN if name in self.down else NodeState.READY),
                 homes={HOME: "yes"} if name in self.homes else {},
                 old_copies={VOLUMES[0]: "yes"} if name in self.marked else {},
             )
@@ -134,3 +136,55 @@ def test_which_copies_are_old(facts: Facts, old: str) -> None:
     view = facts.make_view()
     nodes = view.nodes().values()
     assert "".join(node.id for node in nodes if is_old_copy(view, node, "data")) == old
+
+
+@pytest.mark.parametrize(
+    ("facts", "eligible"),
+    [
+        (Facts("a", [MOVED]), "a"),
+        (Facts("ab", [MOVED]), "b"),
+        (Facts("ab", [MOVED], down="b"), "ab"),
+        (Facts("ab", [""]), "ab"),
+    ],
+)
+def test_on_which_homes_a_task_may_start(facts: Facts, eligible: str) -> None:
+    location = locate_data(facts.make_view(), facts.make_spec(), 1)
+    assert "".join(node.id for node in location.eligible) == eligible
+
+
+def test_a_home_with_a_marked_copy_is_named() -> None:
+    facts = Facts("ab", ["", ""], marked="bc")
+    location = locate_data(facts.make_view(), facts.make_spec(), 1)
+    assert [(node.id, names) for node, names in location.old_at_home] == [("b", ["data"])]
+
+
+@pytest.mark.parametrize(
+    ("facts", "expected"),
+    [
+        (Facts("", [""]), False),
+        (Facts("a", [""]), False),
+        (Facts("a", [""], down="a"), True),
+        (Facts("ab", [""], down="a"), False),
+        (Facts("", [""], lost="gone"), True),
+        (Facts("a", ["a@10 stamped, b@10 rival"], down="a"), False),
+    ],
+)
+def test_when_a_slot_is_lost(facts: Facts, expected: bool) -> None:
+    assert is_lost(facts.make_view(), ("db", 1)) is expected
+
+
+@pytest.mark.parametrize(
+    ("facts", "newest"),
+    [
+        (Facts("a", [""]), "a"),
+        (Facts("a", [""], lost="c"), "ac"),
+        (Facts("a", [""], marked="b"), "a"),
+        (Facts("a", [""], marked="a"), "abc"),
+    ],
+)
+def test_which_copies_without_a_record_may_be_the_newest(facts: Facts, newest: str) -> None:
+    view = facts.make_view()
+    nodes = [
+        node for node in view.nodes().values() if may_be_newest(view, node, "data", HOME.__eq__)
+    ]
+    assert "".join(node.id for node in nodes) == newest
