@@ -1,7 +1,8 @@
 """Applies log entries, with the same result on every member, whatever its version.
 
 The only thing computed here is what every put has in common: versions and times, and the events of
-the history; and the effect of a reset of cluster time.  Everything else was decided by the proposer.
+the history; the effect of a reset of cluster time; and the fields that an older proposer has left out
+of a node (`old_rules.adopt_labels`).  Everything else was decided by the proposer.
 An entry whose request was answered before changes nothing.
 """
 
