@@ -12,6 +12,7 @@ from swarmd.api.docker.payloads import Payloads
 from swarmd.api.docker.swarm_settings import Settings
 from swarmd.api.extensions import (
     _backup_keys,
+    _homes,
     _left_data,
     _protection,
     explain,
@@ -121,6 +122,7 @@ class ClusterHandlers:
             **_backup_keys.make_handlers(crypto),
             **payloads,
             "loss_return": partial(_left_data.return_to_data, volumes),
+            "stack_homes": partial(_homes.answer_home_query, volumes),
             "secret_reveal": partial(reveal_secret, crypto),
             **planning.handlers(),
             **whatif.Forecasting(planning).handlers(),

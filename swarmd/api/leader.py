@@ -72,7 +72,7 @@ ALONE = frozenset({"swarm_unlock_key", "problem_list"})
 _READ = Write(request_id=RequestID(""), principal="", decide=nothing)
 
 #: Reads that use POST because their arguments do not fit in a query.
-READS = frozenset({"plan", "whatif"})
+READS = frozenset({"plan", "stack_homes", "whatif"})
 
 #: What a leader does not find if a newer manager forwards a request of a new kind.
 _HANDLER = "handler"

@@ -168,6 +168,7 @@ _OURS = """
     GET    /swarmd/stacks/{id}/rollback            stack_rollback_plan  deploy      stack
     POST   /swarmd/stacks/{id}/rollback            stack_rollback       deploy      stack
     GET    /swarmd/stacks/{id}/project             stack_project        deploy      stack
+    POST   /swarmd/stacks/{id}/homes               stack_homes          deploy      stack
     POST   /swarmd/stacks/{id}/deploy              stack_deploy         deploy      stack
     POST   /swarmd/stacks/{id}/report              stack_report         deploy      stack
     POST   /swarmd/stacks/{id}/plan                stack_plan           deploy      stack

@@ -379,7 +379,7 @@ def check_may_remove(
 ) -> None:
     """Raises NotPermittedError if the caller could remove the stack, but not its volumes or homes."""
     kept = [volume for volume in volumes if volume["Name"].startswith(f"{stack}_{DATA_DIRECTORY}")]
-    homes = swarm.labelled(lambda label: home_service(label) in swarm.services)
+    homes = swarm.places.find_homes_of_services(swarm.services.__contains__)
     homes -= {volume["NodeID"] for volume in kept}
     if (homes or len(kept) < len(volumes)) and client.is_limited():
         raise NotPermittedError(
@@ -455,10 +455,12 @@ def forget_homes(
     `names` are those of the files' services, in full.  The services in `kept_homes` keep theirs.
     """
     services = {*swarm.services, *names}.difference(kept_homes)
-    old_copy_labels = {old_copy_label(volume["Name"]) for volume in removed}
+    places = swarm.places
+    obsolete = {
+        label: ids for label, ids in places.homes.items() if home_service(label) in services
+    }
+    for volume in removed:
+        obsolete[old_copy_label(volume["Name"])] = places.old_copies.get(volume["Name"], ())
     for node_id in sorted(swarm.nodes.keys() - set(kept)):
-        node_labels = swarm.nodes[node_id]["Spec"]["Labels"]
-        if labels := [
-            key for key in node_labels if home_service(key) in services or key in old_copy_labels
-        ]:
+        if labels := [label for label, node_ids in obsolete.items() if node_id in node_ids]:
             retry(partial(relabel, client, node_id, remove=labels))

@@ -3,7 +3,7 @@
 import functools
 import itertools
 import json
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from fnmatch import fnmatchcase
 from http import HTTPStatus
 from typing import NotRequired, TypedDict, cast
@@ -21,9 +21,10 @@ from swarmd.deploy.request import Logins
 from swarmd.deploy.sources import DeployedProject
 from swarmd.errors import PreconditionError
 from swarmd.model.deployment.rollout import PullPolicy
-from swarmd.model.features import FOLDERS_LEVEL
+from swarmd.model.features import FOLDERS_LEVEL, HOME_CHOICE_LEVEL
 from swarmd.model.names import NAMESPACE_LABEL, match_stack
 from swarmd.model.settings import is_one_off
+from swarmd.model.storage.home_choice import HomeAnswer, HomeQuery
 from swarmd.model.storage.merge import Entries, FolderQuery, FolderState
 from swarmd.model.storage.take_over import CLIENT_TIMEOUT_S
 
@@ -167,6 +168,9 @@ def look_at(client: Client, stack: str, ignored_nodes: Collection[str] = ()) -> 
         levels = (level for key, level in versions.get("Nodes", {}).items() if key in ready)
         return all(level.get("FeatureLevel", 0) >= FOLDERS_LEVEL for level in (versions, *levels))
 
+    fetch_places = functools.cache(lambda: fetch_project(client, stack).places)
+    # With its answers kept, a plan that is made again after the build has the same homes.
+    ask_leader = functools.cache(functools.partial(_ask_leader, client, stack, fetch_versions))
     specs = (service["Spec"] for service in stack_services(client, stack))
     services = {spec["Name"]: spec for spec in specs if not is_one_off(spec["Labels"])}
     nodes = {node["ID"]: node for node in cast("list[api.Node]", client.list("/nodes"))}
@@ -178,7 +182,18 @@ def look_at(client: Client, stack: str, ignored_nodes: Collection[str] = ()) -> 
         explain_hidden=explain_hidden,
         takes_folders=takes_folders,
         versions=fetch_versions,
+        fetch_places=fetch_places,
+        ask_leader=ask_leader,
     )
+
+
+def _ask_leader(
+    client: Client, stack: str, fetch_versions: Callable[[], api.Versions], query: HomeQuery
+) -> HomeAnswer | None:
+    if fetch_versions().get("FeatureLevel", 0) < HOME_CHOICE_LEVEL:
+        return None
+    target = path("swarmd", "stacks", stack, "homes")
+    return msgspec.convert(post_with_retry(client, target, msgspec.to_builtins(query)), HomeAnswer)
 
 
 def _fetch_versions(client: Client) -> api.Versions:

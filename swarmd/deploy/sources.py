@@ -10,6 +10,7 @@ from swarmd.model.deployment.branch import BranchSpec
 from swarmd.model.deployment.files import ProjectInputs, StackFile
 from swarmd.model.deployment.project import Source
 from swarmd.model.storage.handover import Report
+from swarmd.model.storage.places import Places
 from swarmd.model.storage.protection import Protection
 
 #: A URL's protocol and credentials.
@@ -34,6 +35,8 @@ class DeployedProject(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"
     files: tuple[StackFile, ...] = ()
     #: service → the folder that has deployed it, where the leader knows that
     folders: Mapping[str, str] = {}
+    #: None if the leader is older than 0.6
+    places: Places | None = None
 
     @property
     def inputs(self) -> ProjectInputs | None:

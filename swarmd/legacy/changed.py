@@ -85,6 +85,7 @@ MEMBERS = {
     "agent.wiring:AgentHooks.on_plain": "on_standalone",
     "agent.worker:Worker.engine_silent": "legacy.agent:engine_silent",
     "agent.worker:Worker.signalled": "legacy.agent:signalled",
+    "compose.project.data:Swarm.labelled": "legacy.deploy:find_labelled_nodes",
     "config:AgentConfig.lead_away_s": "drain_connections_s",
     "console.summary:ListedTask.is_waiting": "legacy.console:is_waiting",
     "daemon.daemon:Daemon.plain_containers": "standalone_containers",

@@ -135,6 +135,10 @@ def _get_facts(
     return cast("ClientFacts", part.facts)
 
 
+def find_labelled_nodes(self: Swarm, fits: Callable[[str], bool]) -> set[str]:
+    return {key for key, node in self.nodes.items() if any(map(fits, node["Spec"]["Labels"]))}
+
+
 def set_homes(self: DataPlan, client: Client) -> None:
     label_homes(client, self)
 

@@ -245,7 +245,7 @@ class VolumeReports:
         return None
 
     async def collect(
-        self, view: View, *, with_sizes: bool
+        self, view: View, *, with_sizes: bool, timeout_s: Seconds = _COLLECT_TIMEOUT_S
     ) -> tuple[Mapping[NodeID, Sequence[Volume]], Mapping[NodeID, str]]:
         """Query all ready nodes, and return their volumes and the errors of those that refused."""
         by_node: dict[NodeID, Sequence[Volume]] = {}
@@ -257,7 +257,7 @@ class VolumeReports:
             except SwarmError as error:
                 errors[node.id] = str(error)
 
-        await for_ready_nodes(view, query_node, each_s=_NODE_TIMEOUT_S, all_s=_COLLECT_TIMEOUT_S)
+        await for_ready_nodes(view, query_node, each_s=_NODE_TIMEOUT_S, all_s=timeout_s)
         return by_node, errors
 
     async def _list_node_volumes(self, node: Node, *, with_sizes: bool) -> Sequence[Volume]:

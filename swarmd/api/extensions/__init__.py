@@ -30,6 +30,7 @@ users tokens   accounts, and the credentials of the remote API
 reveal         shows the value of a generated secret
 doctor         diagnoses hosts, also outside a swarm
 doctor_report  builds its response
+_homes         chooses the nodes for a project's data
 _left_data     returns a slot to data that it has left on another node
 _protection    plans, sets and shows a project's protection
 _pools         enlarges a node's pool

@@ -5,6 +5,7 @@ from msgspec.structs import replace
 from swarmd.api import respond
 from swarmd.api.cluster import Call
 from swarmd.api.extensions._handovers import report_handover
+from swarmd.api.extensions._homes import find_places
 from swarmd.api.message import Response
 from swarmd.stacks.files import find_files
 from swarmd.stacks.manual_settings import list_manual_settings
@@ -35,6 +36,7 @@ async def inspect_project(call: Call) -> Response:
             "Protection": find_protection(view, stack),
             "UndoneImages": list_undone_images(view, stack),
             "Handover": handover,
+            "Places": find_places(view, call.rights),
             "Premises": list_premises(view, stack),
             **({"Files": files} if is_edited or call.request.flag("files") else {}),
         }

@@ -23,7 +23,7 @@ from swarmd.model.storage.operation import Action, Operation, Phase
 from swarmd.model.storage.volumes import UNNAMED, VOLUME_NAME
 from swarmd.model.storage.writers import build_stop_command, find_shared_source
 from swarmd.model.user import Rights
-from swarmd.ports import Connection, Timestamp, Volume
+from swarmd.ports import Connection, Seconds, Timestamp, Volume
 from swarmd.ports.engine import Writer
 from swarmd.stacks.stopped import find_stopped_servers
 from swarmd.store.data_location import whereabouts
@@ -90,7 +90,29 @@ class VolumeHandlers:
     async def of_nodes(self, request: Request) -> Response:
         """Respond with each node's volumes; with their `sizes` and foreign `writers` if those are set."""
         view = self._view()
+        rights = request.rights
         found, errors = await self._reports().collect(view, with_sizes=request.flag("sizes"))
+        body = await self._show(view, rights, found, errors)
+        if request.flag("writers"):
+            writers = await self._reports().collect_writers(view, found.keys(), with_stopped=True)
+            body["Writers"] = {
+                node_id: list(_show_writers(view, rights, of_node))
+                for node_id, of_node in writers.items()
+            }
+        return respond.json(body)
+
+    async def list_for(self, view: View, rights: Rights, *, timeout_s: Seconds) -> object:
+        """Return the body of `of_nodes` for this caller, from the nodes that answer in that time."""
+        found, errors = await self._reports().collect(view, with_sizes=False, timeout_s=timeout_s)
+        return await self._show(view, rights, found, errors)
+
+    async def _show(
+        self,
+        view: View,
+        rights: Rights,
+        found: Mapping[NodeID, Sequence[Volume]],
+        errors: Mapping[NodeID, str],
+    ) -> dict[str, object]:
         missing = [
             {
                 "NodeID": node.id,
@@ -101,7 +123,7 @@ class VolumeHandlers:
             for node in view.nodes().values()
             if node.id not in found and not node.status.has_left
         ]
-        volumes, rights = [], request.rights
+        volumes = []
         own_tasks = _own_task_names(view, rights)
         exited = {
             task.id
@@ -119,7 +141,7 @@ class VolumeHandlers:
             for loss in view.losses().values()
             if not homes_of(view, loss.id) and sees_named(view, rights, "service", loss.service)
         ]
-        body: dict[str, object] = {
+        return {
             "Volumes": volumes,
             "Missing": missing,
             "Kept": list(_show_current_copies(view, rights)),
@@ -131,13 +153,6 @@ class VolumeHandlers:
                 if not whereabouts(view, loss.id).heir
             ],
         }
-        if request.flag("writers"):
-            writers = await self._reports().collect_writers(view, found.keys(), with_stopped=True)
-            body["Writers"] = {
-                node_id: list(_show_writers(view, rights, of_node))
-                for node_id, of_node in writers.items()
-            }
-        return respond.json(body)
 
     def _advise(self, view: View, node: Node) -> dict[str, str]:
         slots = list_stranded_slots(view, node) if node.status.state is NodeState.DOWN else []

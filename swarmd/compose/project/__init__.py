@@ -6,7 +6,7 @@ Modules:
     folders  which of those paths become volumes
     binds    which of them stay bind mounts of a node
     versions  the next version of such a folder's files
-    data     which services stay with which data, and on which node
+    data     which services stay with which data, and what the leader says of their node
     tasks    the replicas, node and labels of services
     rollout  the labels that make updates safe
     backups  which services a scheduled backup stops
@@ -21,5 +21,6 @@ Modules:
     shared_networks  which networks are bridges that the project shares with others on a host
     inheritance    what services keep of those containers afterwards
     private_files  makes secrets of the configs that have a commit's given variables
+    _old_managers  chooses that node if the leader is too old for it
     finder_files   keeps a `.DS_Store` that an earlier version has uploaded
 """

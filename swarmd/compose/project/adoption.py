@@ -1,7 +1,6 @@
 """Decides what becomes of the anonymous volumes that deployed tasks have, and says what starts empty."""
 
 from collections.abc import Collection, Iterator, Sequence
-from dataclasses import replace
 from typing import NamedTuple
 
 from swarmd.compose import api
@@ -11,6 +10,7 @@ from swarmd.compose.project.data import Group, Swarm
 from swarmd.compose.project.image_volumes import find_kept, make_source
 from swarmd.compose.project.mounts import DATA_DIRECTORY
 from swarmd.model.settings import is_sticky
+from swarmd.model.storage.places import Assumption
 from swarmd.model.storage.stamps import Condition
 from swarmd.model.storage.volumes import expand_slot, volumes
 
@@ -82,15 +82,12 @@ def plan_adoptions(specs: StackSpecs, swarm: Swarm, chosen: Collection[str]) -> 
 
 def assume_adopted(swarm: Swarm, adoptions: Sequence[Adoption]) -> Swarm:
     """The swarm as it will be afterwards."""
-    added: list[api.Volume] = [
-        {"Name": name, "NodeID": old.node_id, "State": "in use", "Driver": "local"}
+    assumptions = [
+        Assumption(node_id=old.node_id, adopted=(name,))
         for old, name, is_set_aside in adoptions
         if not is_set_aside
     ]
-    if not added:
-        return swarm
-    listed: api.VolumeList = {**swarm.volumes(), "Volumes": [*swarm.volumes()["Volumes"], *added]}
-    return replace(swarm, volumes=lambda: listed)
+    return swarm.assume(assumptions) if assumptions else swarm
 
 
 def describe_adoption(stack: str, swarm: Swarm, adoption: Adoption) -> str:

@@ -1,9 +1,8 @@
 """Keeps a project's services with their data, and with one another where they share it.
 
 The services that share a local volume or a directory of the node form a *group*.  Its members get
-one `swarmd.shared-home`.  That is named after a service, while the data is in volumes, which outlast
-a service's name.  So each deployment asks the volumes' records, and makes their node the home.
-A home's label does not say which volumes went with it, so it never decides between two copies.
+one `swarmd.shared-home`.  The leader chooses its node, by `model.storage.home_choice`, and this
+module asks for that, and puts a refusal into words.
 """
 
 import posixpath
@@ -15,8 +14,10 @@ from swarmd.compose import api
 from swarmd.compose.convert import StackSpecs
 from swarmd.compose.data_notes import pins
 from swarmd.compose.errors import ComposeError
+from swarmd.compose.project import _old_managers
 from swarmd.compose.project.protection import link_protected
-from swarmd.errors import ErrorCode
+from swarmd.errors import ErrorCode, PreconditionError
+from swarmd.legacy.hook import keep_old_names
 from swarmd.lib.printable import quote_word
 from swarmd.model.containers.container_options import PARTNER_LABELS
 from swarmd.model.features import ROLLOUT_LEVEL
@@ -25,21 +26,28 @@ from swarmd.model.settings import (
     BACKUP,
     STICKY,
     home_label,
-    home_service,
     is_autoscaled,
-    is_sticky,
     move_after,
 )
 from swarmd.model.storage.data_labels import old_copy_label
 from swarmd.model.storage.folders import is_folder_volume, is_store
+from swarmd.model.storage.home_choice import (
+    DataGroup,
+    GroupVolume,
+    HomeAnswer,
+    HomeChoice,
+    HomeQuery,
+    Obstacle,
+    Refusal,
+    StackState,
+)
+from swarmd.model.storage.places import Assumption, Places, assume_places, assume_volumes
 from swarmd.model.storage.protection import Protection
-from swarmd.model.storage.stamps import Condition
 from swarmd.model.storage.volumes import (
     MIRROR,
     REPLICA_SUFFIX,
     SHARED_HOME,
     Volume,
-    home_slot,
     volumes,
 )
 from swarmd.model.storage.writers import is_system_path, is_within
@@ -70,6 +78,38 @@ class Swarm:
     #: digests and ids that a tag does not lead to again, unless the user asks for a pull
     undone_images: frozenset[str] = frozenset()
     protection: Protection = field(default_factory=dict)
+    #: `Places` of `GET /swarmd/stacks/{id}/project`; None if the leader is too old for that
+    fetch_places: Callable[[], Places | None] = lambda: None
+    #: `POST /swarmd/stacks/{id}/homes`; None if a manager is too old for that
+    ask_leader: Callable[[HomeQuery], HomeAnswer | None] = lambda _query: None
+    #: see `assume`
+    assumptions: tuple[Assumption, ...] = ()
+
+    @property
+    def places(self) -> Places:
+        """Where the homes and the old copies are."""
+        places = self.fetch_places() or _old_managers.read_places(self.nodes)
+        return assume_places(places, self.assumptions)
+
+    def assume(self, assumptions: Sequence[Assumption]) -> "Swarm":
+        """The swarm as it will be after a take-over or an adoption."""
+        listed = assume_volumes(self.volumes(), assumptions)
+        return replace(self, volumes=lambda: listed, assumptions=(*self.assumptions, *assumptions))
+
+    def choose_homes(
+        self, stack: str, wanted: Sequence[DataGroup], services: Collection[str]
+    ) -> HomeAnswer:
+        """Ask where these groups belong.  `services` are all that the project's files have."""
+        query = HomeQuery(
+            groups=tuple(wanted),
+            services=tuple(services),
+            ignored_nodes=tuple(filter(self.is_ignored, self.nodes)) if self.ignored_nodes else (),
+            assumptions=self.assumptions,
+        )
+        if answer := self.ask_leader(query):
+            return answer
+        state = StackState(stack, self.nodes.keys(), self.services.values(), self.places)
+        return _old_managers.answer_query(query, state, self.volumes)
 
     def has_safeguards(self) -> bool:
         """Whether the swarm knows guarded deployments and pull policies."""
@@ -136,8 +176,8 @@ class Swarm:
         return {copy["NodeID"]: copy["Condition"] for copy in kept}
 
     def homes(self, service: str) -> set[str]:
-        """The nodes with the home label of the service's first slot."""
-        return self.labelled(home_label(service, 1).__eq__)
+        """The homes of the service's first slot."""
+        return self.places.find_homes(service)
 
     def may_join(self, spec: api.ServiceSpec, owner: str) -> bool:
         """Whether the spec's volumes are new, or at that service's home."""
@@ -149,14 +189,12 @@ class Swarm:
         """Whether the service's first slot has lost its home, and has no new one."""
         return not self.homes(service) and f"{service}.1" in self.volumes().get("LostSlots", ())
 
-    def labelled(self, fits: Callable[[str], bool]) -> set[str]:
-        """The nodes with such a label."""
-        return {key for key, node in self.nodes.items() if any(map(fits, node["Spec"]["Labels"]))}
-
     def names(self, node_ids: set[str]) -> str:
         """For messages."""
-        found = (self.nodes[key].get("Description", {}).get("Hostname") or key for key in node_ids)
-        return " and ".join(sorted(found))
+        described = {key: self.nodes.get(key, {}).get("Description", {}) for key in node_ids}
+        return " and ".join(
+            sorted(found.get("Hostname") or key for key, found in described.items())
+        )
 
     def refer_to(self, node_id: str) -> str:
         """Return the word for a node in a printed command, quoted for a shell."""
@@ -215,13 +253,19 @@ def groups(specs: StackSpecs, swarm: Swarm, chosen: Collection[str]) -> list[Gro
     if swarm.protection:
         sets = [names for names in find_connected(links) if any(s.service in names for s in stores)]
         links += link_protected(services, sets, swarm.protection, swarm.may_join)
-    found = []
+    placings = []
     for members in find_connected(links):
         own = [store for store in stores if store.service in members]
         is_global = all("Global" in services[name]["Mode"] for name in members)
         if own and not is_global and not members.isdisjoint(chosen):
-            found.append(_Placing(specs, swarm, sorted(members), own, chosen).group())
-    return found
+            placings.append(_Placing(specs, swarm, sorted(members), own, chosen))
+    if not placings:
+        return []
+    answer = swarm.choose_homes(specs.stack, [item.describe() for item in placings], services)
+    return [
+        placing.accept(choice, answer.missing)
+        for placing, choice in zip(placings, answer.choices, strict=True)
+    ]
 
 
 def tied(specs: StackSpecs, found: Sequence[Group]) -> StackSpecs:
@@ -318,7 +362,7 @@ def find_connected(links: Sequence[tuple[str, str]]) -> list[frozenset[str]]:
 
 
 class _Placing:
-    """Finds the owner and the node of one group."""
+    """Names the owner of one group, and turns the choice of its home into a `Group` or an error."""
 
     def __init__(
         self,
@@ -332,6 +376,9 @@ class _Placing:
         self._chosen = chosen
         self._members = {name: specs.services[name] for name in members if name in specs.services}
         self._owner = min(self._members, key=self._rank)
+        self._volumes = {store.name: store for store in stores if store.name != store.path}
+        self._directories = [store for store in stores if store.path]
+        self._pins = [text for spec in self._members.values() for text in pins(spec).values()]
 
     def _rank(self, name: str) -> tuple[bool, ...]:
         spec, deployed = self._members[name], self._swarm.services.get(name, {"Labels": {}})
@@ -351,7 +398,22 @@ class _Placing:
     def _refusal(self, service: str, text: str) -> ComposeError:
         return self._specs.locate_mounts(service).refusal(text)
 
-    def group(self) -> Group:
+    def describe(self) -> DataGroup:
+        return DataGroup(
+            owner=self._owner,
+            services=tuple(self._members),
+            volumes=tuple(
+                GroupVolume(
+                    name=name, is_external=store.is_external, is_in_memory=store.is_in_memory
+                )
+                for name, store in self._volumes.items()
+            ),
+            has_directory=bool(self._directories),
+            is_pinned=bool(self._pins),
+        )
+
+    def accept(self, choice: HomeChoice, missing: Sequence[api.MissingNode]) -> Group:
+        """`missing` are the nodes that gave no list for that choice.  Raises SwarmError."""
         data = sorted({store.name for store in self._stores})
         for name, spec in self._members.items():
             if "Replicated" not in spec["Mode"] or any(
@@ -362,158 +424,134 @@ class _Placing:
                     f"a job, a global service and one with `per: slot` cannot be kept with "
                     f"{data[0]}: make it a plain service. {_OPT_OUT}",
                 )
-        pinned = [text for spec in self._members.values() for text in pins(spec).values()]
-        return Group(self._owner, list(self._members), data, self._node(), pinned)
+        refusal = choice.refusal
+        if not (refusal and refusal.obstacle == Obstacle.UNSEARCHED):
+            self._check_hidden(choice)
+        if refusal:
+            raise self._explain(refusal, choice.volumes, missing)
+        if choice.node_id and choice.node_id not in self._swarm.nodes:
+            error = PreconditionError(f"node {choice.node_id} has joined meanwhile")
+            raise error.with_code(ErrorCode.PLAN_OUTDATED)
+        return Group(self._owner, list(self._members), data, choice.node_id, self._pins)
 
-    def _node(self) -> str:
-        swarm, homes = self._swarm, self._swarm.homes(self._owner)
-        named = {store.name: store for store in self._stores if store.name != store.path}
-        if named and swarm.is_lost(self._owner):
-            self._check_loss(named)
-            named = {}  # any copy is an old one: the leader avoids those, or awaits the restore
-        places = {
-            name: self._place(store) for name, store in named.items() if not store.is_in_memory
-        }
-        nodes = set[str]().union(*places.values())
-        path = next((store for store in self._stores if store.path), None)
-        nodes |= homes if path or not nodes else set()
-        if len(nodes) > 1:
-            where = [f"{name} is on {swarm.names(ids)}" for name, ids in places.items() if ids]
-            where = where if where[1:] else [*where, f"its home is {swarm.names(homes)}"]
-            is_deployed = all(any(swarm.users(name)) for name, ids in places.items() if ids)
-            first = "" if is_deployed else "deploy each volume with a service of its own, "
-            raise self._refusal(
-                self._owner,
-                f"its data has to be on one node, but {', and '.join(where)}: {first}bring it "
-                "together with `swarmd volume move`, then run `swarmd up` again",
-            )
-        is_pinned = any(map(pins, self._members.values()))
-        if path and not (homes or is_pinned or len(swarm.nodes) == 1):
-            raise self._refusal(
-                path.service,
-                f"{path.path} is another directory on each node: name the one that has the data with "
-                "`up --node NODE` or in deploy.placement.constraints (node.hostname==NODE), or "
-                "mount a named volume",
-            )
-        if nodes - homes:
-            self._check_answer(nodes)
-        return next(iter(nodes), "")
+    def _check_hidden(self, choice: HomeChoice) -> None:
+        """The leader looks only at the volumes that the caller sees, so another is not new."""
+        for name, nodes in choice.volumes.items():
+            if not nodes and (reason := self._swarm.explain_hidden(name)):
+                error = self._refusal(self._volumes[name].service, reason)
+                raise error.with_code(ErrorCode.NOT_PERMITTED)
 
-    def _check_loss(self, names: Collection[str]) -> None:
-        """Without a backup, a copy is all that is left: only the user may take it, or pass it over."""
-        swarm, slot = self._swarm, f"{self._owner}.1"
-        nodes = {copy["NodeID"] for name in names for copy in swarm.copies(name)}
-        if nodes and slot in swarm.volumes().get("UndecidedSlots", ()):
-            marks = [
-                mark for mark in map(old_copy_label, names) if swarm.labelled(mark.__eq__) >= nodes
-            ]
-            flags = "".join(f" --label-rm {mark}" for mark in marks)
-            raise self._refusal(
-                self._owner,
-                f"{slot} has lost its node, and has no backup. A copy, which may be old, is on "
-                f"{swarm.names(nodes)}. To start on it, run `swarmd node update --label-add "
-                f"{home_label(self._owner, 1)}=yes{flags} NODE`. To go on without the data, run "
-                f"`swarmd volume accept-loss {slot}`",
-            )
-
-    def _check_answer(self, nodes: set[str]) -> None:
-        swarm, silent = self._swarm, nodes & self._silent()
-        if not silent:
-            return
-        answering = {swarm.names({key}) for key in swarm.nodes.keys() - self._silent()}
-        former = " ".join(sorted(key for key in silent if swarm.names({key}) in answering))
-        removal = (
-            f"If its host has joined again, remove the former node with `swarmd node rm {former}`"
-            if former
-            else "`swarmd doctor` says how to remove a lost node"
+    def _explain(
+        self,
+        refusal: Refusal,
+        found: Mapping[str, Sequence[str]],
+        missing: Sequence[api.MissingNode],
+    ) -> ComposeError:
+        nodes = set(refusal.nodes)
+        volume = refusal.volume
+        service = self._volumes[volume].service if volume in self._volumes else self._owner
+        # A node may have answered the client's own request, and not the leader's.
+        as_asked = replace(
+            self._swarm, volumes=lambda: {"Missing": list(missing)}, ignored_nodes=()
         )
-        raise self._refusal(
-            self._owner,
-            f"{swarm.names(silent)} may have its data, and does not answer: start that node. "
-            f"{swarm.advise_if_lost(silent)}{removal}",
-        ).with_code(ErrorCode.UNAVAILABLE)
+        match refusal.obstacle:
+            case Obstacle.UNDECIDED_LOSS:
+                text = self._describe_loss(nodes)
+            case Obstacle.SEVERAL_COPIES:
+                text = self._describe_copies(volume, nodes)
+            case Obstacle.ONLY_OLD_COPIES:
+                text = self._describe_old_copies(volume, nodes)
+            case Obstacle.UNSEARCHED:
+                text = as_asked.explain_silence(f"volume {volume}", nodes)
+            case Obstacle.MISSING_EXTERNAL:
+                text = self._describe_missing_external(volume)
+            case Obstacle.SCATTERED:
+                text = self._describe_scattered(found)
+            case Obstacle.UNPLACED_DIRECTORY:
+                service = self._directories[0].service
+                text = (
+                    f"{self._directories[0].path} is another directory on each node: name the one that "
+                    "has the data with `up --node NODE` or in deploy.placement.constraints "
+                    "(node.hostname==NODE), or mount a named volume"
+                )
+            case Obstacle.SILENT_NODE:
+                text = _describe_silent_home(as_asked, nodes)
+            case unknown:
+                text = f"the leader finds no node for its data ({unknown}): upgrade swarmd here"
+        error = self._refusal(service, text)
+        may_pass = refusal.obstacle in (Obstacle.UNSEARCHED, Obstacle.SILENT_NODE)
+        return error.with_code(ErrorCode.UNAVAILABLE) if may_pass else error
 
-    def _silent(self) -> set[str]:
-        return {
-            node["NodeID"] for node in self._swarm.volumes()["Missing"]
-        } & self._swarm.nodes.keys()
+    def _describe_loss(self, nodes: set[str]) -> str:
+        slot = f"{self._owner}.1"
+        marked = (
+            name for name in self._volumes if self._swarm.places.find_old_copies(name) >= nodes
+        )
+        flags = "".join(f" --label-rm {old_copy_label(name)}" for name in marked)
+        return (
+            f"{slot} has lost its node, and has no backup. A copy, which may be old, is on "
+            f"{self._swarm.names(nodes)}. To start on it, run `swarmd node update --label-add "
+            f"{home_label(self._owner, 1)}=yes{flags} NODE`. To go on without the data, run "
+            f"`swarmd volume accept-loss {slot}`"
+        )
 
-    def _place(self, store: _Store) -> set[str]:
-        """The node with the volume's current data, if any has."""
+    def _describe_copies(self, volume: str, nodes: set[str]) -> str:
         swarm = self._swarm
-        users = [spec for spec in swarm.users(store.name) if spec["Labels"].get(STICKY) != "no"]
-        sticky = (spec for spec in users if is_sticky(spec["Labels"]))
-        owners = [home_slot(spec["Labels"], spec["Name"], 1) for spec in sticky]
-        found = set[str]().union(*(swarm.homes(name) for name, _ in owners))
-        if len(found) > 1 and self._by_records(store) & found:
-            # The home of a service without tasks may lag behind its data.
-            found -= swarm.labelled(old_copy_label(store.name).__eq__)
-        if not (found and all(spec["Labels"].get(SHARED_HOME) for spec in users)):
-            found = self._by_use(store, found) or self._by_records(store) or self._by_copies(store)
-        if len(found) > 1:
-            self._check_answer(found)
-            first = "run `swarmd down`, and " if any(swarm.users(store.name)) else ""
-            last = swarm.names(found & swarm.homes(self._owner))
-            hint = f", and {self._owner} had its home on {last}" if last else ""
-            raise self._refusal(
-                store.service,
-                f"{swarm.names(found)} each have a volume {store.name}{hint}: {first}mark each node "
-                f"with old data by `swarmd node update --label-add {old_copy_label(store.name)}=yes "
-                f"NODE`. {_OPT_OUT}",
-            )
-        if not found and (doubt := swarm.explain_doubt(store.name, swarm.nodes)):
-            raise self._refusal(store.service, doubt).with_code(swarm.classify_doubt(swarm.nodes))
-        if store.is_external and not found:
-            others = ", ".join(sorted(self._list_missing_externals() - {store.name}))
-            names = f"{store.name}, nor {others}" if others else store.name
-            raise self._refusal(
-                store.service,
-                f"no node has the external volume {names}: run `docker volume create` on one",
-            )
-        return found
-
-    def _list_missing_externals(self) -> set[str]:
-        """Those of the whole project, so that one attempt names them all."""
-        specs, swarm = self._specs.services, self._swarm
-        stores = (store for name, spec in specs.items() for store in _stores(name, spec, swarm))
-        return {
-            store.name for store in stores if store.is_external and not swarm.copies(store.name)
-        }
-
-    def _by_use(self, store: _Store, homes: set[str]) -> set[str]:
-        copies, old = self._swarm.copies(store.name), old_copy_label(store.name)
-        in_use = {copy["NodeID"] for copy in copies if copy["State"] == "in use"}
-        return homes | in_use - self._swarm.labelled(old.__eq__)
-
-    def _by_records(self, store: _Store) -> set[str]:
-        """If the volume is gone from there, the slot waits, so that it can be restored."""
-        swarm, current = self._swarm, self._swarm.find_current(store.name)
-        nodes = {key for key, condition in current.items() if condition != Condition.UNCHECKED}
-        if nodes and store.is_external:  # the file may mean another node's volume of that name
-            copies = swarm.copies(store.name)
-            nodes |= {copy["NodeID"] for copy in copies if copy["State"] != "old copy"}
-        return nodes
-
-    def _by_copies(self, store: _Store) -> set[str]:
-        """For a volume without a record: swarmd has never kept it, or its node is older than 0.5."""
-        swarm, prefix, mark = self._swarm, f"{self._specs.stack}_", old_copy_label(store.name)
-        states = {copy["NodeID"]: copy["State"] for copy in swarm.copies(store.name)}
-        old = swarm.labelled(mark.__eq__)
-        own = swarm.labelled(lambda label: home_service(label) in self._members)
-        # A service that the files no longer have may have been this one.
-        former = swarm.labelled(
-            lambda label: (
-                home_service(label).startswith(prefix)
-                and home_service(label) not in self._specs.services
-            )
+        first = "run `swarmd down`, and " if any(swarm.users(volume)) else ""
+        last = swarm.names(nodes & swarm.homes(self._owner))
+        hint = f", and {self._owner} had its home on {last}" if last else ""
+        return (
+            f"{swarm.names(nodes)} each have a volume {volume}{hint}: {first}mark each node with old "
+            f"data by `swarmd node update --label-add {old_copy_label(volume)}=yes NODE`. {_OPT_OUT}"
         )
-        current = {key for key, state in states.items() if state != "old copy"}
-        found = (current | (own or former) & self._silent()) - old
-        if not found and (left := old & states.keys()):
-            raise self._refusal(
-                store.service,
-                f"{store.name} has only old data, which a move left on {swarm.names(left)}: start "
-                f"the node that it moved to. To go on with the old data, run `swarmd node update "
-                f"--label-rm {mark} NODE`",
-            )
-        return found
+
+    def _describe_old_copies(self, volume: str, nodes: set[str]) -> str:
+        return (
+            f"{volume} has only old data, which a move left on {self._swarm.names(nodes)}: start "
+            f"the node that it moved to. To go on with the old data, run `swarmd node update "
+            f"--label-rm {old_copy_label(volume)} NODE`"
+        )
+
+    def _describe_missing_external(self, volume: str) -> str:
+        """It names those of the whole project, so that one more attempt is enough."""
+        swarm = self._swarm
+        missing = {
+            store.name
+            for name, spec in self._specs.services.items()
+            for store in _stores(name, spec, swarm)
+            if store.is_external and not swarm.copies(store.name)
+        }
+        others = ", ".join(sorted(missing - {volume}))
+        names = f"{volume}, nor {others}" if others else volume
+        return f"no node has the external volume {names}: run `docker volume create` on one"
+
+    def _describe_scattered(self, found: Mapping[str, Sequence[str]]) -> str:
+        swarm = self._swarm
+        existing = {name: set(node_ids) for name, node_ids in found.items() if node_ids}
+        where = [f"{name} is on {swarm.names(node_ids)}" for name, node_ids in existing.items()]
+        if len(where) < 2:
+            where.append(f"its home is {swarm.names(swarm.homes(self._owner))}")
+        is_deployed = all(any(swarm.users(name)) for name in existing)
+        first = "" if is_deployed else "deploy each volume with a service of its own, "
+        return (
+            f"its data has to be on one node, but {', and '.join(where)}: {first}bring it "
+            "together with `swarmd volume move`, then run `swarmd up` again"
+        )
+
+
+def _describe_silent_home(swarm: Swarm, silent: set[str]) -> str:
+    missing = {node["NodeID"] for node in swarm.volumes()["Missing"]}
+    answering = {swarm.names({key}) for key in swarm.nodes.keys() - missing}
+    former = " ".join(sorted(key for key in silent if swarm.names({key}) in answering))
+    removal = (
+        f"If its host has joined again, remove the former node with `swarmd node rm {former}`"
+        if former
+        else "`swarmd doctor` says how to remove a lost node"
+    )
+    return (
+        f"{swarm.names(silent)} may have its data, and does not answer: start that node. "
+        f"{swarm.advise_if_lost(silent)}{removal}"
+    )
+
+
+keep_old_names(__name__)

@@ -22,8 +22,8 @@ from swarmd.errors import PreconditionError
 from swarmd.lib.printable import one_line
 from swarmd.model.features import HANDOVER_LEVEL
 from swarmd.model.settings import home_label, is_sticky
-from swarmd.model.storage.data_labels import old_copy_label
 from swarmd.model.storage.folders import FILE_SUFFIX
+from swarmd.model.storage.places import Assumption
 from swarmd.model.storage.take_over import Copy, Installation
 from swarmd.model.storage.volumes import expand_slot, home_slot
 from swarmd.model.storage.writers import describe_source, is_within
@@ -38,7 +38,7 @@ def has_handovers(swarm: Swarm) -> bool:
 def _list_live_copies(swarm: Swarm, volume: str) -> set[str]:
     """The nodes whose copy is not known to be old."""
     listed = {copy["NodeID"] for copy in swarm.copies(volume) if copy["State"] != "old copy"}
-    return {*listed, *swarm.find_current(volume)} - swarm.labelled(old_copy_label(volume).__eq__)
+    return {*listed, *swarm.find_current(volume)} - swarm.places.find_old_copies(volume)
 
 
 class Use(NamedTuple):
@@ -211,31 +211,18 @@ class Origin:
     def assume_taken_over(self, loaded: Loaded, swarm: Swarm) -> Swarm:
         """The swarm to plan with: this node has the volumes and the homes, and Compose has stopped."""
         uses = list(self.list_uses(loaded.model["services"]))
-        names = self.name_volumes(loaded) - {use.mount.source for use in uses}
-        homes = {home_label(name_in(self.stack, u.container.service), u.slot) for u in uses}
-        nodes: dict[str, api.Node] = {}
-        # The leader makes this node's copies the current ones.
-        claimed = self.name_volumes(loaded) if has_handovers(swarm) else set()
-        obsolete = homes | set(map(old_copy_label, claimed))
-        for node_id, node in swarm.nodes.items():
-            labels = {
-                key: text for key, text in node["Spec"]["Labels"].items() if key not in obsolete
-            }
-            labels |= dict.fromkeys(homes if node_id == self.node_id else (), "yes")
-            nodes[node_id] = {**node, "Spec": {**node["Spec"], "Labels": labels}}
-        listed = swarm.volumes().copy()
-        new: api.Volume = {"NodeID": self.node_id, "Driver": "local", "State": "idle"}
-        new |= {"Hostname": self.host, "UsedBy": [], "IsAnonymous": False}
-        added: list[api.Volume] = [{**new, "Name": name} for name in sorted(names)]
-        others = [v for v in listed["Volumes"] if v["Name"] not in names | claimed]
-        named = (v for v in listed["Volumes"] if v["Name"] in claimed - names)
-        added += [
-            {**volume, "State": "idle"} for volume in named if volume["NodeID"] == self.node_id
-        ]
-        listed["Volumes"] = [*others, *added]
-        listed["Kept"] = [copy for copy in listed.get("Kept", ()) if copy["Name"] not in claimed]
+        names = self.name_volumes(loaded)
+        homes = {home_label(name_in(self.stack, use.container.service), use.slot) for use in uses}
+        assumption = Assumption(
+            node_id=self.node_id,
+            homes=tuple(sorted(homes)),
+            created=tuple(sorted(names - {use.mount.source for use in uses})),
+            claimed=tuple(sorted(names)) if has_handovers(swarm) else (),
+        )
+        assumed = swarm.assume([assumption])
+        listed = assumed.volumes().copy()
         listed["Writers"] = {**listed.get("Writers", {}), self.node_id: self._list_strangers(swarm)}
-        return replace(swarm, nodes=nodes, volumes=lambda: listed)
+        return replace(assumed, volumes=lambda: listed)
 
     def _list_strangers(self, swarm: Swarm) -> list[api.Writer]:
         own = {container.name for container in self.installation.containers}

@@ -23,6 +23,7 @@ from swarmd.model.deployment.project import COMPOSE, DOMAIN_NAME, START_DEADLINE
 from swarmd.model.deployment.rollout import HEALTH_WAIT
 from swarmd.model.features import DOMAIN_NAME_LEVEL
 from swarmd.model.settings import autoscaled_hint, is_autoscaled
+from swarmd.model.storage.home_choice import DataGroup, GroupVolume
 from swarmd.model.storage.operation import INCOMING_INFIX, KEPT_SUFFIX
 
 #: Remembers `--node` for the next `up`.  It is no setting: only the command line reads it.
@@ -147,18 +148,19 @@ def choose_proxy_node(loaded: Loaded, stack: str, swarm: Swarm, origin: str | No
 
 
 def _find_data_nodes(loaded: Loaded, stack: str, swarm: Swarm) -> set[str]:
-    """Where the project's volumes are by their records.  Only one without a record goes by its copies."""
+    """The nodes that may have current data in one of the project's volumes."""
     names = {volume_name(stack, name, volume) for name, volume in loaded.model["volumes"].items()}
     prefixes = f"{stack}_{DATA_DIRECTORY}", f"{stack}_{UNNAMED}"
     listed = {copy["Name"] for copy in swarm.volumes()["Volumes"]}
     listed |= {record["Name"] for record in swarm.volumes().get("Kept", ())}
     set_aside = {name for name in listed if KEPT_SUFFIX.search(name) or INCOMING_INFIX in name}
     names |= {name for name in listed - set_aside if name.startswith(prefixes)}
-    nodes: set[str] = set()
-    for name in names:
-        current = (copy["NodeID"] for copy in swarm.copies(name) if copy["State"] != "old copy")
-        nodes.update(swarm.find_current(name) or current)
-    return nodes
+    if not names:
+        return set()
+    group = DataGroup(volumes=tuple(GroupVolume(name=name) for name in sorted(names)))
+    services = [name_in(stack, name) for name in loaded.model["services"]]
+    (choice,) = swarm.choose_homes(stack, [group], services).choices
+    return set[str]().union(*choice.volumes.values())
 
 
 def mounts_socket(service: model.Service) -> bool:

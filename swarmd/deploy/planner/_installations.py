@@ -143,7 +143,7 @@ def _check_diverged(
 
 
 def _has_old_copies(swarm: Swarm, stack: str) -> bool:
-    return bool(swarm.labelled(lambda label: label.startswith(old_copy_label(f"{stack}_"))))
+    return any(name.startswith(f"{stack}_") for name in swarm.places.old_copies)
 
 
 def _check_returned(facts: Facts, stack: str, origins: Collection[Origin], swarm: Swarm) -> None:
@@ -160,8 +160,7 @@ def _check_returned(facts: Facts, stack: str, origins: Collection[Origin], swarm
         name
         for name in names
         if name.startswith(f"{stack}_") and not swarm.find_current(name)
-        if {copy["NodeID"] for copy in swarm.copies(name)}
-        <= swarm.labelled(old_copy_label(name).__eq__)
+        if {copy["NodeID"] for copy in swarm.copies(name)} <= swarm.places.find_old_copies(name)
     )
     if outdated:
         flags = " ".join(f"--label-rm {old_copy_label(name)}" for name in outdated)

@@ -35,8 +35,6 @@ from swarmd.deploy.planner.image_volumes import VolumePlanner
 from swarmd.deploy.planner.images import ImagePlanner
 from swarmd.deploy.planner.plan import Plan
 from swarmd.model.scheduling.dependencies import Condition, parse_dependencies
-from swarmd.model.settings import home_label
-from swarmd.model.storage.data_labels import old_copy_label
 
 #: Returns the outcome of the plan's dry run.  It is called only if that matters.
 Forecast: TypeAlias = Callable[[], answers.Outcome]
@@ -185,12 +183,12 @@ def list_homes(data: DataPlan) -> Iterator[SetHome]:
     swarm = data.swarm
     if len(swarm.nodes) <= 1:
         return
+    places = swarm.places
     homes = {(group.owner, 1): group.node_id for group in data.groups} | dict(data.homes)
     for (service, slot), node_id in homes.items():
-        former_ids = swarm.labelled(home_label(service, slot).__eq__)
+        former_ids = places.find_homes(service, slot) & swarm.nodes.keys()
         if not node_id or former_ids == {node_id}:
             continue
-        labels = swarm.nodes[node_id]["Spec"]["Labels"]
         names = (name for group in data.groups if group.owner == service for name in group.data)
         yield SetHome(
             service=service,
@@ -198,7 +196,7 @@ def list_homes(data: DataPlan) -> Iterator[SetHome]:
             node_id=node_id,
             hostname=swarm.names({node_id}),
             former_ids=tuple(sorted(former_ids)),
-            volumes=tuple(name for name in names if old_copy_label(name) not in labels),
+            volumes=tuple(name for name in names if node_id not in places.find_old_copies(name)),
         )
 
 

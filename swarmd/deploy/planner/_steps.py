@@ -92,7 +92,7 @@ class SetHome(_Step, frozen=True, kw_only=True):
     slot: int
     node_id: str
     hostname: str
-    #: the nodes that have the home's label now
+    #: its homes now
     former_ids: tuple[str, ...]
     #: the plan is outdated if the node's copy of one of these has become an old one
     volumes: tuple[str, ...]

@@ -31,7 +31,6 @@ from swarmd.deploy.ship.steps import with_images
 from swarmd.errors import PreconditionError
 from swarmd.legacy.hook import keep_old_names
 from swarmd.model.names import BUILT, NOT_BUILT, built_name
-from swarmd.model.settings import home_service
 
 
 @dataclass(frozen=True, slots=True)
@@ -194,11 +193,8 @@ def _has_data_directory(stack: str, swarm: Swarm, volume: str) -> bool:
     """
     if swarm.has_volume(volume):
         return True
-    former_homes = swarm.labelled(
-        lambda label: (
-            home_service(label).startswith(f"{stack}_")
-            and home_service(label) not in swarm.services
-        )
+    former_homes = swarm.places.find_homes_of_services(
+        lambda name: name.startswith(f"{stack}_") and name not in swarm.services
     )
     if problem := swarm.explain_doubt(volume, former_homes):
         raise PreconditionError(problem).with_code(swarm.classify_doubt(former_homes))

@@ -33,7 +33,7 @@ from swarmd.lib.printable import one_line
 from swarmd.model.deployment.project import COMPOSE, read_adopted_paths
 from swarmd.model.features import IMAGE_VOLUMES_LEVEL
 from swarmd.model.names import BUILT, is_image, tagged_image
-from swarmd.model.settings import home_label, home_service, is_sticky
+from swarmd.model.settings import is_sticky
 from swarmd.model.storage.operation import INCOMING_INFIX, KEPT_SUFFIX
 from swarmd.model.storage.undeclared import UNDECLARED_DATA, has_undeclared_data
 from swarmd.model.storage.volumes import SHARED_HOME, UNNAMED, clean_paths, expand_slot, home_slot
@@ -169,7 +169,8 @@ class VolumePlanner:
         if name in self._swarm.services:
             return UNDECLARED_DATA in self._find_kept_mounts(name)
         volume = expand_slot(make_source(self._stack, spec, UNDECLARED_DATA), 1)
-        has_home = self._swarm.labelled(lambda key: home_service(key).startswith(f"{self._stack}_"))
+        prefix = f"{self._stack}_"
+        has_home = self._swarm.places.find_homes_of_services(lambda other: other.startswith(prefix))
         return bool(has_home and (self._swarm.find_current(volume) or self._swarm.copies(volume)))
 
     def _find_kept_mounts(self, name: str) -> Mapping[str, str]:
@@ -209,7 +210,7 @@ class VolumePlanner:
             labels = self._services[old.service]["Labels"]
             if is_sticky(labels) and not is_set_aside:
                 slot = home_slot(labels, old.service, old.slot)
-                has_home = self._swarm.labelled(home_label(*slot).__eq__)
+                has_home = self._swarm.places.find_homes(*slot)
                 if old.is_running and not has_home:
                     homes[slot] = ""
                 elif SHARED_HOME not in labels:

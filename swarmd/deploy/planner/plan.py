@@ -276,6 +276,7 @@ def plan_project(
         facts.look_at(project.name, request.ignored_nodes),
         protection=deployed.protection,
         undone_images=deployed.undone_images,
+        fetch_places=lambda: deployed.places,
     )
     if request.is_one_off:
         _drop_waits(read, wanted)

@@ -141,7 +141,7 @@ class TakeOver:
         return replace(specs, services=services)
 
     def add_homes(self, data: DataPlan) -> DataPlan:
-        """Add the take-over's homes, so that the plan writes the labels that `swarm` assumes."""
+        """Add the take-over's homes, so that the plan writes those that `swarm` assumes."""
         return replace(data, swarm=self._current_swarm, homes={**data.homes, **self._homes})
 
     def list_homes(self, data: DataPlan) -> dict[str, str]:
@@ -175,16 +175,16 @@ class TakeOver:
     def describe_release(self) -> dict[str, object]:
         """The request that makes the swarm's copies old ones; empty if none stands in the way."""
         swarm, rivals = self._current_swarm, self._find_rivals()
-        homes = [home_label(*slot) for slot in self._homes]
+        homes = {node_id for slot in self._homes for node_id in swarm.places.find_homes(*slot)}
         is_lost = any(swarm.is_lost(owner) for owner, _ in self._homes)
-        if not (rivals or is_lost or swarm.labelled(homes.__contains__) - {self.origin.node_id}):
+        if not (rivals or is_lost or homes - {self.origin.node_id}):
             return {}
         return {
             "Volumes": {name: sorted(nodes) for name, nodes in rivals.items()},
             "Shared": [
                 copy.volume for use, copy in self._copies if copy.volume == use.mount.source
             ],
-            "Homes": homes,
+            "Homes": [home_label(*slot) for slot in self._homes],
         }
 
     def make_order(self) -> Order:

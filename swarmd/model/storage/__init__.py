@@ -6,6 +6,9 @@ Modules:
     per_slot   expands the mount option `per=slot`
     homes      when a node became a slot's home, or ceased to be; its lease
     data_labels  the labels that show a node's homes and old copies
+    places     the homes and old copies that a client is told of, and what its plan assumes
+    volume_list  the volumes of all nodes, as the API shows them
+    home_choice  the node for each group of a project's services that share data
     volume_record  a kept volume with its copies on all nodes, and all its transitions
     stamps     the file that says which data a copy is of, and when a node admits a task to it
     coverage   the mounts that a dump covers, and those that no backup holds

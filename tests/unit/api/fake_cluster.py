@@ -57,7 +57,7 @@ from swarmd.model.node import (
 from swarmd.model.spec import SECOND, Platform
 from swarmd.model.storage import take_over
 from swarmd.model.task import ContainerStatus, TaskState, TaskStatus
-from swarmd.ports import CertificateFacts, Timestamp
+from swarmd.ports import CertificateFacts, Timestamp, Volume
 from swarmd.sim.fakes.engine_state import Registry
 from swarmd.sim.fakes.notifier import SimNotifier
 from swarmd.store.apply import apply
@@ -381,7 +381,10 @@ class Api:
 
     def __init__(self, cluster: FakeCluster) -> None:
         self.cluster = cluster
-        self.nouns = ClusterHandlers(cluster, cluster, X509Crypto())
+        #: what each node lists for the leader
+        self.volumes: dict[str, list[Volume]] = {}
+        lists = VolumeHandlers(cluster.view, lambda: SimpleNamespace(collect=self._collect), None)
+        self.nouns = ClusterHandlers(cluster, cluster, X509Crypto(), volumes=lists)
         http = RouteHandlers(
             cluster.view, lambda: cluster.now, lambda _: asyncio.sleep(0, {}), X509Crypto()
         )
@@ -417,6 +420,9 @@ class Api:
         self.front = RequestRouter(
             handlers, backups, without_tasks, volumes.handlers(), dict.fromkeys(others, merged)
         )
+
+    async def _collect(self, view: View, **_options: object) -> tuple[object, object]:
+        return {node_id: self.volumes.get(node_id, []) for node_id in view.nodes()}, {}
 
     async def ask(self, name: str, **parts: Unpack[Parts]) -> Response:
         """The answer of the handler called `name`, refusals in Docker's form."""

@@ -3,6 +3,7 @@
 import os
 import threading
 from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -18,7 +19,8 @@ from swarmd.deploy.planner._sequence import list_homes
 from swarmd.deploy.planner.data import plan_data
 from swarmd.deploy.project import Asked, Project, find
 from swarmd.deploy.up import set_home
-from swarmd.errors import PreconditionError
+from swarmd.errors import ErrorCode, PreconditionError, SwarmError
+from swarmd.model.storage.home_choice import HomeAnswer, HomeChoice, Obstacle, Refusal
 from tests.unit.compose.helpers.project_data import container, fill, planned, specs_of, swarm
 
 
@@ -139,6 +141,29 @@ def test_a_file_that_was_missing_at_first_is_uploaded_once_it_is_there(tmp_path:
     fill(tmp_path, {"app.toml": b"x = 1"})
     plan = planned(tmp_path, there, a=mount)
     assert (list(plan.files.data.values()), plan.groups) == ([b"x = 1"], [])
+
+
+@pytest.mark.parametrize(
+    ("choice", "problem", "code"),
+    [
+        (
+            HomeChoice(refusal=Refusal(Obstacle.UNSEARCHED, ["n2"], "s_one")),
+            r"n2 may have volume s_one, and gave no list \(it hangs\)",
+            ErrorCode.UNAVAILABLE,
+        ),
+        (HomeChoice(refusal=Refusal("eclipse")), r"\(eclipse\): upgrade swarmd", ComposeError.code),
+        (HomeChoice(node_id="n4"), "n4 has joined meanwhile", ErrorCode.PLAN_OUTDATED),
+    ],
+)
+def test_the_leaders_answer_counts_whatever_the_client_has_seen(
+    tmp_path: Path, choice: HomeChoice, problem: str, code: ErrorCode
+) -> None:
+    missing = [{"NodeID": "n2", "Hostname": "n2", "Error": "it hangs"}]
+    answer = HomeAnswer(choices=[choice], missing=missing)
+    there = replace(swarm("s_one@n1"), ask_leader=lambda _query: answer)
+    with pytest.raises(SwarmError, match=problem) as raised:
+        planned(tmp_path, there, a="volumes: [one:/d]")
+    assert raised.value.code is code
 
 
 def test_a_deployed_group_keeps_its_owner_and_asks_no_node(tmp_path: Path) -> None:

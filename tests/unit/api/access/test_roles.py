@@ -31,7 +31,7 @@ OPEN = {
         task_attach task_forward task_resize task_volume_name
         operation_cancel operation_create secret_create secret_inspect secret_list secret_remove
         secret_update service_create service_remove stack_apply stack_expiry_update stack_diff stack_plan stack_report
-        stack_deploy stack_project stack_revision stack_rollback stack_rollback_plan task_terminal
+        stack_deploy stack_homes stack_project stack_revision stack_rollback stack_rollback_plan task_terminal
         stack_image stack_image_nodes stack_layers stack_pull stack_installations""",
 }
 

@@ -1,0 +1,63 @@
+"""`/swarmd/stacks/{id}/homes`: the leader chooses the nodes for a project's data.
+
+It decides on nothing but what the caller may read, so its answer tells a tenant nothing new.
+"""
+
+from collections import defaultdict
+from typing import cast
+
+import msgspec
+
+from swarmd.api import respond
+from swarmd.api.access.ownership import sees_named, sees_volume
+from swarmd.api.cluster import Call
+from swarmd.api.extensions.volumes import VolumeHandlers
+from swarmd.api.leader import REQUEST_S
+from swarmd.api.message import Response
+from swarmd.api.read import read_json
+from swarmd.errors import UnavailableError
+from swarmd.model.settings import home_service, is_one_off
+from swarmd.model.storage.home_choice import HomeQuery, StackState, choose_homes, needs_volume_list
+from swarmd.model.storage.places import Places
+from swarmd.model.storage.volume_list import VolumeList
+from swarmd.model.user import Rights
+from swarmd.store.entry import Kind
+from swarmd.store.view import View
+
+#: A node that takes longer counts as silent, so that the request ends before it is given up.
+_LIST_TIMEOUT_S = REQUEST_S - 5
+
+
+def find_places(view: View, rights: Rights) -> Places:
+    """The homes and old copies that the caller sees."""
+    homes = defaultdict(list)
+    old_copies = defaultdict(list)
+    for node in view.nodes().values():
+        for label in node.homes:
+            if sees_named(view, rights, Kind.SERVICE, home_service(label)):
+                homes[label].append(node.id)
+        for name in node.old_copies:
+            if sees_volume(view, rights, name):
+                old_copies[name].append(node.id)
+    return Places(homes=dict(homes), old_copies=dict(old_copies))
+
+
+async def answer_home_query(volumes: VolumeHandlers | None, call: Call) -> Response:
+    """Respond with a node or a refusal for each group in the body.  Nothing is written."""
+    view = call.view
+    stack = call.request.params["id"]
+    query = read_json(call.request, msgspec.json.Decoder(HomeQuery).decode, HomeQuery())
+    specs = map(view.spec, view.services_in(stack))
+    state = StackState(
+        stack=stack,
+        node_ids=view.nodes().keys(),
+        services=[msgspec.to_builtins(spec) for spec in specs if not is_one_off(spec.labels)],
+        places=find_places(view, call.rights),
+    )
+    listed = None
+    if needs_volume_list(query, state):
+        if volumes is None:
+            raise UnavailableError("this manager cannot ask the nodes for their volumes")
+        shown = await volumes.list_for(view, call.rights, timeout_s=_LIST_TIMEOUT_S)
+        listed = cast("VolumeList", msgspec.to_builtins(shown))
+    return respond.json(choose_homes(query, state, listed))

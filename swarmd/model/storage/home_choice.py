@@ -1,0 +1,274 @@
+"""Chooses the node for each group of a project's services that share data.  Pure.
+
+The leader calls `choose_homes` for a client's query.  Only in a swarm of older managers does the
+client call it.  A group gets the one node that has all its data, or no node if it has none yet.  In
+doubt it gets a refusal, which the client puts into words.
+
+A home is named after a service, while the data is in volumes, which outlast that name.  So a home
+counts only for the volumes that its deployed services mount, and never decides between two copies.
+"""
+
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from enum import StrEnum
+from typing import NamedTuple
+
+import msgspec
+
+from swarmd.model.settings import STICKY, home_service, is_sticky
+from swarmd.model.storage.places import Assumption, Places, assume_places, assume_volumes
+from swarmd.model.storage.stamps import Condition
+from swarmd.model.storage.volume_list import MissingNode, VolumeList
+from swarmd.model.storage.volumes import REPLICA_SUFFIX, SHARED_HOME, Spec, home_slot, volumes
+
+
+class _Request(msgspec.Struct, frozen=True, rename="pascal", forbid_unknown_fields=True):
+    pass
+
+
+class GroupVolume(_Request, frozen=True, kw_only=True):
+    """A local volume that a group mounts."""
+
+    name: str
+    #: the deployment does not create it
+    is_external: bool = False
+    is_in_memory: bool = False
+
+
+class DataGroup(_Request, frozen=True, kw_only=True):
+    """Services that have to run on one node.  All names are full."""
+
+    #: the one after which the home is named
+    owner: str = ""
+    services: tuple[str, ...] = ()
+    volumes: tuple[GroupVolume, ...] = ()
+    #: it has data in a directory of its node
+    has_directory: bool = False
+    #: a constraint names its node
+    is_pinned: bool = False
+
+
+class HomeQuery(_Request, frozen=True, kw_only=True):
+    """The body of `POST /swarmd/stacks/{id}/homes`."""
+
+    groups: tuple[DataGroup, ...] = ()
+    #: all services of the project's files
+    services: tuple[str, ...] = ()
+    #: the ids of the nodes that, by the user's word, have none of the project's data
+    ignored_nodes: tuple[str, ...] = ()
+    assumptions: tuple[Assumption, ...] = ()
+
+
+class Obstacle(StrEnum):
+    """Why a group gets no home."""
+
+    #: it has lost its home and has no backup, and a copy is left that may be old
+    UNDECIDED_LOSS = "undecided loss"
+    #: several nodes have a volume, and none is known to be old
+    SEVERAL_COPIES = "several copies"
+    ONLY_OLD_COPIES = "only old copies"
+    #: no node has shown a volume, but some gave no list
+    UNSEARCHED = "unsearched"
+    MISSING_EXTERNAL = "missing external"
+    #: its volumes and directories are on different nodes
+    SCATTERED = "scattered"
+    #: nothing tells which node's directory is meant
+    UNPLACED_DIRECTORY = "unplaced directory"
+    #: a node that may have its data does not answer
+    SILENT_NODE = "silent node"
+
+
+class Refusal(msgspec.Struct, frozen=True, rename="pascal"):
+    """An obstacle, with the nodes and the volume that it concerns."""
+
+    #: an `Obstacle`; a later leader may know more of them
+    obstacle: str
+    nodes: Sequence[str] = ()
+    volume: str = ""
+
+
+class HomeChoice(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
+    """The answer for one group."""
+
+    #: empty after a refusal, and if the scheduler is to choose
+    node_id: str = msgspec.field(default="", name="NodeID")
+    refusal: Refusal | None = None
+    #: each volume that was looked for → the nodes that may have its current data
+    volumes: Mapping[str, Sequence[str]] = {}
+
+
+class HomeAnswer(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
+    """The answer to a `HomeQuery`."""
+
+    #: in the order of its groups
+    choices: Sequence[HomeChoice] = ()
+    missing: Sequence[MissingNode] = ()
+
+
+class StackState(NamedTuple):
+    """What is known without asking a node."""
+
+    stack: str
+    node_ids: Collection[str]
+    #: the specs of its deployed services, without the one-off ones
+    services: Collection[Spec]
+    places: Places
+
+
+def needs_volume_list(query: HomeQuery, state: StackState) -> bool:
+    """Whether the nodes have to be asked.  A group that is deployed at its home stays there."""
+    deployed = _Deployed(state, query.assumptions)
+    return not all(map(deployed.is_at_home, query.groups))
+
+
+def choose_homes(query: HomeQuery, state: StackState, listed: VolumeList | None) -> HomeAnswer:
+    """Answer a query.  The nodes' volumes have to be `listed` if `needs_volume_list` says so."""
+    listed = assume_volumes(listed or {"Volumes": [], "Missing": []}, query.assumptions)
+    chooser = _Chooser(query, state, listed)
+    return HomeAnswer(choices=list(map(chooser.choose, query.groups)), missing=listed["Missing"])
+
+
+class _Deployed:
+    """What the homes of the deployed services say of the volumes that they mount."""
+
+    def __init__(self, state: StackState, assumptions: Sequence[Assumption]) -> None:
+        self.places = assume_places(state.places, assumptions)
+        self._users: dict[str, list[Spec]] = defaultdict(list)
+        for spec in state.services:
+            if spec["Labels"].get(STICKY) != "no":
+                for volume in volumes(spec):
+                    self._users[volume.name.removesuffix(REPLICA_SUFFIX)].append(spec)
+
+    def find_homes(self, volume: str) -> set[str]:
+        sticky = (spec for spec in self._users[volume] if is_sticky(spec["Labels"]))
+        owners = (home_slot(spec["Labels"], spec["Name"], 1)[0] for spec in sticky)
+        return set[str]().union(*map(self.places.find_homes, owners))
+
+    def is_grouped(self, volume: str) -> bool:
+        """Whether only members of groups mount it, whose tasks run nowhere but at home."""
+        return all(spec["Labels"].get(SHARED_HOME) for spec in self._users[volume])
+
+    def is_at_home(self, group: DataGroup) -> bool:
+        homes = self.places.find_homes(group.owner)
+        return len(homes) == 1 and all(
+            self.is_grouped(volume.name) and self.find_homes(volume.name) == homes
+            for volume in group.volumes
+            if not volume.is_in_memory
+        )
+
+
+class _Chooser:
+    """Weighs the homes, the records and the nodes' lists; lives for one query."""
+
+    def __init__(self, query: HomeQuery, state: StackState, listed: VolumeList) -> None:
+        self._deployed = _Deployed(state, query.assumptions)
+        self._places = self._deployed.places
+        self._is_single_node = len(state.node_ids) == 1
+        self._lost = set(listed.get("LostSlots", ()))
+        self._undecided = set(listed.get("UndecidedSlots", ()))
+        self._silent = {node["NodeID"] for node in listed["Missing"]} & set(state.node_ids)
+        self._unsearched = self._silent - set(query.ignored_nodes)
+        #: volume → node → the state of its copy
+        self._copies: dict[str, dict[str, str]] = defaultdict(dict)
+        for copy in listed["Volumes"]:
+            self._copies[copy["Name"]][copy["NodeID"]] = copy["State"]
+        #: volume → the nodes with its current copy by the records
+        self._recorded: dict[str, set[str]] = defaultdict(set)
+        for record in listed["Kept"]:
+            if record["Condition"] != Condition.UNCHECKED:
+                self._recorded[record["Name"]].add(record["NodeID"])
+        #: service → the homes of all its slots
+        self._homes: dict[str, set[str]] = defaultdict(set)
+        for label, node_ids in self._places.homes.items():
+            self._homes[home_service(label)].update(node_ids)
+        dropped = self._homes.keys() - set(query.services)
+        self._former_homes = self._list_homes(
+            name for name in dropped if name.startswith(f"{state.stack}_")
+        )
+
+    def choose(self, group: DataGroup) -> HomeChoice:
+        homes = self._places.find_homes(group.owner)
+        if not homes and f"{group.owner}.1" in self._lost:
+            # Any copy is an old one: the leader avoids those, or awaits the restore.
+            found = {}
+            refusals = list(self._check_loss(group))
+        else:
+            found = self._locate_volumes(group)
+            refusals = list(self._check_volumes(group, found))
+        nodes = set[str]().union(*found.values())
+        if group.has_directory or not nodes:
+            nodes |= homes
+        refusals += self._check_nodes(group, nodes, homes)
+        shown = {name: sorted(node_ids) for name, node_ids in found.items()}
+        if refusals:
+            return HomeChoice(refusal=refusals[0], volumes=shown)
+        return HomeChoice(node_id=next(iter(nodes), ""), volumes=shown)
+
+    # ---- where a volume is
+
+    def _locate_volumes(self, group: DataGroup) -> dict[str, set[str]]:
+        # A service that the files no longer have may have been a member.
+        silent_homes = (self._list_homes(group.services) or self._former_homes) & self._silent
+        return {
+            volume.name: self._locate(volume, silent_homes)
+            for volume in group.volumes
+            if not volume.is_in_memory
+        }
+
+    def _locate(self, volume: GroupVolume, silent_homes: set[str]) -> set[str]:
+        """The nodes that may have the current data, by the best evidence that names any."""
+        copies = self._copies[volume.name]
+        old = self._places.find_old_copies(volume.name)
+        live = {node_id for node_id, state in copies.items() if state != "old copy"}
+        in_use = {node_id for node_id, state in copies.items() if state == "in use"}
+        # If the volume is gone from its record's node, the slot waits there for a restore.
+        recorded = self._recorded[volume.name]
+        if recorded and volume.is_external:  # the file may mean another node's volume of that name
+            recorded = recorded | live
+        homes = self._deployed.find_homes(volume.name)
+        if len(homes) > 1 and recorded & homes:
+            homes -= old  # the home of a service without tasks may lag behind its data
+        if homes and self._deployed.is_grouped(volume.name):
+            return homes
+        if used := homes | (in_use - old):
+            return used
+        # Without a record, swarmd has never kept the volume, or its node is older than 0.5.
+        return recorded or (live | silent_homes) - old
+
+    def _list_homes(self, services: Iterable[str]) -> set[str]:
+        return set[str]().union(*(self._homes[name] for name in services))
+
+    # ---- refusals, of which the first counts
+
+    def _check_loss(self, group: DataGroup) -> Iterator[Refusal]:
+        """Without a backup, a copy is all that is left: only the user may take it, or pass it over."""
+        nodes = {node_id for volume in group.volumes for node_id in self._copies[volume.name]}
+        if nodes and f"{group.owner}.1" in self._undecided:
+            yield Refusal(Obstacle.UNDECIDED_LOSS, sorted(nodes))
+
+    def _check_volumes(self, group: DataGroup, found: Mapping[str, set[str]]) -> Iterator[Refusal]:
+        external = {volume.name for volume in group.volumes if volume.is_external}
+        for name, nodes in found.items():
+            if len(nodes) > 1:
+                yield from self._check_answer(nodes)
+                yield Refusal(Obstacle.SEVERAL_COPIES, sorted(nodes), name)
+            if nodes:
+                continue
+            if old := self._places.find_old_copies(name) & self._copies[name].keys():
+                yield Refusal(Obstacle.ONLY_OLD_COPIES, sorted(old), name)
+            elif self._unsearched:
+                yield Refusal(Obstacle.UNSEARCHED, sorted(self._unsearched), name)
+            elif name in external:
+                yield Refusal(Obstacle.MISSING_EXTERNAL, volume=name)
+
+    def _check_nodes(self, group: DataGroup, nodes: set[str], homes: set[str]) -> Iterator[Refusal]:
+        if len(nodes) > 1:
+            yield Refusal(Obstacle.SCATTERED, sorted(nodes))
+        if group.has_directory and not (homes or group.is_pinned or self._is_single_node):
+            yield Refusal(Obstacle.UNPLACED_DIRECTORY)
+        if nodes - homes:
+            yield from self._check_answer(nodes)
+
+    def _check_answer(self, nodes: set[str]) -> Iterator[Refusal]:
+        if silent := nodes & self._silent:
+            yield Refusal(Obstacle.SILENT_NODE, sorted(silent))

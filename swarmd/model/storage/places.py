@@ -1,0 +1,93 @@
+"""Where the homes of slots and the old copies of volumes are, and what a plan assumes of them."""
+
+from collections.abc import Callable, Mapping, Sequence
+
+import msgspec
+
+from swarmd.model.settings import home_label, home_service
+from swarmd.model.storage.volume_list import Volume, VolumeList
+
+
+class Places(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
+    """What the leader tells a caller of them."""
+
+    #: a slot's `home_label` → the ids of its homes; several only if a user has added one
+    homes: Mapping[str, Sequence[str]] = {}
+    #: a volume → the ids of the nodes on which a move, a restore or a user has marked it as old
+    old_copies: Mapping[str, Sequence[str]] = {}
+
+    def find_homes(self, service: str, slot: int = 1) -> set[str]:
+        """The homes of one slot."""
+        return set(self.homes.get(home_label(service, slot), ()))
+
+    def find_homes_of_services(self, is_wanted: Callable[[str], bool]) -> set[str]:
+        """The homes of all slots whose service has such a name, also if it has been removed."""
+        return {
+            node_id
+            for label, node_ids in self.homes.items()
+            if is_wanted(home_service(label))
+            for node_id in node_ids
+        }
+
+    def find_old_copies(self, volume: str) -> set[str]:
+        """The nodes on which the volume is marked as old."""
+        return set(self.old_copies.get(volume, ()))
+
+
+class Assumption(
+    msgspec.Struct, frozen=True, kw_only=True, rename="pascal", forbid_unknown_fields=True
+):
+    """What a take-over or an adoption will have given a node by the time of the deployment."""
+
+    node_id: str = msgspec.field(name="NodeID")
+    #: the `home_label` of each slot whose only home it will be
+    homes: tuple[str, ...] = ()
+    #: the volumes that will be made there, and replace those of all nodes
+    created: tuple[str, ...] = ()
+    #: the volumes whose copy there will be the current one, whatever is known of them now
+    claimed: tuple[str, ...] = ()
+    #: the volumes that will have the files of a task there, beside any other copy
+    adopted: tuple[str, ...] = ()
+
+
+def assume_places(places: Places, assumptions: Sequence[Assumption]) -> Places:
+    """The places as they will be."""
+    if not assumptions:
+        return places
+    homes = {label: [item.node_id] for item in assumptions for label in item.homes}
+    claimed = {name for item in assumptions for name in item.claimed}
+    return Places(
+        homes={**places.homes, **homes},
+        old_copies={name: ids for name, ids in places.old_copies.items() if name not in claimed},
+    )
+
+
+def assume_volumes(listed: VolumeList, assumptions: Sequence[Assumption]) -> VolumeList:
+    """The list as it will be."""
+    created = {name: item.node_id for item in assumptions for name in item.created}
+    claimed = {name: item.node_id for item in assumptions for name in item.claimed}
+    copies: list[Volume] = []
+    for copy in listed["Volumes"]:
+        name = copy["Name"]
+        if name in created:
+            continue
+        if name not in claimed:
+            copies.append(copy)
+        elif claimed[name] == copy["NodeID"]:
+            copies.append({**copy, "State": "idle"})
+    copies += [_make_copy(name, node_id, "idle") for name, node_id in created.items()]
+    for item in assumptions:
+        copies += [_make_copy(name, item.node_id, "in use") for name in item.adopted]
+    kept = [record for record in listed.get("Kept", ()) if record["Name"] not in claimed]
+    return {**listed, "Volumes": copies, "Kept": kept}
+
+
+def _make_copy(name: str, node_id: str, state: str) -> Volume:
+    return {
+        "Name": name,
+        "NodeID": node_id,
+        "Driver": "local",
+        "State": state,
+        "UsedBy": [],
+        "IsAnonymous": False,
+    }
