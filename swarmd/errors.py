@@ -28,10 +28,13 @@
 
 Errors carry parts; `str()` makes the sentence, in Docker's words where Docker has them.  Programs
 decide by an error's class or `code`, which reach other nodes and clients, and never by its sentence.
+An error's next steps reach them too, and `str()` ends with them.
 """
 
 from enum import StrEnum
 from typing import Self
+
+from swarmd.lib.advice import Advice, NextStep
 
 #: Ends the managers' refusal of a removed node.  Before 0.4, nodes recognise it by these words.
 WAS_REMOVED = "was removed from the swarm"
@@ -81,11 +84,36 @@ class SwarmError(Exception):
     """Everything swarmd raises on purpose."""
 
     code: ErrorCode = ErrorCode.UNKNOWN
+    _advice: Advice | None = None
 
     def with_code(self, code: ErrorCode) -> Self:
         """Give this error a more specific code than its class has, and return it."""
         self.code = code
         return self
+
+    def with_steps(self, *steps: NextStep) -> Self:
+        """Say what to do next, the safe step first, and return this error."""
+        return self.with_advice(Advice(self.advice.cause, steps))
+
+    def with_advice(self, advice: Advice) -> Self:
+        """Replace this error's cause and steps, and return it."""
+        self._advice = advice
+        self.args = (str(advice),)
+        return self
+
+    @property
+    def advice(self) -> Advice:
+        """The message as a cause and steps.  Those of a wrapped error count if the message ends with it."""
+        message = str(self)
+        seen: list[BaseException] = []  # `raise error from error` makes a cycle
+        error: BaseException | None = self
+        while isinstance(error, SwarmError) and error not in seen:
+            advice = error._advice  # noqa: SLF001 - of this class
+            if advice and message.endswith(str(advice)):
+                return Advice(message.removesuffix(str(advice)) + advice.cause, advice.steps)
+            seen.append(error)
+            error = error.__cause__
+        return Advice(message)
 
 
 class InvalidArgumentError(SwarmError):

@@ -39,6 +39,11 @@ def resolve_code(sent: object, message: str) -> ErrorCode | None:
     return None
 
 
+def drop_rpc_prefix(text: str) -> str:
+    """Return the text without Docker's "rpc error: code = …", which tells a person nothing."""
+    return re.sub(r"(Error response from daemon: )?rpc error: code = \w+ desc = ", "", text)
+
+
 def infer_missing_grants(message: str) -> list[str]:
     """Return the grants that a refusal names."""
     return [plain or quoted for plain, quoted in re.findall(_MISSING_GRANT, message)]

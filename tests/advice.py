@@ -12,11 +12,12 @@ import json
 import re
 import shlex
 import time
-from collections.abc import AsyncIterator, Callable, Iterator, Mapping
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from hashlib import sha256
 from types import SimpleNamespace
 from urllib.parse import urlencode
 
+import click
 import msgspec
 import pytest
 
@@ -24,9 +25,10 @@ from swarmd.api import respond, routes
 from swarmd.api.extensions.backup import Backups
 from swarmd.api.message import Request, Response, Upload
 from swarmd.api.proxy.info import SwarmInfo
-from swarmd.cli.main import run
+from swarmd.cli.main import root, run
 from swarmd.client import http
 from swarmd.errors import SwarmError, UnavailableError
+from swarmd.lib.advice import decode_advice
 from swarmd.sim.workloads.client import answer
 from swarmd.sim.world import Machine
 from tests.unit.cli.conftest import Ran
@@ -51,6 +53,32 @@ def find_commands(text: str, **placeholders: str) -> list[str]:
         for line in lines
         for command in line.split(" && ")
     ]
+
+
+def parse_command(args: Sequence[str]) -> None:
+    """Raise UsageError unless the real command line takes these arguments.  Nothing runs."""
+    program, *rest = args
+    assert program == "swarmd", args
+    ctx = click.Context(root, info_name=program)
+    while isinstance(ctx.command, click.Group):
+        name, command, rest = ctx.command.resolve_command(ctx, rest)
+        ctx = click.Context(command, ctx, name)
+    ctx.command.make_context(ctx.info_name, rest, ctx.parent)
+
+
+def check_steps(body: bytes) -> None:
+    """The steps of a refusal, or of a list of problems, must parse and have the safe ones first."""
+    answered = json.loads(body)
+    for advice in map(decode_advice, answered if isinstance(answered, list) else [answered]):
+        assert advice is not None, answered
+        costs = [step.loses_data for step in advice.steps]
+        assert costs == sorted(costs), advice
+        for step in advice.steps:
+            if step.args:
+                try:
+                    parse_command(step.args)
+                except SwarmError as error:
+                    pytest.fail(f"{step.command}: {error}")
 
 
 def load_images(swarm: Swarm, body: object) -> None:
@@ -147,6 +175,9 @@ class Terminal:
         work = answer(self._machine, _serve(self._machine, match.name, request))
         stream = io.BytesIO(self.swarm.loop.run_until_complete(work))
         response = http.Response(stream, stream)
+        answered = stream.getvalue()[stream.tell() :]
+        if b'"Steps"' in answered and (response.status >= 400 or match.name == "problem_list"):
+            check_steps(answered)
         if response.status >= 400:
             raise http._read_error(response)
         return response

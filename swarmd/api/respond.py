@@ -8,6 +8,7 @@ import msgspec
 from swarmd.api.message import Response
 from swarmd.defaults import ERROR_CODE_HEADER, MISSING_GRANTS_HEADER
 from swarmd.errors import ErrorCode, NotPermittedError, SwarmError
+from swarmd.lib.advice import encode_advice
 from swarmd.wire.errors import message_of, status_of
 
 JSON_HEADERS = {"Content-Type": "application/json"}
@@ -58,7 +59,9 @@ def _add_header(response: Response, name: str, value: str) -> Response:
 
 def refusal(problem: SwarmError) -> Response:
     """The answer to a request that raised `problem`."""
-    response = error(status_of(problem), message_of(problem), problem.code)
+    advice = problem.advice
+    body = {"message": message_of(problem), **(encode_advice(advice) if advice.steps else {})}
+    response = add_code(json(body, status=status_of(problem)), problem.code)
     grants = quote(str(problem.missing_grants)) if isinstance(problem, NotPermittedError) else ""
     if 0 < len(grants) < _MAX_GRANTS_CHARS:
         return _add_header(response, MISSING_GRANTS_HEADER, grants)

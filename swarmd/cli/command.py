@@ -9,7 +9,6 @@ first argument.
 Exit codes: 125 for a flag that is not understood, 1 for everything else (`UsageError`).
 """
 
-import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import cached_property
 from importlib import import_module
@@ -19,6 +18,7 @@ import click
 from click.core import ParameterSource
 
 from swarmd.errors import InvalidArgumentError, SwarmError
+from swarmd.old_errors import drop_rpc_prefix
 
 if TYPE_CHECKING:
     from swarmd.client.http import Client
@@ -33,7 +33,6 @@ TYPED = "swarmd.typed"
 
 #: Their errors are Docker's, word for word, since scripts match them.
 _DOCKER_GROUPS = frozenset({"config", "network", "node", "secret", "service", "stack", "swarm"})
-_RPC_PREFIX = r"(Error response from daemon: )?rpc error: code = \w+ desc = "
 
 _TRUE = ("1", "t", "T", "true", "TRUE", "True")
 _FALSE = ("0", "f", "F", "false", "FALSE", "False")
@@ -151,10 +150,11 @@ class Command(click.Command):
         try:
             return ctx.invoke(self.callback, ctx.obj, ctx.args, **ctx.params)
         except SwarmError as error:
-            text, count = re.subn(_RPC_PREFIX, "", str(error))
-            if not count or ctx.find_root().invoked_subcommand in _DOCKER_GROUPS:
+            cause, steps = error.advice
+            text = drop_rpc_prefix(cause)
+            if text == cause or ctx.find_root().invoked_subcommand in _DOCKER_GROUPS:
                 raise
-            raise SwarmError(text) from error
+            raise SwarmError(text).with_steps(*steps) from error
 
     def _check_count(self, ctx: click.Context, rest: Sequence[str]) -> None:
         least, most = self.count

@@ -17,6 +17,7 @@ from swarmd.cli.command import COMPLETION_VARIABLE, LazyGroup, UsageError
 from swarmd.cli.flags import project
 from swarmd.cli.swarm_choice import HOST_OPTION, SWARM_OPTION, open_session
 from swarmd.errors import SwarmError
+from swarmd.lib.advice import format_step
 from swarmd.lib.printable import in_lines
 from swarmd.linux.core_dumps import dump_no_core
 
@@ -480,7 +481,8 @@ def run(args: list[str]) -> int:
     except click.UsageError as error:
         return _failed(error.format_message(), 125)
     except SwarmError as error:
-        return _failed(str(error), 1)
+        cause, steps = error.advice
+        return _failed("\n  ".join((cause, *map(format_step, steps))), 1)
     except OSError as error:
         from swarmd.client.files import explained  # noqa: PLC0415 - most commands meet no such error
 

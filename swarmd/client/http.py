@@ -30,6 +30,7 @@ from swarmd.errors import (
     SwarmError,
     UnavailableError,
 )
+from swarmd.lib.advice import Advice, decode_advice
 from swarmd.model.labels import TRAFFIC_LABELS
 from swarmd.model.settings import API_LABELS, PUBLISH_ON
 from swarmd.old_errors import infer_missing_grants, resolve_code
@@ -52,6 +53,7 @@ _IGNORED_BEFORE = {
         TRAFFIC_LABELS, "has no routes, probes and canaries: upgrade swarmd on all managers"
     ),
 }
+_FROM_DAEMON = "Error response from daemon: "
 _CONNECT_S = 10.0
 _UNQUOTED = frozenset(b"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_.~")
 _UPLOAD_CHUNK_BYTES = 1 << 20
@@ -69,9 +71,16 @@ class ApiError(SwarmError):
     """
 
     def __init__(
-        self, status: int, message: str, code: str = "", missing_grants: Sequence[str] = ()
+        self,
+        status: int,
+        message: str,
+        code: str = "",
+        missing_grants: Sequence[str] = (),
+        advice: Advice | None = None,
     ) -> None:
-        super().__init__(f"Error response from daemon: {message}")
+        super().__init__(_FROM_DAEMON + message)
+        if advice:
+            self.with_advice(advice._replace(cause=_FROM_DAEMON + advice.cause))
         self.status = status
         self.message = message
         self.code = resolve_code(code, message) or ErrorCode.UNKNOWN
@@ -483,13 +492,16 @@ def _read_error(response: Response) -> ApiError:
 
     code = response.headers.get(ERROR_CODE_HEADER, "")
     grants = unquote(response.headers.get(MISSING_GRANTS_HEADER, "")).splitlines()
-    return ApiError(response.status, _message(response), code, grants)
+    message, advice = _read_refusal(response)
+    return ApiError(response.status, message, code, grants, advice)
 
 
-def _message(response: Response) -> str:
+def _read_refusal(response: Response) -> tuple[str, Advice | None]:
     data = response.read()
     try:
+        body = json.loads(data)
         # Docker's texts advise Docker's commands, which would ask the engine.
-        return str(json.loads(data)["message"]).strip().replace('"docker swarm ', '"swarmd swarm ')
+        message = str(body["message"]).strip().replace('"docker swarm ', '"swarmd swarm ')
     except (ValueError, KeyError, TypeError):
-        return data.decode(errors="replace").strip() or f"status {response.status}"
+        return data.decode(errors="replace").strip() or f"status {response.status}", None
+    return message, decode_advice(body)

@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 
 from swarmd.client.http import ApiError, Client, Json, Request, Response, path
 from swarmd.errors import SwarmError
+from swarmd.lib.advice import Advice, decode_advice, merge_steps
 from swarmd.model.storage.writers import describe_taken_network
 
 #: Whose objects the writes before may have changed; all else is asked as ever.
@@ -143,7 +144,11 @@ class PlannedClient(Client):
 def _merge_refusals(answers: Sequence[Json]) -> ApiError:
     message = "\n".join(dict.fromkeys(answer["Body"]["message"] for answer in answers))
     grants = [grant for answer in answers for grant in answer.get("MissingGrants", ())]
-    return ApiError(answers[0]["Status"], message, answers[0].get("Code", ""), grants)
+    parts = [decode_advice(one["Body"]) or Advice(one["Body"]["message"]) for one in answers]
+    steps = merge_steps(step for part in parts for step in part.steps)
+    cause = "\n".join(dict.fromkeys(part.cause for part in parts))
+    advice = Advice(cause, steps) if steps else None
+    return ApiError(answers[0]["Status"], message, answers[0].get("Code", ""), grants, advice)
 
 
 def _asked(write: Write) -> Json:

@@ -15,6 +15,7 @@ For a user who is limited to stacks or has the role deploy, it asks with that us
     tokens     lists and revokes the tokens of the API
     volumes    the volumes of all nodes and their operations, loaded once for all pages
     operations backs up, restores and moves a slot's data, each with its plan
+    losses     accepts the loss of a slot's data, or returns to it, as a problem advises
     actions    scale, update, restart, roll back, steer an update and drain, each with its plan
     stacks     deploys uploaded Compose files, and rolls stacks back
     planner    plans an upload with `swarmd.deploy`, in a process with limits

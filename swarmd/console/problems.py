@@ -3,7 +3,9 @@
 from collections.abc import Sequence
 
 from swarmd.console.client import Client, HttpError, Json
+from swarmd.lib.advice import Advice, NextStep, decode_advice, introduce_step
 from swarmd.model.user import Rights
+from swarmd.old_errors import drop_rpc_prefix
 
 #: The kind of the console's own entry, which stands in for a list that it cannot load.
 _UNKNOWN = "unknown"
@@ -43,15 +45,18 @@ def table(listed: Sequence[Json], rights: Rights) -> dict[str, Json]:
     for key, problem in seen.items():
         page, target = _target(problem)
         has_id = page in ("nodes", "services") and target and target not in rows
+        advice = decode_advice(problem) or Advice(problem["Cause"])
+        if not rights.sees_cause(problem["Kind"], problem["ServiceID"]):
+            advice = Advice("")
         rows[target if has_id else key] = {
             "key": key,
             "rank": len(rows),
             "kind": problem["Kind"],
             "severity": problem["Severity"],
             "text": problem["Title"],
-            "cause": problem["Cause"]
-            if rights.sees_cause(problem["Kind"], problem["ServiceID"])
-            else "",
+            "verdict": problem.get("Verdict", "") if rights.sees_verdict(problem["Stack"]) else "",
+            "cause": drop_rpc_prefix(advice.cause),
+            "steps": [_describe_step(step) for step in advice.steps],
             "command": problem["Command"],
             "since": problem["Since"],
             "follows": problem["Follows"] if problem["Follows"] in seen else "",
@@ -60,6 +65,16 @@ def table(listed: Sequence[Json], rights: Rights) -> dict[str, Json]:
             "target": target,
         }
     return rows
+
+
+def _describe_step(step: NextStep) -> Json:
+    return {
+        "text": introduce_step(step),
+        "args": step.args,
+        "command": step.command,
+        "cost": step.cost,
+        "losesData": step.loses_data,
+    }
 
 
 def _target(problem: Json) -> tuple[str, str]:

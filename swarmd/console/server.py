@@ -19,6 +19,7 @@ from swarmd.console import (
     assets,
     details,
     logs,
+    losses,
     operations,
     stacks,
     terminal,
@@ -32,6 +33,7 @@ from swarmd.console.volumes import Volumes
 from swarmd.legacy.hook import keep_old_names
 from swarmd.lib.decoding import UNREADABLE
 from swarmd.model.user import User, UserRole
+from swarmd.old_errors import drop_rpc_prefix
 
 _Call: TypeAlias = Callable[[web.Request, User], Awaitable[object]]
 _Stream: TypeAlias = Callable[[web.Request, User, web.WebSocketResponse], Awaitable[None]]
@@ -116,6 +118,8 @@ class Console:
                 self._change(operations.plan_cancellation, cancellation),
             ),
             ("POST", "/cancel/apply", deploy, self._change(operations.cancel, cancellation)),
+            ("POST", "/losses/plan", deploy, self._change(losses.plan, losses.Decision)),
+            ("POST", "/losses/apply", deploy, self._change(losses.apply, losses.Decision)),
             ("GET", f"/services/{_ID}/timeline", read, self._detail(details.load_timeline)),
             ("GET", f"/services/{_ID}/tasks", read, self._detail(details.tasks)),
             ("GET", f"/services/{_ID}/routes", read, self._detail(details.routes)),
@@ -179,7 +183,7 @@ class Console:
             _check_origin(request)
             return await handler(request)
         except HttpError as error:
-            return _json({"message": str(error)}, error.status)
+            return _json({"message": drop_rpc_prefix(str(error))}, error.status)
 
     async def _add_headers(self, _request: web.Request, response: web.StreamResponse) -> None:
         for name, value in self._headers.items():

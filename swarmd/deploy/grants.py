@@ -1,7 +1,6 @@
 """Tells a limited caller of all the grants that a deployment lacks, as one command."""
 
 import contextlib
-import shlex
 from collections.abc import Callable, Iterator, Mapping
 from typing import cast
 
@@ -12,6 +11,7 @@ from swarmd.deploy import answers
 from swarmd.deploy.messages import SILENT
 from swarmd.deploy.steps import Options, send
 from swarmd.errors import NotPermittedError, SwarmError
+from swarmd.model.grant_advice import advise_granting
 
 _BUILD_REFUSAL = "  building an image needs the grant build"
 
@@ -37,7 +37,7 @@ def _find_own_needs(
     try:
         send(_OwnNeedsClient(client.host), make_specs(), Options(resolve_image="never"), SILENT)
     except SwarmError as error:
-        return str(error), find_missing_grants(error)
+        return error.advice.cause, find_missing_grants(error)
     return "", set()
 
 
@@ -53,7 +53,7 @@ def name_missing_grants(
     try:
         yield
     except SwarmError as error:
-        refusal, grants = str(error), find_missing_grants(error)
+        refusal, grants = error.advice.cause, find_missing_grants(error)
         if not grants:
             raise
         further_refusal, further = _find_own_needs(client, make_specs)
@@ -68,11 +68,4 @@ def name_missing_grants(
         )
         grants.add("build")
     if refusal:
-        flags = " ".join(f"--grant-add {grant}" for grant in sorted(map(shlex.quote, grants)))
-        # `ci(token)` has rights of its own, and `alice(token=laptop)` those of its user.
-        kind = "token" if caller["Name"].endswith("(token)") else "user"
-        name = shlex.quote(caller["Name"].partition("(")[0])
-        raise NotPermittedError(
-            f"{refusal}\nAn administrator who agrees to all of them can run:\n"
-            f"  swarmd {kind} update {flags} {name}"
-        )
+        raise NotPermittedError(refusal).with_steps(advise_granting(caller["Name"], grants))

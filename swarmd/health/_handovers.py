@@ -3,7 +3,8 @@
 from collections.abc import Iterator
 
 from swarmd.health.problem import Problem, Topic
-from swarmd.lib.printable import quote_word
+from swarmd.health.stranded import advise_starting
+from swarmd.lib.advice import NextStep
 from swarmd.model.receiver import Severity
 from swarmd.model.spec import SECOND
 from swarmd.ports import Timestamp
@@ -21,10 +22,10 @@ def find_stalled_handovers(view: View, now: Timestamp) -> Iterator[Problem]:
         is_waiting = not record.stage.has_ended and now > record.since + _MAX_WAIT
         if is_waiting and (problem := absence(node)):
             cause = f"{name_of(node)} {problem}. No data is lost, and it goes on when that node is back or removed"
-            command = "swarmd node ls"
+            step = advise_starting(node)
         elif record.lacks_start:
             cause = f"Compose on {name_of(node)} has the data, but did not start: {record.error}"
-            command = f"swarmd down --hand-back -p {quote_word(stack)}"
+            step = NextStep("start Compose again", ("swarmd", "down", "--hand-back", "-p", stack))
         else:
             continue
         yield Problem(
@@ -33,8 +34,10 @@ def find_stalled_handovers(view: View, now: Timestamp) -> Iterator[Problem]:
             severity=Severity.CRITICAL,
             title=f"the {record.title} was not completed",
             cause=cause,
-            command=command,
+            command=step.command or "swarmd node ls",
             since=record.since,
             stack=stack,
             node_id=node.id,
+            steps=(step,),
+            needs_action=True,
         )

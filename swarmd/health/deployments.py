@@ -7,14 +7,20 @@ import shlex
 from collections.abc import Iterator
 
 from swarmd.dispatcher.control.monitor import find_bad_answers
+from swarmd.dispatcher.control.rollback import obstacle
+from swarmd.dispatcher.control.versions import way_back
 from swarmd.health.problem import CERTAIN, DAY, Finding, Problem, Topic, Undecided
+from swarmd.lib.advice import NextStep
 from swarmd.model.deployment.stack import AtomicState
 from swarmd.model.receiver import Severity
-from swarmd.model.service import ABORTED, Failure, Service
+from swarmd.model.service import ABORTED, Failure, Service, UpdateState
+from swarmd.model.storage.coverage import list_data_mounts
 from swarmd.ports import Timestamp
 from swarmd.stacks.content import AUTOMATIC_ROLLBACK, open_deployment, revisions
 from swarmd.stacks.progress import Judge
 from swarmd.store.view import View
+
+_MEND_FIRST = "Mend the cause before you try it again"
 
 
 def update_key(service_id: str) -> str:
@@ -33,7 +39,7 @@ def of_update(service: Service, judge: Judge) -> Iterator[Finding]:
     current = judge.view.current(service)
     failure = find_bad_answers(judge.view, service, current)
     if failure and not (status and status.state.is_paused):
-        yield _describe_bad_release(service, failure, current.answers_failed_at)
+        yield _describe_bad_release(judge.view, service, failure, current.answers_failed_at)
         return
     if status is None:
         return
@@ -55,6 +61,11 @@ def of_update(service: Service, judge: Judge) -> Iterator[Finding]:
             grace=CERTAIN,
             occasion=service.seen_version,
             task_id=(failure and failure.task_id) or "",
+            steps=(*_advise_going_back(judge.view, service), _advise_resuming(service))
+            if is_paused
+            else (),
+            outlook="" if is_paused else _MEND_FIRST,
+            needs_action=is_paused or None,
         )
     elif (
         status.state.is_under_way and not is_aborted and (progress := judge.of(service)).has_failed
@@ -68,16 +79,41 @@ def of_update(service: Service, judge: Judge) -> Iterator[Finding]:
             since=status.started_at,
             occasion=service.seen_version,
             task_id=progress.task_id,
+            steps=_advise_going_back(judge.view, service),
         )
     elif status.state.is_under_way:
         yield Undecided(key)
+
+
+def _advise_going_back(view: View, service: Service) -> tuple[NextStep, ...]:
+    """The step that takes the current version back, unless it would be refused."""
+    status = service.update_status
+    target = way_back(view, service)
+    if status is None or target is None or obstacle(view, service, target):
+        return ()
+    if status.state in (UpdateState.UPDATING, UpdateState.PAUSED):
+        args = ("swarmd", "service", "abort", service.name)
+    elif status.state is UpdateState.COMPLETED and target.version == service.previous_spec_version:
+        args = ("swarmd", "service", "rollback", service.name)
+    else:
+        return ()
+    has_data = bool(list_data_mounts(view.spec(service)))
+    cost = "it must be able to read what the new one has written" if has_data else ""
+    return (NextStep("return to the former version", args, cost),)
+
+
+def _advise_resuming(service: Service) -> NextStep:
+    args = ("swarmd", "service", "resume", service.name)
+    return NextStep("try it again, once you have mended the cause", args)
 
 
 def _add_expiry(cause: str, change: str) -> str:
     return f"{cause.rstrip('. ')}. This is listed until the next {change}, or for a day"
 
 
-def _describe_bad_release(service: Service, failure: Failure, since: Timestamp) -> Problem:
+def _describe_bad_release(
+    view: View, service: Service, failure: Failure, since: Timestamp
+) -> Problem:
     return Problem(
         key=update_key(service.id),
         topic=Topic.DEPLOYMENT,
@@ -88,6 +124,8 @@ def _describe_bad_release(service: Service, failure: Failure, since: Timestamp) 
         since=since,
         grace=CERTAIN,
         task_id=failure.task_id or "",
+        steps=_advise_going_back(view, service),
+        needs_action=True,
     )
 
 
@@ -121,4 +159,6 @@ def of_stack(view: View, stack: str, now: Timestamp) -> Iterator[Finding]:
             grace=CERTAIN,
             occasion=last.number,
             stack=stack,
+            outlook="" if is_stuck else _MEND_FIRST,
+            needs_action=is_stuck or None,
         )

@@ -5,9 +5,12 @@ from collections.abc import Iterator
 from msgspec.structs import replace
 
 from swarmd.dispatcher.scheduler.reverted_data import find_mirror_conflict
+from swarmd.health.data_steps import advise_accepting, advise_taking_mirror
 from swarmd.health.hosts import node_key
 from swarmd.health.mirrors import format_image_key
 from swarmd.health.problem import BRIEF, CERTAIN, PLANNED, Problem, Topic, of_service
+from swarmd.health.stranded import assess_slots, is_relayed
+from swarmd.lib.advice import NextStep
 from swarmd.lib.golang import duration_text
 from swarmd.lib.printable import quote_word
 from swarmd.model.faults import FaultKind, fault_key
@@ -20,7 +23,6 @@ from swarmd.model.storage.volumes import home_slot
 from swarmd.ports import Timestamp
 from swarmd.store.losses import find_newest_copy
 from swarmd.store.view import View
-from swarmd.volumes.down_hosts import advise_on_down_host
 from swarmd.volumes.failover import (
     describe_passed_over_mirror,
     find_restore,
@@ -31,9 +33,6 @@ from swarmd.volumes.lookups import has_enough_managers, is_lost, name_of
 from swarmd.volumes.recovery import Method, forecast_recovery
 from swarmd.volumes.status import status_text
 from swarmd.wire.times import rfc3339
-
-#: Longer than the time between two renewals of a short lease.
-_RELAY_INTERVAL = 15 * SECOND
 
 
 def find_failover_problems(view: View, now: Timestamp) -> Iterator[Problem]:
@@ -67,7 +66,7 @@ def describe_failovers(view: View, service: Service, now: Timestamp) -> Iterator
     """For `service explain`: what would happen, or has happened, to the slots of its home."""
     owner, _ = home_slot(view.spec(service).labels, service.name, 1)
     for problem in filter(None, examine_failovers(view, now, owner)):
-        yield f"{problem.title}: {problem.cause}"
+        yield f"{problem.title}: {problem.advice}"
     for other, slot, home in list_failover_slots(view):
         if other.name == owner and not is_lost(view, home, owner, slot):
             recovery = forecast_recovery(view, other, slot, home, now)
@@ -152,7 +151,7 @@ def _describe_progress(
         title, cause = "has not failed over, and is tried again", restore.failure
     elif restore:
         title, cause = "is failing over", status_text(restore)
-    elif 0 <= now - home.status.renewed_at < _RELAY_INTERVAL:
+    elif is_relayed(home, now):
         title = f"keeps running on {name_of(home)}"
         cause = (
             "that node does not reach the leader, and another manager relays its lease. Its tasks "
@@ -172,10 +171,9 @@ def _describe_progress(
             cause += ". All managers were off, so it may only be late"
         if reason := describe_passed_over_mirror(view, service, outlook.backup):
             cause += f". Its mirror is newer, and is taken instead if you mend this first: {reason}"
-    if remedy := advise_on_down_host(view, [(service.name, slot)], now).remedy:
-        cause += f". {remedy}"
-    problem = _make_problem(service, slot, title, cause)
-    return replace(problem, since=home.status.since, follows=node_key(home.id))
+    remarks, steps = assess_slots(view, [(service.name, slot)], home, now).advice
+    problem = _make_problem(service, slot, title, ". ".join(filter(None, (cause, remarks))))
+    return replace(problem, since=home.status.since, follows=node_key(home.id), steps=steps)
 
 
 def _describe_failed_pool(
@@ -183,14 +181,13 @@ def _describe_failed_pool(
 ) -> Problem:
     obstacle = forecast(view, service, slot, home, now).obstacle
     restore = find_restore(view, service, slot, home)
-    title, cause = "is failing over", f"the pool of {name_of(home)} has failed"
+    cause = f"the pool of {name_of(home)} has failed"
     if obstacle := obstacle or (restore.failure if restore else ""):
-        title = "does not fail over"
-        cause += (
-            f", but {obstacle}. To go on from its mirror and give the newer writes up, run "
-            f"`swarmd volume restore --mirror {service.name}.{slot}`"
-        )
-    problem = _make_problem(service, slot, title, cause)
+        problem = _make_problem(service, slot, "does not fail over", f"{cause}, but {obstacle}")
+        step = advise_taking_mirror(f"{service.name}.{slot}", "it gives the newer writes up")
+        problem = replace(problem, steps=(step,), needs_action=True)
+    else:
+        problem = _make_problem(service, slot, "is failing over", cause)
     return replace(problem, follows=fault_key(FaultKind.POOL, home.id))
 
 
@@ -212,23 +209,26 @@ def _describe_lost_writes(view: View, record: Failover, writes: LostWrites, node
         if writes.fenced_at
         else "its task stopped"
     )
-    accept = (
-        f"When you have what you need, run `swarmd volume accept-loss {record.subject}`, "
-        "which deletes nothing"
+    step = advise_accepting(
+        record.subject,
+        "end this report, when you have what you need",
+        "it gives those writes up, but deletes nothing",
     )
     if find_mirror_conflict(view, record.id):  # that command would also choose the reverted disk
-        accept = "First choose between its reverted disk and its mirror"
+        step = NextStep("first choose between its reverted disk and its mirror")
     return Problem(
         key=f"lost-writes/{record.id}/{writes.down_at}",
         topic=Topic.LOST_DATA,
         title=f"{record.subject} {event}, and lacks its writes from {start} to "
         f"{_format_time(writes.down_at)}",
         cause=f"{host} {state}, and has them in its old copy of volume {volumes}, unless somebody "
-        f"removes or prunes that. If it was only cut off, it took writes until {end}. {rescue}. "
-        f"{accept}",
+        f"removes or prunes that. If it was only cut off, it took writes until {end}. {rescue}",
         command=f"docker volume ls    # on {quote_word(host)}"
         if node.status.has_left
         else "swarmd volume ls",
         since=writes.down_at,
         grace=CERTAIN,
+        steps=(step,),
+        outlook="Save what you need of them, and then accept the loss",
+        needs_action=True,
     )

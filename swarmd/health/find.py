@@ -89,7 +89,8 @@ def relate_findings(
             problem, cause=cause, grace=grace, follows="" if root == key else root
         )
     for problem in [problem for problem in problems.values() if problem.follows]:
-        problems[problem.follows] = _raise_severity(problems[problem.follows], problem)
+        root_problem = _raise_severity(problems[problem.follows], problem)
+        problems[problem.follows] = _withdraw_all_clear(root_problem, problem)
 
     def order(problem: Problem) -> tuple[bool, str, str, bool, str]:
         root = problems[problem.follows or problem.key]
@@ -197,6 +198,14 @@ def _root(key: str, causes: Mapping[str, str]) -> str:
         if root in seen:
             return key
         seen.add(root)
+    return root
+
+
+def _withdraw_all_clear(root: Problem, effect: Problem) -> Problem:
+    """An incident needs a person if any of its effects does."""
+    if root.needs_action is False and effect.needs_action:
+        outlook = f"{root.outlook}, but {effect.title}; you need to act"
+        return replace(root, outlook=outlook, needs_action=True)
     return root
 
 

@@ -7,6 +7,8 @@ from msgspec.structs import replace
 
 from swarmd.dispatcher.nodes import ENGINE_AWAY, ENGINE_GRACE
 from swarmd.health.problem import CERTAIN, PLANNED, Facts, Finding, Problem, Topic, Undecided
+from swarmd.health.stranded import assess_slots
+from swarmd.lib.advice import NextStep
 from swarmd.lib.golang import size_text
 from swarmd.lib.printable import quote_word
 from swarmd.model.faults import FaultKind
@@ -14,9 +16,9 @@ from swarmd.model.node import Availability, Node, NodeState
 from swarmd.model.receiver import Severity
 from swarmd.model.task import VACATED
 from swarmd.ports import Timestamp
+from swarmd.store.find import refer_to_node
 from swarmd.store.losses import list_stranded_slots
 from swarmd.store.view import View
-from swarmd.volumes.down_hosts import advise_on_down_host
 from swarmd.wire.times import rfc3339
 
 #: Percent of a disk: below the first it is well again, from the others on a warning, and critical.
@@ -45,7 +47,7 @@ def findings(view: View, facts: Facts, now: Timestamp | None = None) -> Iterator
     for node in nodes:
         yield from _outage(view, node, facts, now)
         yield from _disk(node, facts)
-    yield from _managers([node for node in nodes if node.is_voter], facts)
+    yield from _managers(view, [node for node in nodes if node.is_voter], facts)
 
 
 def has_expired(node: Node, now: Timestamp | None) -> bool:
@@ -84,33 +86,58 @@ def _outage(view: View, node: Node, facts: Facts, now: Timestamp | None) -> Iter
     # It has had its engine's grace time, and nobody has stopped these tasks in order.
     if lacks_engine and any(task.is_running for task in view.tasks_on(node.id).values()):
         problem = replace(problem, grace=CERTAIN)
+    if lacks_engine:
+        problem = replace(problem, outlook="Start Docker there again")
+    elif is_down:
+        problem = replace(problem, outlook="Start that host again, or replace it")
     if is_down and _was_vacated(view, node):
         cause = "its host or engine was stopped in order, and is not back yet"
         problem = replace(problem, cause=cause, command="swarmd doctor")
     if _is_drained(node):
-        problem = replace(problem, severity=Severity.WARNING, cause="it is drained", grace=None)
-    deadline = rfc3339(node.certificate_expires_at)[:10]
-    if now is not None and has_expired(node, now):
         problem = replace(
-            problem,
-            title=f"{problem.title}, and its certificate has expired",
-            cause=f"it expired on {deadline}, so the managers refuse the node even if its host "
-            "runs. Readmit it only if the host has stayed in trusted hands",
-            command=f"swarmd node readmit {node.id}",
+            problem, severity=Severity.WARNING, cause="it is drained", grace=None, outlook=""
         )
-        if now < node.readmitted_until:
-            cause = "it is readmitted, and returns if its swarmd runs by "
-            cause += rfc3339(node.readmitted_until)[:16].replace("T", " ") + " UTC"
-            problem = replace(
-                problem, cause=cause, command=f"swarmd doctor    # on {quote_word(name)}"
-            )
+    if now is not None and has_expired(node, now):
+        problem = _describe_expiry(view, node, problem, now)
     elif is_down and not lacks_engine and node.certificate_expires_at:
+        deadline = rfc3339(node.certificate_expires_at)[:10]
         note = f"It can return by itself until its certificate expires on {deadline}"
         problem = replace(problem, cause=". ".join(filter(None, (problem.cause, note))))
-    slots = list_stranded_slots(view, node) if is_down and not lacks_engine else []
-    advice = advise_on_down_host(view, slots, now, hides_names=True)
-    sentences = (advice.outlook, problem.cause, advice.remedy)
-    yield replace(problem, cause=". ".join(filter(None, sentences)))
+    if is_down and not lacks_engine and (slots := list_stranded_slots(view, node)):
+        outlook = assess_slots(view, slots, node, now or view.time, hides_names=True)
+        problem = replace(
+            problem,
+            cause=". ".join(filter(None, (problem.cause, outlook.advice.cause))),
+            steps=(*problem.steps, *outlook.advice.steps),
+            outlook=outlook.text,
+            needs_action=outlook.needs_action,
+        )
+    yield problem
+
+
+def _describe_expiry(view: View, node: Node, outage: Problem, now: Timestamp) -> Problem:
+    title = f"{outage.title}, and its certificate has expired"
+    if now < node.readmitted_until:
+        deadline = f"{rfc3339(node.readmitted_until)[:19]}Z"
+        return replace(
+            outage,
+            title=title,
+            cause=f"it is readmitted, and returns if its swarmd runs by {deadline}",
+            command=f"swarmd doctor    # on {quote_word(_name(node))}",
+        )
+    readmission = NextStep(
+        "readmit it, only if the host has stayed in trusted hands",
+        ("swarmd", "node", "readmit", refer_to_node(view, node)),
+    )
+    return replace(
+        outage,
+        title=title,
+        cause=f"it expired on {rfc3339(node.certificate_expires_at)[:10]}, so the managers refuse "
+        "the node even if its host runs",
+        command=readmission.command,
+        steps=(readmission,),
+        outlook="Readmit that host, or replace it",
+    )
 
 
 def _was_vacated(view: View, node: Node) -> bool:
@@ -120,20 +147,23 @@ def _was_vacated(view: View, node: Node) -> bool:
     return any(status.err == VACATED and status.timestamp >= earliest for status in statuses)
 
 
-def _managers(voters: list[Node], facts: Facts) -> Iterator[Finding]:
+def _managers(view: View, voters: list[Node], facts: Facts) -> Iterator[Finding]:
     """One manager is a choice.  With more, the swarm should survive the loss of another."""
     away = [node for node in voters if node.id in facts.unreachable]  # one without an engine votes
     left = len(voters) - len(away)
     if len(voters) == 1 or 2 * (left - 1) > len(voters):
         return
     if not away:
+        step = _advise_third_manager(view)
         yield Problem(
             key="managers",
             topic=Topic.MANAGERS,
             title="the swarm has two managers",
             cause="it stops when either fails. Use three, or one",
-            command="swarmd node promote NODE",
+            command=step.command or "swarmd node ls",
             grace=PLANNED,
+            steps=(step,),
+            needs_action=True,
         )
         return
     lost = next((node for node in away if not _is_drained(node)), away[0])
@@ -145,6 +175,18 @@ def _managers(voters: list[Node], facts: Facts) -> Iterator[Finding]:
         command="swarmd node ls",
         since=lost.status.since if lost.status.state is NodeState.DOWN else 0,
         follows=node_key(lost.id),
+    )
+
+
+def _advise_third_manager(view: View) -> NextStep:
+    workers = [node for node in view.nodes().values() if node.is_ready and not node.member]
+    if not workers:
+        return NextStep("add a third host as a manager; a small one can be a witness")
+    worker = min(workers, key=lambda node: (_is_drained(node), _name(node)))
+    return NextStep(
+        f"make {_name(worker)} the third",
+        ("swarmd", "node", "promote", refer_to_node(view, worker)),
+        "that host gets all secrets, and full control of the swarm",
     )
 
 
@@ -176,6 +218,8 @@ def _disk(node: Node, facts: Facts) -> Iterator[Finding]:
             command=command,
             node_id=node.id,
             is_full=True,
+            outlook="Make room there",
+            needs_action=True,
         )
     elif percent >= _ROOMY:
         yield Undecided(key)

@@ -10,6 +10,7 @@ from swarmd.health.hosts import node_key
 from swarmd.health.node_faults import REPORTED, Reported
 from swarmd.health.pools import advise_on_filling_pool
 from swarmd.health.problem import BRIEF, PLANNED, SLOW, Problem, Topic, of_service
+from swarmd.lib.advice import Advice, NextStep
 from swarmd.lib.golang import duration_text
 from swarmd.lib.printable import quote_word
 from swarmd.model.faults import FaultKind, fault_key
@@ -61,7 +62,7 @@ def describe_mirrors(view: View, service: Service, now: Timestamp) -> Iterator[s
             yield f"{mirror.subject} is not mirrored until you choose a copy: {conflict}"
         elif _is_behind(view, own, mirror, now):
             problem = _describe_late_mirror(view, mirror, home)
-            yield f"{problem.title}: {problem.cause}"
+            yield f"{problem.title}: {problem.advice}"
         elif mirror.copy and (node := view.node(mirror.copy.node_id)):
             yield (
                 f"{mirror.subject} is mirrored to {name_of(node)} every "
@@ -91,12 +92,12 @@ def _describe_pool(view: View, item: Reported) -> Problem:
     node, fault, since = item
     name, percent = name_of(node), min(fault.count, 100)
     title = f"the pool of {name} is {percent}% full" if percent else f"{name} cannot use its pool"
-    advice = ""
+    advice = Advice("")
     command = f"swarmd volume pool show    # on {quote_word(name)}"
     has_failed = bool(node.description and node.description.pool_failure)
     if has_failed:
         command = f"journalctl --grep BTRFS _TRANSPORT=kernel    # on {quote_word(name)}"
-        advice = "If the pool stays read-only after a repair, reboot that host"
+        advice = Advice("If the pool stays read-only after a repair, reboot that host")
     elif percent:
         advice, command = advise_on_filling_pool(view, node, fault.subject)
     return Problem(
@@ -104,12 +105,14 @@ def _describe_pool(view: View, item: Reported) -> Problem:
         topic=Topic.DISK,
         severity=Severity.WARNING if 0 < percent < _FULL_PERCENT else Severity.CRITICAL,
         title=title,
-        cause=f"{fault.detail}. {advice}" if advice else fault.detail,
+        cause=f"{fault.detail}. {advice.cause}" if advice.cause else fault.detail,
         command=command,
         since=since,
         grace=REPORTED,
         node_id=node.id,
         is_full=percent > 0 and not has_failed,
+        steps=advice.steps,
+        needs_action=True,
     )
 
 
@@ -130,6 +133,7 @@ def _describe_scrub(item: Reported) -> Problem:
         since=since,
         grace=REPORTED,
         node_id=node.id,
+        needs_action=True if fault.count else None,
     )
 
 
@@ -157,12 +161,19 @@ def _describe_late_mirror(view: View, mirror: Mirror, home: Node) -> Problem:
     move = find_move_into_pool(view, mirror)
     is_moving = mirror.needs_move and move is not None and not move.has_ended
     is_stuck = target is None or (mirror.problem and not is_moving)
+    if obstacle := _explain_absence(home) or _explain_obstacle(view, mirror, home, target):
+        advice = Advice(obstacle)
+    elif mirror.needs_move:
+        advice = _advise_on_move(view, mirror, home)
+    else:
+        advice = Advice(_explain_delay(mirror, name_of(view.nodes()[mirror.target])))
     problem = Problem(
         key=f"mirror/{mirror.id}",
         topic=Topic.MIRROR,
         title=f"the mirror of {mirror.subject} "
         + (f"has nothing newer than {rfc3339(copy.at)[:19]}Z" if copy else "has no copy yet"),
-        cause=_explain_absence(home) or _explain_delay(view, mirror, home, target),
+        cause=advice.cause,
+        steps=advice.steps,
         command=f"swarmd service explain {mirror.service}",
         grace=BRIEF if copy else SLOW if is_stuck else PLANNED,
     )
@@ -184,7 +195,8 @@ def _explain_absence(home: Node) -> str:
     )
 
 
-def _explain_delay(view: View, mirror: Mirror, home: Node, target: Node | None) -> str:
+def _explain_obstacle(view: View, mirror: Mirror, home: Node, target: Node | None) -> str:
+    """Why no node can copy the slot; empty if its target can."""
     if not mirror.volumes:
         return "it has no named local volume that it writes to: mount one, or remove --mirror"
     if not home.pool:
@@ -194,21 +206,23 @@ def _explain_delay(view: View, mirror: Mirror, home: Node, target: Node | None) 
         return idle or f"no other node that could run it has a pool: run {_CREATE_POOL} on one"
     if why := absence(target):
         return f"{name_of(target)} {why}, and no other node that could run it has a pool"
-    if mirror.needs_move:
-        return _explain_move(view, mirror, home)
-    name = name_of(target)
+    return ""
+
+
+def _explain_delay(mirror: Mirror, name: str) -> str:
     outlook = "" if mirror.is_refused else ". If that goes on, another node with a pool takes over"
     return f"on {name}: {mirror.problem}{outlook}" if mirror.problem else f"{name} is copying it"
 
 
-def _explain_move(view: View, mirror: Mirror, home: Node) -> str:
+def _advise_on_move(view: View, mirror: Mirror, home: Node) -> Advice:
     move = find_move_into_pool(view, mirror)
     if move and not move.has_ended:
-        return "its volumes are moving into the pool"
-    command = f"`swarmd volume move {mirror.subject} {quote_word(refer_to_node(view, home))}`"
+        return Advice("its volumes are moving into the pool")
     if move and move.phase is Phase.FAILED:
-        return f"its volumes could not move into the pool ({move.problem}). When that is mended, run {command}"
-    return (
-        "its volumes will move into the pool, with one short stop, when its tasks have been ready "
-        f"for a minute. To do that now, run {command}"
-    )
+        cause = f"its volumes could not move into the pool ({move.problem})"
+        purpose = "try again, when that is mended"
+    else:
+        cause = "its volumes will move into the pool when its tasks have been ready for a minute"
+        purpose = "do that now"
+    args = ("swarmd", "volume", "move", mirror.subject, refer_to_node(view, home))
+    return Advice(cause, (NextStep(purpose, args, "it takes one short stop"),))

@@ -21,6 +21,7 @@ from swarmd.model.settings import is_one_off
 from swarmd.model.spec import SECOND
 from swarmd.model.task import Task
 from swarmd.ports import Timestamp
+from swarmd.store.find import refer_to_node
 from swarmd.store.view import View
 
 #: The grace time of a reported fault, which has lasted for ten seconds already.
@@ -114,7 +115,7 @@ def find_node_faults(view: View, reported: Sequence[Reported]) -> Iterator[Probl
             severity=wording.severity,
             title=wording.title.format(items[0].node.hostname or node_id),
             cause="; ".join(item.fault.detail for item in items),
-            command=wording.command.format(node_id[:12]),
+            command=wording.command.format(quote_word(refer_to_node(view, items[0].node))),
             since=min(item.since for item in items),
             grace=REPORTED,
             follows=f"route-ports/{blocker.id}" if blocker and kind is FaultKind.PROXY_PORT else "",

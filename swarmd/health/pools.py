@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 
+from swarmd.lib.advice import Advice, NextStep
 from swarmd.lib.printable import quote_word
 from swarmd.model.node import Node
 from swarmd.model.service import Service
@@ -12,24 +13,28 @@ from swarmd.store.view import View
 from swarmd.volumes.lookups import describe_full_pool, name_of
 
 
-def advise_on_filling_pool(view: View, node: Node, shortage: str) -> tuple[str, str]:
-    """A sentence, and the command to run next.  An older node names no `Shortage`."""
-    grow = f"swarmd volume pool grow {quote_word(refer_to_node(view, node))}"
+def advise_on_filling_pool(view: View, node: Node, shortage: str) -> tuple[Advice, str]:
+    """The advice, and the problem's command.  An older node names no `Shortage`."""
+    reference = refer_to_node(view, node)
+    grow = ("swarmd", "volume", "pool", "grow", reference)
     on_host = f"    # on {quote_word(name_of(node))}"
     match shortage:
         case Shortage.FIXED_FILE:
-            return "It does not grow by itself, but can be enlarged while it is in use", grow
+            step = NextStep("enlarge it while it is in use", grow)
+            return Advice("It does not grow by itself", (step,)), step.command
         case Shortage.DEVICE:
-            return f"Enlarge its device, and then run `{grow}`", f"lsblk{on_host}"
+            step = NextStep("use the new room, once you have enlarged its device", grow)
+            return Advice("Enlarge its device", (step,)), f"lsblk{on_host}"
         case Shortage.RESERVE:
-            return "Free space on that disk, or enlarge it", f"docker system df{on_host}"
+            return Advice("Free space on that disk, or enlarge it"), f"docker system df{on_host}"
         case Shortage.ERROR:
-            return "The node keeps trying", f"swarmd node logs --tail 50 {node.id[:12]}"
-    advice = (
+            logs = f"swarmd node logs --tail 50 {quote_word(reference)}"
+            return Advice("The node keeps trying"), logs
+    remedy = (
         "Enlarge it with `sudo swarmd volume pool grow --size SIZE` there, or without --size once "
         "you have enlarged its device"
     )
-    return advice, f"sudo swarmd volume pool show{on_host}"
+    return Advice(remedy), f"sudo swarmd volume pool show{on_host}"
 
 
 def describe_full_pools(view: View, service: Service) -> Iterator[str]:

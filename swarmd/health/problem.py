@@ -7,6 +7,7 @@ from enum import StrEnum
 import msgspec
 
 from swarmd.dispatcher.reports import NodeReport
+from swarmd.lib.advice import Advice, NextStep
 from swarmd.model.cluster import HOUR
 from swarmd.model.ids import NodeID
 from swarmd.model.names import NAMESPACE_LABEL
@@ -70,8 +71,9 @@ class Problem(msgspec.Struct, frozen=True, kw_only=True):
     severity: Severity = Severity.WARNING
     #: "node2 is down": names and numbers, and no text from containers
     title: str
+    #: without the steps; `advice` has both
     cause: str = ""
-    #: what to run next
+    #: the one command of a notification, or of a reader that knows no steps.  Most show more
     command: str
     #: 0 if the records do not tell
     since: Timestamp = 0
@@ -90,6 +92,24 @@ class Problem(msgspec.Struct, frozen=True, kw_only=True):
     task_id: str = ""
     #: a disk or pool that lacks room, and is sound otherwise
     is_full: bool = False
+    #: the ways to end it, the safe one first
+    steps: Sequence[NextStep] = ()
+    #: what happens next, or has to: "db fails over in 25s".  It may name the services of any stack
+    outlook: str = ""
+    #: False promises that the services come back without a person; None if swarmd cannot tell
+    needs_action: bool | None = None
+
+    @property
+    def advice(self) -> Advice:
+        """The cause with the steps."""
+        return Advice(self.cause, self.steps)
+
+    @property
+    def verdict(self) -> str:
+        """The sentence after the title, which says whether to act.  It may be empty."""
+        if self.needs_action is False:
+            return f"{self.outlook}; you need not do anything"
+        return self.outlook or ("You need to act" if self.needs_action else "")
 
 
 class Undecided(msgspec.Struct, frozen=True):

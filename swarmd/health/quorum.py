@@ -12,16 +12,25 @@ from swarmd.dispatcher.scheduler.stateful import label_of
 from swarmd.health.find import Found
 from swarmd.health.notify.incidents import Watch
 from swarmd.health.problem import IMMEDIATE, Problem, Topic, called, of_service
+from swarmd.lib.advice import NextStep
 from swarmd.lib.golang import duration_text
 from swarmd.model.receiver import Receiver, Severity
 from swarmd.ports import Timestamp
 from swarmd.store.view import View
 
 KEY = "quorum"
-_ADVICE = (
+_CONSEQUENCE = (
     "Unless the others still have a majority among themselves, nothing is changed or replaced, and "
-    "tasks without a lease run on. Start the managers that are off, and check the network to them. "
-    "Only if they are lost for good, `swarmd recover` lets one manager continue alone"
+    "tasks without a lease run on"
+)
+_STEPS = (
+    NextStep("start the managers that are off, and check the network to them"),
+    NextStep(
+        "let one manager continue alone, only if the others are lost for good",
+        ("swarmd", "recover"),
+        "it loses the changes that only they have",
+        loses_data=True,
+    ),
 )
 _MAX_NAMES = 4
 
@@ -43,12 +52,14 @@ def find_lost_quorum(
         topic=Topic.MANAGERS,
         severity=Severity.CRITICAL,
         title=f"{own.hostname if own else own_id} {lack}: it reaches {left} of {len(voters)} managers",
-        cause=f"it does not reach {names}. {_ADVICE}"
+        cause=f"it does not reach {names}. {_CONSEQUENCE}"
         if away
         else "the managers cannot elect one, perhaps because a disk is full or hangs",
         command="swarmd doctor",
         since=since,
         grace=IMMEDIATE,
+        steps=_STEPS if away else (),
+        needs_action=True,
     )
     effects = sorted(_list_stopped_slots(view, since, now), key=lambda problem: problem.title)
     problems = {problem.key: problem for problem in (root, *effects)}

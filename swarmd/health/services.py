@@ -12,7 +12,7 @@ from swarmd.dispatcher.control.slots import key_of
 from swarmd.dispatcher.control.spared import is_serving_unattended
 from swarmd.dispatcher.control.versions import last_good
 from swarmd.dispatcher.scheduler.readiness import waits
-from swarmd.dispatcher.scheduler.stateful import doubt, homes, label_of
+from swarmd.dispatcher.scheduler.stateful import doubt, homes, label_of, slot_of
 from swarmd.explain.service import name_image_id, refusing_nodes
 from swarmd.health.hosts import node_key
 from swarmd.health.losses import doubt_key, loss_key, unusable_key
@@ -32,6 +32,7 @@ from swarmd.health.problem import (
 )
 from swarmd.health.shortages import phrase
 from swarmd.health.slow_starts import describe_start
+from swarmd.health.stranded import is_coming_back
 from swarmd.model.deployment.project import is_compose
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Node, NodeState
@@ -196,7 +197,22 @@ class Examiner:
             since=min(task.created_at for task in waiting),
             grace=PLANNED if left or is_held else grace,
             follows=follows,
+            needs_action=self._awaits_person(service, waiting) or None,
         )
+
+    def _awaits_person(self, service: Service, waiting: Sequence[Task]) -> bool:
+        """Whether one of these tasks has lost its node to an outage, and nothing brings it back."""
+        view = self._view
+        for task in waiting:
+            left = self._node_left_by(task)
+            if left is None or left.status.state is not NodeState.DOWN:
+                continue
+            if waits(view, view.current(service), task.created_at):
+                continue  # the problem of its dependency decides
+            has_home = left in homes(view, task)
+            if not (has_home and is_coming_back(view, slot_of(view, task), left, self._now)):
+                return True
+        return False
 
     def _awaits_first_start(self, service: Service, task: Task) -> bool:
         """Whether a new service only waits for dependencies that are still being deployed."""

@@ -9,6 +9,7 @@ decoding     the exceptions that malformed input raises
 reading      reads a body that arrives in chunks
 large_files  where temporary files go that may be large
 redact       hides secret fields in a record's repr
+advice       the next steps of an error or a problem
 printable    makes untrusted text safe to print
 clients      what limits count as one client
 attempts     limits the failed logins of a client

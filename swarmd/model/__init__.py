@@ -19,6 +19,7 @@ The other packages share these types.
     login              logins at registries
     receiver           receivers of notifications, and what they were told
     user               users, tokens and their rights
+    grant_advice       the command that gives a caller its missing grants
     node               a node's spec, description and status
     node_names         how a printed command names a node
     features           what older nodes cannot do

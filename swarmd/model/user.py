@@ -64,6 +64,10 @@ class Rights(Record, frozen=True, kw_only=True):
         """Whether a shown problem has its cause.  That of a stack's deployment may quote a spec."""
         return self.sees_specs or kind != "deployment" or bool(service_id)
 
+    def sees_verdict(self, stack: str) -> bool:
+        """Whether a shown problem has its verdict.  That of a node names services of all stacks."""
+        return self.sees(stack)
+
     def owns(self, stack: str) -> bool:
         """Whether the objects of a stack may be deployed and used without a grant."""
         return bool(stack) and self.sees(stack)

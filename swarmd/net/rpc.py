@@ -20,6 +20,7 @@ import msgspec
 
 from swarmd import errors
 from swarmd.errors import InvalidArgumentError, SwarmError, WireError
+from swarmd.lib.advice import Advice, decode_advice, encode_advice
 from swarmd.lib.decoding import UNREADABLE
 from swarmd.lib.redact import redacted
 from swarmd.net.frames import MAX_FRAME_BYTES
@@ -31,6 +32,8 @@ STREAM_WINDOW_BYTES = 1024 * 1024
 MAX_PAYLOAD_BYTES = MAX_FRAME_BYTES - 1024
 #: The longest text of an error: it may repeat what the caller wrote.
 MAX_ERROR_CHARS = 4096
+#: The part with an error's steps, as JSON.  An older node skips it for its underscore.
+_ADVICE_PART = "_advice"
 
 
 class Call(msgspec.Struct, frozen=True, array_like=True, tag=1):
@@ -153,6 +156,9 @@ def error_of(call_id: int, error: SwarmError) -> Error:
         if isinstance(value, str | int) and not name.startswith("_")
     }
     parts["code"] = error.code.value
+    advice = error.advice
+    if advice.steps and len(str(advice)) <= MAX_ERROR_CHARS:
+        parts[_ADVICE_PART] = msgspec.json.encode(encode_advice(advice)).decode()
     return Error(id=call_id, code=code, message=str(error)[:MAX_ERROR_CHARS], details=parts)
 
 
@@ -169,7 +175,16 @@ def raised_by(error: Error) -> SwarmError:
         )
     if code and code is not kind.code:
         raised.code = code
+    if advice := _read_advice(parts.get(_ADVICE_PART)):
+        raised.with_advice(advice)
     return raised
+
+
+def _read_advice(part: str | int | None) -> Advice | None:
+    try:
+        return decode_advice(msgspec.json.decode(part)) if isinstance(part, str) else None
+    except UNREADABLE:
+        return None  # the error's sentence has the steps too
 
 
 class Calls:

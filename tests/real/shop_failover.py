@@ -46,10 +46,8 @@ def await_failover(shop: Shop, old: int) -> None:
 def check_ledger(shop: Shop, failovers: int) -> None:
     """Each confirmed order that is missing lies in a span that `status` reports."""
     await_orders(shop)
-    status = shop.swarmd("status").stdout
-    found = re.findall(
-        r"lacks its writes from (\S+Z) to \S+Z\s.*?until\s+(\S+Z)", status, re.DOTALL
-    )
+    status = shop.swarmd("status", "--json").stdout
+    found = re.findall(r"lacks its writes from (\S+Z) to \S+Z.*?until\s+(\S+Z)", status, re.DOTALL)
     spans = [[datetime.fromisoformat(text).timestamp() for text in span] for span in found]
     assert len(spans) == failovers, status
     lost, offset = set(shop.lost()), time.time() - time.perf_counter()  # noqa: TID251

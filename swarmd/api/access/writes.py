@@ -24,6 +24,7 @@ from swarmd.dispatcher.control.logins import login_for
 from swarmd.dispatcher.control.versions import last_good, list_failed_releases, previous, way_back
 from swarmd.dispatcher.swarm_logins import repository_of
 from swarmd.errors import BadRequestError, NotPermittedError
+from swarmd.model.grant_advice import advise_granting
 from swarmd.model.ids import NodeID
 from swarmd.model.names import NAMESPACE_LABEL, registry_of
 from swarmd.model.network import Network
@@ -533,11 +534,11 @@ class _Check:
         ]
         if lines:
             more = f"\n  and {len(lines) - _MAX_GRANTS} more" if len(lines) > _MAX_GRANTS else ""
+            named = [need.grant for need in dict.fromkeys(lacking)][:_MAX_GRANTS]
+            grants = list(filter(str.isprintable, filter(None, named)))
             error = NotPermittedError(
                 f"{self._name} lacks rights for {what}:{''.join(lines[:_MAX_GRANTS])}{more}\n"
-                f"{remedy} for the grant (`swarmd token update` or `swarmd user update`, with "
-                "--grant-add)."
+                f"{remedy} for the grant."
             )
-            grants = [need.grant for need in dict.fromkeys(lacking)][:_MAX_GRANTS]
-            error.missing_grants = "\n".join(filter(str.isprintable, filter(None, grants)))
-            raise error
+            error.missing_grants = "\n".join(grants)
+            raise error.with_steps(advise_granting(self._name, grants)) if grants else error

@@ -17,6 +17,7 @@ from swarmd.api.writes import handovers
 from swarmd.api.writes.handover_guards import check_idle, name_request
 from swarmd.api.writes.levels import check_level
 from swarmd.errors import BadRequestError, ConflictError, ErrorCode, NotFoundError
+from swarmd.lib.advice import NextStep
 from swarmd.model.cluster import HOUR
 from swarmd.model.deployment.stack import SavedPlan
 from swarmd.model.features import HANDOVER_LEVEL
@@ -187,7 +188,9 @@ def _begin(call: Call, view: View, node_id: NodeID, now: Timestamp) -> Handover:
 def _begin_without_stack(call: Call, view: View, now: Timestamp) -> Handover:
     record = _begin(call, view, find_node(view, call.request.query.get("node", "")).id, now)
     if view.services_in(record.id):
-        raise ConflictError(f"the swarm runs {record.id}: see `swarmd stack services {record.id}`")
+        raise ConflictError(f"the swarm runs {record.id}").with_steps(
+            NextStep("list its services", ("swarmd", "stack", "services", record.id))
+        )
     return record
 
 
@@ -195,7 +198,9 @@ def _plan_hand_back(
     call: Call, view: View, sites: Mapping[NodeID, Site], now: Timestamp
 ) -> tuple[ReturnPlan, Handover]:
     if (stack := call.request.params["id"]) in view.expiries():
-        raise ConflictError(f"{stack} has a TTL: first run `swarmd stack ttl {stack} none`")
+        raise ConflictError(f"{stack} has a TTL").with_steps(
+            NextStep("end that first", ("swarmd", "stack", "ttl", stack, "none"))
+        )
     last = view.handovers().get(stack)
     # After a restore of the swarm, only the node knows of a later take-over.
     if last and last.is_returned and not any(site.is_origin for site in sites.values()):

@@ -11,6 +11,8 @@ from swarmd.dispatcher.control.slots import new_task
 from swarmd.dispatcher.scheduler.filters import Needs, candidate, first_no, own_counts, pipeline
 from swarmd.dispatcher.scheduler.local_volumes import follows_volumes
 from swarmd.errors import InvalidArgumentError, NotFoundError, PreconditionError, UnavailableError
+from swarmd.health.data_steps import advise_accepting, list_returns
+from swarmd.lib.advice import NextStep
 from swarmd.model.ids import NodeID
 from swarmd.model.node import Node
 from swarmd.model.service import Service
@@ -87,17 +89,23 @@ def _choose_copy(
     if service is None:
         raise NotFoundError("service", name)
     if is_sticky(view.spec(service).labels):
-        raise PreconditionError(f"{name} is sticky, so it stays at its home: see `swarmd status`")
+        raise PreconditionError(f"{name} is sticky, so it stays at its home").with_steps(
+            NextStep("see what it needs", ("swarmd", "status"))
+        )
     record = find_left_data(view, reference)
     if record is None or not follows_volumes(view.spec(service)):
-        raise PreconditionError(f"{reference} has left no data behind: see `swarmd volume ls`")
+        raise PreconditionError(f"{reference} has left no data behind").with_steps(
+            NextStep("see where its volumes are", ("swarmd", "volume", "ls"))
+        )
     copies = record.left
     hosts = " and ".join(copy.hostname for copy in copies)
     if node_reference:
         node_id = find_node(view, node_reference).id
         copies = tuple(copy for copy in copies if copy.node_id == node_id)
     if len(copies) != 1:
-        raise InvalidArgumentError(f"{record.subject} has left data on {hosts}: name such a node")
+        raise InvalidArgumentError(
+            f"{record.subject} has left data on {hosts}: name such a node"
+        ).with_steps(*list_returns(view, record, record.left))
     node = view.node(copies[0].node_id)
     if node is None:
         raise PreconditionError(
@@ -137,5 +145,5 @@ def _check_volumes(
     if missing := [name for name in copy.names if name not in present]:
         raise PreconditionError(
             f"{copy.hostname} no longer has the volume {missing[0]}, so {record.subject} would "
-            f"start empty there. To stay where it is, run `swarmd volume accept-loss {record.subject}`"
-        )
+            "start empty there"
+        ).with_steps(advise_accepting(record.subject, "stay where it is"))

@@ -126,7 +126,7 @@ def _describe_lost_host(view: View, problem: Row, now: Timestamp) -> str:
 
 def _losses(view: View, now: Timestamp) -> list[Told]:
     return [
-        ("", Finding(severity=Severity.PROBLEM, text=f"{problem.title}: {problem.cause}."))
+        ("", Finding(severity=Severity.PROBLEM, text=f"{problem.title}: {problem.advice}."))
         for problem in find_losses(view, now)
     ]
 
@@ -134,7 +134,7 @@ def _losses(view: View, now: Timestamp) -> list[Told]:
 def doubts(view: View) -> list[Told]:
     """A finding for each sticky slot whose home may have old data, even if its task runs."""
     return [
-        ("", Finding(severity=Severity.PROBLEM, text=f"Service {service.name}: {problem.cause}."))
+        ("", Finding(severity=Severity.PROBLEM, text=f"Service {service.name}: {problem.advice}."))
         for problem in find_doubts(view)
         if (service := view.service(problem.service_id))
     ]

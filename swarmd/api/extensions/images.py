@@ -27,8 +27,10 @@ from swarmd.errors import (
 )
 from swarmd.images.fetch import Images
 from swarmd.images.on_nodes import PullRequest, select_nodes
+from swarmd.lib.advice import NextStep
 from swarmd.model.deployment.rollout import PullPolicy
 from swarmd.model.features import BUILT_IMAGES_LEVEL
+from swarmd.model.grant_advice import advise_granting
 from swarmd.model.ids import ServiceID, Version
 from swarmd.model.names import BUILT, built_parts, built_prefix, is_image, registry_of
 from swarmd.model.node import Node
@@ -156,7 +158,7 @@ def _read_pull(view: View, request: Request) -> PullRequest:
     if (grant := image_grant(view, image)) and not covers(rights.grants, grant):
         error = NotPermittedError(f"you may not pull {image}: ask for the grant {grant}")
         error.missing_grants = grant
-        raise error
+        raise error.with_steps(advise_granting(request.principal, [grant]))
     return asked
 
 
@@ -181,7 +183,5 @@ def _check_grant(request: Request) -> None:
     caller = request.caller
     if caller and not (caller.rights.is_root or covers(caller.rights.grants, BUILD)):
         raise NotPermittedError(
-            f"{caller.name} lacks rights to ship images to the managers: that needs the grant {BUILD}\n"
-            "Use a registry, or ask for the grant (`swarmd token update` or `swarmd user update`, "
-            f"with --grant-add {BUILD})."
-        )
+            f"{caller.name} lacks rights to ship images to the managers: that needs the grant {BUILD}"
+        ).with_steps(NextStep("use a registry"), advise_granting(caller.name, [BUILD]))

@@ -23,6 +23,7 @@ from swarmd.config import DaemonConfig
 from swarmd.defaults import ERROR_CODE_HEADER
 from swarmd.errors import EngineError, ErrorCode, NotManagerError, UnavailableError
 from swarmd.health.doctor import log_files
+from swarmd.lib.advice import NextStep
 from swarmd.lib.decoding import UNREADABLE
 from swarmd.linux.thread import CallThread
 from swarmd.model.ids import NodeID
@@ -156,7 +157,7 @@ class NodeLogs:
 
 def _silent(node: Node, reason: str) -> UnavailableError:
     state = "is down" if node.status.state is NodeState.DOWN else "does not answer"
-    return UnavailableError(
-        f"node {node.hostname or node.id} {state} ({reason}): run `swarmd node logs` on that host, "
-        "which works without its daemon"
+    name = node.hostname or node.id
+    return UnavailableError(f"node {name} {state} ({reason})").with_steps(
+        NextStep("read its log, even without its daemon", ("swarmd", "node", "logs"), host=name)
     )

@@ -33,6 +33,8 @@ from swarmd.errors import (
     SwarmError,
 )
 from swarmd.health.protection import list_protections
+from swarmd.health.stranded import assess_slots, is_coming_back
+from swarmd.lib.advice import NextStep
 from swarmd.model.deployment.project import is_compose
 from swarmd.model.features import (
     ARCHIVES_LEVEL,
@@ -61,7 +63,6 @@ from swarmd.store.losses import (
 from swarmd.store.old_copies import list_home_members
 from swarmd.store.view import View
 from swarmd.store.volume_requests import accept_copies
-from swarmd.volumes.down_hosts import advise_on_down_host
 from swarmd.volumes.lookups import absence
 from swarmd.volumes.mirrors.plan import give_up_copy
 from swarmd.volumes.phases import failed
@@ -208,8 +209,28 @@ def _give_up_writes(view: View, reference: str, now: Timestamp) -> Iterator[Chan
     mirror = find_mirror_conflict(view, home_label(*slot))
     if mirror and not is_lost(view, slot):
         if operation_id(*slot, Action.RESTORE) in view.open_operations():
-            raise PreconditionError(f"{reference} is being restored: see `swarmd volume ps`")
+            raise _refuse_during_restore(reference)
         yield give_up_copy(mirror, now)
+
+
+def _refuse_during_restore(reference: str) -> PreconditionError:
+    return PreconditionError(f"{reference} is being restored").with_steps(
+        NextStep("wait until the restore has ended"),
+        NextStep("see how far it is", ("swarmd", "volume", "ps")),
+    )
+
+
+def _refuse_while_down(view: View, reference: str, slot: Slot, now: Timestamp) -> PreconditionError:
+    home = whereabouts(view, home_label(*slot)).homes[0]
+    outlook = assess_slots(view, [slot], home, now)
+    remarks, steps = outlook.advice
+    if is_coming_back(view, slot, home, now):
+        return PreconditionError(f"there is no loss to accept yet: {outlook.text}").with_steps(
+            *steps
+        )
+    removal = NextStep("remove that node first, if you want to give the data up", loses_data=True)
+    cause = "; ".join(filter(None, (f"{reference} still waits for its node", remarks)))
+    return PreconditionError(cause).with_steps(*steps, removal)
 
 
 def _find_loss(view: View, reference: str, now: Timestamp) -> Loss | None:
@@ -222,15 +243,9 @@ def _find_loss(view: View, reference: str, now: Timestamp) -> Loss | None:
         slot = service.name, number
     loss = view.losses().get(home_label(*slot))
     if operation_id(*slot, Action.RESTORE) in view.open_operations():
-        raise PreconditionError(f"{reference} is being restored: see `swarmd volume ps`")
+        raise _refuse_during_restore(reference)
     if loss is None and is_lost(view, slot):
-        advice = advise_on_down_host(view, [slot], now)
-        if advice.outlook:
-            raise PreconditionError(f"there is no loss to accept yet: {advice}")
-        raise PreconditionError(
-            f"{reference} still waits for its node. {advice}. "
-            "To give the data up, remove that node first"
-        )
+        raise _refuse_while_down(view, reference, slot, now)
     return loss
 
 

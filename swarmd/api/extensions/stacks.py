@@ -19,6 +19,7 @@ from swarmd.api.writes.payload import remove as remove_payload
 from swarmd.api.writes.rollback import RollbackDecision
 from swarmd.api.writes.undo import UndoDecision, find_save, show_undo
 from swarmd.errors import BadRequestError, ConflictError, InvalidArgumentError, NotFoundError
+from swarmd.lib.advice import NextStep
 from swarmd.model.deployment.files import StackFile
 from swarmd.model.deployment.stack import AtomicState, StackRevision
 from swarmd.model.features import DEPLOYMENTS_LEVEL, STACKS_LEVEL
@@ -199,9 +200,13 @@ def _previous(view: View, stack: str) -> StackRevision:
     for revision in reversed(kept[:-1]):
         if not _is_empty(view, revision):
             return revision
-    raise ConflictError(
-        f"stack {stack} has no earlier revision with services: see `swarmd stack history {stack}`"
+    raise ConflictError(f"stack {stack} has no earlier revision with services").with_steps(
+        _advise_history(stack)
     )
+
+
+def _advise_history(stack: str) -> NextStep:
+    return NextStep("list its revisions", ("swarmd", "stack", "history", stack))
 
 
 def _is_empty(view: View, revision: StackRevision) -> bool:
@@ -352,8 +357,8 @@ def _named(view: View, stack: str, text: str) -> StackRevision:
     if not text:
         return revisions(view, stack)[-1]
     if not text.isdecimal() or len(text) > _NUMBER_DIGITS:
-        raise BadRequestError(
-            f'invalid revision "{text}": give a number from `swarmd stack history {stack}`'
+        raise BadRequestError(f'invalid revision "{text}": give its number').with_steps(
+            _advise_history(stack)
         )
     return find_revision(view, stack, int(text))
 

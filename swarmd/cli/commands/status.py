@@ -9,16 +9,17 @@ import click
 from swarmd.cli.command import Session, command, switch
 from swarmd.cli.commands.history import events_table
 from swarmd.cli.commands.swarms.overview import show_all_swarms
+from swarmd.cli.format.problems import describe_incident
 from swarmd.cli.format.tables import Json, age, json_text, utc_now
 from swarmd.client.http import Client
 from swarmd.client.operations import OPERATIONS
 from swarmd.lib.golang import size_text
-from swarmd.lib.printable import one_line
+from swarmd.lib.printable import one_line, quote_word
+from swarmd.model.node_names import choose_reference
 
-_INCIDENTS, _EFFECTS, _CHANGES = 8, 4, 6
+_INCIDENTS, _CHANGES = 8, 6
 _MAX_UNSAVED = _MAX_OLD_COPIES = 5
 _NO_QUORUM = "quorum"
-_COLOURS = {"critical": "red", "warning": "yellow"}
 
 
 @command("status")
@@ -41,13 +42,16 @@ def status(
     elif any(problem["Key"] == _NO_QUORUM for problem in problems):  # only a leader knows the rest
         _print_problems(problems, is_whole=True)
     else:
-        click.echo(_counts(client.list("/nodes"), client.list("/services", {"status": "true"})))
+        nodes = client.list("/nodes")
+        click.echo(_counts(nodes, client.list("/services", {"status": "true"})))
         _print_problems(problems, is_whole=everything)
         if full := _list_full_nodes(problems):
             volumes = client.get("/swarmd/volumes", {"sizes": "1"})["Volumes"]
+            names = {node["ID"]: node.get("Description", {}).get("Hostname", "") for node in nodes}
             for node_id in sorted(full):
                 own = [volume for volume in volumes if volume["NodeID"] == node_id]
-                for line in _describe_old_copies(own, is_whole=everything):
+                reference = choose_reference(node_id, names)
+                for line in _describe_old_copies(own, reference, is_whole=everything):
                     click.echo(line)
         if hint := describe_missing_backups(client):
             click.echo(f"\n{hint}")
@@ -76,7 +80,7 @@ def _can_grow(problem: Json) -> bool:
     return str(problem.get("Command")).startswith("swarmd volume pool grow ")
 
 
-def _describe_old_copies(volumes: Sequence[Json], *, is_whole: bool) -> Iterator[str]:
+def _describe_old_copies(volumes: Sequence[Json], node: str, *, is_whole: bool) -> Iterator[str]:
     """The old copies among one node's volumes, the largest first."""
     copies = [volume for volume in volumes if volume["State"] == "old copy"]
     if not copies:
@@ -90,7 +94,7 @@ def _describe_old_copies(volumes: Sequence[Json], *, is_whole: bool) -> Iterator
         yield f"{'':10}{one_line(copy['Name'])}: {size}{since}"
     if not is_whole and copies[_MAX_OLD_COPIES:]:
         yield f"{'':10}and {len(copies) - _MAX_OLD_COPIES} more"
-    yield f"{'':10}next: swarmd volume rm --old-copies --node {copies[0]['NodeID']}"
+    yield f"{'':10}next: swarmd volume rm --old-copies --node {quote_word(node)}"
 
 
 def describe_missing_backups(client: Client, stack: str = "") -> str:
@@ -123,19 +127,7 @@ def problem_lines(problems: Sequence[Json], now: float, *, is_whole: bool) -> It
         yield f"\n{click.style('Nothing is wrong.', fg='green')}"
     shown = incidents if is_whole else incidents[:_INCIDENTS]
     for problem in shown:
-        mark = click.style(
-            f"{problem['Severity'].upper():<8}", fg=_COLOURS.get(problem["Severity"])
-        )
-        since = f" (began {age(problem['Since'], now).lower()})" if problem["Since"] else ""
-        yield f"\n{mark}  {one_line(problem['Title'])}{since}"
-        effects = [
-            f"because of it: {effect['Title']}"
-            for effect in problems
-            if effect["Follows"] == problem["Key"]
-        ]
-        if not is_whole and len(effects) > _EFFECTS:
-            effects[_EFFECTS:] = [f"and {len(effects) - _EFFECTS} more effects"]
-        lines = filter(None, (problem["Cause"], *effects, f"next: {problem['Command']}"))
-        yield from (f"{'':10}{one_line(line)}" for line in lines)
+        effects = [effect for effect in problems if effect["Follows"] == problem["Key"]]
+        yield from describe_incident(problem, effects, now, is_whole=is_whole)
     if more := len(incidents) - len(shown):
         yield f"\n{more} more: swarmd status --all"

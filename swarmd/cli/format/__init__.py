@@ -8,5 +8,6 @@ objects                  what all `inspect` commands share
 go_types go_values       what their templates see: the API's JSON as Go's types
 pretty pretty_templates  `inspect --pretty`
 progress                 a service's progress lines and verdict
+problems                 an incident of `status`, with its next steps
 host_failures            the table of `whatif --any-down`
 """

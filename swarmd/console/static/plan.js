@@ -5,7 +5,7 @@ import { Alert, Badge, count, Dialog, Empty, html, shortenBuilt, useEffect, useF
 const STAY = "To keep a task with its data, make the service sticky: --sticky, or the label swarmd.sticky=yes";
 const COPY = "To move a task with its data, first run: swarmd volume move REPLICA NODE";
 
-const withCode = (text) => text.split(/`([^`]+)`/).map((part, index) => (index % 2 ? html`<code>${part}</code>` : part));
+export const withCode = (text) => text.split(/`([^`]+)`/).map((part, index) => (index % 2 ? html`<code>${part}</code>` : part));
 
 export function Fields({ fields }) {
   const [shown, more] = useFirst(fields, 30);

@@ -1,13 +1,14 @@
-// The leader's list of problems: each incident with its cause, its log lines, its effects and the next step.
+// The leader's list of problems: each incident with its cause, its log lines, its effects and the next steps.
 import { useLoaded } from "./api.js";
 import { ESCAPES } from "./logs.js";
-import { Action } from "./plan.js";
+import { Action, withCode } from "./plan.js";
 import { offerBackup } from "./slots.js";
-import { href, html, time, useFirst } from "./ui.js";
+import { Steps } from "./steps.js";
+import { href, html, inLocalTime, time, useFirst } from "./ui.js";
 
 function Title({ problem: { page, target, text } }) {
   const link = target ? href(page, target) : href(page);
-  return page && location.hash !== link ? html`<a href=${link}>${text}</a>` : text;
+  return page && location.hash !== link ? html`<a href=${link}>${inLocalTime(text)}</a>` : inLocalTime(text);
 }
 
 /** The kinds of problems on which a service's page has more to say. */
@@ -42,12 +43,13 @@ function offerAction({ swarm, may, problem }, service) {
 /** A button. Only what needs a shell stays a command. */
 function Next(props) {
   const { swarm, problem } = props;
+  if (problem.steps.some((step) => step.command === problem.command)) return null;
   const service = problem.page === "services" && swarm.byId.get(problem.target);
   const action = offerAction(props, service);
   const [label, ...path] = findPage(props, service) ?? [];
   if (!action && label && location.hash === href(...path)) return null;
   return html`<div class="next">${action || (label ? html`<a class="button" href=${href(...path)}>${label}</a>`
-    : html`<span class="muted">Next:</span> <code>${problem.command}</code>`)}</div>`;
+    : html`<span class="muted">${problem.steps.length ? "More:" : "Next:"}</span> <code>${problem.command}</code>`)}</div>`;
 }
 
 function findTail({ swarm, may, problem: { command, cause, kind, page, target } }) {
@@ -68,16 +70,19 @@ function Tail({ path }) {
 function Incident({ swarm, may, problem, effects, hasCommands }) {
   const tail = [problem, ...effects].map((found) => findTail({ swarm, may, problem: found })).find(Boolean);
   const [shown, more] = useFirst(effects, 3);
+  const isNew = (step) => step.command && !problem.steps.some((own) => own.command === step.command);
   return html`<article class=${problem.severity === "critical" ? "bad" : "warn"}>
     <div class="row">
-      <b class="grow"><${Title} problem=${problem} /></b>
+      <b class="grow"><${Title} problem=${problem} />${problem.verdict && `. ${inLocalTime(problem.verdict)}.`}</b>
       <small class="muted">${problem.severity}${problem.since && `, since ${time(problem.since)}`}</small>
     </div>
-    ${problem.cause && html`<p>${problem.cause}</p>`}
+    ${problem.cause && html`<p>${withCode(inLocalTime(problem.cause))}</p>`}
     ${tail && html`<${Tail} path=${tail} />`}
+    <${Steps} ...${{ swarm, may }} steps=${problem.steps} />
     <${Next} ...${{ swarm, may, problem }} />
     <ul aria-label="Effects">${shown.map((one) => html`<li key=${one.key}>
-      <${Title} problem=${one} />${one.cause && html`<span class="muted"> · ${one.cause}</span>`}
+      <${Title} problem=${one} />${one.cause && html`<span class="muted"> · ${withCode(inLocalTime(one.cause))}</span>`}
+      <${Steps} ...${{ swarm, may }} steps=${one.steps.filter(isNew)} />
       ${hasCommands && html`<${Next} ...${{ swarm, may }} problem=${one} />`}
     </li>`)}</ul>${more}
   </article>`;

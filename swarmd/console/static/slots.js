@@ -96,6 +96,14 @@ export function offerBackup(swarm, may, problem) {
   return service && may("deploy", service) && html`<${BackupButton} swarm=${swarm} slot=${{ name }} label="Back up now" />`;
 }
 
+function SlotRestore({ swarm, name }) {
+  const { slots: [slot] } = useSlots(swarm, true, (one) => one.name === name);
+  return html`<${RestoreButton} swarm=${swarm} slot=${slot ?? { name }} />`;
+}
+
+/** The button for the step that restores a slot from a backup, if the user may. */
+export const offerRestore = (swarm, may, name) => may("deploy", findService(swarm, name)) && html`<${SlotRestore} ...${{ swarm, name }} />`;
+
 /** For the plan of a drain: a move for each slot that would wait for the node. */
 export function MoveOffer({ swarm, may, slots, onApplied }) {
   const movable = slots.filter((slot) => isAtHome(slot) && may("deploy", slot.service));

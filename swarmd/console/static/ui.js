@@ -31,6 +31,10 @@ export function time(value) {
   return `${isToday ? "" : `${calendar.format(date)}, `}${clock.format(date)}`;
 }
 
+/** The daemon's text, with its times in the reader's zone. Commands in backticks stay as they are. */
+export const inLocalTime = (text) => text.replace(/`[^`]*`|(?<!\S)(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ)/g,
+  (found, stamp) => (Date.parse(stamp) ? time(stamp) : found));
+
 export const day = (value) => value.slice(0, 10);
 
 export function duration(ms) {

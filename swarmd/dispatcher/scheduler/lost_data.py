@@ -61,7 +61,7 @@ def advise_restore(
     if unsaved := [slot for slot in slots if slot not in copies]:
         subject = format_slots(unsaved, hides_names=hides_names)
         parts.append(f"{subject} {'has' if len(unsaved) == 1 else 'have'} no backup")
-    parts += _describe_missed_mirrors(view, copies, now, hides_names=hides_names)
+    parts += describe_missed_mirrors(view, copies, now, hides_names=hides_names)
     if not hides_names:
         for slot in unsaved:
             if nodes := find_left_copies(view, slot):
@@ -70,7 +70,7 @@ def advise_restore(
     return "; ".join(parts)
 
 
-def _describe_missed_mirrors(
+def describe_missed_mirrors(
     view: View, copies: Mapping[Slot, Backup], now: Timestamp | None, *, hides_names: bool
 ) -> Iterator[str]:
     """Yield a remark for each node that is away with a slot's newest copy."""

@@ -35,7 +35,7 @@ _KINDS: Mapping[Severity | None, MessageKind] = {
 
 def alert(problem: Problem, effects: Sequence[Problem], since: Timestamp) -> Notice:
     """The notice that an incident has begun."""
-    lines = [*filter(None, [problem.cause]), f"Next: {problem.command}"]
+    lines = [*filter(None, [str(problem.advice)]), f"Next: {problem.command}"]
     lines += (f"Because of it: {effect.title}" for effect in effects[:_EFFECTS])
     if more := effects[_EFFECTS:]:
         lines.append(f"`swarmd status` lists {len(more)} more effects")

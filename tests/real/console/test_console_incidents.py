@@ -6,12 +6,14 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from swarmd.health.problem import Problem, Topic
+from swarmd.lib.advice import NextStep
 from swarmd.model.cluster import HOUR
 from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.storage.loss import Loss
 from swarmd.model.storage.mirror import Mirror, MirrorCopy
 from swarmd.model.storage.operation import Action, Phase
 from swarmd.model.task import VACATED
-from swarmd.store.entry import PutMirror, PutNode
+from swarmd.store.entry import PutLoss, PutMirror, PutNode
 from tests.browser import confirm, follow, press, sees
 from tests.unit.api.backed_up import backed_up, good, operation
 from tests.unit.api.fake_cluster import service, worker
@@ -126,6 +128,48 @@ def test_a_failed_backup_is_repeated_and_a_good_one_restored(swarm: Simulated, p
     press(page, "Show plan")
     confirm(page, "This replaces the data of db.2 (volume data-2) with the backup of", "Restore")
     assert list_open_operations(swarm) == ["db.1/backup", "db.2/restore"]
+
+
+def test_a_problems_steps_are_buttons_that_ask_or_commands_to_copy(
+    swarm: Simulated, page: Page
+) -> None:
+    swarm.run(backed_up(swarm.api))
+    now = swarm.cluster.now
+    swarm.saved["db.1"] = [good(now - 30 * HOUR)]
+    saved = operation(Action.BACKUP, Phase.DONE, now, backup=good(now - 30 * HOUR))
+    loss = Loss(service="db", slot=1, hostname="h9", node_id="n9", lost_at=now, has_started=True)
+    swarm.run(swarm.cluster.commit(saved, PutLoss(record=loss)))
+    incident = page.get_by_role("article").filter(has_text="db.1 has started without the data")
+    steps = incident.get_by_role("list", name="Next steps").get_by_role("listitem")
+    expect(steps).to_contain_text(["To restore db.1 from its backup of", "To go on without"])
+    expect(steps.get_by_role("button")).to_have_text(["Restore", "Accept the loss"])
+    press(page, "Restore")
+    expect(page.get_by_role("dialog")).to_contain_text("30 h ago")
+    press(page, "Cancel")
+    press(page, "Accept the loss")
+    expect(page.get_by_role("dialog")).to_contain_text("It gives that data up")
+    assert swarm.cluster.view().losses(), "nothing is given up before the answer"
+    confirm(page, "It gives that data up", "Accept the loss")
+    expect(incident).to_have_count(0)
+
+    lost = NextStep("restore all", ("swarmd", "volume", "restore", "--lost"), "it loses writes")
+    back = NextStep("return", ("swarmd", "volume", "return", "db.1", "h9"), loses_data=True)
+    down = Problem(
+        key="down",
+        topic=Topic.NODE,
+        title="h9 is down",
+        cause="since 2020-06-15T12:00:00Z",
+        command="swarmd doctor",
+        outlook="db waits for it",
+        steps=(NextStep("start h9 again"), lost, back),
+    )
+    has_problems(swarm, down)
+    swarm.create("web", 0)
+    sees(page, "h9 is down. db waits for it.")
+    sees(page, "since Jun 1")
+    expect(page.get_by_role("list", name="Next steps").get_by_role("listitem")).to_contain_text(
+        ["Start h9 again.", "swarmd volume restore --lostCopy", "Return to the data"]
+    )
 
 
 def test_a_followed_project_points_to_its_repository(swarm: Simulated, page: Page) -> None:

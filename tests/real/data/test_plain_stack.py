@@ -27,7 +27,7 @@ def await_advice(database):
     status = database.swarmd("status")
     assert status.returncode == 1
     assert f"without the data that it left on {database.swarm.host(database.home)}" in status.stdout
-    commands = find_commands(" ".join(status.stdout.split()))
+    commands = find_commands(status.stdout)
     return next(command for command in commands if " volume return " in command)
 
 

@@ -17,6 +17,7 @@ from pathlib import Path
 import pytest
 
 from swarmd.client.http import Client
+from tests.advice import find_commands
 from tests.real.api.helpers.tokens import People
 from tests.real.shop_load import outside
 from tests.real.swarm import SLEEP, RealSwarm
@@ -218,7 +219,7 @@ def test_a_token_learns_of_all_missing_grants_at_once(laptop: Laptop) -> None:
     more = "services: {a: {build: ., ports: ['8471:80']}, b: {image: busybox, cap_add: [SYS_TIME]}}"
     (laptop.people.folder / "more.yaml").write_text(more)
     line = "swarmd -f more.yaml up --dry-run --pull never"
-    advice = shlex.split(laptop.run(line)[2].splitlines()[-1])
+    advice = shlex.split(find_commands(laptop.run(line)[2])[-1])
     assert advice.count("--grant-add") == 3
     laptop.people.root(*advice[1:])
     assert laptop.run(line)[0] == 2

@@ -41,7 +41,7 @@ def test_a_rotation_waits_for_a_lost_manager_with_data(
         patch.setattr("swarmd.client.polling.pause", interrupt)
         code, text, _ = site.user.run(first, "swarmd swarm ca --rotate")
     assert code == 130
-    assert re.search(r"restore --lost` restores 1 replica from its backup of \w+ ago", text)
+    assert re.search(r"restore 1 replica from its backup of \w+ ago.*restore --lost`", text)
     lines, _ = rotation_lines(API.get("/swarm"), API.list("/nodes"))
     site.user.follow(first, lines[-1].text, NODE="h2")
     finish_rotation(site, first)

@@ -19,6 +19,7 @@ from swarmd.sim.fakes.engine_state import volume_path
 from swarmd.sim.fakes.trees import open_tree
 from swarmd.sim.workloads import client, data
 from swarmd.sim.world import Machine
+from tests.advice import find_commands
 from tests.unit.advice.conftest import DATA, ROW, Site
 from tests.unit.advice.helpers.projects import UP, write_project
 from tests.unit.agent.helpers.folder_store import write
@@ -322,7 +323,7 @@ def test_the_grants_of_the_deployed_stack_and_of_the_files_are_named_at_once(
     blog.up("-d", a="1")
     write_project(app={"volumes": [mount], "ports": ["8471:80"], "cap_add": ["SYS_TIME"]})
     limit("")
-    command = blog.up("--dry-run", code=1, a="2").splitlines()[-1]
+    (command,) = find_commands(blog.up("--dry-run", code=1, a="2"))
     grants = re.findall(r"--grant-add (\S+)", command)
     assert grants == ["capability=CAP_SYS_TIME", "managers", "port=8471"]
     limit(f"{grants[0]} {grants[2]}")

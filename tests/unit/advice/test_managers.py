@@ -54,10 +54,18 @@ def test_a_manager_leaves_beside_a_dead_one(site: Site, is_forced: bool) -> None
     site.check(second, managers=1)
 
 
+def test_the_leaders_refusal_keeps_its_steps_on_a_follower(site: Site) -> None:
+    _, follower, _ = site.form(managers=3)
+    assert site.user.refused(follower, "swarmd volume return db").splitlines() == [
+        "Error response from daemon: db is sticky, so it stays at its home",
+        "  To see what it needs: swarmd status",
+    ]
+
+
 def test_two_managers_become_three_and_one(site: Site) -> None:
     first, _, _ = site.form(managers=2)
     status = site.user.run(first, "swarmd status").out
-    site.user.ok(first, find_commands(status, NODE="h3")[0])
+    site.user.ok(first, find_commands(status)[0])
     site.check(first, managers=3)
     for name in ("h2", "h3"):
         site.user.follow(first, site.user.refused(first, "swarmd recover --yes"), NODE=name)

@@ -8,13 +8,15 @@ import pytest
 from swarmd.api import respond
 from swarmd.client import http, planned
 from swarmd.errors import ErrorCode, NotPermittedError, PreconditionError, SwarmError
+from swarmd.lib.advice import NextStep
 from swarmd.net.rpc import Error, decode_answer, encode, error_of, raised_by
 
 
 def receive(error: SwarmError) -> http.ApiError:
     """What a client makes of the daemon's response."""
     sent = respond.refusal(error)
-    assert json.loads(sent.body).keys() == {"message"}
+    added = {"Reason", "Steps"} if error.advice.steps else set()
+    assert json.loads(sent.body).keys() == {"message", *added}
     headers = "".join(f"{name}: {value}\r\n" for name, value in sent.headers.items())
     stream = io.BytesIO(f"HTTP/1.1 {sent.status} -\r\n{headers}\r\n".encode() + sent.body)
     return http._read_error(http.Response(stream, stream))
@@ -38,6 +40,49 @@ def test_missing_grants_pass_a_follower() -> None:
     error = NotPermittedError("no")
     error.missing_grants = "bind=/a b/ü\nmanagers"
     assert receive(raised_by(error_of(1, error))).missing_grants == ("bind=/a b/ü", "managers")
+
+
+STEPS = (
+    NextStep("wait until h2 is back"),
+    NextStep("go on", ("swarmd", "volume", "accept-loss", "a b"), "it loses rows", loses_data=True),
+)
+SENTENCES = (
+    "no. Wait until h2 is back. To go on (it loses rows), run `swarmd volume accept-loss 'a b'`"
+)
+
+
+def test_steps_pass_two_nodes_and_are_in_the_message_too() -> None:
+    error: SwarmError = PreconditionError("no").with_steps(*STEPS)
+    for _ in range(2):
+        sent = decode_answer(encode(error_of(1, error)))
+        assert sent.message == SENTENCES, "for an older node"
+        error = raised_by(sent)
+    received = receive(error)
+    assert received.message == f"rpc error: code = FailedPrecondition desc = {SENTENCES}"
+    assert received.advice == ("Error response from daemon: no", STEPS)
+
+
+@pytest.mark.parametrize("part", [7, "{", "[]", '{"Reason": "no", "Steps": [{"Args": [1]}]}'])
+def test_a_peers_malformed_steps_leave_its_sentence(part: str | int) -> None:
+    sent = Error(id=1, code="ConflictError", message=SENTENCES, details={"_advice": part})
+    assert raised_by(sent).advice == (SENTENCES, ())
+
+
+@pytest.mark.parametrize(
+    ("wording", "advice"),
+    [("db: {}", ("db: no", STEPS)), ("{}, so it stays", (f"{SENTENCES}, so it stays", ()))],
+)
+def test_a_wrapper_keeps_the_steps_if_it_ends_with_them(wording: str, advice: object) -> None:
+    inner = PreconditionError("no").with_steps(*STEPS)
+    outer = SwarmError(wording.format(inner))
+    outer.__cause__ = inner
+    assert outer.advice == advice
+
+
+def test_an_error_that_is_its_own_cause_has_its_message() -> None:
+    error = SwarmError("no")
+    error.__cause__ = error
+    assert error.advice == ("no", ())
 
 
 #: As version 0.3.0 words them, in part cut short.

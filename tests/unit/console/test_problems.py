@@ -10,6 +10,7 @@ from swarmd.console.client import Client
 from swarmd.defaults import AS_HEADER
 from swarmd.health.problem import Problem, Topic
 from swarmd.legacy.shortages import Shortages
+from swarmd.lib.advice import NextStep
 from swarmd.model.cluster import HOUR
 from swarmd.model.node import NodeState
 from swarmd.store.entry import PutNode
@@ -88,6 +89,49 @@ async def test_why_a_deployment_failed_needs_the_role_operate(
     has_problems(daemon, replace(failed, cause="bind=/private"))
     (row,) = (await tables(await logged_in(daemon, shared, role)))["problems"].values()
     assert (row["page"], row["target"], row["cause"]) == ("stacks", "shop", cause)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("stacks", "verdict"), [([], "bank_db waits for it"), (["shop"], "")])
+async def test_a_nodes_verdict_names_no_service_to_a_user_of_other_stacks(
+    daemon: Daemon, shared: SimpleNamespace, stacks: list[str], verdict: str
+) -> None:
+    down = Problem(key="k", topic=Topic.NODE, title="t", command="c", node_id="n1")
+    has_problems(daemon, replace(down, outlook="bank_db waits for it", steps=[NextStep("wait")]))
+    await daemon.api.ask("user_create", body=account("read") | {"Stacks": stacks})
+    await shared.page.log_in(name="bob", password=PASSWORD)
+    client = Client(daemon.host)
+    client.headers = {AS_HEADER: "bob"}
+    (listed,) = await client.get("/swarmd/problems")
+    await client.aclose()
+    (row,) = (await tables(shared.page))["problems"].values()
+    assert (listed["Verdict"], row["verdict"], row["steps"][0]["text"]) == (
+        verdict,
+        verdict,
+        "Wait",
+    )
+
+
+async def test_only_an_advised_step_is_taken_and_only_as_it_was_planned(
+    daemon: Daemon, page: Page
+) -> None:
+    await daemon.api.create(service("db", 1))
+    back = {"args": ["swarmd", "volume", "return", "db.1", "n1"]}
+    assert await page.status("/api/losses/plan", back) == 409
+    step = NextStep("return", tuple(back["args"]), loses_data=True)
+    left = Problem(key="k", topic=Topic.LOST_DATA, title="t", command="c", steps=[step])
+    has_problems(daemon, left)
+    planned = back | {"version": (await page.ok("/api/losses/plan", back))["version"]}
+    assert await page.status("/api/losses/apply", back) == 400
+    assert await page.status("/api/losses/plan", {"args": ["swarmd", "node", "rm", "n1"]}) == 400
+    has_problems(daemon, left, replace(left, key="a later loss"))
+    assert await page.status("/api/losses/apply", planned) == 409
+    assert not [request for request in daemon.requests if "/losses/" in request.path]
+    has_problems(daemon, left)
+    _, refusal = await page.call("/api/losses/apply", planned)
+    assert refusal["message"].startswith("db.1 has left no data behind"), "the daemon's answer"
+    (sent,) = (request for request in daemon.requests if "/losses/" in request.path)
+    assert (sent.path, sent.query) == ("/swarmd/losses/db.1/return", {"node": "n1"})
 
 
 async def test_an_older_leader_is_no_all_clear_even_to_a_limited_user(

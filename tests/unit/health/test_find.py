@@ -133,6 +133,22 @@ def test_a_failed_update_is_one_incident(shop: Shop, action: str, expected: list
     assert bool(found(shop, DAY).problems) is (action == "pause")
 
 
+def test_the_first_step_ends_a_paused_update(shop: Shop) -> None:
+    shop.ok(f"{CREATE} web --replicas 2 --update-failure-action pause busybox")
+    shop.wait(10)
+    shop.ok("service update -d --no-resolve-image --image broken web")
+    shop.wait(30)
+    paused, *_ = json.loads(shop("status --json").out)
+    abort, resume = (step["Args"] for step in paused["Steps"])
+    assert (paused["Verdict"], resume) == (
+        "You need to act",
+        ["swarmd", "service", "resume", "web"],
+    )
+    shop.ok(" ".join(abort[1:]))
+    shop.wait(30)
+    assert listed(shop) == ["warning: the update of web failed, and is rolled back"]
+
+
 def test_an_update_whose_new_tasks_find_no_node_is_stuck_though_the_old_ones_serve(
     shop: Shop,
 ) -> None:

@@ -34,12 +34,12 @@ def find_mirror(blog: Blog) -> Machine:
 
 def read_status(blog: Blog) -> str:
     blog.user.wait(40)
-    return " ".join(blog.user.run(blog.swarm.first, "swarmd status").out.split())
+    return blog.user.run(blog.swarm.first, "swarmd status").out
 
 
 def follow_status(blog: Blog) -> None:
     lines = blog.user.run(blog.swarm.first, "swarmd status").out.splitlines()
-    blog.user.follow(blog.swarm.first, "\n".join(line for line in lines if "next:" in line))
+    blog.user.follow(blog.swarm.first, "\n".join(line for line in lines if " To " in line))
 
 
 def test_data_outgrows_its_first_pool_tenfold_and_returns_from_a_dead_host(blog: Blog) -> None:

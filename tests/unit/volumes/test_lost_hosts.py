@@ -58,7 +58,7 @@ class Story:
 
     def read_status(self) -> str:
         text = self.user.run(self.manager, "swarmd status").out.partition("Last changes")[0]
-        return text.replace("next: swarmd doctor", "")  # it examines real hosts
+        return re.sub("(next|more): swarmd doctor", "", text)  # it examines real hosts
 
     def read_doctor(self) -> str:
         ((_, finding),) = down(self.scene.view, self.manager.daemon.now())
@@ -128,7 +128,8 @@ def test_the_doctors_advice_works_for_a_manager(story: Story) -> None:
 def test_without_a_backup_each_hint_says_so_and_an_old_copy_must_be_named(story: Story) -> None:
     old = story.scene.writes(story.old)
     story.lose(story.home)
-    assert "db.1" not in story.read_status()  # the users of all stacks see a node's problem
+    outage, *_ = Client("unix:///simulated").list("/swarmd/problems")
+    assert "db" not in outage["Cause"]  # the users of all stacks see a node's problem
     story.user.run(story.manager, "swarmd node rm --force --dry-run h3")
     for source in list(HINTS)[:-1]:
         hint = HINTS[source](story)

@@ -189,7 +189,7 @@ def test_a_full_pool_keeps_its_last_copy_which_is_too_old_for_a_fail_over(
     story.lose(story.home)
     story.other.engine.is_full = False
     story.check_waits(90, "db.1 does not fail over")
-    assert "restores db.1 from its mirror" in story.read_problems()
+    assert "restore db.1 from its mirror" in story.read_problems()
     assert "has the data of its mirror now, on h3" in story.run("swarmd volume restore --lost")
     story.check_runs_on(story.other)
 
@@ -319,7 +319,7 @@ def test_a_recovered_swarm_still_knows_the_copy(story: MirrorStory) -> None:
     story.world.kill(story.home, power=True)
     story.user.wait(300)
     story.run("swarmd swarm init --force-new-cluster")
-    story.check_waits(120, "restores db.1 from its mirror")
+    story.check_waits(120, "restore db.1 from its mirror")
     story.run("swarmd volume restore --lost")
     assert story.await_hosts() == [story.other]
     assert story.scene.writes(story.other)[: len(story.saved)] == story.saved

@@ -1,5 +1,7 @@
 """A user restores a slot whose home is down: from the best copy in reach, and never as a second server."""
 
+import re
+
 import pytest
 
 from swarmd.model.storage.operation import Phase
@@ -135,7 +137,9 @@ def test_a_restore_takes_the_last_writes_of_a_home_that_reaches_the_mirror(
 def test_nothing_advises_a_restore_while_a_failover_is_on_its_way(story: MirrorStory) -> None:
     story.await_copy(story.other)
     story.lose(story.home)
-    assert "h2 is down: 1 replica fails over by itself, so you need not" in story.read_problems()
+    headline = r"CRITICAL  h2 is down \(.*\)\. db fails over in \d+s; you need not do anything\.\n"
+    assert re.search(headline, story.run("swarmd status"))
+    assert "Wait until 1 replica runs again" in story.read_problems()
     for command in (
         "swarmd status",
         "swarmd service explain db",
@@ -155,14 +159,28 @@ def test_nothing_advises_a_restore_while_a_failover_is_on_its_way(story: MirrorS
     story.check_runs_on(story.other)
 
 
+def test_a_failover_is_no_all_clear_while_another_service_needs_that_host(
+    story: MirrorStory,
+) -> None:
+    story.run("swarmd service create -d --name pinned --constraint node.hostname==h2 busybox")
+    story.await_copy(story.other)
+    story.lose(story.home)
+    story.user.wait(8)
+    status = story.run("swarmd status")
+    assert re.search("db fails over in .*, but pinned has 0 of 1 replicas; you need to act", status)
+
+
 def test_a_restore_is_advised_once_the_failover_is_held(story: MirrorStory) -> None:
     story.await_copy(story.other)
     story.lose(story.home)
     story.run(f"{UPDATE} --label-rm swarmd.failover-max-loss db")
     assert LOST in find_commands(story.read_problems())
+    status = story.run("swarmd status")
+    assert "db waits for it; start that host again, or restore the data.\n" in status
+    assert re.search(f"Start h2 again.*\n +To restore .*loses the later writes.: {LOST}\n", status)
     type_command(story, f"{LOST} --detach")
     story.user.wait(3)
-    assert "1 replica is being restored" in story.read_problems()
+    assert "db is being restored; you need not do anything" in story.run("swarmd status")
     assert LOST not in story.read_problems()
     story.check_runs_on(story.other)
 

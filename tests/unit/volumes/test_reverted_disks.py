@@ -300,7 +300,7 @@ def test_an_earlier_loss_does_not_advise_the_command_that_chooses_a_disk(story: 
     story.lose(story.home)
     story.check_runs_on(story.other)
     story.revive(story.home)
-    assert "which deletes nothing" in story.read_problems()
+    assert "but deletes nothing" in story.read_problems()
     lose_a_row(story, story.other)()
     story.user.wait(60)
     assert read_conflict(story)

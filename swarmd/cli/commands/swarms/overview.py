@@ -6,6 +6,7 @@ import click
 
 from swarmd.cli.advice import address_advice
 from swarmd.cli.command import UsageError, given_names
+from swarmd.cli.format.problems import format_headline
 from swarmd.cli.format.tables import json_text
 from swarmd.cli.swarm_choice import print_note
 from swarmd.client import remembered
@@ -73,7 +74,9 @@ def _describe(report: Json, *, is_whole: bool) -> Iterator[str]:
         return
     incidents = [problem for problem in report["Problems"] if not problem["Follows"]]
     shown = incidents if is_whole else incidents[:_MAX_INCIDENTS]
-    yield from (f"{problem['Severity'].upper():<8}  {problem['Title']}" for problem in shown)
+    yield from (
+        f"{problem['Severity'].upper():<8}  {format_headline(problem)}" for problem in shown
+    )
     if omitted := len(incidents) - len(shown):
         yield f"and {omitted} more"
     yield "next: swarmd status" if incidents else "Nothing is wrong."

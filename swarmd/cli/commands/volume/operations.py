@@ -25,6 +25,7 @@ from swarmd.client.operations import (
 )
 from swarmd.client.polling import poll, retry
 from swarmd.errors import InvalidArgumentError, PreconditionError, SwarmError
+from swarmd.lib.advice import NextStep
 from swarmd.lib.printable import in_values, one_line, quote_word
 from swarmd.model.storage.volumes import SHARED_HOME
 from swarmd.model.storage.writers import build_remove_command
@@ -274,7 +275,9 @@ def cancel(session: Session, args: list[str]) -> None:
     own = (operation for operation in listed if _concerns(operation, args[0]))
     found = [op for op in own if op["Phase"] not in ("done", "failed") or op.get("IsRetried")]
     if not found:
-        raise PreconditionError(f"nothing works on the data of {args[0]}: see `swarmd volume ps`")
+        raise PreconditionError(f"nothing works on the data of {args[0]}").with_steps(
+            NextStep("list the latest operations", ("swarmd", "volume", "ps"))
+        )
     for item in found:
         session.client.delete(f"{OPERATIONS}/{item['ID']}")
         click.echo(one_line(f"Cancelled the {item['Title']}."))

@@ -100,7 +100,7 @@ async def test_a_node_that_is_down_is_named_with_the_next_step(tmp_path: Path) -
     swarm = manager(NodeState.DOWN)
     with contextlib.closing(ApiTunnels(dial, tmp_path / "t")) as tunnels:
         swarm.doors["n2"] = await tunnels.socket_of(NodeID("n2"))
-        with pytest.raises(UnavailableError, match=r"n2 is down \(.*`swarmd node logs` on that"):
+        with pytest.raises(UnavailableError, match=r"n2 is down \(.*`swarmd node logs` on n2"):
             await asked(swarm, tmp_path, "n2")
 
 

@@ -1,0 +1,77 @@
+"""Takes a step that decides about a slot's lost data: accepts the loss, or returns to the data.
+
+Only a step that a problem advises at that moment is taken.  The plan's version is a digest of those
+problems, so a loss that has come since the user saw the plan is not accepted with it.
+"""
+
+import hashlib
+import logging
+from urllib.parse import quote
+
+import msgspec
+
+from swarmd.console.client import Client, HttpError, Json
+from swarmd.lib.advice import NextStep, decode_advice
+from swarmd.model.user import User
+
+log = logging.getLogger(__name__)
+
+
+class Decision(msgspec.Struct, frozen=True, kw_only=True):
+    """What a page asks for."""
+
+    #: those of the step
+    args: tuple[str, ...]
+    version: str = ""
+
+
+async def plan(client: Client, _user: User, decision: Decision) -> Json:
+    """Say which problems the step decides, and what it costs."""
+    _build_request(decision)
+    advising = [
+        (problem, step)
+        for problem in await client.get("/swarmd/problems")
+        if (step := _find_step(problem, decision))
+    ]
+    if not advising:
+        raise HttpError(409, "This step is no longer advised. Close this dialog to see why.")
+    facts = [(problem["Key"], problem["Title"]) for problem, _ in advising]
+    return {
+        "differences": [],
+        "notes": "",
+        "titles": [problem["Title"] for problem, _ in advising],
+        "costs": list(dict.fromkeys(step.cost for _, step in advising if step.cost)),
+        "version": hashlib.sha256(msgspec.json.encode(facts)).hexdigest(),
+    }
+
+
+async def apply(client: Client, user: User, decision: Decision) -> None:
+    """Take a step that was planned."""
+    if not decision.version:
+        raise HttpError(400, "Plan the change first, and send the plan's version.")
+    if (await plan(client, user, decision))["version"] != decision.version:
+        raise HttpError(409, "The problem has changed since this plan. Cancel and start again.")
+    path, node = _build_request(decision)
+    if node:
+        await client.post(f"{path}/return", query={"node": node})
+    else:
+        await client.delete(path)
+    log.info("%s ran %s", user.name, " ".join(decision.args))
+
+
+def _build_request(decision: Decision) -> tuple[str, str]:
+    """The path of the loss, and the node to return to, if any.  Raises HttpError."""
+    match decision.args:
+        case ("swarmd", "volume", "accept-loss", slot):
+            node = ""
+        case ("swarmd", "volume", "return", slot, node) if node:
+            pass
+        case _:
+            raise HttpError(400, "The console cannot take this step. Run it in a shell.")
+    return f"/swarmd/losses/{quote(slot, safe='')}", node
+
+
+def _find_step(problem: Json, decision: Decision) -> NextStep | None:
+    advice = decode_advice(problem)
+    steps = advice.steps if advice else ()
+    return next((step for step in steps if step.args == decision.args), None)

@@ -1,0 +1,50 @@
+// The next steps of a problem: a button where the console can do what the command does, and else the command to copy.
+import { Action, ChangeButton } from "./plan.js";
+import { offerRestore } from "./slots.js";
+import { html, inLocalTime, useState } from "./ui.js";
+
+const asSentence = (clause) => `${clause[0].toUpperCase()}${clause.slice(1)}.`;
+
+const LossPlan = ({ titles, costs }) => html`
+  ${titles.map((title) => html`<p>${inLocalTime(title)}.</p>`)}
+  ${costs.map((cost) => html`<p class="alert">${asSentence(cost)}</p>`)}`;
+
+function offerDecision({ may, service, step }, verb) {
+  return may("deploy", service) && html`<${ChangeButton} verb=${verb} title="${verb} of ${step.args[3]}" isDangerous
+    endpoint="/api/losses" build=${() => ({ args: step.args })} effect=${LossPlan} />`;
+}
+
+function offerAction({ may, service, step }, verb, request) {
+  return may("operate") && html`<${Action} ...${{ verb, request }} target=${service} effect=${step.cost && asSentence(step.cost)} isDangerous=${step.losesData} />`;
+}
+
+/** Each pattern is a whole command, so that no button ignores a flag. All buttons show a plan, and ask. */
+const OFFERS = [
+  [/^swarmd volume accept-loss \S+$/, (props) => offerDecision(props, "Accept the loss")],
+  [/^swarmd volume return \S+ \S+$/, (props) => offerDecision(props, "Return to the data")],
+  [/^swarmd volume restore \w\S*$/, ({ swarm, may, step }) => offerRestore(swarm, may, step.args[3])],
+  [/^swarmd service abort \S+$/, (props) => offerAction(props, "Abort", { action: "steer", verb: "abort" })],
+  [/^swarmd service resume \S+$/, (props) => offerAction(props, "Resume", { action: "steer", verb: "resume" })],
+  [/^swarmd service rollback \w\S*$/, (props) => offerAction(props, "Roll back", { action: "rollback" })],
+];
+
+function Command({ text }) {
+  const [outcome, setOutcome] = useState("");
+  const copy = () => navigator.clipboard.writeText(text).then(() => setOutcome("Copied"), () => setOutcome("Select it to copy"));
+  return html`<code>${text}</code>
+    ${navigator.clipboard && html`<button type="button" class="link" onClick=${copy}>${outcome || "Copy"}</button>`}`;
+}
+
+function Step({ swarm, may, step }) {
+  const [, offer] = OFFERS.find(([pattern]) => pattern.test(step.command)) ?? [];
+  const service = offer && swarm.services.find(({ name }) => name === step.args[3].split(".")[0]);
+  const button = service && offer({ swarm, may, service, step });
+  return html`<div class="step" role="listitem">
+    <span>${inLocalTime(step.text)}${step.command ? ":" : "."}</span>
+    ${button || (step.command && html`<${Command} text=${step.command} />`)}
+  </div>`;
+}
+
+export const Steps = ({ swarm, may, steps }) => steps.length > 0 && html`<div role="list" aria-label="Next steps">
+  ${steps.map((step) => html`<${Step} key=${step.command || step.text} ...${{ swarm, may, step }} />`)}
+</div>`;

@@ -1,0 +1,145 @@
+"""What becomes of the slots of a host that is down, and whether somebody has to act.  Pure."""
+
+from collections.abc import Sequence
+from enum import Enum, auto
+from typing import NamedTuple
+
+from swarmd.dispatcher.scheduler.lost_data import format_slots
+from swarmd.health.data_steps import advise_restoring
+from swarmd.lib.advice import Advice, NextStep
+from swarmd.lib.golang import duration_text
+from swarmd.model.node import Node
+from swarmd.model.spec import SECOND
+from swarmd.ports import Timestamp
+from swarmd.store.losses import Slot
+from swarmd.store.view import View
+from swarmd.volumes.failover import find_restore
+from swarmd.volumes.lookups import name_of
+from swarmd.volumes.recovery import Method, forecast_recovery
+
+#: Longer than the time between two renewals of a short lease.
+_RELAY_INTERVAL = 15 * SECOND
+_MAX_NAMES = 3
+
+
+class _Course(Enum):
+    FAILS_OVER = auto()
+    IS_RESTORED = auto()
+    #: its home reaches another manager, but not the leader
+    RUNS_ON = auto()
+    WAITS = auto()
+
+
+class _Prospect(NamedTuple):
+    """What becomes of one slot."""
+
+    slot: Slot
+    course: _Course
+    #: nanoseconds until its fail-over begins
+    time_left: int = 0
+    #: the forecast doubts that it comes back
+    is_at_risk: bool = False
+
+    @property
+    def is_coming_back(self) -> bool:
+        return self.course in (_Course.FAILS_OVER, _Course.IS_RESTORED)
+
+
+class Outlook(NamedTuple):
+    """What becomes of some slots of one host."""
+
+    #: "db fails over in 25s".  It always names them
+    text: str
+    needs_action: bool
+    advice: Advice
+
+
+def is_relayed(home: Node, now: Timestamp) -> bool:
+    """Whether another manager has just renewed the leases of a node that is marked down."""
+    return 0 <= now - home.status.renewed_at < _RELAY_INTERVAL
+
+
+def is_coming_back(view: View, slot: Slot, home: Node, now: Timestamp) -> bool:
+    """Whether a slot whose home is down starts elsewhere without a command."""
+    return _predict(view, slot, home, now).is_coming_back
+
+
+def assess_slots(
+    view: View, slots: Sequence[Slot], home: Node, now: Timestamp, *, hides_names: bool = False
+) -> Outlook:
+    """Advise a restore only for the slots that wait.  `hides_names` is that of `advise_restoring`."""
+    prospects = [_predict(view, slot, home, now) for slot in slots]
+    waiting = [prospect.slot for prospect in prospects if prospect.course is _Course.WAITS]
+    condition = f", if {name_of(home)} is lost for good"
+    remarks, restores = advise_restoring(
+        view, waiting, now, condition=condition, hides_names=hides_names
+    )
+    clauses = [
+        _describe_course(view, course, alike)
+        for course in _Course
+        if (alike := [prospect for prospect in prospects if prospect.course is course])
+    ]
+    text = ", and ".join(clauses)
+    if all(prospect.is_coming_back for prospect in prospects):
+        subject = format_slots(slots, hides_names=hides_names)
+        first = NextStep(f"wait until {subject} {'runs' if len(slots) == 1 else 'run'} again")
+        needs_action = any(prospect.is_at_risk for prospect in prospects)
+        if needs_action:
+            text += ", but may not come back; start that host again if you can"
+    elif waiting:
+        first = advise_starting(home)
+        needs_action = True
+        text += "; start that host again" + (", or restore the data" if restores else "")
+    else:
+        first = NextStep(f"mend the network between {name_of(home)} and the leader")
+        needs_action = True
+        text += "; mend the network between it and the leader"
+    return Outlook(text, needs_action, Advice(remarks, (first, *restores)))
+
+
+def advise_starting(node: Node) -> NextStep:
+    """The step for a host that is away, which loses nothing."""
+    return NextStep(f"start {name_of(node)} again, or mend its network")
+
+
+def _predict(view: View, slot: Slot, home: Node, now: Timestamp) -> _Prospect:
+    name, number = slot
+    service = view.service_named(name)
+    if service is None:
+        return _Prospect(slot, _Course.WAITS)
+    restore = find_restore(view, service, number, home)
+    if restore and not (restore.is_failover or restore.has_ended):
+        return _Prospect(slot, _Course.IS_RESTORED)
+    recovery = forecast_recovery(view, service, number, home, now)
+    if recovery.method is not Method.FAILOVER or (restore and restore.failure):
+        return _Prospect(slot, _Course.WAITS)
+    if restore is None and is_relayed(home, now):
+        return _Prospect(slot, _Course.RUNS_ON)
+    time_left = 0 if restore else max(home.status.since + recovery.delay - now, 0)
+    return _Prospect(slot, _Course.FAILS_OVER, time_left, is_at_risk=bool(recovery.risk))
+
+
+def _describe_course(view: View, course: _Course, prospects: Sequence[_Prospect]) -> str:
+    seconds = max(prospect.time_left for prospect in prospects) // SECOND
+    if course is _Course.FAILS_OVER and seconds:
+        delay = duration_text(seconds * SECOND)
+        singular, plural = f"fails over in {delay}", f"fail over in {delay}"
+    else:
+        singular, plural = {
+            _Course.FAILS_OVER: ("is failing over", "are failing over"),
+            _Course.IS_RESTORED: ("is being restored", "are being restored"),
+            _Course.RUNS_ON: ("keeps running there", "keep running there"),
+            _Course.WAITS: ("waits for it", "wait for it"),
+        }[course]
+    names = ", ".join(_name_slot(view, prospect.slot) for prospect in prospects[:_MAX_NAMES])
+    if others := prospects[_MAX_NAMES:]:
+        names += f" and {len(others)} more"
+    return f"{names} {singular if len(prospects) == 1 else plural}"
+
+
+def _name_slot(view: View, slot: Slot) -> str:
+    """The only replica has the name of its service."""
+    name, number = slot
+    service = view.service_named(name)
+    is_only = service is not None and number == view.scaled_spec(service).replicas == 1
+    return name if is_only else format_slots([slot])

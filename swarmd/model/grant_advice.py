@@ -1,0 +1,20 @@
+"""The step that gives a limited caller the grants that it lacks."""
+
+from collections.abc import Iterable
+
+from swarmd.lib.advice import NextStep
+
+
+def advise_granting(caller: str, grants: Iterable[str]) -> NextStep:
+    """`caller` is a name as the history has it.
+
+    `ci(token)` has rights of its own.  `alice(token=laptop)` and `alice via uid=0` have their user's.
+    """
+    own_name = caller.partition(" via ")[0]
+    name = own_name.partition("(")[0]
+    flags = [word for grant in sorted(set(grants)) for word in ("--grant-add", grant)]
+    if own_name.endswith("(token)"):
+        args = ("swarmd", "token", "update", *flags, name)
+    else:
+        args = ("swarmd", "user", "update", *flags, name)
+    return NextStep("allow that, as an administrator", args, f"{name} keeps these rights")
