@@ -8,7 +8,6 @@ import msgspec
 
 from swarmd.defaults import API_HOST, ENGINE_HOST, TUNNEL_PORT
 from swarmd.legacy.calls import RenamedFields
-from swarmd.legacy.hook import keep_old_names
 
 
 class AgentConfig(msgspec.Struct, metaclass=RenamedFields, frozen=True, kw_only=True):
@@ -96,6 +95,3 @@ class DaemonConfig(msgspec.Struct, frozen=True, kw_only=True):
     kept_logs: KeptLogsConfig = KeptLogsConfig()
     #: UDP port of the WireGuard tunnel
     encrypted_port: int = TUNNEL_PORT
-
-
-keep_old_names(__name__)

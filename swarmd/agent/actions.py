@@ -10,7 +10,6 @@ from typing import Literal
 import msgspec
 
 from swarmd.agent.assigned import SpecKey
-from swarmd.legacy.hook import keep_old_names
 from swarmd.model.base import Labels
 from swarmd.model.containers.container_options import Hook
 from swarmd.model.deployment.rollout import PullPolicy
@@ -262,6 +261,3 @@ Outcome = (
     | Lost
     | Blocked
 )
-
-
-keep_old_names(__name__)

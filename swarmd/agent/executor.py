@@ -51,7 +51,6 @@ from swarmd.agent.pulls import Pulls
 from swarmd.config import AgentConfig
 from swarmd.errors import EngineError, PreconditionError, SwarmError, UnavailableError
 from swarmd.legacy.calls import RenamedFields
-from swarmd.legacy.hook import keep_old_names
 from swarmd.lib.tasks import expire
 from swarmd.model.ids import TaskID
 from swarmd.model.spec import ServiceSpec
@@ -408,6 +407,3 @@ class Executor:
                 await self._engine.remove_container(container_id)
             raise
         return container_id
-
-
-keep_old_names(__name__)

@@ -42,7 +42,6 @@ from swarmd.config import AgentConfig
 from swarmd.defaults import STOP_GRACE
 from swarmd.engine.version import parse_version
 from swarmd.errors import EngineError, UnavailableError
-from swarmd.legacy.hook import keep_old_names
 from swarmd.lib.bell import Bell, Broadcast
 from swarmd.model.assignment import PayloadData, SessionMessage, StatusUpdate
 from swarmd.model.containers.container_options import pre_stop_limit
@@ -495,6 +494,3 @@ async def _remove_containers(engine: Engine, cluster_id: ClusterID) -> None:
                 "could not remove a container",
                 extra={"container": container_id, "reason": error.message},
             )
-
-
-keep_old_names(__name__)

@@ -10,7 +10,6 @@ from contextlib import asynccontextmanager
 import msgspec
 
 from swarmd.errors import EngineError, PreconditionError
-from swarmd.legacy.hook import keep_old_names
 from swarmd.lib.bell import Bell
 from swarmd.model.ids import NetworkID
 from swarmd.model.networking.dataplane import PlaneNetwork
@@ -160,6 +159,3 @@ def _to_plane_network(network: EngineNetwork) -> PlaneNetwork:
         endpoints=(),
         driver=network.driver,
     )
-
-
-keep_old_names(__name__)

@@ -16,7 +16,6 @@ from swarmd.agent.waiting import SteadyClock, closing, first_end
 from swarmd.agent.worker import Worker
 from swarmd.config import AgentConfig
 from swarmd.errors import EngineError
-from swarmd.legacy.hook import keep_old_names
 from swarmd.lib.backoff import Backoff
 from swarmd.lib.bell import Bell
 from swarmd.model.ids import ClusterID, ServiceID, TaskID
@@ -220,6 +219,3 @@ def _forward_event(event: EngineEvent, worker: Worker, now: Timestamp) -> None:
         worker.died(task_id, event.id, int(exit_code))
     else:
         worker.look(task_id)
-
-
-keep_old_names(__name__)

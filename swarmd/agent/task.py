@@ -39,7 +39,6 @@ from swarmd.agent.probes import describe_slow_start, slow_start_ends_at
 from swarmd.agent.statuses import UNHEALTHY, at_least, ended, note_exit, with_memory, with_status
 from swarmd.defaults import STOP_GRACE
 from swarmd.engine.archive import pinned_digest
-from swarmd.legacy.hook import keep_old_names
 from swarmd.model.base import Record
 from swarmd.model.containers.container_options import options_of
 from swarmd.model.deployment.rollout import PULL_POLICY, PullPolicy
@@ -495,6 +494,3 @@ def is_going(container: Container) -> bool:
 
 def _step(local: Local, action: Action | None = None) -> Step:
     return Step(memory=local.memory, action=action)
-
-
-keep_old_names(__name__)

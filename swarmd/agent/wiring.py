@@ -12,7 +12,6 @@ from swarmd.agent.folders.downloads import RestoreFolder
 from swarmd.agent.presence import LocalContainer
 from swarmd.agent.pulls import FetchImage
 from swarmd.agent.session import Connect
-from swarmd.legacy.hook import keep_old_names
 from swarmd.model.assignment import SessionMessage
 from swarmd.model.faults import Fault
 from swarmd.ports import Clock, Disk, Engine, Kernel, MemoryFiles, Random
@@ -68,6 +67,3 @@ class AgentHooks(msgspec.Struct, frozen=True, kw_only=True):
     restore_folder: RestoreFolder | None = None
     admit: Admit | None = None
     renew_leases: AskRenewal | None = None
-
-
-keep_old_names(__name__)

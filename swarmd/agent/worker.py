@@ -29,7 +29,6 @@ from swarmd.agent.records import Saved
 from swarmd.agent.saving import restored, to_save
 from swarmd.agent.statuses import not_behind, stamped
 from swarmd.agent.task import Rules, is_alive, is_working, next_step
-from swarmd.legacy.hook import keep_old_names
 from swarmd.model.assignment import Assignments, StatusUpdate
 from swarmd.model.ids import TaskID
 from swarmd.model.labels import TASK_ID_LABEL
@@ -496,6 +495,3 @@ class Worker:
             return False
         has_started = local.container is not None and local.container.status != "created"
         return has_started or local.state.rank >= TaskState.RUNNING.rank
-
-
-keep_old_names(__name__)

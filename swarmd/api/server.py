@@ -37,7 +37,6 @@ from swarmd.api.versions import agreed, for_handler, split_version
 from swarmd.defaults import AS_HEADER
 from swarmd.engine.version import ApiVersion
 from swarmd.errors import BadRequestError, ErrorCode, NotPermittedError, SwarmError
-from swarmd.legacy.hook import keep_old_names
 from swarmd.model.user import Caller
 
 log = logging.getLogger(__name__)
@@ -481,6 +480,3 @@ async def _invite_body(request: web.BaseRequest) -> None:
         await request.writer.write(b"HTTP/1.1 100 Continue\r\n\r\n")
         # Not part of the answer, whose head has yet to be written.
         request.writer.output_size = 0
-
-
-keep_old_names(__name__)

@@ -7,7 +7,6 @@ import os
 import click
 
 from swarmd.errors import UnavailableError
-from swarmd.legacy.hook import keep_old_names
 from swarmd.model.names import BUILT, registry_of
 
 #: What an engine reads of them.
@@ -61,6 +60,3 @@ def _from_variable() -> dict[str, dict[str, str]]:
         )
         return {}
     return found
-
-
-keep_old_names(__name__)

@@ -12,7 +12,6 @@ import msgspec
 
 from swarmd.defaults import AS_HEADER, ERROR_CODE_HEADER, USER_HEADER
 from swarmd.errors import ErrorCode, SwarmError
-from swarmd.legacy.hook import keep_old_names
 from swarmd.model.user import User, UserRole
 from swarmd.old_errors import resolve_code
 
@@ -147,6 +146,3 @@ def _refusal(status: int, body: bytes, code: str = "") -> HttpError:
         message = body.decode(errors="replace").strip()
     # To the browser, 401 means that its own session has ended.
     return HttpError(502 if status == 401 or status < 400 else status, message, code)
-
-
-keep_old_names(__name__)

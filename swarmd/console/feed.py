@@ -9,7 +9,6 @@ from swarmd.console import problems
 from swarmd.console.client import Client, HttpError, Json
 from swarmd.console.mirror import Mirror
 from swarmd.console.summary import Tables, delta, limited, summarize
-from swarmd.legacy.hook import keep_old_names
 from swarmd.lib.bell import Bell
 from swarmd.model.user import Rights
 
@@ -122,6 +121,3 @@ class Feed:
 
 def _json(**message: object) -> str:
     return msgspec.json.encode(message).decode()
-
-
-keep_old_names(__name__)

@@ -30,7 +30,6 @@ from swarmd.console.apps import Apps, Form, Step
 from swarmd.console.client import ID, Client, HttpError
 from swarmd.console.feed import Feed
 from swarmd.console.volumes import Volumes
-from swarmd.legacy.hook import keep_old_names
 from swarmd.lib.decoding import UNREADABLE
 from swarmd.model.user import User, UserRole
 from swarmd.old_errors import drop_rpc_prefix
@@ -419,6 +418,3 @@ async def _send_all(messages: AsyncGenerator[str, None], page: web.WebSocketResp
         async for _ in page:
             pass
         sending.cancel()
-
-
-keep_old_names(__name__)

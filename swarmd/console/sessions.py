@@ -2,7 +2,6 @@
 
 import hashlib
 
-from swarmd.legacy.hook import keep_old_names
 from swarmd.model.user import User
 
 LINK_S = 5 * 60
@@ -34,6 +33,3 @@ class Tokens:
 
 def _digest(token: str) -> bytes:
     return hashlib.sha256(token.encode(errors="replace")).digest()
-
-
-keep_old_names(__name__)

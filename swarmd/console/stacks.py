@@ -20,7 +20,6 @@ from urllib.parse import quote
 import msgspec
 
 from swarmd.console.client import ID, Client, HttpError, Json
-from swarmd.legacy.hook import keep_old_names
 from swarmd.lib.printable import in_lines
 from swarmd.linux.background import own_command
 from swarmd.model.names import BUILT, built_prefix
@@ -265,6 +264,3 @@ async def run_planner(client: Client, job: Json, folder: str, timeout_s: int) ->
             500, f"Planning failed with exit status {process.returncode}. See the console's log."
         )
     return msgspec.json.decode(output, type=Json)
-
-
-keep_old_names(__name__)

@@ -11,7 +11,6 @@ import msgspec
 
 from swarmd.console.client import Json
 from swarmd.errors import InvalidArgumentError
-from swarmd.legacy.hook import keep_old_names
 from swarmd.model import settings
 from swarmd.model.names import NAMESPACE_LABEL, match_stack, short_image, shorten_built_images
 from swarmd.model.networking.port_addresses import bracketed
@@ -312,6 +311,3 @@ def _network(network: Json) -> Json:
 
 def _payload(payload: Json) -> Json:
     return {**_named(payload["Spec"]), "updated": payload["UpdatedAt"]}
-
-
-keep_old_names(__name__)

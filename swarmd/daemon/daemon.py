@@ -34,7 +34,6 @@ from swarmd.health.doctor.facts import Answered
 from swarmd.ingress.overlay_router import separate_unused_overlays
 from swarmd.kept_logs.gather import Gathering
 from swarmd.kept_logs.query import Query
-from swarmd.legacy.hook import keep_old_names
 from swarmd.manager.export import export
 from swarmd.manager.hooks import ApiHooks
 from swarmd.model.assignment import LogBatch, LogOptions
@@ -495,6 +494,3 @@ class Daemon:
     async def wait_applied(self, index: Version) -> None:
         """See `Leadership`."""
         await self._manager().store.wait_for(index)
-
-
-keep_old_names(__name__)

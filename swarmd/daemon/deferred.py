@@ -14,7 +14,6 @@ from swarmd.api.leader import Forwarder
 from swarmd.api.message import Handler, Request, Response
 from swarmd.daemon.daemon import Daemon
 from swarmd.daemon.lifecycle.leave import depart
-from swarmd.legacy.hook import keep_old_names
 from swarmd.linux.thread import run_in_new_thread
 from swarmd.ports.follower import FollowerJob, FollowerResult
 
@@ -94,6 +93,3 @@ class DeferredHandlers:
             Doctor(daemon, daemon.crypto, daemon.nouns.handlers()["problem_list"]).handlers(),
             Backups(daemon).handlers(),
         )
-
-
-keep_old_names(__name__)

@@ -64,7 +64,6 @@ from swarmd.health.notify.sending import AppriseNotifier
 from swarmd.ingress.ipv6_relay.on_demand import OnDemandRelay
 from swarmd.keepalived.check import check_config
 from swarmd.keepalived.process import Keepalived
-from swarmd.legacy.hook import keep_old_names
 from swarmd.lib.tasks import leaves, supervise
 from swarmd.linux.background import end_leftovers
 from swarmd.linux.clock import SystemClock, SystemRandom
@@ -416,6 +415,3 @@ def generic_resources(flags: tuple[str, ...]) -> tuple[GenericResource, ...]:
             raise InvalidArgumentError(f"--node-generic-resource {flag}: give it as NAME=VALUE")
         found.append(generic_resource(kind, int(value) if value.isdecimal() else value))
     return tuple(found)
-
-
-keep_old_names(__name__)

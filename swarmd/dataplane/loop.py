@@ -40,7 +40,6 @@ from swarmd.ingress.loop import leave as leave_mesh
 from swarmd.ingress.virtual_ips.counters import ContainerCounts
 from swarmd.ingress.virtual_ips.ipv6_nat import IPv6Nat
 from swarmd.ingress.virtual_ips.loop import VipLoop
-from swarmd.legacy.hook import keep_old_names
 from swarmd.lib.repairs import Kept, Repairs
 from swarmd.model.assignment import SessionMessage
 from swarmd.model.faults import Fault, FaultKind
@@ -497,6 +496,3 @@ class DataPlanes:
         self._withdrawals.announce([task.id], self._backends.told)
         await self._drain_connections(task.node_id, [task.id], {task.service_id})
         await self._withdrawals.heard(task.id)
-
-
-keep_old_names(__name__)

@@ -31,7 +31,6 @@ from swarmd.errors import (
     SwarmError,
     UnavailableError,
 )
-from swarmd.legacy.hook import keep_old_names
 from swarmd.lib.bell import Bell
 from swarmd.linux.firewall.table_writer import TableWriter
 from swarmd.model.ids import NetworkID, TaskID, id_of
@@ -397,6 +396,3 @@ class StandaloneLoop:
     def networks(self) -> Sequence[PlaneNetwork]:
         """The cluster networks on this node, including node-local ones."""
         return (*self._plane.networks, *self._ports.local.networks)
-
-
-keep_old_names(__name__)

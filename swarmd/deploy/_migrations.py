@@ -7,7 +7,6 @@ from swarmd.client.http import Client, filters
 from swarmd.client.polling import poll
 from swarmd.deploy.messages import Messages
 from swarmd.errors import UnavailableError
-from swarmd.legacy.hook import keep_old_names
 from swarmd.ports import Seconds
 
 _TIMEOUT_S: Seconds = 300.0
@@ -45,6 +44,3 @@ def _list_running(client: Client, service: str) -> set[str]:
         for task in tasks
         if task["Status"]["State"] == "running" and task["DesiredState"] != "shutdown"
     }
-
-
-keep_old_names(__name__)

@@ -6,7 +6,6 @@ from swarmd.client.http import Client, path
 from swarmd.client.polling import poll
 from swarmd.deploy.planner._steps import AwaitOverlay, CreateOverlay
 from swarmd.errors import PreconditionError
-from swarmd.legacy.hook import keep_old_names
 from swarmd.lib.printable import one_line
 
 _JOIN_TIMEOUT_S = 60.0
@@ -36,6 +35,3 @@ def await_overlay(client: Client, step: AwaitOverlay) -> None:
 def _list_members(client: Client, network: str) -> set[str]:
     services = client.get(path("networks", network), {"verbose": "true"}).get("Services") or {}
     return {member["Name"] for member in services.get("", {}).get("Tasks", ())}
-
-
-keep_old_names(__name__)

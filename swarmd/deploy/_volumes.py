@@ -25,7 +25,6 @@ from swarmd.deploy.planner.folders import FolderPlanner
 from swarmd.deploy.tar_streams import TarStream, read_folder
 from swarmd.deploy.volume_copies import Target, import_volume
 from swarmd.errors import PreconditionError, SwarmError
-from swarmd.legacy.hook import keep_old_names
 from swarmd.lib.printable import one_line
 from swarmd.model.storage.folders import STORE_SUFFIX
 from swarmd.ports.trees import EntryKind
@@ -140,6 +139,3 @@ def _pack_changes(item: FolderPlan) -> TarStream:
         if entry and entry.kind is EntryKind.FILE
     }
     return pack_version(item.update.version, files)
-
-
-keep_old_names(__name__)

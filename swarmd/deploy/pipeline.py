@@ -38,7 +38,6 @@ from swarmd.deploy.ship.copies import PendingCopies
 from swarmd.deploy.steps import Options
 from swarmd.deploy.up import check_builds
 from swarmd.errors import PreconditionError, SwarmError
-from swarmd.legacy.hook import keep_old_names
 from swarmd.model.settings import is_one_off
 
 
@@ -179,6 +178,3 @@ def _explain_refusal(client: Client, request: Request, data: DataPlan) -> Iterat
         builds = data.has_builds and not request.is_one_off
         with name_missing_grants(client, lambda: data.specs(data.files.loaded), builds=builds):
             raise
-
-
-keep_old_names(__name__)

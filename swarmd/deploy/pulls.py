@@ -12,7 +12,6 @@ from swarmd.deploy.planner._steps import PullImage
 from swarmd.deploy.planner.images import ImagePlanner
 from swarmd.deploy.request import Logins
 from swarmd.errors import PreconditionError
-from swarmd.legacy.hook import keep_old_names
 from swarmd.lib.printable import one_line
 from swarmd.model.deployment.rollout import PullPolicy
 from swarmd.model.settings import shares_image
@@ -135,6 +134,3 @@ class Puller:
         constraints = self._images.list_constraints(name, hostname)
         query = ImageQuery(Image=image, Service=name, Constraints=constraints, Policy=policy)
         return query_image(self._client, self._images.stack, query, self._logins)
-
-
-keep_old_names(__name__)

@@ -19,7 +19,6 @@ from swarmd.deploy.ship.docker import check_sources
 from swarmd.deploy.ship.platforms import node_platforms
 from swarmd.deploy.ship.recipes import recipes
 from swarmd.errors import ErrorCode, PreconditionError
-from swarmd.legacy.hook import keep_old_names
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.networking.port_addresses import bracketed, from_label, key_of
 from swarmd.model.routing.routes import ROUTE, option
@@ -153,6 +152,3 @@ def _format_address(port: api.Port, number: int | None, host: str) -> str:
         return f"{where}{number or 'of the engine'} on the node of each task → {target}"
     where = " on each node" if "HostIP" in port else ""
     return f"{bracketed(port.get('HostIP', host))}:{number or '?'}{where} → {target}"
-
-
-keep_old_names(__name__)

@@ -11,7 +11,6 @@ from collections import deque
 from collections.abc import AsyncGenerator, Callable, Iterable
 
 from swarmd.errors import NotPermittedError, StateError
-from swarmd.legacy.hook import keep_old_names
 from swarmd.model.assignment import LogBatch, LogOptions, LogSubscription
 from swarmd.model.ids import NodeID, TaskID
 from swarmd.model.task import Task
@@ -188,6 +187,3 @@ class SubscriptionFeed:
         updates += [LogSubscription(id=i, close=True) for i in self._sent if i not in wanted]
         self._sent = dict(wanted)
         return updates
-
-
-keep_old_names(__name__)

@@ -7,7 +7,6 @@ import msgspec
 from swarmd.ca.former import is_former_manager, issued_at
 from swarmd.dispatcher.control.homes import leases_on
 from swarmd.dispatcher.sessions import TICK_S
-from swarmd.legacy.hook import keep_old_names
 from swarmd.lib.memo import Memo
 from swarmd.model.assignment import ManagerAddress, SessionMessage
 from swarmd.model.cluster import BEGINNING, Cluster
@@ -152,6 +151,3 @@ def heartbeat_period_s(view: View) -> float:
 def slowdown(view: View) -> int:
     """The heartbeat interval of a node without leases, in periods.  Gossip is not slowed."""
     return min(1 + len(view.nodes()) // NODES_PER_PERIOD, MOST_PERIODS)
-
-
-keep_old_names(__name__)

@@ -11,7 +11,6 @@ from typing import TypeVar
 import msgspec
 
 from swarmd.errors import EngineError
-from swarmd.legacy.hook import keep_old_names
 from swarmd.model.storage.volumes import clean_paths
 from swarmd.ports import (
     Container,
@@ -487,6 +486,3 @@ def pull_progress(line: bytes) -> tuple[str, str]:
     """(status, error) of a line of a pull's progress; either may be empty."""
     progress = decoded(line, _Progress)
     return progress.status, progress.error_detail.message or progress.error
-
-
-keep_old_names(__name__)

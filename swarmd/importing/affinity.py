@@ -5,7 +5,6 @@ import shlex
 
 from swarmd.importing.fields import Field
 from swarmd.importing.manifests import Pod, Pods
-from swarmd.legacy.hook import keep_old_names
 from swarmd.model import settings
 
 _REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
@@ -144,6 +143,3 @@ def _spread(pod: Pod, rule: Field) -> None:
         rule["topologyKey"].to("deploy.placement.preferences")
     else:
         rule.left_out("tasks spread over nodes by default")
-
-
-keep_old_names(__name__)

@@ -12,7 +12,6 @@ from urllib.parse import quote
 
 from swarmd.errors import InvalidArgumentError
 from swarmd.importing.fields import Field, Table
-from swarmd.legacy.hook import keep_old_names
 from swarmd.model.containers.container_options import NO_OPTIONS, with_label
 from swarmd.model.limits import payload_problem
 from swarmd.model.names import NAMESPACE_LABEL, is_image
@@ -333,6 +332,3 @@ def size(count: int) -> str:
 def cores(count: float) -> str:
     """A number of CPUs without an exponent."""
     return f"{count:.9f}".rstrip("0").rstrip(".")
-
-
-keep_old_names(__name__)

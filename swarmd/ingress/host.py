@@ -34,7 +34,6 @@ from swarmd.ingress.udp_flows import (
     next_zone,
     no_leading,
 )
-from swarmd.legacy.hook import keep_old_names
 from swarmd.lib.layered import changed_keys
 from swarmd.linux.firewall.ruleset import Table, read_table
 from swarmd.linux.firewall.table_writer import TableWriter, list_table
@@ -364,6 +363,3 @@ class HostMesh:
             log.debug("no ingress bridge yet", extra={"reason": str(error)})
             return BridgePorts(has_tunnel=False, lines=())
         return read_ports(plane.ingress, modes)
-
-
-keep_old_names(__name__)

@@ -15,7 +15,6 @@ from swarmd.ingress.ipv6_relay.loop import RelayLoop
 from swarmd.ingress.listing import listed_tables
 from swarmd.ingress.marks import COUNTER_PREFIX, TABLE
 from swarmd.ingress.overlay_router import separate_unused_overlays
-from swarmd.legacy.hook import keep_old_names
 from swarmd.lib.bell import Bell
 from swarmd.lib.repairs import Pace, Repairs
 from swarmd.lib.settled import Settled
@@ -265,6 +264,3 @@ async def leave(kernel: Kernel) -> None:
     """
     await HostMesh(kernel).remove()
     await RelayLoop(kernel).remove()
-
-
-keep_old_names(__name__)

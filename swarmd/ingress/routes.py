@@ -22,7 +22,6 @@ from swarmd.ingress.marks import (
     RULE_PREFERENCE,
     RULE_PROTOCOL,
 )
-from swarmd.legacy.hook import keep_old_names
 from swarmd.model.networking.dataplane import NO_TASK, DataPlane
 from swarmd.model.networking.dataplane_diff import narrowed
 from swarmd.model.networking.devices import BRIDGE_PREFIX, bridge_name, vxlan_name
@@ -142,6 +141,3 @@ def _wanted_next_hops(plane: DataPlane) -> Iterator[tuple[tuple[int, str], Way]]
 
 def _table_argument(table: int) -> str:
     return "" if table == MAIN_TABLE else f"table {table} "
-
-
-keep_old_names(__name__)

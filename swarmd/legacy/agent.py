@@ -12,7 +12,6 @@ from swarmd.agent.task import is_alive
 from swarmd.agent.waiting import SteadyClock
 from swarmd.agent.wiring import AgentHooks, AgentPorts
 from swarmd.agent.worker import Worker
-from swarmd.legacy.hook import keep_old_names
 from swarmd.legacy.sim import make_task_probes
 from swarmd.linux.clock import SystemClock
 from swarmd.linux.task_probes import NamespaceProbes
@@ -63,6 +62,3 @@ async def watch_engine(self: EngineWatch, worker: Worker, changed: Callable[[], 
 def queue_digest(self: Outbox, version: SpecKey, digest: str) -> None:
     """Queue the digest of the image that was pulled for a spec version."""
     self.found(version, digest=digest)
-
-
-keep_old_names(__name__)

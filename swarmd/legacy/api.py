@@ -17,7 +17,6 @@ from swarmd.api.server import Guards, Server
 from swarmd.api.socket_activation import Inherited
 from swarmd.ca.crypto import X509Crypto
 from swarmd.errors import BadRequestError
-from swarmd.legacy.hook import keep_old_names
 from swarmd.linux.clock import SystemClock
 from swarmd.ports import Timestamp
 from swarmd.store.view import View
@@ -57,6 +56,3 @@ def init_swarm_handlers(self: SwarmHandlers, cluster: Cluster) -> None:
         raise BadRequestError("`SwarmHandlers` was made without `update`")
 
     SwarmHandlers.__init__(self, cluster, refuse_update)
-
-
-keep_old_names(__name__)

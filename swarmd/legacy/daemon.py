@@ -16,7 +16,6 @@ from swarmd.images.pre_pull import PrePulls
 from swarmd.images.prune import Pruner
 from swarmd.images.sources import PullOn
 from swarmd.ingress.virtual_ips.counters import ContainerCounts
-from swarmd.legacy.hook import keep_old_names
 from swarmd.legacy.sim import make_simulated_ports
 from swarmd.linux.disk import FileDisk
 from swarmd.linux.log_files import HostLogFiles
@@ -158,6 +157,3 @@ def init_sampler(
 def init_pre_pulls(self: PrePulls, store: Store, pull_on: PullOn) -> None:
     """Use the real cryptography for the swarm's logins."""
     PrePulls.__init__(self, store, pull_on, X509Crypto())
-
-
-keep_old_names(__name__)

@@ -1,14 +1,14 @@
 """Serves the old names in the tables of `moved` and `changed`.  Every importer gets the same objects.
 
-A module that is gone is found by `install`.  One that has only lost or changed some names says so
-itself, by calling `keep_old_names`.
+`install` adds one finder to the import system.  It supplies each module that has moved, and applies
+the tables to each module that has only lost or changed some names.  It leaves all other modules alone.
 """
 
 import sys
 from collections.abc import Sequence
 from functools import cache, partial
 from importlib import import_module
-from importlib.machinery import ModuleSpec
+from importlib.machinery import ModuleSpec, PathFinder
 from types import ModuleType
 from typing import Any
 
@@ -21,17 +21,21 @@ _ADAPTED = {
     f"{module}:{name.partition('.')[0]}"
     for module, _, name in (row.partition(":") for row in (*KEYWORDS, *ADAPTERS))
 }
+#: The modules that have a row for one of their names.
+_MODULES_WITH_ROWS = {
+    row.partition(":")[0] for row in (*OLD_NAMES, *MEMBERS, *_ADAPTED) if ":" in row
+}
 
 
 def install() -> None:
-    """Make `import` find the modules that have moved."""
-    if not any(isinstance(finder, _MovedModules) for finder in sys.meta_path):
+    """Make `import` serve the old names."""
+    if not any(isinstance(finder, _Finder) for finder in sys.meta_path):
         # First, or a checkout's leftover `__pycache__` would pass for the old package.
-        sys.meta_path.insert(0, _MovedModules())
+        sys.meta_path.insert(0, _Finder())
 
 
 def keep_old_names(module_name: str) -> None:
-    """Apply a module's rows, at its end.  A `__getattr__` in its source would blind the type check."""
+    """Apply the rows of a module that has just been executed.  The finder does this by itself."""
     names, path = vars(sys.modules[module_name]), module_name.removeprefix(_PREFIX)
     names["__getattr__"] = partial(_find_old_name, path)
     for row, target in MEMBERS.items():
@@ -71,17 +75,44 @@ def _find_old_name(path: str, name: str) -> object:
     return _adapt(row, value) if row in _ADAPTED else value
 
 
-class _MovedModules:
-    """The finder and loader of the modules in `OLD_NAMES`.  It touches no other."""
+class _Finder:
+    """Finds the modules that the tables name.
+
+    Neither it nor the loaders derive from `importlib.abc`, which is slow to import.
+    """
 
     def find_spec(
-        self, name: str, _path: Sequence[str] | None, _target: ModuleType | None = None, /
+        self, name: str, folders: Sequence[str] | None, _target: ModuleType | None = None, /
     ) -> ModuleSpec | None:
-        path = name.removeprefix(_PREFIX)
-        if path == name or path not in OLD_NAMES:
+        if not name.startswith(_PREFIX):
             return None
-        is_package = any(row.startswith(f"{path}.") for row in OLD_NAMES)
-        return ModuleSpec(name, self, is_package=is_package)  # type: ignore[arg-type]  # importlib.abc is slow to import
+        path = name.removeprefix(_PREFIX)
+        if path in OLD_NAMES:
+            is_package = any(row.startswith(f"{path}.") for row in OLD_NAMES)
+            return ModuleSpec(name, _MovedModuleLoader(), is_package=is_package)  # type: ignore[arg-type]
+        if path in _MODULES_WITH_ROWS and (spec := PathFinder.find_spec(name, folders)):
+            spec.loader = _ChangedModuleLoader(spec.loader)  # type: ignore[assignment]
+            return spec
+        return None
+
+
+class _ChangedModuleLoader:
+    """Wraps a module's usual loader, and applies the module's rows after its code."""
+
+    def __init__(self, loader: Any) -> None:
+        self._loader = loader
+
+    def exec_module(self, module: ModuleType) -> None:
+        self._loader.exec_module(module)
+        keep_old_names(module.__name__)
+
+    def __getattr__(self, name: str) -> Any:
+        """Tracebacks and `python -m` ask the loader for the source and the code."""
+        return getattr(self._loader, name)
+
+
+class _MovedModuleLoader:
+    """Loads a module that has moved."""
 
     def create_module(self, spec: ModuleSpec) -> ModuleType:
         """A thread that waits for the import gets this module, even if its successor replaces it."""

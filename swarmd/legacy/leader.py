@@ -6,7 +6,6 @@ from swarmd.dispatcher.control import rollback
 from swarmd.explain.service import Autoscaled, Failure
 from swarmd.health.doctor import swarm_findings
 from swarmd.health.doctor.facts import Finding
-from swarmd.legacy.hook import keep_old_names
 from swarmd.model.service import Service, StoredSpec
 from swarmd.model.spec import Mount, ServiceSpec
 from swarmd.model.storage.volume_record import VolumeRecord
@@ -68,6 +67,3 @@ def make_autoscaled(**fields: Any) -> Autoscaled:
 def down(hostname: str, node_id: str, *, is_manager: bool) -> Finding:
     """Return the warning for a node that is down, without naming slots that wait for it."""
     return swarm_findings.down(hostname, node_id, (), is_manager=is_manager)
-
-
-keep_old_names(__name__)

@@ -7,7 +7,6 @@ import msgspec
 from swarmd.dispatcher.down_checks import Witness
 from swarmd.health.writer_faults import CollectWriters
 from swarmd.images.sources import EnsureOn, FindCopy, OfferOn, PullOn
-from swarmd.legacy.hook import keep_old_names
 from swarmd.manager.announce_leader import Announce
 from swarmd.model.assignment import ManagerAddress
 from swarmd.net.serve import Handler
@@ -77,6 +76,3 @@ class ManagerHooks(msgspec.Struct, frozen=True, kw_only=True):
     known_managers: Callable[[], Sequence[ManagerAddress]]
     #: called when the records show that the swarm was recovered or restored
     on_begun: Callable[[], Awaitable[None]]
-
-
-keep_old_names(__name__)

@@ -12,7 +12,6 @@ from swarmd.health.notify.loop import Notifications
 from swarmd.health.survey import Survey
 from swarmd.images.pre_pull import PrePulls
 from swarmd.images.renewal import Renewal
-from swarmd.legacy.hook import keep_old_names
 from swarmd.lib.bell import Bell
 from swarmd.manager.announce_leader import LeaderAnnouncer
 from swarmd.manager.atomic_deployments import AtomicDeployments
@@ -144,6 +143,3 @@ class LeaderLoops:
             await self._need.wait()
             for name in [name for name, loop in idle.items() if loop.is_needed]:
                 group.create_task(self._supervise(name, idle.pop(name).run))
-
-
-keep_old_names(__name__)

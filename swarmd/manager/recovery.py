@@ -8,7 +8,6 @@ learn of the recovery.  `Cluster.begun_at` identifies each epoch of a swarm, and
 import msgspec
 
 from swarmd.ca.issue import BACK_DATE
-from swarmd.legacy.hook import keep_old_names
 from swarmd.model.assignment import ManagerAddress
 from swarmd.model.base import Record
 from swarmd.model.cluster import Lock
@@ -98,6 +97,3 @@ def following(identity: Identity, announcement: LeaderAnnouncement, key: bytes) 
         raft_key=key,
         former_raft_key=b"",
     )
-
-
-keep_old_names(__name__)

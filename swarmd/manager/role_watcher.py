@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from swarmd.errors import SwarmError, UnavailableError
-from swarmd.legacy.hook import keep_old_names
 from swarmd.manager.hooks import ManagerHooks, RoleWatcherHooks
 from swarmd.manager.raft_join import EnlistCall
 from swarmd.manager.recovery import first_term
@@ -270,6 +269,3 @@ async def go_on_alone(identity: Identity, ports: Ports, config: RaftConfig) -> N
         await go_alone(RaftID(identity.raft_id), storage, first_term(identity))
     except NoSpaceError as error:
         raise OSError(errno.ENOSPC, "no space left for the raft journal") from error
-
-
-keep_old_names(__name__)

@@ -5,7 +5,6 @@ from collections.abc import Mapping
 import msgspec
 
 from swarmd.defaults import VXLAN_PORT
-from swarmd.legacy.hook import keep_old_names
 from swarmd.lib.redact import redacted
 from swarmd.model.base import NO_LABELS, Labels, Record
 from swarmd.model.ids import ClusterID, NodeID
@@ -266,6 +265,3 @@ def from_logical_time(cluster: Cluster | None, time: Timestamp) -> Timestamp:
         for reset in cluster.time_resets:
             time = reset.from_logical(time)
     return time
-
-
-keep_old_names(__name__)

@@ -3,8 +3,6 @@
 A node says its level when it describes itself.  Imports nothing, because the command line uses it.
 """
 
-from swarmd.legacy.hook import keep_old_names
-
 #: The release of each level, without the patch number.  Levels 3 and 4 first came with level 5.
 RELEASES = {
     1: "0.1",
@@ -259,6 +257,3 @@ OPTIONAL_DEPENDENCIES_LEVEL = 11
 DOMAIN_NAME_LEVEL = 11
 #: The leader chooses the homes of a project's data.
 HOME_CHOICE_LEVEL = 11
-
-
-keep_old_names(__name__)

@@ -10,7 +10,6 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 from swarmd.errors import InvalidArgumentError
-from swarmd.legacy.hook import keep_old_names
 from swarmd.lib.printable import quote_word
 from swarmd.model import features
 from swarmd.model.containers import container_settings
@@ -615,6 +614,3 @@ def check_node_settings(labels: Mapping[str, str]) -> None:
 
 
 DEFAULT_MANAGER_GRACE = manager_grace({})
-
-
-keep_old_names(__name__)

@@ -27,7 +27,6 @@ from swarmd.health.doctor.checks import Checker
 from swarmd.images.fetch import Images
 from swarmd.kept_logs.gather import Gatherer
 from swarmd.kept_logs.keeper import Keeper
-from swarmd.legacy.hook import keep_old_names
 from swarmd.manager.export import export
 from swarmd.manager.hooks import NodeHooks, RoleWatcherHooks
 from swarmd.manager.recovery import AnnouncementReply, LeaderAnnouncement, following
@@ -506,6 +505,3 @@ class Node:
         self.planes.on_liveness(node_id, is_alive=is_alive)
         if self.manager_picker.on_liveness(node_id, is_alive=is_alive):
             self.agent.manager_heard()
-
-
-keep_old_names(__name__)

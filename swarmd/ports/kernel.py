@@ -5,8 +5,6 @@ from typing import NamedTuple, Protocol
 
 import msgspec
 
-from swarmd.legacy.hook import keep_old_names
-
 #: The routing table that `ip route` means by default.
 MAIN_TABLE = 254
 
@@ -307,6 +305,3 @@ class Kernel(Protocol):
         The chain is empty for a deleted table.  Both are empty if events were missed.
         """
         ...
-
-
-keep_old_names(__name__)

@@ -16,7 +16,6 @@ from typing import assert_never
 
 import msgspec
 
-from swarmd.legacy.hook import keep_old_names
 from swarmd.ports import Seconds
 from swarmd.raft import messages as m
 from swarmd.raft.interface import ContradictionError, RaftConfig, RaftID
@@ -466,6 +465,3 @@ def _split_entries(entries: list[Entry], size_bytes: int) -> list[list[Entry]]:
         parts[-1].append(entry)
         size += len(entry[0])
     return parts
-
-
-keep_old_names(__name__)

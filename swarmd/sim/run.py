@@ -8,7 +8,6 @@ from random import Random
 import msgspec
 
 from swarmd.ca.tokens import join_token
-from swarmd.legacy.hook import keep_old_names
 from swarmd.model.cluster import ClusterSpec, RaftSettings
 from swarmd.model.node import Role
 from swarmd.sim.checks.application_checks import ApplicationChecks
@@ -234,6 +233,3 @@ class _Run:
         if self._mix.routes and (problem := uncertified(view, self._world)):
             return problem
         return unwell(view, self._wishes, self._world.machines)
-
-
-keep_old_names(__name__)

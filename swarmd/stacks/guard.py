@@ -12,7 +12,6 @@ from swarmd.dispatcher.control.migrations import shares_format
 from swarmd.dispatcher.control.monitor import is_check_enforced
 from swarmd.dispatcher.control.rollback import judge_rollback
 from swarmd.dispatcher.control.versions import last_good
-from swarmd.legacy.hook import keep_old_names
 from swarmd.model.deployment.rollout import AUTO_ROLLBACK
 from swarmd.model.names import NAMESPACE_LABEL
 from swarmd.model.service import StoredSpec
@@ -77,6 +76,3 @@ def mark_migrated_versions(view: View, one_off: StoredSpec) -> list[Change]:
         for stored in view.specs_of(user.service_id).values()
         if is_same_image(stored, user) and not stored.migrated_by
     ]
-
-
-keep_old_names(__name__)

@@ -1,6 +1,5 @@
 """Finds a stack's protection.  Pure."""
 
-from swarmd.legacy.hook import keep_old_names
 from swarmd.model.settings import home_label, is_one_off
 from swarmd.model.spec import ModeKind, ServiceSpec
 from swarmd.model.storage.protection import Protection
@@ -57,6 +56,3 @@ def _has_data(view: View, specs: list[ServiceSpec]) -> bool:
         return bool(homes)
     volumes = (v for node in homes for s in specs for v in list_own_volumes(view, s, 1, node))
     return any(volume.record and volume.record.node_id for volume in volumes)
-
-
-keep_old_names(__name__)

@@ -1,6 +1,5 @@
 """Looks up the present, former and claimed homes of slots.  `data_location` tells where the data is."""
 
-from swarmd.legacy.hook import keep_old_names
 from swarmd.model.cluster import BEGINNING
 from swarmd.model.node import Node
 from swarmd.model.settings import home_service
@@ -59,6 +58,3 @@ def is_owner(view: View, name: str) -> bool:
     """Whether a service of this name exists, and owns a shared home."""
     service = view.service_named(name)
     return service is not None and view.spec(service).labels.get(SHARED_HOME) == name
-
-
-keep_old_names(__name__)

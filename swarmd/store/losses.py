@@ -10,7 +10,6 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from msgspec.structs import replace
 
-from swarmd.legacy.hook import keep_old_names
 from swarmd.model.cluster import to_logical_time
 from swarmd.model.features import LOSS_FENCES_LEVEL, LOSSES_LEVEL
 from swarmd.model.node import Node, NodeState, PoolState
@@ -227,6 +226,3 @@ def accept_loss(view: View, loss: Loss) -> list[Change]:
 def end_loss(view: View, label: str) -> list[Change]:
     """The changes that delete the loss of the slot with this home label, if it has one."""
     return [Delete(kind=Kind.LOSS, id=label)] if label in view.losses() else []
-
-
-keep_old_names(__name__)

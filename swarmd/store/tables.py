@@ -8,7 +8,6 @@ from collections.abc import Mapping
 
 import msgspec
 
-from swarmd.legacy.hook import keep_old_names
 from swarmd.model.deployment.stack import Expiry, SavedPlan, StackObject, StackRevision, stack_in
 from swarmd.model.ids import (
     ConfigID,
@@ -483,6 +482,3 @@ def _list_volume_keys(record: VolumeRecord | None) -> set[tuple[str, str]]:
         return set()
     nodes = (("node", node_id) for node_id in record.node_ids)
     return {("name", record.name), *nodes, *(("home", label) for label in record.homes)}
-
-
-keep_old_names(__name__)

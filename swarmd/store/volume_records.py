@@ -6,7 +6,6 @@ from typing import NamedTuple
 import msgspec
 from msgspec.structs import replace
 
-from swarmd.legacy.hook import keep_old_names
 from swarmd.lib.memo import Memo
 from swarmd.model.cluster import to_logical_time
 from swarmd.model.deployment.project import is_compose
@@ -232,6 +231,3 @@ def find_sticky_slot(view: View, label: str) -> tuple[ServiceSpec, int] | None:
         return None
     spec, slot = view.spec(service), int(number)
     return (spec, slot) if is_sticky(spec.labels) and make_home_label(spec, slot) == label else None
-
-
-keep_old_names(__name__)

@@ -8,7 +8,6 @@ a removed service's last label goes   no slot of that name returns to the volume
 
 from collections.abc import Iterable, Iterator, Mapping
 
-from swarmd.legacy.hook import keep_old_names
 from swarmd.model.ids import NO_NODE, NodeID
 from swarmd.model.node import Node
 from swarmd.model.storage import volume_record
@@ -106,6 +105,3 @@ def _find_heir(view: View, record: VolumeRecord, removed: Node) -> NodeID:
     heirs = (whereabouts(view, home).heir for home in record.homes if home in removed.homes)
     heir = next(filter(None, heirs), None)
     return heir.id if heir and can_stamp(view, heir) else NO_NODE
-
-
-keep_old_names(__name__)

@@ -11,7 +11,6 @@ from swarmd.dispatcher.control.spared import is_serving_unattended
 from swarmd.dispatcher.scheduler.filters import Needs, candidate, first_no, own_counts, pipeline
 from swarmd.dispatcher.scheduler.stateful import find_project_homes
 from swarmd.errors import InvalidArgumentError, NotFoundError, PreconditionError
-from swarmd.legacy.hook import keep_old_names
 from swarmd.model.containers.container_options import options_of
 from swarmd.model.node import Node, NodeState, PoolState
 from swarmd.model.scheduling.autoscale import scaled
@@ -413,6 +412,3 @@ def _find_name_conflict(view: View, service: Service, slot: int, node: Node) -> 
 def _may_mount_any(spec: ServiceSpec, names: set[str]) -> bool:
     """Rules out most of a node's services at far less cost than `_volume_names`."""
     return any(mount.source in names or "{{" in mount.source for mount in spec.mounts)
-
-
-keep_old_names(__name__)

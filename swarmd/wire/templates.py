@@ -17,7 +17,6 @@ from dataclasses import dataclass
 from types import MappingProxyType
 
 from swarmd.errors import InvalidArgumentError
-from swarmd.legacy.hook import keep_old_names
 from swarmd.lib import gotemplate
 from swarmd.lib.gotemplate.errors import CallError
 from swarmd.lib.gotemplate.limits import Budget, Limits
@@ -263,6 +262,3 @@ def without_values(message: str) -> str:
     too_large = _TOO_LARGE.fullmatch(message)
     why = too_large[1] if too_large else "its value is not a valid template"
     return _QUOTED_VALUE.sub(lambda found: f'{found[1]}": {why}', message)
-
-
-keep_old_names(__name__)

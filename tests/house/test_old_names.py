@@ -7,9 +7,9 @@ from types import ModuleType
 
 import pytest
 
-from swarmd.legacy.changed import ADAPTERS, KEYWORDS, MEMBERS
+from swarmd.legacy.changed import ADAPTERS, KEYWORDS
 from swarmd.legacy.moved import OLD_NAMES
-from tests.house.tree import ROOT, files, imports, name_of, others
+from tests.house.tree import ROOT, files, imports, others
 from tools.public_api import find_breakages
 
 ADAPTED = {*KEYWORDS, *ADAPTERS}
@@ -64,11 +64,11 @@ def test_an_old_name_leads_to_the_same_object_as_the_new_one() -> None:
                 assert value is vars(after)[other], old
 
 
-def test_exactly_the_modules_with_rows_keep_their_old_names() -> None:
-    rows = (row for row in (*OLD_NAMES, *ADAPTED, *MEMBERS) if ":" in row)
-    wanted = {row.partition(":")[0] for row in rows} - OLD_NAMES.keys()
-    calling = (file for file in files() if "\nkeep_old_names(__name__)\n" in file.read_text())
-    assert {name_of(file).removeprefix("swarmd.") for file in calling} == wanted
+def test_a_module_with_rows_is_loaded_like_any_other() -> None:
+    module = import_module("swarmd.agent.actions")
+    assert module.LeadAway is module.DrainConnections
+    assert module.__loader__.get_source(module.__name__) == Path(module.__file__).read_text()
+    assert not hasattr(import_module("swarmd.store.recording"), "__getattr__")
 
 
 def test_a_name_that_never_existed_is_refused_as_usual() -> None:

@@ -13,7 +13,6 @@ from swarmd.api.access.grants import covers
 from swarmd.api.message import Request
 from swarmd.api.routes import BY_NAME, Scope
 from swarmd.errors import AmbiguousError, NotFoundError
-from swarmd.legacy.hook import keep_old_names
 from swarmd.model.history import Event
 from swarmd.model.names import NAMESPACE_LABEL, match_stack
 from swarmd.model.network import NetworkSpec
@@ -155,6 +154,3 @@ def _found(view: View, rights: Rights, scope: Scope, reference: str) -> tuple[st
         return task.id, sees_task(view, rights, task)
     payload = find_payload(view, Kind(scope.value), reference)
     return payload.id, sees(rights, scope.value, view.newest(payload).spec)
-
-
-keep_old_names(__name__)

@@ -17,7 +17,6 @@ from swarmd.compose.errors import ComposeError
 from swarmd.compose.project import _old_managers
 from swarmd.compose.project.protection import link_protected
 from swarmd.errors import ErrorCode, PreconditionError
-from swarmd.legacy.hook import keep_old_names
 from swarmd.lib.printable import quote_word
 from swarmd.model.containers.container_options import PARTNER_LABELS
 from swarmd.model.features import ROLLOUT_LEVEL
@@ -552,6 +551,3 @@ def _describe_silent_home(swarm: Swarm, silent: set[str]) -> str:
         f"{swarm.names(silent)} may have its data, and does not answer: start that node. "
         f"{swarm.advise_if_lost(silent)}{removal}"
     )
-
-
-keep_old_names(__name__)

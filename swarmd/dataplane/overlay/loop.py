@@ -21,7 +21,6 @@ from swarmd.dataplane.overlay.quirks import Quirks, quirks_of
 from swarmd.dataplane.overlay.routing import write_rules
 from swarmd.dataplane.overlay.tunnel import Tunnel
 from swarmd.errors import EngineError
-from swarmd.legacy.hook import keep_old_names
 from swarmd.lib.bell import Bell, Broadcast
 from swarmd.lib.repairs import Pace, Repairs
 from swarmd.model.ids import NetworkID, TaskID
@@ -325,6 +324,3 @@ def _missing(
 def _concern(plane: DataPlane) -> tuple[object, ...]:
     """What of a plane overlays are made of: tasks that begin or cease to serve change none of it."""
     return plane.node_id, plane.nodes, plane.networks, plane.vxlan_port
-
-
-keep_old_names(__name__)

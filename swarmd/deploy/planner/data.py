@@ -29,7 +29,6 @@ from swarmd.deploy.ship.platforms import architecture_of, node_platforms
 from swarmd.deploy.ship.recipes import recipes
 from swarmd.deploy.ship.steps import with_images
 from swarmd.errors import PreconditionError
-from swarmd.legacy.hook import keep_old_names
 from swarmd.model.names import BUILT, NOT_BUILT, built_name
 
 
@@ -218,6 +217,3 @@ def _check_dependencies(
                 raise PreconditionError(
                     f"{name} needs {needed}, which is not deployed: name {other} too"
                 )
-
-
-keep_old_names(__name__)

@@ -29,7 +29,6 @@ from swarmd.deploy.planner.folder_plans import (
     describe_volume,
 )
 from swarmd.errors import InvalidArgumentError, PreconditionError
-from swarmd.legacy.hook import keep_old_names
 from swarmd.lib.printable import one_line
 from swarmd.model.features import FOLDERS_LEVEL
 from swarmd.model.storage.folders import STORE_SUFFIX, UNKNOWN_VERSION, find_versions
@@ -282,6 +281,3 @@ def _find_former_volume(plan: DataPlan, folder: Folder) -> str:
             if is_replaced and volume.keeps_data:
                 return expand_slot(volume.name, 1)
     return ""
-
-
-keep_old_names(__name__)

@@ -28,7 +28,6 @@ from swarmd.deploy.planner.data import DataPlan
 from swarmd.deploy.planner.facts import Facts
 from swarmd.deploy.planner.tasks import TaskPlan
 from swarmd.errors import ErrorCode, PreconditionError
-from swarmd.legacy.hook import keep_old_names
 from swarmd.lib.printable import one_line
 from swarmd.model.deployment.project import COMPOSE, read_adopted_paths
 from swarmd.model.features import IMAGE_VOLUMES_LEVEL
@@ -374,6 +373,3 @@ class VolumePlanner:
 def _find_replaced(outcome: answers.Outcome) -> set[str]:
     """The services that get new tasks, or lose some."""
     return {diff["Name"] for diff in outcome["Differences"] if diff["Tasks"] or diff["Waiting"]}
-
-
-keep_old_names(__name__)

@@ -15,7 +15,6 @@ from swarmd.deploy.planner.data import DataPlan
 from swarmd.deploy.planner.facts import Facts
 from swarmd.deploy.request import PULL_IF_ALLOWED
 from swarmd.errors import PreconditionError
-from swarmd.legacy.hook import keep_old_names
 from swarmd.lib.printable import one_line
 from swarmd.model.deployment.project import TAKEN_FROM_LABEL
 from swarmd.model.deployment.rollout import PullPolicy
@@ -278,6 +277,3 @@ def may_write_data(spec: api.ServiceSpec) -> bool:
 
 def _get_image(spec: api.ServiceSpec) -> str:
     return spec["TaskTemplate"]["ContainerSpec"]["Image"]
-
-
-keep_old_names(__name__)

@@ -8,7 +8,6 @@ from swarmd.compose.project.rollout import add_safeguards, describe_safeguards
 from swarmd.deploy.planner.data import DataPlan
 from swarmd.deploy.planner.facts import Facts
 from swarmd.deploy.planner.images import ImagePlanner, read_policies
-from swarmd.legacy.hook import keep_old_names
 from swarmd.model.deployment.rollout import PullPolicy
 
 
@@ -58,6 +57,3 @@ def plan_rollout(
     return Rollout(
         images=images, policies=policies, lines=(*images.choose(pull), *safeguards), terms=terms
     )
-
-
-keep_old_names(__name__)

@@ -11,7 +11,6 @@ from swarmd.compose.project import tasks as project_tasks
 from swarmd.compose.project.data import Swarm
 from swarmd.deploy import answers
 from swarmd.deploy.planner.facts import Facts
-from swarmd.legacy.hook import keep_old_names
 from swarmd.model.deployment.project import COMPOSE, DOMAIN_NAME, START_DEADLINE
 from swarmd.model.features import COMPOSE_LEVEL, DOMAIN_NAME_LEVEL, OPTIONAL_DEPENDENCIES_LEVEL
 from swarmd.model.settings import ONE_SHOT
@@ -184,6 +183,3 @@ def _explain_obstacle(swarm: Swarm, name: str) -> str:
                 f"anonymous volume {volume['Name']}: to keep that data, mount it as an external volume"
             )
     return ""
-
-
-keep_old_names(__name__)

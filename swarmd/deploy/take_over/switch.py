@@ -18,7 +18,6 @@ from swarmd.deploy.remove import remove_all
 from swarmd.deploy.revision import Deployment, DeploymentClient
 from swarmd.deploy.take_over._watch import Watch
 from swarmd.errors import ErrorCode, PreconditionError, SwarmError, UnavailableError
-from swarmd.legacy.hook import keep_old_names
 from swarmd.lib.golang import size_text
 from swarmd.lib.printable import one_line
 from swarmd.model.names import NAMESPACE_LABEL
@@ -277,6 +276,3 @@ class Switch:
         kept = ", ".join(self._status.kept)
         copies = f", and these earlier copies: {kept}" if kept else ""
         return f"{self._origin.host} keeps Compose's stopped containers with their folders and anonymous volumes{copies}."
-
-
-keep_old_names(__name__)

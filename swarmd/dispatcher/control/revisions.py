@@ -20,7 +20,6 @@ import msgspec
 from swarmd.dispatcher.control.reasons import because
 from swarmd.dispatcher.control.step import Step
 from swarmd.dispatcher.control.versions import successor
-from swarmd.legacy.hook import keep_old_names
 from swarmd.model.ids import PROPOSED
 from swarmd.model.payload import Payload, has_payloads, payload_ids, payload_references, with_ids
 from swarmd.model.reason import Cause, Reason
@@ -171,6 +170,3 @@ def outdated(view: View, spec: ServiceSpec) -> dict[str, Payload]:
         if payload is not None and (newest := view.newest(payload)).id != payload_id:
             found[payload_id] = newest
     return found
-
-
-keep_old_names(__name__)

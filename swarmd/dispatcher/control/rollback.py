@@ -29,7 +29,6 @@ from swarmd.dispatcher.control.revisions import outdated
 from swarmd.dispatcher.control.slots import current_tasks
 from swarmd.dispatcher.control.versions import missing, way_back
 from swarmd.dispatcher.scheduler.readiness import cycle_problem
-from swarmd.legacy.hook import keep_old_names
 from swarmd.model.deployment.project import is_compose
 from swarmd.model.deployment.rollout import AUTO_ROLLBACK
 from swarmd.model.names import NAMESPACE_LABEL, registry_of
@@ -180,6 +179,3 @@ def obstacle(view: View, service: Service, to: StoredSpec | None) -> str:
     return (
         conflict or cycle_problem(view, to.spec) or explain_empty_start(view.current(service), to)
     )
-
-
-keep_old_names(__name__)

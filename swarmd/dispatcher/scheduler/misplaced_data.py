@@ -1,7 +1,6 @@
 """Why the records of a slot's volumes forbid its start, and how a person decides.  Pure."""
 
 from swarmd.dispatcher.scheduler.lost_data import format_age
-from swarmd.legacy.hook import keep_old_names
 from swarmd.model.node import Node
 from swarmd.model.settings import home_label
 from swarmd.model.spec import ServiceSpec
@@ -132,6 +131,3 @@ def _explain_former_loss(view: View, spec: ServiceSpec, slot: int) -> str:
                     f"To go on without that data, run `swarmd volume accept-loss {loss.subject}`"
                 )
     return ""
-
-
-keep_old_names(__name__)

@@ -36,7 +36,6 @@ from swarmd.ingress.virtual_ips.ipv6_nat import IPv6Nat
 from swarmd.ingress.virtual_ips.rules import ContainerRules, ContainerTable
 from swarmd.ingress.virtual_ips.shared_rules import no_table
 from swarmd.ingress.virtual_ips.stale_flows import StaleVipFlows
-from swarmd.legacy.hook import keep_old_names
 from swarmd.lib.bell import Bell, Broadcast
 from swarmd.lib.repairs import Pace, Repairs
 from swarmd.lib.settled import Settled
@@ -466,6 +465,3 @@ def _route_localnet_command(pid: int) -> tuple[str, ...]:
     is_host = 'test "$(readlink /proc/self/ns/net)" = "$(readlink /proc/1/ns/net)"'
     setting = "/proc/sys/net/ipv4/conf/all/route_localnet"
     return ("nsenter", "-t", str(pid), "-n", "--", "sh", "-c", f"{is_host} || echo 1 >{setting}")
-
-
-keep_old_names(__name__)

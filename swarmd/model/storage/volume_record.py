@@ -24,7 +24,6 @@ from collections.abc import Callable, Sequence
 
 from msgspec.structs import replace
 
-from swarmd.legacy.hook import keep_old_names
 from swarmd.model.base import Record
 from swarmd.model.ids import NO_NODE, NodeID
 from swarmd.model.storage.stamps import Condition, CopyRole, ExpectedCopy, Sighting, Stamp, admits
@@ -386,6 +385,3 @@ def _change(record: VolumeRecord, **fields: object) -> VolumeRecord:
 
 def _without_copy(record: VolumeRecord, node_id: str) -> tuple[Copy, ...]:
     return tuple(copy for copy in record.copies if copy.node_id != node_id)
-
-
-keep_old_names(__name__)

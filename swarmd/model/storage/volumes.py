@@ -8,7 +8,6 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, NamedTuple, TypeAlias
 
-from swarmd.legacy.hook import keep_old_names
 from swarmd.model.features import DUMP_FILES_LEVEL, FAILOVER_LEVEL, MIRROR_LEVEL, OPERATIONS_LEVEL
 from swarmd.model.setting_types import COMMA_LIST, DURATION, TEXT, Setting
 
@@ -117,6 +116,3 @@ def two_writers(spec: Spec) -> Iterator[str]:
                 f"the volumes {volume.name} all have the device {volume.device}, so the slots "
                 "share one directory: put {{.Task.Slot}} into the device"
             )
-
-
-keep_old_names(__name__)

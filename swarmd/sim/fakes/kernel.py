@@ -9,7 +9,6 @@ from collections.abc import AsyncGenerator, Callable, Collection, Mapping, Seque
 
 from msgspec.structs import replace
 
-from swarmd.legacy.hook import keep_old_names
 from swarmd.ports import MAIN_TABLE, Entry, Link, PortUser, Route, RoutingRule, UdpFlow, Vxlan
 from swarmd.ports.resolver import Answer, Listening
 
@@ -406,6 +405,3 @@ class SimKernel:
         if self._is_alive():
             resolvers[address] = answer
         return _Bound(lambda: resolvers.pop(address) if self._is_alive() else None)
-
-
-keep_old_names(__name__)

@@ -8,7 +8,3 @@ protect     `swarmd protect`
 _backup_keys  the keys that it takes, and its file for a rebuild
 remove      rm
 """
-
-from swarmd.legacy.hook import keep_old_names
-
-keep_old_names(__name__)
