@@ -9,6 +9,7 @@ import pytest
 
 from swarmd.linux.ca_roots import find_roots
 from tests import repository
+from tests.advice import find_commands
 from tests.real.registry import PASSWORD, USER, outside_registry
 from tests.real.sshd import sshd
 from tests.real.swarm import RealSwarm
@@ -111,8 +112,9 @@ def test_a_stack_follows_its_branch(swarm: RealSwarm, tmp_path: Path) -> None:
             assert "Follow with --git-secret" in site.run(f"{follow} {url} --grant managers", 1)
             refusal = site.run(f"{follow} {url} --git-secret login --grant managers", 1)
             assert "--grant-add port=8475" in refusal
+            commands = [command.removeprefix("swarmd ") for command in find_commands(refusal)]
             for advice in ("token update --", "stack follow --resume"):
-                site.run(refusal[refusal.index(advice) :].splitlines()[0])
+                site.run(next(command for command in commands if command.startswith(advice)))
             site.expect("one")
             check_commits(site)
             check_late_image(site, registry)
