@@ -15,7 +15,7 @@ from swarmd.api.extensions.volumes import VolumeHandlers
 from swarmd.api.leader import REQUEST_S
 from swarmd.api.message import Response
 from swarmd.api.read import read_json
-from swarmd.errors import UnavailableError
+from swarmd.errors import ErrorCode, InvalidArgumentError, PreconditionError, UnavailableError
 from swarmd.model.settings import home_service, is_one_off
 from swarmd.model.storage.home_choice import HomeQuery, StackState, choose_homes, needs_volume_list
 from swarmd.model.storage.places import Places
@@ -26,6 +26,8 @@ from swarmd.store.view import View
 
 #: A node that takes longer counts as silent, so that the request ends before it is given up.
 _LIST_TIMEOUT_S = REQUEST_S - 5
+#: Of one query, with its groups and assumptions.  A stack has at most 600 objects.
+_MAX_NAMES = 10_000
 
 
 def find_places(view: View, rights: Rights) -> Places:
@@ -47,6 +49,7 @@ async def answer_home_query(volumes: VolumeHandlers | None, call: Call) -> Respo
     view = call.view
     stack = call.request.params["id"]
     query = read_json(call.request, msgspec.json.Decoder(HomeQuery).decode, HomeQuery())
+    _check_query(view, query)
     specs = map(view.spec, view.services_in(stack))
     state = StackState(
         stack=stack,
@@ -61,3 +64,19 @@ async def answer_home_query(volumes: VolumeHandlers | None, call: Call) -> Respo
         shown = await volumes.list_for(view, call.rights, timeout_s=_LIST_TIMEOUT_S)
         listed = cast("VolumeList", msgspec.to_builtins(shown))
     return respond.json(choose_homes(query, state, listed))
+
+
+def _check_query(view: View, query: HomeQuery) -> None:
+    """Bound the work and the answer, which grow with the names times the nodes."""
+    count = len(query.services) + len(query.ignored_nodes)
+    for group in query.groups:
+        count += 1 + len(group.services) + len(group.volumes)
+    for item in query.assumptions:
+        count += 1 + sum(map(len, (item.homes, item.created, item.claimed, item.adopted)))
+    if count > _MAX_NAMES:
+        raise InvalidArgumentError(
+            f"the project names {count} services and volumes, and the limit is {_MAX_NAMES}: split it"
+        )
+    if any(view.node(item.node_id) is None for item in query.assumptions):
+        error = PreconditionError("a node with the project's data has been removed meanwhile")
+        raise error.with_code(ErrorCode.PLAN_OUTDATED)

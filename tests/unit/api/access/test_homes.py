@@ -59,3 +59,17 @@ async def test_own_and_granted_volumes_are_found(root: Client, volume: str, gran
 async def test_a_tenant_cannot_ask_for_another_stack(root: Client) -> None:
     answer = await root.of().ask("POST /swarmd/stacks/bank/homes", make_query("bank_data"))
     assert answer.status == 404
+
+
+@pytest.mark.parametrize(
+    ("query", "words"),
+    [
+        ({"Groups": [{"Volumes": [{"Name": "v"}]}] * 5001}, "the limit is 10000"),
+        ({"Assumptions": [{"NodeID": "n2", "Adopted": ["v"] * 10_000}]}, "the limit is 10000"),
+        ({"Assumptions": [{"NodeID": "invented", "Adopted": ["v"]}]}, "has been removed"),
+    ],
+)
+async def test_a_tenant_cannot_ask_for_unbounded_work(
+    root: Client, query: dict, words: str
+) -> None:
+    assert words in (await root.of().ask(HOMES, query)).text
