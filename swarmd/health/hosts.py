@@ -179,10 +179,13 @@ def _managers(view: View, voters: list[Node], facts: Facts) -> Iterator[Finding]
 
 
 def _advise_third_manager(view: View) -> NextStep:
+    """Name a worker only if there is no choice to make: one could get itself named by its hostname."""
     workers = [node for node in view.nodes().values() if node.is_ready and not node.member]
     if not workers:
         return NextStep("add a third host as a manager; a small one can be a witness")
-    worker = min(workers, key=lambda node: (_is_drained(node), _name(node)))
+    if len(workers) > 1:
+        return NextStep("choose a worker that you trust with all secrets, and promote it")
+    (worker,) = workers
     return NextStep(
         f"make {_name(worker)} the third",
         ("swarmd", "node", "promote", refer_to_node(view, worker)),

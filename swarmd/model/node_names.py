@@ -14,6 +14,6 @@ def choose_reference(node_id: str, names: Mapping[str, str]) -> str:
     """
     name = names.get(node_id, "")
     is_shared = any(other == name and key != node_id for key, other in names.items())
-    if not name or name == "self" or name.startswith("-") or is_shared:
+    if not name or name == "self" or name.startswith("-") or is_shared or name in names:
         return node_id
     return name

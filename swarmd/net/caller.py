@@ -128,7 +128,7 @@ class RpcConnection:
             case Reply(payload=payload):
                 return payload
             case Error():
-                raise raised_by(outcome)
+                raise raised_by(outcome, is_from_manager=self.peer.role == "manager")
             case reason:
                 raise _no_answer(method, reason, is_write=is_write)
 
@@ -154,7 +154,7 @@ class RpcConnection:
             case End():
                 return
             case Error():
-                raise raised_by(item)
+                raise raised_by(item, is_from_manager=self.peer.role == "manager")
             case reason:
                 raise _no_answer(method, reason, is_write=False)
 

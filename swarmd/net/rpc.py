@@ -162,8 +162,11 @@ def error_of(call_id: int, error: SwarmError) -> Error:
     return Error(id=call_id, code=code, message=str(error)[:MAX_ERROR_CHARS], details=parts)
 
 
-def raised_by(error: Error) -> SwarmError:
-    """The exception for a received error; an unknown class becomes SwarmError."""
+def raised_by(error: Error, *, is_from_manager: bool = False) -> SwarmError:
+    """The exception for a received error; an unknown class becomes SwarmError.
+
+    Only a manager's steps stay steps, because users take them for commands that are safe to paste.
+    """
     kind = _CLASSES.get(error.code, SwarmError)
     parts = dict(error.details)
     code = resolve_code(parts.pop("code", ""), error.message[:MAX_ERROR_CHARS])
@@ -175,7 +178,7 @@ def raised_by(error: Error) -> SwarmError:
         )
     if code and code is not kind.code:
         raised.code = code
-    if advice := _read_advice(parts.get(_ADVICE_PART)):
+    if is_from_manager and (advice := _read_advice(parts.get(_ADVICE_PART))):
         raised.with_advice(advice)
     return raised
 

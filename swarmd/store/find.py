@@ -83,6 +83,8 @@ def find_unique_node(view: View, reference: str) -> Node:
 
 def refer_to_node(view: View, node: Node) -> str:
     """Return the word for this node in a printed command.  It is not quoted for a shell yet."""
+    if view.node(node.hostname):  # a command would take the name for that id
+        return node.id
     namesakes = (node, *view.nodes_marked(with_name(node.hostname)))
     return choose_reference(node.id, {other.id: node.hostname for other in namesakes})
 

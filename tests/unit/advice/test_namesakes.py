@@ -199,6 +199,7 @@ def test_a_folder_is_sent_to_the_right_one_of_two_living_namesakes(
         ({"n1": "web", "n2": "db"}, "web"),
         ({"n1": "web", "n2": "web"}, "n1"),
         ({"n1": ""}, "n1"),
+        ({"n1": "n2", "n2": "db"}, "n1"),
         ({"n1": "self"}, "n1"),
         ({"n1": "--force"}, "n1"),
     ],

@@ -56,7 +56,7 @@ def test_steps_pass_two_nodes_and_are_in_the_message_too() -> None:
     for _ in range(2):
         sent = decode_answer(encode(error_of(1, error)))
         assert sent.message == SENTENCES, "for an older node"
-        error = raised_by(sent)
+        error = raised_by(sent, is_from_manager=True)
     received = receive(error)
     assert received.message == f"rpc error: code = FailedPrecondition desc = {SENTENCES}"
     assert received.advice == ("Error response from daemon: no", STEPS)
@@ -65,6 +65,11 @@ def test_steps_pass_two_nodes_and_are_in_the_message_too() -> None:
 @pytest.mark.parametrize("part", [7, "{", "[]", '{"Reason": "no", "Steps": [{"Args": [1]}]}'])
 def test_a_peers_malformed_steps_leave_its_sentence(part: str | int) -> None:
     sent = Error(id=1, code="ConflictError", message=SENTENCES, details={"_advice": part})
+    assert raised_by(sent, is_from_manager=True).advice == (SENTENCES, ())
+
+
+def test_a_workers_steps_are_only_its_words() -> None:
+    sent = error_of(1, PreconditionError("no").with_steps(*STEPS))
     assert raised_by(sent).advice == (SENTENCES, ())
 
 
