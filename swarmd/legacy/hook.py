@@ -8,7 +8,7 @@ import sys
 from collections.abc import Sequence
 from functools import cache, partial
 from importlib import import_module
-from importlib.machinery import ModuleSpec, PathFinder
+from importlib.machinery import ModuleSpec
 from types import ModuleType
 from typing import Any
 
@@ -90,10 +90,15 @@ class _Finder:
         if path in OLD_NAMES:
             is_package = any(row.startswith(f"{path}.") for row in OLD_NAMES)
             return ModuleSpec(name, _MovedModuleLoader(), is_package=is_package)  # type: ignore[arg-type]
-        if path in _MODULES_WITH_ROWS and (spec := PathFinder.find_spec(name, folders)):
+        if path in _MODULES_WITH_ROWS and (spec := self._find_usual_spec(name, folders)):
             spec.loader = _ChangedModuleLoader(spec.loader)  # type: ignore[assignment]
             return spec
         return None
+
+    def _find_usual_spec(self, name: str, folders: Sequence[str] | None) -> ModuleSpec | None:
+        """Ask the other finders.  A frozen program has its own."""
+        others = (finder for finder in sys.meta_path if not isinstance(finder, _Finder))
+        return next(filter(None, (finder.find_spec(name, folders) for finder in others)), None)
 
 
 class _ChangedModuleLoader:
@@ -108,7 +113,8 @@ class _ChangedModuleLoader:
 
     def __getattr__(self, name: str) -> Any:
         """Tracebacks and `python -m` ask the loader for the source and the code."""
-        return getattr(self._loader, name)
+        loader = object.__getattribute__(self, "_loader")  # a copy has none at first
+        return getattr(loader, name)
 
 
 class _MovedModuleLoader:

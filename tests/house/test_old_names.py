@@ -1,5 +1,6 @@
 """What version 0.2.0 offered for import is still there, and swarmd itself uses only the new names."""
 
+import copy
 import subprocess
 from importlib import import_module
 from pathlib import Path
@@ -68,6 +69,7 @@ def test_a_module_with_rows_is_loaded_like_any_other() -> None:
     module = import_module("swarmd.agent.actions")
     assert module.LeadAway is module.DrainConnections
     assert module.__loader__.get_source(module.__name__) == Path(module.__file__).read_text()
+    assert copy.deepcopy(module.__spec__).origin == module.__file__
     assert not hasattr(import_module("swarmd.store.recording"), "__getattr__")
 
 
