@@ -156,6 +156,8 @@ def test_one_command_rebuilds_the_shop_on_empty_hosts(
         return set(said(shop, "volume", "ps", "--format", "{{.Status}}").splitlines())
 
     def has_saved_site() -> bool:
+        if statuses() != {"done"}:  # one state may be under way since the deployment
+            return False
         states = swarm.get(1, "/swarmd/backups")
         return states[-1]["Time"] > swarm.get(1, "/swarmd/backups?of=shop_db")[-1]["Time"]
 
