@@ -100,7 +100,11 @@ class DataLocation(NamedTuple):
 
 
 def locate_data(view: View, spec: ServiceSpec, slot: int) -> DataLocation:
-    """Where the data is that a task of this sticky spec needs in this slot."""
+    """Where the data is that a task of this sticky spec needs in this slot.
+
+    A slot finds a record by its home, by a copy at its home, or as one that its stack has left.  So a
+    renamed service follows only the volumes that its stack declares.
+    """
     label = make_home_label(spec, slot)
     nodes = whereabouts(view, label)
     home = next(iter(nodes.homes), None)
@@ -319,7 +323,11 @@ def _list_ready_former_homes(view: View, label: str) -> list[Node]:
 
 
 def is_old_copy(view: View, node: Node, name: str) -> bool:
-    """Whether another copy has replaced the node's volume of this name, and nobody has asked for it."""
+    """Whether another copy has replaced the node's volume of this name, and nobody has asked for it.
+
+    A mark in `Node.old_copies` changes no volume's record, but overrules it: a marked copy counts
+    neither as current nor as a rival.
+    """
     if name in node.old_copies:
         return True
     record = find_record_on(view, name, node.id)

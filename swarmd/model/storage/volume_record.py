@@ -58,7 +58,8 @@ class VolumeRecord(Record, frozen=True, kw_only=True):
     node_id: NodeID = NO_NODE
     condition: Condition = Condition.NEW
     copies: tuple[Copy, ...] = ()
-    #: a person has named this node's copy; it becomes the current one once that node is the home
+    #: a person has named this node's copy; it becomes the current one once that node is the home,
+    #: which `dispatcher.control.kept_volumes` carries out
     requested_node: NodeID = NO_NODE
     #: a person was told that a newer copy exists, and went on without it: all earlier ones are old
     chosen_at: int = 0
@@ -213,7 +214,10 @@ def note_own_writes(record: VolumeRecord, node_id: NodeID) -> VolumeRecord:
 
 
 def accept_loss(record: VolumeRecord, generation: int) -> VolumeRecord:
-    """A person goes on with whatever is in the current copy's place, or without any copy."""
+    """A person goes on with whatever is in the current copy's place, or without any copy.
+
+    The loss of a whole home leaves the record alone: the next task's `start_on` makes that copy old.
+    """
     condition = Condition.CHOSEN if record.node_id else Condition.NEW
     return _switch(record, record.node_id, generation, condition)
 
