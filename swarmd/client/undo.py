@@ -23,7 +23,7 @@ def describe_loss(plan: Json) -> str:
 
 def _describe_writes(plan: Json) -> str:
     spans = []
-    for home in plan["Data"]:
+    for home in sorted(plan["Data"], key=lambda home: home["Slot"]):
         *others, last = home.get("Services") or [home["Slot"]]  # a leader before 0.6 names none
         names = f"{', '.join(others)} and {last}" if others else last
         copy = f"{'their' if others else 'its'} {home['Source']} of {local_time(home['Time'])}"
