@@ -26,6 +26,8 @@ _ENTRY = re.compile(rf"([\w.-]+)(?::({'|'.join(Condition)}))?", re.ASCII)
 
 def parse_dependencies(labels: Mapping[str, str]) -> dict[str, Condition]:
     """Service name → condition, optional or not.  Raises InvalidArgumentError."""
+    if DEPENDS_ON not in labels and DEPENDS_ON_OPTIONAL not in labels:
+        return {}
     return _parse(labels, DEPENDS_ON_OPTIONAL) | _parse(labels, DEPENDS_ON)
 
 

@@ -3,7 +3,8 @@
 No decision of the leader reads them.  `lint-imports` lists who may import this module, and why.
 """
 
-from swarmd.model.base import Labels
+from collections.abc import Mapping
+
 from swarmd.model.settings import home_service
 
 OLD_COPY = "swarmd.old-copy."
@@ -17,17 +18,17 @@ def old_copy_label(volume: str) -> str:
     return OLD_COPY + volume
 
 
-def make_data_labels(homes: Labels, old_copies: Labels) -> dict[str, str]:
+def make_data_labels(homes: Mapping[str, str], old_copies: Mapping[str, str]) -> dict[str, str]:
     """The labels that show these homes and old copies."""
     return {**homes, **{old_copy_label(name): text for name, text in old_copies.items()}}
 
 
-def read_homes(labels: Labels) -> dict[str, str]:
+def read_homes(labels: Mapping[str, str]) -> dict[str, str]:
     """The homes that these labels name."""
     return {label: text for label, text in labels.items() if home_service(label)}
 
 
-def read_old_copies(labels: Labels) -> dict[str, str]:
+def read_old_copies(labels: Mapping[str, str]) -> dict[str, str]:
     """The old copies that these labels name."""
     return {
         label.removeprefix(OLD_COPY): text
@@ -36,7 +37,7 @@ def read_old_copies(labels: Labels) -> dict[str, str]:
     }
 
 
-def without_data_labels(labels: Labels) -> dict[str, str]:
+def without_data_labels(labels: Mapping[str, str]) -> dict[str, str]:
     """The labels that name neither."""
     return {
         label: text
