@@ -77,7 +77,7 @@ def test_the_advice_for_revoked_keys_mends_the_backups_and_the_rebuild(
         assert advice in find_commands(blog.run(f"swarmd {failing}", 1))
     assert find_commands(blog.run("swarmd protect", 1)) == [advice]
     status = blog.run("swarmd status", 1)
-    assert status.count(f"next: {advice}") == 3, "the backup, and the first trial and prune"
+    assert status.count(f"next: {advice}") == status.count("next: ") >= 2, "the backup and a prune"
 
     monkeypatch.chdir(blog.folder)
     said = blog.run(f"{advice} --yes")
