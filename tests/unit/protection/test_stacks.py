@@ -575,6 +575,7 @@ def test_a_rollback_across_a_rename_to_before_the_protection_keeps_it(stack: Blo
     blog.user.wait(100)
     blog.run("swarmd volume move blog_sql")
     blog.run("swarmd stack rollback --no-resolve-image blog 1")
+    blog.run("swarmd volume backup blog_db")  # its last one is from before the rename
     blog.survive()
 
 
