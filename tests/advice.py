@@ -28,7 +28,6 @@ from swarmd.api.proxy.info import SwarmInfo
 from swarmd.cli.main import root, run
 from swarmd.client import http
 from swarmd.errors import SwarmError, UnavailableError
-from swarmd.lib.advice import decode_advice
 from swarmd.sim.workloads.client import answer
 from swarmd.sim.world import Machine
 from tests.unit.cli.conftest import Ran
@@ -68,6 +67,8 @@ def parse_command(args: Sequence[str]) -> None:
 
 def check_steps(body: bytes) -> None:
     """The steps of a refusal, or of a list of problems, must parse and have the safe ones first."""
+    from swarmd.lib.advice import decode_advice  # noqa: PLC0415 - the release has no steps
+
     answered = json.loads(body)
     for advice in map(decode_advice, answered if isinstance(answered, list) else [answered]):
         assert advice is not None, answered
