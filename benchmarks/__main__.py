@@ -48,7 +48,8 @@ def run(command: list[str], folder: Path) -> bool:
         return True
     _wait_until_quiet()
     print(*command, end=": ", flush=True)
-    unfinished, began = result.with_suffix(".failed"), time.perf_counter()
+    unfinished = result.with_suffix(".failed")
+    began = time.perf_counter()
     with unfinished.open("w") as output:
         argv = [sys.executable, "-u", "-m", f"benchmarks.{name}", *flags]
         # After Ctrl-C, `subprocess.run` would kill it before it has removed its lab.
@@ -71,7 +72,8 @@ def main() -> None:
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     parser.add_argument("names", nargs="*", metavar="NAME")
-    names, commands = set(parser.parse_args().names), list_commands()
+    names = set(parser.parse_args().names)
+    commands = list_commands()
     if unknown := names - {command[0] for command in commands}:
         parser.error(f"benchmarks/README.md has no command for {', '.join(sorted(unknown))}")
     if _git("status", "--porcelain", "--", "*.py"):

@@ -69,11 +69,14 @@ class Agent:
     def __init__(
         self, identity: Identity, number: int, came: Callable[[str], None], ports: Ports
     ) -> None:
-        self._number, self._came, self._clock = number, came, ports.clock
+        self._number = number
+        self._came = came
+        self._clock = ports.clock
         self._links = ConnectionPool(ports.network, lambda: identity.credentials, lambda *_: None)
         self._known: set[str] = set()
         self._period_s = 0.0
-        self.has_session, self.has_plane = asyncio.Event(), asyncio.Event()
+        self.has_session = asyncio.Event()
+        self.has_plane = asyncio.Event()
         self.plane_bytes = 0
 
     async def run(
@@ -246,12 +249,14 @@ def main() -> None:
         tokens = cast("dict[str, str]", api.record("GET", "/swarm")["JoinTokens"])
         numbers = map(str, (options.agents, options.tasks, options.seconds))
         inside = [sys.executable, "-m", "benchmarks.agents", "inside"]
-        before, began = processor_s(manager), time.perf_counter()
+        before = processor_s(manager)
+        began = time.perf_counter()
         door = f"{manager.address}:2377"
         subprocess.run(
             lab.command(manager.host, [*inside, door, tokens["Worker"], *numbers]), check=True
         )
-        taken, took = processor_s(manager) - before, time.perf_counter() - began
+        taken = processor_s(manager) - before
+        took = time.perf_counter() - began
         print(f"the manager took {taken:.0f} s of a processor in {took:.0f} s")
 
 

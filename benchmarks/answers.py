@@ -37,14 +37,16 @@ from tools.lab.lab import Lab
 
 def measure_percent(member: Member, work: Callable[[], object]) -> float:
     """The share of a core that the daemon takes meanwhile."""
-    began, before = time.perf_counter(), processor_s(member)
+    began = time.perf_counter()
+    before = processor_s(member)
     work()
     return 100 * (processor_s(member) - before) / (time.perf_counter() - began)
 
 
 def compare_rules(lab: Lab, folder: Path, tasks: Sequence[str], seconds: int, rounds: int) -> None:
     """Print HAProxy's CPU time for a request with the log, against that without."""
-    ports, script = {"unlogged": 83, "rules": 84}, folder / "request.lua"
+    ports = {"unlogged": 83, "rules": 84}
+    script = folder / "request.lua"
     with contextlib.ExitStack() as stack, ThreadPoolExecutor() as threads:
         for variant, port in ports.items():
             stack.enter_context(run_variant(lab, folder / variant, tasks, variant, port))

@@ -65,7 +65,8 @@ class Connection:
     """
 
     def __init__(self, to: Path | socket.socket, headers: str = "") -> None:
-        self._socket, self._headers = socket.socket(socket.AF_UNIX), headers
+        self._socket = socket.socket(socket.AF_UNIX)
+        self._headers = headers
         if isinstance(to, Path):
             self._socket.connect(str(to))
         else:
@@ -78,7 +79,8 @@ class Connection:
         self._socket.sendall(
             f"{head}{self._headers}Content-Length: {len(body)}\r\n\r\n".encode() + body
         )
-        status, length = int(self._reader.readline().split()[1]), None
+        status = int(self._reader.readline().split()[1])
+        length = None
         while line := self._reader.readline().strip():
             name, _, value = line.partition(b":")
             if name.lower() == b"content-length":
@@ -116,7 +118,8 @@ DO: dict[str, Callable[[Connection, str, int], None]] = {
 
 def client(path: Path, name: str, call: str, seconds: float, together: Barrier) -> Round:
     """What one client, in its own process, gets done in so many seconds and its last call."""
-    api, do = Connection(path), DO[call]
+    api = Connection(path)
+    do = DO[call]
     do(api, name, -1)
     done = refused = 0
     together.wait()
@@ -187,7 +190,8 @@ def compare(
 
 
 def _medians(rounds: list[Round], width: int) -> str:
-    rate, cpu_us = median(one.rate for one in rounds), median(one.cpu_us for one in rounds)
+    rate = median(one.rate for one in rounds)
+    cpu_us = median(one.cpu_us for one in rounds)
     return f"{rate:{width}.0f}{cpu_us:7.0f}"
 
 

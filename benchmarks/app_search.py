@@ -36,7 +36,8 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=7)
     options = parser.parse_args()
     with tempfile.TemporaryDirectory() as home:
-        folder, environment = Path(home, "catalogue"), {**os.environ, "XDG_CACHE_HOME": home}
+        folder = Path(home, "catalogue")
+        environment = {**os.environ, "XDG_CACHE_HOME": home}
         write_catalogue(folder, options.templates)
         program = [sys.executable, "-m", "swarmd"]
         search = [*program, "app", "search", "wiki", "--catalogue"]

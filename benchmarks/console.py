@@ -82,7 +82,8 @@ def _change_ms(page: Page, add_service: Callable[[str], None], options: Namespac
 
 def _measure(host: str, add_service: Callable[[str], None], options: Namespace) -> None:
     with console(host) as served, chromium() as browser:
-        process, page = psutil.Process(served.pid), browser.new_page()
+        process = psutil.Process(served.pid)
+        page = browser.new_page()
         page.goto(served.url)
         paint_ms, drawn_ms = page.evaluate(_DRAWN)
         print(f"  first paint {paint_ms:.0f} ms, all nodes drawn {drawn_ms:.0f} ms")
@@ -130,7 +131,8 @@ def _real_manager(options: Namespace) -> None:
     with hosts(options.hosts) as lab:
         members = [swarmd_on(lab, number) for number in range(1, options.hosts + 1)]
         form(members, managers=1)
-        manager, names = members[0], [f"app{number}" for number in range(options.services)]
+        manager = members[0]
+        names = [f"app{number}" for number in range(options.services)]
         api = manager.api()
         for name in names:
             api.ask("POST", "/services/create", sleeper(name, len(members)))

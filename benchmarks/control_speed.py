@@ -46,7 +46,9 @@ class Unthinking(Cluster):
 def main() -> None:
     """Run and print."""
     options = arguments(__doc__, nodes=1000, services=1000, tasks=100)
-    nodes, services, tasks = options.nodes, options.services, options.tasks
+    nodes = options.nodes
+    services = options.services
+    tasks = options.tasks
     calm_collector()
     print(f"{'CPU ms':44} {'control':>8} {'apply':>8} {'longest':>9} {'rounds':>7}")
     cluster = Unthinking(nodes=nodes)

@@ -42,9 +42,11 @@ from benchmarks.peers import (
 
 CONCURRENCIES = (4, 8, 16)
 #: Until only so many tasks are missing, the status is polled at the docker CLI's interval.
-LAST, EARLY_POLL_S = 12, 0.2
+LAST = 12
+EARLY_POLL_S = 0.2
 #: What services and bare containers are connected to, if they are.
-NETWORK, SECOND = "between", "second"
+NETWORK = "between"
+SECOND = "second"
 
 
 def deployed(member: Member, replicas: int, *, is_connected: bool = False) -> float:
@@ -99,7 +101,9 @@ def main() -> None:
     options = arguments(__doc__, replicas=50, rounds=3, connected=0, others=1)
     is_connected = bool(options.connected)
     with hosts(2) as lab:
-        ours, theirs, bare = swarmd_on(lab, 1), engine_on(lab, 2), engine_on(lab, 1)
+        ours = swarmd_on(lab, 1)
+        theirs = engine_on(lab, 2)
+        bare = engine_on(lab, 1)
         form([ours], managers=1)
         form([theirs], managers=1)
         if is_connected:

@@ -188,7 +188,8 @@ def false_deaths(load: int) -> int:
         members = [swarmd_on(lab, number) for number in range(1, 6)]
         form(members, managers=3)
         members[0].api().ask("POST", "/services/create", sleeper("sleeper", REPLICAS))
-        turns, highest = itertools.cycle(reversed(members)), 0.0
+        turns = itertools.cycle(reversed(members))
+        highest = 0.0
         ends_at = time.perf_counter() + _LOADED_S
         with busy(round(load * _BUSY_PER_LOAD)):
             while time.perf_counter() < ends_at:

@@ -29,7 +29,8 @@ from tests.unit.dispatcher.feed.follower import Follower
 
 def row(what: str, steps: Iterable[object]) -> None:
     """Each step is a turn of the loop; steps that are bytes are sent or stored."""
-    turns, size = Turns(), 0
+    turns = Turns()
+    size = 0
     for step in steps:
         size += len(step) if isinstance(step, bytes) else 0
         turns.next()
@@ -52,7 +53,8 @@ def thinking(cluster: Cluster) -> Iterator[None]:
 
 def reporting(cluster: Cluster) -> Iterator[None]:
     """Every task reports that it runs."""
-    status, tasks = TaskStatus(state=TaskState.RUNNING), iter(cluster.tables.view().tasks())
+    status = TaskStatus(state=TaskState.RUNNING)
+    tasks = iter(cluster.tables.view().tasks())
     while batch := list(islice(tasks, TOGETHER)):
         cluster.commit(*(PatchTask(id=task.id, status=status) for task in batch))
         yield
@@ -89,7 +91,8 @@ def run_published(cluster: Cluster) -> None:
 def planes(cluster: Cluster) -> None:
     """What a new leader sends a node that has nothing, all, or all but ten new tasks."""
     run_published(cluster)
-    log, view = PlaneLog(), cluster.tables.view()
+    log = PlaneLog()
+    view = cluster.tables.view()
     row("a new leader computes the data plane", log.learn(view))
     for number, which in enumerate(("the first", "each further"), 1):
         row(f"{which} node gets its data plane", PlaneFeed(NodeID(f"n{number}"), log).next(view))

@@ -58,7 +58,8 @@ JOINING = 200
 #: Virtual seconds of a join.  Without them, all joins would fall into one round of the leader's messages.
 JOIN_S = 1.0
 #: Virtual seconds: of a quiet phase, and the longest of any other.
-QUIET_S, LONGEST_S = 60.0, 300.0
+QUIET_S = 60.0
+LONGEST_S = 300.0
 #: For each node: a comparison of 30,000 takes a second.
 COMPARISON_PAUSE_S = 50 / 30_000
 #: Of each published service.
@@ -107,9 +108,11 @@ class TimedWorld(World):
 
     def begin(self, machine: Machine) -> Daemon:
         """As `World.begin`."""
-        daemon, process = super().begin(machine), machine.host.process
+        daemon = super().begin(machine)
+        process = machine.host.process
         assert process is not None
-        context, spawn = contextvars.Context(), process.spawn
+        context = contextvars.Context()
+        spawn = process.spawn
         context.run(_HOST.set, machine.name)
         process.spawn = lambda work: context.copy().run(spawn, work)  # type: ignore[method-assign]  # for this process alone
         return daemon
@@ -123,7 +126,8 @@ class Swarm:
     """The managers, the agents, and the phases that are measured."""
 
     def __init__(self, loop: TimedLoop, planes: int) -> None:
-        self._loop, self._planes = loop, planes
+        self._loop = loop
+        self._planes = planes
         self._world = TimedWorld(loop, 0, MANAGERS)
         self._world.fabric.trace = lambda *_: None  # it would hash every message
         self._client = Client(self._world)
@@ -176,7 +180,9 @@ class Swarm:
     async def _phase(self, what: str) -> AsyncIterator[None]:
         loop = self._loop
         loop.spent_s.clear()
-        loop.longest_s, loop.longest_collection_s, began = 0.0, 0.0, loop.now
+        loop.longest_s = 0.0
+        loop.longest_collection_s = 0.0
+        began = loop.now
         for agent in self._agents:
             agent.plane_bytes = 0
         yield
@@ -191,7 +197,8 @@ class Swarm:
 
     async def _form(self) -> str:
         """Start the managers, which take no tasks; returns the workers' token."""
-        world, drained = self._world, Availability.DRAIN
+        world = self._world
+        drained = Availability.DRAIN
         for machine in world.machines:
             world.start(machine)
         await self._until(lambda: all(machine.is_up for machine in world.machines))
@@ -264,7 +271,8 @@ class Swarm:
 
     def _plane_shards(self) -> tuple[int, ...]:
         """All workers have the ingress network alone, so one data plane stands for all."""
-        view, log = self._view(), PlaneLog()
+        view = self._view()
+        log = PlaneLog()
         list(log.learn(view))
         wholes = [log.whole(view, place) for place in (NetworkID(""), *view.networks())]
         while any(whole.fill() for whole in wholes):

@@ -23,11 +23,13 @@ LISTS = 5
 
 def listed(count: int) -> tuple[float, float]:
     """Microseconds of the first list, and of the best of the others, for each service."""
-    cluster, served = Cluster(nodes=1), FakeCluster()
+    cluster = Cluster(nodes=1)
+    served = FakeCluster()
     cluster.commit(*(change for number in range(count) for change in _new(number)))
     served.tables = cluster.tables
     served.said = Standing(state="active", is_manager=True)
-    api, taken = Api(served), []
+    api = Api(served)
+    taken = []
     for _ in range(LISTS):
         began = time.process_time()
         found = asyncio.run(api.get("service_list"))
@@ -39,7 +41,9 @@ def listed(count: int) -> tuple[float, float]:
 
 def _new(number: int) -> tuple[PutSpec, PutService]:
     """A service without replicas."""
-    identity, version, name = ServiceID(f"svc-{number}"), Version(1), f"s{number}"
+    identity = ServiceID(f"svc-{number}")
+    version = Version(1)
+    name = f"s{number}"
     stored = StoredSpec(service_id=identity, version=version, spec=spec(0, name=name))
     made = Service(id=identity, name=name, spec_version=version)
     return PutSpec(record=stored), PutService(record=made)

@@ -89,7 +89,8 @@ async def search(folder: Path, pattern: str) -> tuple[int, float]:
     files = HostLogFiles(folder)
     ports: Any = SimpleNamespace(log_files=files)
     searcher = Searcher(ports, Keeper(ports, KeptLogsConfig(), CLUSTER, list))
-    count, longest_s = 0, 0.0
+    count = 0
+    longest_s = 0.0
 
     async def beat() -> None:
         nonlocal longest_s

@@ -114,7 +114,8 @@ def measure_installed(idle_s: float) -> None:
         contextlib.redirect_stdout(io.StringIO()),
         boot_site(Path(folder), "bookworm") as site,
     ):
-        package, nodes = site.install_command(newest()), site.hosts[:2]
+        package = site.install_command(newest())
+        nodes = site.hosts[:2]
         site.swarmd("node", "add", "--install-engine", "--package", package, *site.logins[:2])
         for host in nodes:
             host.run("docker", "import", "-", "busybox:latest", data=busybox_tar())

@@ -31,7 +31,8 @@ from tools.images import bases, oci
 from tools.lab.lab import Lab
 
 IMAGE = "bench.invalid/postgres:debian"
-INTERVAL_S, CHANGED_MIB = 10, 8
+INTERVAL_S = 10
+CHANGED_MIB = 8
 _DATA = "/var/lib/postgresql/data"
 _PASSWORD = os.urandom(16).hex()
 _LONGEST_S = 1800.0
@@ -48,7 +49,8 @@ class Database:
     """The slot db.1 on three managers."""
 
     def __init__(self, lab: Lab, folder: Path) -> None:
-        self.lab, self.folder = lab, folder
+        self.lab = lab
+        self.folder = folder
         self.members = [swarmd_on(lab, number) for number in (1, 2, 3)]
         #: the host on which commands run; it is never the one that dies
         self.desk = self.members[0]
@@ -182,7 +184,8 @@ def _read_costs(database: Database) -> tuple[float, int]:
 
 def measure_rounds(database: Database, sizes_mib: tuple[int, int], rounds: int) -> None:
     """The same changes, in a small volume and in a large one."""
-    home, filled_mib = database.find_home(), 0
+    home = database.find_home()
+    filled_mib = 0
     ballast = database.locate(home, "volumes/data-1/_data/ballast")
 
     def write(at_mib: int, count_mib: int) -> None:
@@ -210,7 +213,8 @@ def measure_rounds(database: Database, sizes_mib: tuple[int, int], rounds: int) 
 @contextlib.contextmanager
 def _write_rows(database: Database) -> Iterator[list[tuple[int, float]]]:
     """Each confirmed row with its time.  The list is filled when a later row than any gap is in."""
-    desk, rows = database.desk, list[tuple[int, float]]()
+    desk = database.desk
+    rows = list[tuple[int, float]]()
     flags = ("-d", "--network=host", *_ENV, "--entrypoint=sh", IMAGE, "-c", _CLIENT, desk.address)
     client = database.docker(desk, "run", *flags).strip()
 

@@ -38,7 +38,8 @@ def moved(swarm: RealSwarm, move: str, replicas: int) -> tuple[list[steady.Way],
 def tell(number: int, move: str, ways: Sequence[steady.Way], took_s: float) -> int:
     """How many requests were lost."""
     lost = sorted((at, way.name, what) for way in ways for at, what in way.lost)
-    asked, gap_s = sum(way.asked for way in ways), max(way.gap_s for way in ways)
+    asked = sum(way.asked for way in ways)
+    gap_s = max(way.gap_s for way in ways)
     print(
         f"{number:4} {move:20} {took_s:5.1f} s {asked:6} asked {len(lost):4} lost "
         f"{gap_s:6.2f} s longest gap",

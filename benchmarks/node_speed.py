@@ -65,11 +65,14 @@ from swarmd.wire.bridge import BRIDGE_OPTION
 from swarmd.wire.packed import pack
 from tests.beside import beside
 
-APP, INGRESS, HERE = NetworkID("app"), NetworkID("ingress"), NodeID("n0")
+APP = NetworkID("app")
+INGRESS = NetworkID("ingress")
+HERE = NodeID("n0")
 #: the second byte of each network's addresses
 _SUBNETS = {APP: 1, INGRESS: 2}
 #: where the nodes' and the virtual addresses begin; tasks come before them
-_NODES, _VIPS = 25_000, 60_000
+_NODES = 25_000
+_VIPS = 60_000
 _CLUSTERS = {
     "in an overlay network": (APP,),
     "published": (INGRESS,),
@@ -87,7 +90,9 @@ class Cluster:
     """Services of equal size; in the ingress network, each publishes a port."""
 
     def __init__(self, options: SimpleNamespace, networks: Sequence[NetworkID]) -> None:
-        self.services, self.tasks, self.nodes = options.services, options.tasks, options.nodes
+        self.services = options.services
+        self.tasks = options.tasks
+        self.nodes = options.nodes
         self.networks = networks
         self.all_tasks = self.services * self.tasks
         self.here = range(0, options.containers * self.nodes, self.nodes)
@@ -124,7 +129,8 @@ class Cluster:
 
     def node(self, number: int) -> Iterator[Part]:
         """A node joins."""
-        node_id, path = NodeID(f"n{number}"), f"172.16.{(number + 1) // 256}.{(number + 1) % 256}"
+        node_id = NodeID(f"n{number}")
+        path = f"172.16.{(number + 1) // 256}.{(number + 1) % 256}"
         yield NodePart(id=node_id, node=PlaneNode(id=node_id, data_path=path))
         for i in self.networks:
             own = Endpoint(addresses=address(i, _NODES + number), node_id=node_id)
@@ -145,17 +151,20 @@ class Cluster:
 
     def endpoints(self, number: int, *, is_there: bool) -> Iterator[Part]:
         """A task gets its addresses, or loses them."""
-        task_id, node_id = TaskID(f"t{number}"), self.node_of(number)
+        task_id = TaskID(f"t{number}")
+        node_id = self.node_of(number)
         for i in self.networks:
             one = Endpoint(addresses=address(i, number), node_id=node_id, task_id=task_id)
             yield EndpointPart(network_id=i, task_id=task_id, endpoint=one if is_there else None)
 
     def backends(self, number: int, *, is_there: bool) -> Iterator[Part]:
         """A task begins to serve, or ceases to."""
-        task_id, node_id = TaskID(f"t{number}"), self.node_of(number)
+        task_id = TaskID(f"t{number}")
+        node_id = self.node_of(number)
         service_id = self._service_of(number)
         for i in self.networks:
-            own, names = address(i, number), (f"{service_id}.{number}",)
+            own = address(i, number)
+            names = (f"{service_id}.{number}",)
             one = Backend(addresses=own, node_id=node_id, task_id=task_id, names=names)
             yield BackendPart(
                 service_id=service_id,
@@ -189,7 +198,8 @@ class Engine:
     """Creates the bridges of networks."""
 
     def __init__(self, kernel: LinuxKernel) -> None:
-        self._kernel, self._networks = kernel, list[EngineNetwork]()
+        self._kernel = kernel
+        self._networks = list[EngineNetwork]()
 
     async def info(self) -> SimpleNamespace:
         """As `Engine.info`."""
@@ -202,7 +212,8 @@ class Engine:
     async def create_network(self, body: bytes) -> None:
         """As `Engine.create_network`."""
         asked = json.loads(body)
-        name, bridge = asked["Name"], asked["Options"][BRIDGE_OPTION]
+        name = asked["Name"]
+        bridge = asked["Options"][BRIDGE_OPTION]
         own = f"addr add {asked['IPAM']['Config'][0]['Gateway']}/16 dev {bridge}"
         await self._kernel.ip([f"link add {bridge} up type bridge", own])
         self._networks.append(
@@ -310,7 +321,9 @@ class Rows:
     """Sends changes to a node, and notes their CPU time and their longest text for nftables."""
 
     def __init__(self, node: Node, cluster: Cluster, pause_s: float) -> None:
-        self._node, self._cluster, self._pause_s = node, cluster, pause_s
+        self._node = node
+        self._cluster = cluster
+        self._pause_s = pause_s
         self.ms = defaultdict[str, list[float]](list)
         #: the part of it in the loop's thread
         self.loop_ms = defaultdict[str, list[float]](list)
@@ -319,18 +332,22 @@ class Rows:
     async def _row(
         self, what: str, change: Awaitable[object], *, is_gathered: bool = False
     ) -> None:
-        self._node.kernel.longest, began = 0, time.thread_time()
+        self._node.kernel.longest = 0
+        began = time.thread_time()
         self.ms[what].append(await _cpu_ms(change, self._pause_s + GATHER_S * is_gathered))
         self.loop_ms[what].append((time.thread_time() - began) * 1e3)
         self.longest[what] = max(self.longest[what], self._node.kernel.longest)
 
     async def replace(self, task: int, *, is_crash: bool) -> None:
         """A task of another node ends, and starts again."""
-        row, send, cluster = self._row, self._node.send, self._cluster
+        row = self._row
+        send = self._node.send
+        cluster = self._cluster
         peer: Any = SimpleNamespace(node_id=cluster.node_of(task))
         withdrawal = pack(Withdrawn(task_ids=(TaskID(f"t{task}"),)))
         withdraw = partial(self._node.planes.withdrawn, peer, withdrawal)
-        backends, endpoints = partial(cluster.backends, task), partial(cluster.endpoints, task)
+        backends = partial(cluster.backends, task)
+        endpoints = partial(cluster.endpoints, task)
         if is_crash:
             await row("crash: its node withdraws the task", withdraw())
             gone = send(*backends(is_there=False), *endpoints(is_there=False))
@@ -344,8 +361,11 @@ class Rows:
 
     async def small_service(self) -> None:
         """One more service is created, has up to two tasks, and is removed."""
-        row, send, cluster = self._row, self._node.send, self._cluster
-        service, number = partial(cluster.service, cluster.services), cluster.all_tasks
+        row = self._row
+        send = self._node.send
+        cluster = self._cluster
+        service = partial(cluster.service, cluster.services)
+        number = cluster.all_tasks
         first, second = (partial(cluster.backends, number + n) for n in (0, 1))
         await row("service: it is created", send(*service(is_there=True)), is_gathered=True)
         await row("service: its first task serves", send(*first(is_there=True)))
@@ -360,7 +380,9 @@ class Rows:
 
     async def local_task(self) -> None:
         """One more container runs on this node, and ends before it serves."""
-        row, node, number = self._row, self._node, self._cluster.all_tasks + 2
+        row = self._row
+        node = self._node
+        number = self._cluster.all_tasks + 2
         endpoints = partial(self._cluster.endpoints, number)
         await row("here: a task gets its addresses", node.send(*endpoints(is_there=True)))
         with namespace() as pid:

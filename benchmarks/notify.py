@@ -45,7 +45,8 @@ def main() -> None:
         print(f"idle, without a receiver: {mebibytes(manager)[0]:.1f} MiB")
         there = (f"/run/netns/{PREFIX}1", CLONE_NEWNET)
         with ThreadPoolExecutor(1, initializer=setns, initargs=there) as thread:
-            inbox, api = thread.submit(stack.enter_context, webhook()).result(), manager.api()
+            inbox = thread.submit(stack.enter_context, webhook()).result()
+            api = manager.api()
         # Apprise's own form: a plain URL needs none of its plugins.
         receiver = {"Name": "ops", "Address": inbox.address.replace("http", "json")}
         api.ask("POST", "/swarmd/receivers", receiver)

@@ -51,7 +51,9 @@ CHANGES: dict[str, Callable[[Connection, int], None]] = {
 
 
 def measure(member: Member, change: str, writes: int) -> str:
-    api, cpu_s, waits = Connection(member.process.socket_path), processor_s(member), []
+    api = Connection(member.process.socket_path)
+    cpu_s = processor_s(member)
+    waits = []
     for number in range(writes):
         began = time.perf_counter()
         CHANGES[change](api, number)

@@ -44,7 +44,8 @@ class Api:
     """One connection to a daemon's Unix socket, kept open."""
 
     def __init__(self, path: Path, longest_s: float = _CALL_S) -> None:
-        self._path, self._longest_s = path, longest_s
+        self._path = path
+        self._longest_s = longest_s
         self._connection: http.client.HTTPConnection | None = None
 
     def ask(self, method: str, target: str, body: object = None) -> object:
@@ -105,7 +106,9 @@ class Member:
     """A node of a swarm that is measured."""
 
     def __init__(self, lab: Lab, host: str, process: Process, start: Callable[[], None]) -> None:
-        self.host, self.process, self.start = host, process, start
+        self.host = host
+        self.process = process
+        self.start = start
         self.address = lab.ip(host)
 
     def api(self, longest_s: float = _CALL_S) -> Api:

@@ -18,7 +18,9 @@ from swarmd.model.storage.volumes import SHARED_HOME
 from tests.unit.api.fake_cluster import Api, FakeCluster, service
 from tests.unit.dispatcher.cluster import Cluster, spec
 
-NODES, SERVICES, TASKS = 1_000, 100, 100
+NODES = 1_000
+SERVICES = 100
+TASKS = 100
 
 
 def grown(nodes: int, tasks: int) -> Cluster:
@@ -93,12 +95,14 @@ async def measure(api: Api, what: str, requests: list[object]) -> None:
 async def main() -> None:
     """Run and print."""
     options = arguments(__doc__, nodes=NODES, tasks=TASKS)
-    nodes, tasks = options.nodes, options.tasks
+    nodes = options.nodes
+    tasks = options.tasks
     calm_collector()
     cluster = grown(nodes, tasks)
     fake = FakeCluster()
     await fake.found()
-    fake.tables, fake.now = cluster.tables, cluster.now
+    fake.tables = cluster.tables
+    fake.now = cluster.now
     api = Api(fake)
     new = {"Method": "POST", "Path": "/services/create", "Body": service("new", 5 * tasks)}
     print(f"{'CPU ms':44} {'plan':>8} {'longest':>8} {'tasks':>8}")

@@ -78,7 +78,8 @@ class Leader:
     """The log of the plane, and its sessions."""
 
     def __init__(self, cluster: Cluster) -> None:
-        self.cluster, self.log = cluster, PlaneLog()
+        self.cluster = cluster
+        self.log = PlaneLog()
         self._feeds: list[PlaneFeed] = []
         self._turns = Turns()
         self._size_bytes = 0
@@ -109,12 +110,14 @@ class Leader:
 
     def row(self, what: str, turns: Turns) -> None:
         """Print it."""
-        total, size = sum(turns.taken), self._size_bytes / 1024
+        total = sum(turns.taken)
+        size = self._size_bytes / 1024
         print(f"{what:52} {total:9.2f} {max(turns.taken):9.2f} {size:12.1f}", flush=True)
 
     def told(self, what: str, steps: Iterable[object]) -> None:
         """One row, each step a turn."""
-        turns, self._size_bytes = Turns(), 0
+        turns = Turns()
+        self._size_bytes = 0
         turns.of(steps)
         self.row(what, turns)
 

@@ -83,7 +83,8 @@ def main() -> None:
     with hosts(1) as lab:
         node = swarmd_on(lab, 1)
         form([node], managers=1)
-        api, inside = node.api(), [sys.executable, "-m", "benchmarks.probes", "inside"]
+        api = node.api()
+        inside = [sys.executable, "-m", "benchmarks.probes", "inside"]
         print("from listening to the first request at a published port:", flush=True)
         for trial in range(options.trials):
             ports = {"EndpointSpec": {"Ports": [{"TargetPort": 80, "PublishedPort": PORT}]}}

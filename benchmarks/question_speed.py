@@ -51,16 +51,19 @@ async def measure(api: Api, what: str, route: str, **parts: Unpack[Parts]) -> No
 async def main() -> None:
     """Run and print."""
     options = arguments(__doc__, nodes=NODES, tasks=TASKS, full=1)
-    nodes, tasks = options.nodes, options.tasks
+    nodes = options.nodes
+    tasks = options.tasks
     calm_collector()
-    cluster, fake = grown(nodes, tasks), FakeCluster()
+    cluster = grown(nodes, tasks)
+    fake = FakeCluster()
     cluster.deploy(spec(10, name="picky", placement=constraints("node.labels.zone==b")))
     tables = cluster.tables
     if options.full:
         tables.object_history = filled(tables.object_history, cluster.now)
         tables.task_history = filled(tables.task_history, cluster.now)
     await fake.found()
-    fake.tables, fake.now = tables, cluster.now
+    fake.tables = tables
+    fake.now = cluster.now
     api = Api(fake)
     tenth = ",".join(f"n{number}" for number in range(1, nodes + 1, 10))
     stack = {"Requests": updates(cluster, 10, tasks)}

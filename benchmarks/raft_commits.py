@@ -64,8 +64,10 @@ class _Server:
     """One member, told what to do by lines of JSON."""
 
     def __init__(self, root: Path, own: Credentials, *, founds: bool) -> None:
-        self.network, self.own = TLSNetwork(), own
-        self.disk, self.random = FileDisk(root), SystemRandom()
+        self.network = TLSNetwork()
+        self.own = own
+        self.disk = FileDisk(root)
+        self.random = SystemRandom()
         sealer = KeySealer(X509Crypto(), bytes(32))
         begin = identity.bootstrap if founds else identity.join
         old = identity.read_id(self.disk)
@@ -139,8 +141,10 @@ class _Server:
         return (time.perf_counter() - began) / count * 1e3
 
     async def do_load(self, clients: int, seconds: float, size_bytes: int) -> dict[str, float]:
-        value, taken = bytes(size_bytes - 8), list[float]()
-        cpu, began = time.process_time(), time.perf_counter()
+        value = bytes(size_bytes - 8)
+        taken = list[float]()
+        cpu = time.process_time()
+        began = time.perf_counter()
         syncs = self.member._storage.journal.sync_count  # noqa: SLF001 - not for anybody else
 
         async def client(number: int) -> None:
@@ -152,7 +156,8 @@ class _Server:
         async with asyncio.TaskGroup() as group:
             for number in range(clients):
                 group.create_task(client(number))
-        lasted, count = time.perf_counter() - began, len(taken)
+        lasted = time.perf_counter() - began
+        count = len(taken)
         syncs = self.member._storage.journal.sync_count - syncs  # noqa: SLF001
         taken.sort()
         return {
@@ -175,7 +180,8 @@ class _Process:
     """A member's process, asked and answered in turn."""
 
     def __init__(self, root: Path, loop: str, *, founds: bool) -> None:
-        self.root, self.loop = root, loop
+        self.root = root
+        self.loop = loop
         arguments = ["--serve", str(root), "--loop", loop, *(["--founds"] if founds else [])]
         self.child = subprocess.Popen(
             [sys.executable, "-m", "benchmarks.raft_commits", *arguments],

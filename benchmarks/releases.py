@@ -44,7 +44,8 @@ def start_on_small_disk(lab: Lab, number: int, mebibytes: int) -> Member:
 
 
 def read_figures(lab: Lab, node: Member) -> dict[str, float]:
-    folder, engine = lab.host_folder(node.host), lab.engine(node.host)
+    folder = lab.host_folder(node.host)
+    engine = lab.engine(node.host)
     seen = Path(f"/proc/{lab.init_pid(node.host)}/root{folder}")
     space = os.statvfs(seen / "disk")
     state = lab.run(node.host, ["du", "-sk", str(folder / "swarmd")], is_checked=False)
@@ -76,8 +77,10 @@ def main() -> None:
     with hosts(3) as lab, tempfile.TemporaryDirectory() as folder:
         manager, worker = (start_on_small_disk(lab, number, options.disk) for number in (1, 2))
         form([manager, worker], managers=1)
-        builder, up = engine_on(lab, 3), (sys.executable, "-m", "swarmd", "up")
-        variables, network = make_variables(folder, builder, manager), f"/run/netns/{builder.host}"
+        builder = engine_on(lab, 3)
+        up = (sys.executable, "-m", "swarmd", "up")
+        variables = make_variables(folder, builder, manager)
+        network = f"/run/netns/{builder.host}"
         project = Project(Path(folder, "shop"), up, variables, manager.address, 8080, network)
         project.write(BUSYBOX_DOCKERFILE.replace("COPY", "COPY layer /\nCOPY"))
         (project.folder / "compose.override.yaml").write_text(_OVERRIDE)

@@ -30,7 +30,8 @@ def main() -> int:
         swarm.docker(1, "network", "create", "--driver", "overlay", steady.NETWORK)
         steady.create_witness(swarm, 1)
         client = shop_site(swarm, Path(folder, "ca.pem"), REPLICAS)
-        answered, lost = Counter[str](), 0
+        answered = Counter[str]()
+        lost = 0
         for number, move in zip(range(options.rounds), itertools.cycle(MOVES), strict=False):
             with asking(client) as seen:
                 MOVES[move](swarm, REPLICAS)

@@ -45,7 +45,9 @@ from swarmd.routes.haproxy.build import Lua
 from tests.real.task_routes import route_to_tasks
 from tools.lab.lab import Lab
 
-HOST, SITE, PORT = f"{PREFIX}1", "shop.test", 8000
+HOST = f"{PREFIX}1"
+SITE = "shop.test"
+PORT = 8000
 TRAEFIK = Path(__file__).parents[1] / ".traefik/bin/traefik"
 #: Of HTTP and HTTPS.
 PORTS = {"swarmd": (80, 443), "by hand": (81, 444), "Traefik": (82, 445)}
@@ -175,7 +177,8 @@ def rate(lab: Lab, url: str, seconds: int, *options: str) -> float:
 
 def _write_script(folder: Path, method: str) -> Path:
     """It makes `wrk` send small requests of this method."""
-    script, body = folder / f"{method}.lua", '"order"' if method == "POST" else "nil"
+    script = folder / f"{method}.lua"
+    body = '"order"' if method == "POST" else "nil"
     script.write_text(f'wrk.method, wrk.body = "{method}", {body}')
     return script
 
@@ -198,7 +201,8 @@ def run_variant(
 ) -> Iterator[None]:
     """An HAProxy with a variant of swarmd's configuration runs meanwhile."""
     route = ProxyRoute(service_id="web", host=SITE, port=PORT)
-    table, servers = ProxyTable(routes=(route,)), {"web": dict.fromkeys(tasks)}
+    table = ProxyTable(routes=(route,))
+    servers = {"web": dict.fromkeys(tasks)}
     lua = Lua.FILTERS if variant in ("rules", "unlogged") else Lua.NONE
     files = config.files(table, servers, [port], str(folder), has_ipv6=False, lua=lua)
     text = files[config.CONFIG]
@@ -298,7 +302,8 @@ def main() -> None:
     with hosts(1) as lab, tempfile.TemporaryDirectory(dir="/var/tmp") as folder:
         member = swarmd_on(lab, 1)
         form([member], managers=1)
-        api, spec = member.api(), web(Path(folder))
+        api = member.api()
+        spec = web(Path(folder))
         api.ask("POST", "/services/create", spec)
         until(lambda: len({answer(lab, SITE) for _ in range(4)} - {""}) == 2)
         tasks = re.findall(r"'Addresses': \['([\d.]+)/", str(api.rows("/tasks")))

@@ -56,12 +56,14 @@ def converge(cluster: FakeCluster) -> None:
     for _ in forecast.run():
         pass
     forecast.change(*(PutSpec(record=one) for one in cluster.view().all_specs()))
-    cluster.tables, cluster.now = Tables.of(forecast.view()), forecast.now
+    cluster.tables = Tables.of(forecast.view())
+    cluster.now = forecast.now
 
 
 async def main() -> None:
     options = arguments(__doc__, nodes=NODES, tasks=TASKS, updates=300)
-    nodes, tasks = options.nodes, options.tasks
+    nodes = options.nodes
+    tasks = options.tasks
     calm_collector()
     cluster = FakeCluster()
     await cluster.found()

@@ -68,13 +68,16 @@ class Beat:
 
     async def run(self) -> None:
         """Until cancelled."""
-        cpu, wall = time.thread_time(), time.perf_counter()
+        cpu = time.thread_time()
+        wall = time.perf_counter()
         while True:
             await asyncio.sleep(0)
-            now, today = time.thread_time(), time.perf_counter()
+            now = time.thread_time()
+            today = time.perf_counter()
             self.cpu_ms.append((now - cpu) * 1e3)
             self.wall_ms.append((today - wall) * 1e3)
-            cpu, wall = now, today
+            cpu = now
+            wall = today
 
 
 class Leader:
@@ -106,7 +109,8 @@ class Leader:
     async def rest(self, quiet_turns: int = _QUIET_TURNS) -> None:
         """Wait until control is idle.  The log alone does not tell: control may pause before work."""
         queue = self._control._work_queue  # noqa: SLF001 - the daemon never asks this
-        index, turns = self.log.index, 0
+        index = self.log.index
+        turns = 0
         while turns < quiet_turns:
             await asyncio.sleep(0)
             is_idle = index == self.log.index and not queue.is_due(self.store.now())

@@ -50,7 +50,8 @@ while (at := time.monotonic() - began) < int(sys.argv[2]):
 def main() -> int:
     """Run and print; status 1 if the answers never became steady."""
     options = arguments(__doc__, seconds=40, rate=8)
-    seconds, rate = options.seconds, options.rate
+    seconds = options.seconds
+    rate = options.rate
     with hosts(3) as lab, tempfile.TemporaryDirectory() as folder:
         swarm = RealSwarm(lab, Path(dockerd()).with_name("docker"), Path(folder))
         swarm.form(managers=1)

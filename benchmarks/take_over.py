@@ -17,7 +17,8 @@ from pathlib import Path
 
 from benchmarks.peers import arguments, dockerd, form, hosts, swarmd_on, until
 
-_PAGE_BYTES, _CHUNK_BYTES = 8192, 1 << 20
+_PAGE_BYTES = 8192
+_CHUNK_BYTES = 1 << 20
 _LONG_AGO = 10**9
 #: The container itself writes, so that nothing changes after its stop.  Each new one waits for
 #: the word to begin, so that its copy can be compared.
@@ -57,7 +58,8 @@ def _fill(folder: Path, size_bytes: int, files: int) -> str:
 
 def _await_start(data: Path) -> float:
     """Return the seconds from the last stop to the following start, over a second after that."""
-    started, stopped = data / "started", data / "stopped"
+    started = data / "started"
+    stopped = data / "stopped"
     until(lambda: started.stat().st_mtime > stopped.stat().st_mtime)
     time.sleep(1.1)  # the container compares whole seconds
     return started.stat().st_mtime - stopped.stat().st_mtime
@@ -68,7 +70,9 @@ def main() -> None:
     options = arguments(__doc__, mebibytes=2048, files=20_000, nodes=2)
     with tempfile.TemporaryDirectory() as folder, hosts(options.nodes) as lab:
         nodes = [swarmd_on(lab, number + 1) for number in range(options.nodes)]
-        node, project, control = nodes[0], Path(folder, "project"), Path(folder, "control")
+        node = nodes[0]
+        project = Path(folder, "project")
+        control = Path(folder, "control")
         form(nodes, managers=1)
         (project / "data").mkdir(parents=True)
         control.mkdir()
@@ -96,7 +100,8 @@ def main() -> None:
             until(lambda: (old / "0").stat().st_mtime >= (control / "go").stat().st_mtime)
             began = time.perf_counter()
             run(sys.executable, "-m", "swarmd", *command)
-            total_s, away_s = time.perf_counter() - began, _await_start(new)
+            total_s = time.perf_counter() - began
+            away_s = _await_start(new)
             run("diff", "-rq", str(old), str(new))
             load = os.getloadavg()[0]
             print(

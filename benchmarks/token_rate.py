@@ -31,7 +31,8 @@ PORT = 2376
 def prepared(member: Member) -> tuple[str, str]:
     """Create the services and a token, and turn the remote API on.  Returns the token and the root."""
     form([member], managers=1)
-    api, secret = member.api(), os.urandom(SECRET_BYTES)
+    api = member.api()
+    secret = os.urandom(SECRET_BYTES)
     for number in range(SERVICES):
         spec = {**sleeper(f"shop_{number}", 0), "Labels": {NAMESPACE_LABEL: "shop"}}
         api.ask("POST", "/services/create", spec)
@@ -61,7 +62,8 @@ def connected(member: Member, root: str) -> socket.socket:
 
 def microseconds(api: Connection, call: str, seconds: float) -> float:
     """Of one call."""
-    done, began = 0, time.perf_counter()
+    done = 0
+    began = time.perf_counter()
     while (taken := time.perf_counter() - began) < seconds:
         DO[call](api, "shop_0", done)
         done += 1

@@ -105,7 +105,9 @@ def routes(swarm: RealSwarm) -> dict[str, Route]:
     """Builds the networks."""
     swarm.docker(1, "network", "create", "-d", "overlay", "plain")
     swarm.docker(1, "network", "create", "-d", "overlay", "--opt", "encrypted", "secret")
-    tasks, plain, containers = [], [], {}
+    tasks = []
+    plain = []
+    containers = {}
     machines = [namespace(swarm, number, "/proc/1/ns/net") for number in (1, 2, 3, 4)]
     for number, name, options in ((1, "client", ()), (2, "web", ("-p", "8080-8081:80-81"))):
         place = f"--constraint=node.hostname=={swarm.host(number)}"
@@ -172,7 +174,8 @@ def rates(
     """Run wrk on all these routes at once, and again for longer if one got no answer in time."""
     page, options, unit = _LOADS[load]
     began = {name: server_cpu_s(servers[name]) for name in ways}
-    clients, found = {}, {}
+    clients = {}
+    found = {}
     for name, route in ways.items():
         argv = inside(
             route.client, "wrk", "-t1", f"-d{seconds}", *options, f"http://{route.address}/{page}"

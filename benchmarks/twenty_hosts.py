@@ -96,7 +96,8 @@ class Story:
     def __init__(
         self, lab: Lab, members: list[Member], client: ThreadPoolExecutor, tasks_per_host: int
     ) -> None:
-        self._lab, self._client = lab, client
+        self._lab = lab
+        self._client = client
         self._living = members
         self._tasks = tasks_per_host * len(members)
         #: hostname by node id

@@ -58,8 +58,10 @@ SOURCE = """def application(request, start_response):
     start_response("200 OK", [])
     return [b"{text}"]
 """
-BASE, CHECK = "docker compose", "the build's check"
-SMALL, LARGE = "swarmd up --detach", "up --detach, large base"
+BASE = "docker compose"
+CHECK = "the build's check"
+SMALL = "swarmd up --detach"
+LARGE = "up --detach, large base"
 LARGE_DOCKERFILE = """FROM {base}
 RUN dd if=/dev/urandom of=/large bs=1000000 count={megabytes} iflag=fullblock
 """
@@ -190,7 +192,8 @@ def main() -> None:
         if options.large:
             kinds[LARGE] = kinds[SMALL]
             dockerfiles[LARGE] = build_large_base(dockerfiles[SMALL], options.large, variables)
-        projects, network = {}, f"/run/netns/{own.host}"
+        projects = {}
+        network = f"/run/netns/{own.host}"
         for port, (name, (command, member)) in enumerate(kinds.items(), 8080):
             projects[name] = Project(
                 Path(folder, f"p{port}"), command, variables, member.address, port, network

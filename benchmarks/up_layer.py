@@ -36,7 +36,8 @@ from benchmarks.up import BUSYBOX_DOCKERFILE, DOCKERFILE, Project, load_python_b
 from tools.lab.lab import Lab
 from tools.lab.linux import CLONE_NEWNET, setns
 
-BASE, UP = "by hand", "swarmd up --detach"
+BASE = "by hand"
+UP = "swarmd up --detach"
 PLACEMENT = "services: {{web: {{deploy: {{placement: {{constraints: [node.hostname=={host}]}}}}}}}}"
 BY_HAND = """set -eo pipefail
 docker build --quiet --tag=bare .
@@ -82,8 +83,10 @@ def main() -> None:
     with hosts(4) as lab, tempfile.TemporaryDirectory() as folder:
         nodes = [swarmd_on(lab, number) for number in (1, 2, 3)]
         form(nodes, managers=3)
-        own, target = engine_on(lab, 4), nodes[1]
-        variables, network = make_variables(folder, own, nodes[0]), f"/run/netns/{own.host}"
+        own = engine_on(lab, 4)
+        target = nodes[1]
+        variables = make_variables(folder, own, nodes[0])
+        network = f"/run/netns/{own.host}"
         if options.python:
             load_python_base(variables)
         engine = f"unix://{lab.socket_path(target.host)}"

@@ -78,7 +78,9 @@ async def _cpu_s(read: Callable[[int], Awaitable[None]], samples: int) -> float:
 
 async def measure(services: int, samples: int) -> None:
     """Runs inside the host."""
-    engine, meters, recorder = Api(Path("/run/docker.sock")), LinuxMeters(), Recorder()
+    engine = Api(Path("/run/docker.sock"))
+    meters = LinuxMeters()
+    recorder = Recorder()
     pids = {str(one["Id"]): _pid(engine, one["Id"]) for one in engine.rows("/containers/json")}
     kernel = LinuxKernel()
 

@@ -68,7 +68,8 @@ class Slot:
     """The slot db.1 on one of two hosts.  It keeps each step's times, by the clock and of the CPU."""
 
     def __init__(self, lab: Lab, folder: Path) -> None:
-        self._lab, self._folder = lab, folder
+        self._lab = lab
+        self._folder = folder
         self.members = [swarmd_on(lab, number) for number in (1, 2)]
         self._home, self._other = self.members
         self._files: list[str] = []
@@ -176,7 +177,8 @@ class Slot:
         with tempfile.TemporaryDirectory(dir=self._folder) as store:
             restic = ["env", f"RESTIC_PASSWORD={_PASSWORD}", programs.find("restic")]
             restic += [f"--repo={store}/repository", f"--cache-dir={store}/cache"]
-            host, argv = self._home.host, [*restic, "backup", str(self._data(self._home))]
+            host = self._home.host
+            argv = [*restic, "backup", str(self._data(self._home))]
             self._lab.run(host, [*restic, "init"])
             self._timed("restic backup", lambda: self._lab.run(host, argv, longest_s=_LONGEST_S))
 
@@ -229,7 +231,8 @@ def _seconds_of(work: Callable[[], object]) -> float:
 
 
 def _slowest_ping_s(member: Member, working: Future[float]) -> float:
-    slowest_s, path = 0.0, member.process.socket_path
+    slowest_s = 0.0
+    path = member.process.socket_path
     while not working.done():
         took_s = _seconds_of(lambda: call(path, "GET", "/_ping", longest_s=_LONGEST_S))
         slowest_s = max(slowest_s, took_s)
@@ -260,7 +263,8 @@ def main() -> None:
         slot = Slot(lab, Path(folder))
         slot.create(options.mebibytes << 20, options.files)
         slot.serve(sshd)
-        before, sessions = [mebibytes(one)[0] for one in slot.members], _sessions(lab, slot.members)
+        before = [mebibytes(one)[0] for one in slot.members]
+        sessions = _sessions(lab, slot.members)
         assert sessions, "the logs name no session"
         steps = [slot.rsync_plain, slot.rsync_over_ssh, slot.move]
         steps += [slot.move_with_changes] if options.changes else []

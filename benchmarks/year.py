@@ -59,7 +59,10 @@ def measure_heap(site: Site, samples: list[Counter[str]]) -> Counter[str]:
     skipped += (log.entries for log in gc.get_objects() if type(log) is Log)
     for file in (file for disk in disks for file in disk.files.values()):
         skipped += (file.seen, file.durable)
-    seen, pending, kinds, size = set(map(id, skipped)), gc.get_objects(), Counter[type](), 0
+    seen = set(map(id, skipped))
+    pending = gc.get_objects()
+    kinds = Counter[type]()
+    size = 0
     seen |= {id(seen), id(pending), id(skipped)}
     while pending:
         if id(value := pending.pop()) not in seen:
@@ -98,7 +101,8 @@ def main() -> None:
     for name, limit in _LIMITS.items():
         pytest.MonkeyPatch().setattr(f"swarmd.{name}", limit)
     due = {options.releases * (index + 1) // options.samples for index in range(options.samples)}
-    samples, fullest = list[Counter[str]](), 0
+    samples = list[Counter[str]]()
+    fullest = 0
     print("releases   CPU s  fullest disk", *(f"{name:>14}" for name in _COLUMNS))
     with tempfile.TemporaryDirectory() as folder, open_site(Path(folder), _OTHER_BYTES) as site:
         for number in range(1, options.releases + 1):

@@ -94,7 +94,8 @@ class Terminal:
 
     def __init__(self, swarm: Swarm) -> None:
         self.swarm = swarm
-        self._machine, self._deadline = swarm.first, 0.0
+        self._machine = swarm.first
+        self._deadline = 0.0
         self._loads_images = False
 
     def run(self, machine: Machine, command: str, typed: str = "") -> Ran:
@@ -117,7 +118,8 @@ class Terminal:
 
     def turn_to(self, machine: Machine) -> None:
         """Let clients talk to this host, also those that are no command."""
-        self._machine, self._deadline = machine, self.swarm.loop.now + _MAX_WAIT_S
+        self._machine = machine
+        self._deadline = self.swarm.loop.now + _MAX_WAIT_S
 
     def ok(self, machine: Machine, command: str, typed: str = "") -> str:
         """The output of a command that must succeed."""
@@ -254,7 +256,9 @@ def terminal(swarm: Swarm) -> Iterator[Terminal]:
     """While it lasts, the command line talks to `swarm`, and waits in its time."""
     user = Terminal(swarm)
     clock = SimpleNamespace(**vars(time))
-    clock.sleep, clock.monotonic, clock.perf_counter = user._sleep, swarm.loop.time, swarm.loop.time
+    clock.sleep = user._sleep
+    clock.monotonic = swarm.loop.time
+    clock.perf_counter = swarm.loop.time
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(http.Client, "call", user._call)
         for module in _CLOCK_USERS:

@@ -43,7 +43,8 @@ def console(
     host: str, *flags: str, program: Sequence[str] = (sys.executable, "-m", "swarmd")
 ) -> Iterator[RunningConsole]:
     """Run the command.  It must end cleanly."""
-    argv, pipe = [*program, "--host", host, "console", "--no-browser", *flags], subprocess.PIPE
+    argv = [*program, "--host", host, "console", "--no-browser", *flags]
+    pipe = subprocess.PIPE
     with subprocess.Popen(
         argv, stdin=subprocess.DEVNULL, stdout=pipe, stderr=pipe, text=True
     ) as process:
@@ -61,7 +62,8 @@ def console(
 @contextlib.contextmanager
 def checked_page(browser: Browser, longest_s: float) -> Iterator[Page]:
     """A page that must throw nothing, and request nothing from anywhere else."""
-    errors, origins = [], set()
+    errors = []
+    origins = set()
     expect.set_options(timeout=stretch(longest_s) * 1000)
     with browser.new_context(ignore_https_errors=True) as context:
         context.set_default_timeout(stretch(longest_s) * 1000)

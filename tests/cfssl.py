@@ -32,7 +32,8 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from swarmd.linux.clock import SystemClock
 
 PAUSE_S = 0.2
-BACK_DATE, LIFE = timedelta(minutes=5), timedelta(days=30)
+BACK_DATE = timedelta(minutes=5)
+LIFE = timedelta(days=30)
 
 
 class CA:

@@ -36,6 +36,7 @@ def _fail_if_skipped(report: pytest.TestReport | pytest.CollectReport) -> None:
 
 @cache
 def _find_missing_packages() -> str:
-    command, environ = [ROOT / "tools/system", "test", "--list"], {"PYTHON": sys.executable}
+    command = [ROOT / "tools/system", "test", "--list"]
+    environ = {"PYTHON": sys.executable}
     missing = subprocess.check_output(command, env=os.environ | environ, text=True).strip()
     return missing and f"These packages are missing: {missing}. Run `make test-tools` as root."

@@ -19,9 +19,12 @@ from swarmd.model.networking.dataplane import (
     ServiceNetwork,
 )
 
-INGRESS, STACK = NetworkID("ingress0"), NetworkID("stacknet")
+INGRESS = NetworkID("ingress0")
+STACK = NetworkID("stacknet")
 NODES = [NodeID(f"node{index}") for index in (1, 2, 3)]
-WEB_1, WEB_2, CLIENT_3 = TaskID("web1"), TaskID("web2"), TaskID("client3")
+WEB_1 = TaskID("web1")
+WEB_2 = TaskID("web2")
+CLIENT_3 = TaskID("client3")
 
 
 def plane(node: int = 1) -> DataPlane:
@@ -140,7 +143,9 @@ class HostTables:
     """The tables of a host that follows its planes."""
 
     def __init__(self, found=None):
-        self._ports, self._rules, self._six = NO_PORTS, HostRules(found), RelayRules()
+        self._ports = NO_PORTS
+        self._rules = HostRules(found)
+        self._six = RelayRules()
 
     def of(self, plane, taken=NONE_TAKEN):
         """Those for IPv4 and for bridges."""

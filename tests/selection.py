@@ -24,14 +24,17 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
     """Save the import of files that can have no selected test."""
     if not (collection_path.is_relative_to(ROOT) and collection_path.match("test_*.py")):
         return None
-    file, selected = str(collection_path.relative_to(ROOT)), _get_selected_tiers(config)
+    file = str(collection_path.relative_to(ROOT))
+    selected = _get_selected_tiers(config)
     is_outside = selected == {Tier.QUICK} and tiers.get_tier(file) is not Tier.QUICK
     return is_outside or config.option.area not in file or None
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    selected, positions, deselected = _get_selected_tiers(config), Counter(), set()
+    selected = _get_selected_tiers(config)
+    positions = Counter()
+    deselected = set()
     for item in items:
         if not item.path.is_relative_to(ROOT):
             continue

@@ -23,20 +23,25 @@ class _Stopwatch:
     """Stands still while a thread of this process or of a descendant waits for a processor."""
 
     def __init__(self, seconds: float) -> None:
-        self._seconds, self._counted_at, self._waited = seconds, time.perf_counter(), _waited()
+        self._seconds = seconds
+        self._counted_at = time.perf_counter()
+        self._waited = _waited()
 
     def seconds(self) -> float:
         """What it shows now."""
-        now, waited = time.perf_counter(), _waited()
+        now = time.perf_counter()
+        waited = _waited()
         longest = max((s - self._waited.get(one, 0) for one, s in waited.items()), default=0)
         self._seconds += now - self._counted_at - longest
-        self._counted_at, self._waited = now, waited
+        self._counted_at = now
+        self._waited = waited
         return self._seconds
 
 
 def _waited() -> dict[str, float]:
     """The seconds that each thread has spent in the kernel's run queue."""
-    found, own = {}, psutil.Process()
+    found = {}
+    own = psutil.Process()
     for process in (own, *own.children(recursive=True)):
         with contextlib.suppress(OSError):  # it has ended
             for thread in Path(f"/proc/{process.pid}/task").iterdir():

@@ -30,7 +30,9 @@ from tools.lab.waits import stretch
 
 ROOT = Path(__file__).parents[1]
 COMPOSE = Path("compose-examples", "web.yml")
-STACK, SERVICE, PORT = "web", "web_web", 8080
+STACK = "web"
+SERVICE = "web_web"
+PORT = 8080
 SITE = "web.localhost"
 HOST_COUNT = 3
 
@@ -261,7 +263,8 @@ def _route_answer(lab: Lab, host: str, *options: str) -> str:
 
 def _replicas(manager: HostSwarmd) -> dict[str, str]:
     """Host by host name of the container, as it answers, of each running replica."""
-    nodes, tasks = manager.get("/nodes"), manager.get("/tasks")
+    nodes = manager.get("/nodes")
+    tasks = manager.get("/tasks")
     assert isinstance(nodes, list)
     assert isinstance(tasks, list)
     host_by_node = {node["ID"]: node["Description"]["Hostname"] for node in nodes}

@@ -47,7 +47,8 @@ def settings_page() -> str:
 
 def _blocks(ctx: click.Context, summary: str = "", aliases: str = "") -> Iterator[str]:
     """The section of a command, then those of its subcommands."""
-    command, path = ctx.command, ctx.command_path
+    command = ctx.command
+    path = ctx.command_path
     yield f"{'#' * max(2, len(path.split()))} {path}"
     if not command.add_help_option:  # it hands all its arguments on
         yield f"    {path} [ARG...]"
@@ -71,7 +72,8 @@ def _blocks(ctx: click.Context, summary: str = "", aliases: str = "") -> Iterato
 
 
 def _subcommands(ctx: click.Context, group: LazyGroup) -> Iterator[str]:
-    summaries, anchor = group.summaries(), _anchor(ctx.command_path)
+    summaries = group.summaries()
+    anchor = _anchor(ctx.command_path)
     for heading, commands in group_commands(ctx, summaries).items():
         rows = (f"| [{name}](#{anchor}-{name}) | {text} |" for name, text in commands.items())
         yield "\n".join([f"| {heading} | Purpose |", "|---|---|", *rows])

@@ -38,7 +38,10 @@ class LeaseRenewer:
         may_serve: Callable[[], bool],
         wake: Callable[[], None],
     ) -> None:
-        self._leases, self._ask, self._may_serve, self._wake = leases, ask, may_serve, wake
+        self._leases = leases
+        self._ask = ask
+        self._may_serve = may_serve
+        self._wake = wake
         #: rung when the node has other leases
         self.learned = Bell()
         #: whether the leader has renewed them since this process started

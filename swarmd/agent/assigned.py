@@ -89,7 +89,9 @@ class AssignedSet:
                 "accepting it",
                 extra={"term": message.term, "former_term": self.term},
             )
-        self.term, self._sequence, self._stale_period = message.term, message.sequence, None
+        self.term = message.term
+        self._sequence = message.sequence
+        self._stale_period = None
         self.is_complete = self.is_complete or message.is_complete
         self._store(tasks, specs)
         return Difference(
@@ -116,7 +118,8 @@ class AssignedSet:
     def _store(self, tasks: dict[TaskID, Task], specs: dict[SpecKey, StoredSpec]) -> None:
         """Store the tasks, and only the specs that they use."""
         used = dict.fromkeys((t.service_id, t.spec_version) for t in tasks.values())
-        self.tasks, self.specs = tasks, {key: specs[key] for key in used}
+        self.tasks = tasks
+        self.specs = {key: specs[key] for key in used}
 
 
 def _keep_higher_desired_state(previous: Task | None, task: Task) -> Task:

@@ -71,7 +71,8 @@ log = logging.getLogger(__name__)
 NO_NETWORKS = "node is missing network attachments, ip addresses may be exhausted"
 _HOST_UNKNOWN = Lost(message="the engine's id is not known yet")
 #: The delay before a started hook is first polled, and the interval between later polls.
-_HOOK_FIRST_POLL_DELAY_S, _HOOK_POLL_INTERVAL_S = 0.05, 0.25
+_HOOK_FIRST_POLL_DELAY_S = 0.05
+_HOOK_POLL_INTERVAL_S = 0.25
 
 #: Takes a container's id, and returns the context manager that surrounds its start.
 GuardStart = Callable[[str], AbstractAsyncContextManager[object]]
@@ -112,9 +113,14 @@ class Executor:
         guard_start: GuardStart = nullcontext,
         admit: Admit | None = None,
     ) -> None:
-        self._guard_start, self._admit = guard_start, admit
-        self._engine, self._config, self._folders = engine, config, folders
-        self._networks, self._files, self._pulls = networks, files, pulls
+        self._guard_start = guard_start
+        self._admit = admit
+        self._engine = engine
+        self._config = config
+        self._folders = folders
+        self._networks = networks
+        self._files = files
+        self._pulls = pulls
         #: returns None until the engine's id is known
         self._get_host = place
         self._engine_lane = asyncio.Semaphore(config.engine_calls)
@@ -305,7 +311,8 @@ class Executor:
 
     async def _advance_hook(self, action: PrepareHook | RunHook) -> Outcome:
         """Create, start or poll a hook's exec, whichever is next."""
-        engine, phase = self._engine, action.phase
+        engine = self._engine
+        phase = action.phase
         if isinstance(action, RunHook):
             exec_state = await engine.inspect_exec(action.exec_id)
             if exec_state is None:

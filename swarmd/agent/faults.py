@@ -16,7 +16,8 @@ from swarmd.ports import Seconds
 #: Most faults clear sooner, such as those of a restart.  This is a little under two heartbeats.
 _MIN_AGE_S: Seconds = 9.0
 #: OOM kills are a fault for twice the longest pause between them, within these bounds.
-_MIN_OOM_S, _MAX_OOM_S = 90.0, 3600.0
+_MIN_OOM_S = 90.0
+_MAX_OOM_S = 3600.0
 _MAX_KILL_TIMES = 100
 
 
@@ -30,7 +31,8 @@ class StandingFaults:
         """Take all current faults, and return those to report."""
         current = {(fault.kind, fault.subject): fault for fault in faults}
         self._since = {key: self._since.get(key, now) for key in current}
-        selected, counts = [], Counter[str]()
+        selected = []
+        counts = Counter[str]()
         for key, fault in current.items():
             age_s = now - self._since[key]
             if age_s >= _MIN_AGE_S and counts[fault.kind] < MAX_FAULTS_PER_KIND:

@@ -104,8 +104,10 @@ class FenceKeeper:
     """
 
     def __init__(self, kernel: Kernel | None, leases: LeaseKeeper) -> None:
-        self._kernel, self._leases = kernel, leases
-        self._fences, self._bell = Fences(), Bell()
+        self._kernel = kernel
+        self._leases = leases
+        self._fences = Fences()
+        self._bell = Bell()
         leases.on_change = self._bell.ring
         #: the renewal that the last complete round has written
         self._written_at: Timestamp = 0
@@ -127,7 +129,8 @@ class FenceKeeper:
             await self._bell.wait()
             if self._fences.containers is None:
                 continue
-            fence_ids, renewed_at = self._leases.list_saved_fences(), self._leases.renewed_at
+            fence_ids = self._leases.list_saved_fences()
+            renewed_at = self._leases.renewed_at
             for task_id, container in self._fences.containers.items():
                 lease = self._leases.find(container.spec, container.task.slot)
                 if lease and lease.fence_id:

@@ -50,7 +50,9 @@ class TaskFiles:
     def __init__(
         self, memory: MemoryFiles, fetch: Fetch, engine: Callable[[], EngineInfo | None]
     ) -> None:
-        self._memory, self._fetch, self._get_engine_info = memory, fetch, engine
+        self._memory = memory
+        self._fetch = fetch
+        self._get_engine_info = engine
 
     async def bring(self, task: Task, spec: ServiceSpec, place: ContainerHost) -> str:
         """Fill the task's folder with its secrets and configs, and return its path.

@@ -20,7 +20,8 @@ class HomeMemory:
     """The changes of this host's homes in one swarm, under all node ids that it has had."""
 
     def __init__(self, disk: Disk, cluster_id: ClusterID) -> None:
-        self._disk, self._cluster_id = disk, cluster_id
+        self._disk = disk
+        self._cluster_id = cluster_id
         self.changes = NO_CHANGES
         self._save_bell = Bell()
 

@@ -31,7 +31,8 @@ class LeaseKeeper:
     """The leases of this node's slots.  Times are those of the agent's `SteadyClock`."""
 
     def __init__(self, disk: Disk, cluster_id: ClusterID) -> None:
-        self._disk, self._cluster_id = disk, cluster_id
+        self._disk = disk
+        self._cluster_id = cluster_id
         self._leases = NO_LEASES
         self.renewed_at: Timestamp = 0
         self.saved_at: Timestamp = 0
@@ -59,7 +60,8 @@ class LeaseKeeper:
 
     def learn(self, leases: Leases) -> bool:
         """Store the leases that the leader sent, and return whether they changed."""
-        former, self._leases = self._leases, leases
+        former = self._leases
+        self._leases = leases
         if is_new := leases != former:
             known = (*former.values(), *self._saved_leases.values())
             end = self.renewed_at + max((lease.kill_after for lease in known), default=0)
@@ -70,7 +72,8 @@ class LeaseKeeper:
 
     def confirm(self, fence_ids: tuple[str, ...]) -> bool:
         """Set and save `fence_ids`; returns whether they have changed."""
-        is_new, self.fence_ids = fence_ids != self.fence_ids, fence_ids
+        is_new = fence_ids != self.fence_ids
+        self.fence_ids = fence_ids
         if is_new:
             self._save_bell.ring()
         return is_new
@@ -98,7 +101,8 @@ class LeaseKeeper:
 
         A revocation needs no disk once every lease that a restart could load has expired.
         """
-        lease, saved = self._leases[label], self._saved_leases.get(label)
+        lease = self._leases[label]
+        saved = self._saved_leases.get(label)
         if lease.is_revoked and self.renewed_at >= self._former_leases_end:
             return lease.fence_id
         return saved.fence_id if saved and lease.fence_id else ""
@@ -162,7 +166,8 @@ class LeaseKeeper:
         """Keep the file up to date, until cancelled.  An outdated file only ends a lease sooner."""
         while True:
             await self._save_bell.wait()
-            leases, renewed_at = self._leases, self.renewed_at
+            leases = self._leases
+            renewed_at = self.renewed_at
             write = partial(
                 write_leases, self._disk, self._cluster_id, leases, renewed_at, self._origin
             )
@@ -174,7 +179,8 @@ class LeaseKeeper:
                     extra={"reason": str(error)},
                 )
             else:
-                self.saved_at, self._saved_leases = renewed_at, leases
+                self.saved_at = renewed_at
+                self._saved_leases = leases
                 self.on_change()
 
 

@@ -54,7 +54,9 @@ class LogServer:
     def __init__(
         self, engine: Engine, clock: Clock, config: AgentConfig, find_container: FindContainer
     ) -> None:
-        self._engine, self._clock, self._config = engine, clock, config
+        self._engine = engine
+        self._clock = clock
+        self._config = config
         self._find_container = find_container
         self._bucket = Bucket(config.log_rate_bytes)
         self._subscriptions: dict[str, _Subscription] = {}
@@ -94,7 +96,8 @@ class LogServer:
 
     async def _read(self, subscription: "_Subscription", task_id: TaskID) -> None:
         """Queue one task's log lines, followed by an end marker."""
-        options, error = subscription.options, ""
+        options = subscription.options
+        error = ""
         try:
             container_id = await self._find_container(task_id, options.follow)
             if container_id is None:
@@ -170,7 +173,8 @@ class _EndOfLog:
     """The queue item that marks the end of a task's log."""
 
     def __init__(self, task_id: TaskID, error: str) -> None:
-        self.task_id, self.error = task_id, error
+        self.task_id = task_id
+        self.error = error
 
 
 class _Subscription:

@@ -61,7 +61,8 @@ _SWEEP_RETRY_INTERVAL_S = 30.0
 #: The pause after a failed write.
 _SAVE_RETRY_INTERVAL_S = 1.0
 #: The longest waits of `vacate`, for the tasks and then for the leader.  The command calls it again.
-_VACATE_TIMEOUT_S, _REPORT_TIMEOUT_S = 15.0, 2.0
+_VACATE_TIMEOUT_S = 15.0
+_REPORT_TIMEOUT_S = 2.0
 #: Covers the waits for a task's withdrawal, for its open requests, and for the engine.
 _STOP_SLACK_S = 60
 #: A vacated node takes tasks again after this time, if its engine has not restarted.
@@ -82,8 +83,11 @@ class Agent:
         node_id: NodeID,
         cluster_id: ClusterID,
     ) -> None:
-        self._ports, self._hooks, self._config = ports, hooks, config
-        self._node_id, self._cluster_id = node_id, cluster_id
+        self._ports = ports
+        self._hooks = hooks
+        self._config = config
+        self._node_id = node_id
+        self._cluster_id = cluster_id
         self._watch = EngineWatch(
             ports.engine, config, ports.random, cluster_id, hooks.on_standalone
         )
@@ -127,7 +131,8 @@ class Agent:
 
     async def run(self) -> None:
         """Run until cancelled, leaving containers alone.  Raises OSError for unreadable state."""
-        ports, config = self._ports, self._config
+        ports = self._ports
+        config = self._config
         clock = SteadyClock(ports.clock)
         saved = await ports.disk.run(partial(self._load, clock))
         rules = Rules(
@@ -225,7 +230,8 @@ class Agent:
             self._stop_deadline = clock.now() + max(map(_longest_stop, specs), default=0)
         self._vacancy = self._watch.finds, clock.now() + int(_VACANCY_TIMEOUT_S * _NS_PER_SECOND)
         self._session.health.ring()
-        stopping, now = set(worker.working()), clock.now()
+        stopping = set(worker.working())
+        now = clock.now()
         for task_id in sorted(stopping):
             worker.change(task_id, partial(vacated, now=now, rules=rules), now)
         self._bell.ring()

@@ -26,7 +26,8 @@ HIDDEN = "(hidden)"
 #: Anything shorter occurs in texts by chance.
 _MIN_CHARS = 4
 #: A shell splits a value, and may quote any part.  Such runs also survive every way of escaping.
-_WORD, _LONG_WORD = re.compile("[A-Za-z0-9]{6,}"), re.compile("[A-Za-z0-9]{16,}")
+_WORD = re.compile("[A-Za-z0-9]{6,}")
+_LONG_WORD = re.compile("[A-Za-z0-9]{16,}")
 #: How the engine ends a health check's output that it has cut.
 _ELLIPSIS = "..."
 #: A missing image or network, and a taken name.  The agent reads these, and they quote only names.
@@ -64,7 +65,8 @@ def mask_outcome(outcome: Outcome, secrets: Collection[bytes] | None) -> Outcome
         case HookSeen():
             return replace(outcome, problem=hide(outcome.problem))
         case Inspected(container=container) if container:
-            error, output = hide(container.error), hide(container.health_output)
+            error = hide(container.error)
+            output = hide(container.health_output)
             return Inspected(container=replace(container, error=error, health_output=output))
     return outcome
 

@@ -59,7 +59,9 @@ class EngineWatch:
         cluster_id: ClusterID,
         on_standalone: Callable[[], None],
     ) -> None:
-        self._engine, self._config, self._random = engine, config, random
+        self._engine = engine
+        self._config = config
+        self._random = random
         #: called when a standalone container is created, removed, started or stopped
         self._on_standalone = on_standalone
         self._cluster_id = cluster_id
@@ -209,7 +211,8 @@ class EngineWatch:
 
 
 def _forward_event(event: EngineEvent, worker: Worker, now: Timestamp) -> None:
-    task_id, exit_code = TaskID(event.labels[TASK_ID_LABEL]), event.labels.get("exitCode", "")
+    task_id = TaskID(event.labels[TASK_ID_LABEL])
+    exit_code = event.labels.get("exitCode", "")
     if event.action == "start":
         worker.started(task_id)
     elif event.action == "kill":

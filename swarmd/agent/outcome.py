@@ -79,7 +79,8 @@ def after(local: Local, action: Action, outcome: Outcome, *, now: Timestamp, rul
         case Inspected(container=container):
             changes = _changes_after_inspect(local, container, rules)
         case HookPrepared() | HookSeen():
-            local, changes = after_hook(local, outcome), {}
+            local = after_hook(local, outcome)
+            changes = {}
         case Done():
             changes = _changes_after_success(local, action, now)
         case _:

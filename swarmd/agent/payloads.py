@@ -24,7 +24,9 @@ class RegistryCredentials:
     def take(self, message: Assignments) -> None:
         """Store the credentials in an assignment message.  A complete set replaces them all."""
         if message.is_complete:
-            self._credentials, self._registries, self._with_credentials = {}, {}, {}
+            self._credentials = {}
+            self._registries = {}
+            self._with_credentials = {}
         self._credentials.update(message.registry_auth)
         self._registries.update(message.registries)
         self._with_credentials.update(dict.fromkeys(message.registry_auth))

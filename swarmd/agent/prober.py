@@ -48,7 +48,10 @@ class Prober:
         change: Change,
         group: asyncio.TaskGroup,
     ) -> None:
-        self._probes, self._now, self._update_task, self._group = probes, now, change, group
+        self._probes = probes
+        self._now = now
+        self._update_task = change
+        self._group = group
         #: by task, pid and address
         self._loops: dict[tuple[TaskID, int, str], list[asyncio.Task[None]]] = {}
         #: by service, the ports that its last task has left closed; oldest first
@@ -69,7 +72,8 @@ class Prober:
                 self._loops[key] = self._start_probes(container)
 
     def _start_probes(self, container: LocalContainer) -> list[asyncio.Task[None]]:
-        options, loops = options_of(container.spec), []
+        options = options_of(container.spec)
+        loops = []
         if probe := options.ready:
             tally = Readiness(probe, self._now(), has_run=container.state is TaskState.RUNNING)
             loops.append(self._probe_forever(container, probe, tally))
@@ -80,7 +84,8 @@ class Prober:
         return [self._group.create_task(loop) for loop in loops]
 
     async def _await_port(self, container: LocalContainer) -> None:
-        started_at, closed = self._now(), set(container.awaited_ports)
+        started_at = self._now()
+        closed = set(container.awaited_ports)
         poll = partial(self._poll_ports, container, closed, started_at)
         try:
             async with asyncio.timeout(value(container.spec.labels, PORT_WAIT) / SECOND):
@@ -124,7 +129,8 @@ class Prober:
     async def _probe_forever(
         self, container: LocalContainer, probe: Probe, tally: Readiness | Liveness
     ) -> None:
-        request, task_id = _build_request(container, probe), container.task.id
+        request = _build_request(container, probe)
+        task_id = container.task.id
         apply = with_readiness if isinstance(tally, Readiness) else with_liveness
         is_logged = False
         while True:

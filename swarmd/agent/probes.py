@@ -16,7 +16,8 @@ from swarmd.model.task import NOT_HEALTHY, NOT_LIVE, NOT_READY, TaskState
 from swarmd.ports import Container, Timestamp
 
 #: The probe interval of a new task, and its duration, so that a ready task gets traffic soon.
-EAGER_PAUSE, EAGER_FOR = SECOND // 2, 300 * SECOND
+EAGER_PAUSE = SECOND // 2
+EAGER_FOR = 300 * SECOND
 #: The first interval between tries of a new task's port.
 _MIN_PORT_INTERVAL = EAGER_PAUSE // 32
 #: A new task that fails for less than this is merely starting.
@@ -32,7 +33,9 @@ class Readiness:
     """Counts the results of one task's readiness probe."""
 
     def __init__(self, probe: Probe, now: Timestamp, *, has_run: bool) -> None:
-        self._probe, self._started_at, self._is_new = probe, now, not has_run
+        self._probe = probe
+        self._started_at = now
+        self._is_new = not has_run
         #: consecutive passes and failures
         self._passes = self._failures = 0
         #: the passes that an unready task needs to recover
@@ -56,7 +59,8 @@ class Readiness:
         verdict = self._handle_failure(failure, now) if failure else self._handle_pass(now)
         if verdict is None or verdict == self._verdict:
             return None
-        self._verdict, self._reported_at = verdict, now
+        self._verdict = verdict
+        self._reported_at = now
         return verdict
 
     def _handle_pass(self, now: Timestamp) -> str | None:
@@ -84,7 +88,8 @@ class Liveness:
     """Counts the results of one task's liveness probe."""
 
     def __init__(self, probe: Probe, now: Timestamp) -> None:
-        self._probe, self._started_at = probe, now
+        self._probe = probe
+        self._started_at = now
         self._has_passed = False
         self._failures = 0
 

@@ -73,7 +73,9 @@ class Pulls:
     """The pulls of one node; `group` is where they run."""
 
     def __init__(self, fetch: FetchImage, config: AgentConfig, group: asyncio.TaskGroup) -> None:
-        self._fetch, self._config, self._group = fetch, config, group
+        self._fetch = fetch
+        self._config = config
+        self._group = group
         #: by spec version and image name
         self._active: dict[_Key, _ActivePull] = {}
 

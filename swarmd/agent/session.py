@@ -89,7 +89,10 @@ class SessionLoop:
         logs: LogServer,
         config: AgentConfig,
     ) -> None:
-        self._worker, self._connect, self._node, self._logs = worker, connect, node, logs
+        self._worker = worker
+        self._connect = connect
+        self._node = node
+        self._logs = logs
         self._config = config
         #: rung when statuses are to be reported
         self.reports = Bell()
@@ -131,7 +134,8 @@ class SessionLoop:
             except SESSION_ENDS as error:
                 failure = error
             if isinstance(failure, NotPermittedError) and failure.code is ErrorCode.NODE_REMOVED:
-                self.is_removed, removed_at = True, clock.now()
+                self.is_removed = True
+                removed_at = clock.now()
             elif clock.now() - removed_at > _REMOVAL_EXPIRY_NS:
                 self.is_removed = False
             if clock.now() - started_at > self._config.retry_most_s * 1e9:

@@ -101,5 +101,6 @@ def with_memory(local: Local, **changes: object) -> Local:
 def choose_health_output(local: Local, container: Container) -> str:
     """The check output to report.  Each change costs a commit, so changed numbers are ignored."""
     reported = local.memory.status.container
-    old, new = reported.health_output if reported else "", container.health_output
+    old = reported.health_output if reported else ""
+    new = container.health_output
     return new if new and _NUMBERED.sub("0", new) != _NUMBERED.sub("0", old) else old

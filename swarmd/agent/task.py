@@ -167,7 +167,8 @@ def _create(local: Local) -> Step:
 
 def _plan_pull(local: Local) -> Pull | None:
     """The pull that has to come before the create, if any."""
-    is_missing, is_stale = local.image is Image.MISSING, local.image is Image.STALE
+    is_missing = local.image is Image.MISSING
+    is_stale = local.image is Image.STALE
     policy = PullPolicy(value(local.spec.labels, PULL_POLICY))
     may_be_outdated = (
         is_mutable(local.image_name) and not local.pinned_image and policy is PullPolicy.ALWAYS
@@ -232,7 +233,8 @@ def _awaits_post_start(local: Local) -> bool:
 
 
 def _run_hook(local: Local, phase: Phase) -> Step:
-    action, ends_at = hooks.next_action(local, phase), hooks.run_of(local, phase).ends_at
+    action = hooks.next_action(local, phase)
+    ends_at = hooks.run_of(local, phase).ends_at
     return Step(memory=local.memory, action=action, wake_at=ends_at)
 
 
@@ -244,9 +246,11 @@ def _mark_alive(local: Local, container: Container) -> Local:
         has_volumes=container.has_volumes,
         remote_volumes=container.remote_volumes,
     )
-    is_checked, unready = container.health == "starting", local.unreadiness
+    is_checked = container.health == "starting"
+    unready = local.unreadiness
     if container.health == "unhealthy":
-        is_checked, unready = True, describe_slow_start(local)
+        is_checked = True
+        unready = describe_slow_start(local)
     if is_checked and local.state is TaskState.STARTING:
         process = msgspec.structs.replace(
             process, health_output=statuses.choose_health_output(local, container)
@@ -387,7 +391,8 @@ def _remove(local: Local) -> Step:
 
 def _stop(local: Local, container: Container, now: Timestamp, rules: Rules) -> Step:
     """Return the next step of a graceful stop: drain, hooks, signal, wait, kill."""
-    grace, is_unhealthy = _grace_period(local), local.is_wanted and container.health == "unhealthy"
+    grace = _grace_period(local)
+    is_unhealthy = local.is_wanted and container.health == "unhealthy"
     stopping = local.memory.stopping or _plan_stop(local, now, rules, is_unhealthy=is_unhealthy)
     # A clock that was set back while swarmd was down must not stretch the grace.
     latest = now + rules.signal_delay + grace + KILL_AGAIN

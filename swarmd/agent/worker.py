@@ -232,7 +232,8 @@ class Worker:
         Called for the agent's own starts too.  Those are inspected anyway, and need no second
         inspection.
         """
-        local, action = self._tasks.get(task_id), self._in_flight.get(task_id)
+        local = self._tasks.get(task_id)
+        action = self._in_flight.get(task_id)
         if isinstance(action, Inspect):
             self._reinspect_if_dead[task_id] = None
         elif local is not None and not is_alive(local.container):
@@ -285,8 +286,10 @@ class Worker:
         while self._timers and self._timers[0][0] <= now:
             self._due[heapq.heappop(self._timers)[1]] = None
         self._report_saved(now)
-        due, self._due = self._due, {}
-        orders, cancelled = self._order_stray_removals(), []
+        due = self._due
+        self._due = {}
+        orders = self._order_stray_removals()
+        cancelled = []
         for task_id in due:
             local = self._tasks.get(task_id)
             action = self._in_flight.get(task_id)
@@ -298,8 +301,10 @@ class Worker:
                 cancelled.append(task_id)
         self._in_flight.update((order.key, order.action) for order in orders)
         wake_at = self._timers[0][0] if self._timers else None
-        reached, self._reached = tuple(self._reached), []
-        has_leftovers, self._has_leftovers = self._has_leftovers, False
+        reached = tuple(self._reached)
+        self._reached = []
+        has_leftovers = self._has_leftovers
+        self._has_leftovers = False
         return Work(
             orders=tuple(orders),
             cancelled=tuple(cancelled),
@@ -340,7 +345,8 @@ class Worker:
     def _order_stray_removals(self) -> list[Order]:
         if not self._is_engine_reachable:
             return []
-        strays, self._strays = self._strays, {}
+        strays = self._strays
+        self._strays = {}
         return [
             Order(key=container_id, action=Remove(container_id=container_id))
             for container_id in strays

@@ -81,7 +81,9 @@ class Trace:
     def __init__(
         self, front: RequestRouter, own_id: Callable[[], str], now: Callable[[], Seconds]
     ) -> None:
-        self._front, self._own_id, self._now = front, own_id, now
+        self._front = front
+        self._own_id = own_id
+        self._now = now
         #: client and object → when it was last recorded, oldest first
         self._recorded: dict[tuple[str, str], Seconds] = {}
 
@@ -116,10 +118,8 @@ class Trace:
         if request.caller is None or response.status != HTTPStatus.FORBIDDEN:
             return
         assert isinstance(response.body, bytes)
-        name, text = (
-            request.caller.name,
-            msgspec.json.decode(response.body)["message"][:_TEXT_CHARS],
-        )
+        name = request.caller.name
+        text = msgspec.json.decode(response.body)["message"][:_TEXT_CHARS]
         log.warning("a request was refused", extra={"client": _client(request), "reason": text})
         recent = sum(self._is_repeated(*key) for key in self._recorded if key[0] == name)
         if recent < _MAX_REFUSALS and not self._is_repeated(name, text):

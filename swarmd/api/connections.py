@@ -122,7 +122,8 @@ class Protocols(web.Server):
     def __call__(self, remote: RemoteConnection | None = None) -> web.RequestHandler:
         """`remote` is the TLS connection below it, if it has one."""
         protocol = _Protocol(self, loop=self._loop, **self._kwargs | (_REMOTE if remote else {}))
-        protocol.remote, protocol.token_digest = remote, ""
+        protocol.remote = remote
+        protocol.token_digest = ""
         return protocol
 
     def for_token(self, digest: str) -> web.RequestHandler:

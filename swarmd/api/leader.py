@@ -182,7 +182,8 @@ class Forwarder:
     def __init__(
         self, cluster: Cluster, leadership: Leadership, parts: Mapping[str, CallHandler]
     ) -> None:
-        self._cluster, self._leadership = cluster, leadership
+        self._cluster = cluster
+        self._leadership = leadership
         #: by name
         self._parts = parts
         self._credentials = Credentials()
@@ -362,7 +363,8 @@ class Forwarder:
         )
         if answered.index:
             self._leadership.announce_commit()
-        response, whole = answered.response, b""
+        response = answered.response
+        whole = b""
         if isinstance(response.body, bytes):
             whole = response.body
         told = PIECE_BYTES if asked.takes_body else 0

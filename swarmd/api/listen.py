@@ -134,7 +134,8 @@ def _loopback(host: str) -> tuple[ipaddress.IPv4Address | ipaddress.IPv6Address,
     """Address and port; nothing but this machine may reach them."""
     try:
         url = urlsplit(host)
-        name, port = url.hostname or "", url.port
+        name = url.hostname or ""
+        port = url.port
         address = ipaddress.ip_address("127.0.0.1" if name == "localhost" else name)
     except ValueError as error:
         raise StateError(f"--host {host}: use an IP address and a port") from error

@@ -40,7 +40,9 @@ LOOK_S: Seconds = 0.25
 LEADERLESS_S: Seconds = 12.0
 #: From the connection to the first request with a valid token.
 LOGIN_S: Seconds = 30.0
-STRANGERS, STRANGERS_OF_ADDRESS, OF_TOKEN = 512, 128, 256
+STRANGERS = 512
+STRANGERS_OF_ADDRESS = 128
+OF_TOKEN = 256
 _HOST_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]*")
 
 
@@ -59,7 +61,8 @@ class RemoteConnection(TLSProtocol):
         super().__init__(
             context, lambda: api.http(self), server_side=True, failed=self._note_failure
         )
-        self._api, self._place = api, QuotaEntry(self.abort)
+        self._api = api
+        self._place = QuotaEntry(self.abort)
         self.host = ""
         #: the time of the latest request with a valid token, or else of the connection
         self.since = asyncio.get_running_loop().time()
@@ -86,7 +89,8 @@ class RemoteConnection(TLSProtocol):
     def belongs_to(self, caller: Caller) -> bool:
         """Note the caller of a request.  False if its token has too many connections."""
         is_counted = self.caller is not None and self.caller.digest == caller.digest
-        self.caller, self.since = caller, asyncio.get_running_loop().time()
+        self.caller = caller
+        self.since = asyncio.get_running_loop().time()
         return is_counted or self._place.take(self._api.of_tokens, caller.digest)
 
 
@@ -101,8 +105,11 @@ class RemoteApi:
         crypto: Crypto,
         addresses: Callable[[], Collection[str]],
     ) -> None:
-        self._manager, self._crypto, self._addresses = manager, crypto, addresses
-        self.gate, self.http = gate, http
+        self._manager = manager
+        self._crypto = crypto
+        self._addresses = addresses
+        self.gate = gate
+        self.http = http
         self.strangers = Quota("strangers", STRANGERS_OF_ADDRESS, STRANGERS, takes_all=True)
         self.of_tokens = Quota("connections of one token", OF_TOKEN)
         self.connections: dict[RemoteConnection, None] = {}
@@ -178,7 +185,8 @@ class RemoteApi:
         # After a step back in time, the certificate would not be valid yet.
         if made_from == self._made_from and now >= self._made_at:
             return
-        self._made_at, own = now, None
+        self._made_at = now
+        own = None
         if settings.secret is not None:
             chain, key = operators_certificate(self._crypto, settings.secret)
             own = Credentials(certificate=chain, key=key, trusted=clients)

@@ -320,7 +320,8 @@ class _Branch:
         """
         if not segments:
             return self.routes.get(method)
-        first, rest = segments[0], segments[1:]
+        first = segments[0]
+        rest = segments[1:]
         for branch in (self.literals.get(first), self.variable if first else None):
             route = branch.find(method, rest) if branch else None
             if route is not None:

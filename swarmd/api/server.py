@@ -97,7 +97,8 @@ class Server:
             if not any(listen.is_same(host, inherited.host) for inherited in held)
         ]
         self._front = front
-        self._upstream, self._elsewhere = upstream, elsewhere
+        self._upstream = upstream
+        self._elsewhere = elsewhere
         #: tasks that answer a request of ours, which get a moment to finish
         self._short: set[asyncio.Task[object]] = set()
         #: tasks that stream, which do not
@@ -160,7 +161,8 @@ class Server:
 
     def _caller(self, request: web.BaseRequest) -> Caller | Response | None:
         """Who asks, or the refusal; None for the owner of a socket."""
-        remote, gate = client_of(request).remote, self._guards.gate
+        remote = client_of(request).remote
+        gate = self._guards.gate
         if digest := client_of(request).token_digest:
             return gate.find_caller(digest)
         if remote is None:
@@ -231,7 +233,8 @@ class Server:
         """Connect the client to a task's terminal, or to one of its ports."""
         if request.body_exists:
             raise BadRequestError("this request takes no body")
-        upstream, target = None, call.params["id"]
+        upstream = None
+        target = call.params["id"]
         try:
             if match.name in TASK_STREAMS:
                 upstream, target = await self._guards.containers.enter_task(match.name, call)
@@ -272,10 +275,12 @@ class Server:
         self, request: web.BaseRequest, match: routes.Match, asked: ApiVersion | None, call: Request
     ) -> web.StreamResponse:
         """A request that may be for the engine, here or on another node."""
-        version, (path, mark, query) = call.version, call.target.partition("?")
+        version = call.version
+        (path, mark, query) = call.target.partition("?")
         there = await self._elsewhere.find(path)
         if there is not None:
-            path, match = there.path, routes.find(request.method, there.path)
+            path = there.path
+            match = routes.find(request.method, there.path)
         container, access = container_access(path)
         if container and request.method != "HEAD":
             task_id = there.task_id if there else ""
@@ -285,7 +290,8 @@ class Server:
         if there is not None and there.upstream is not None:
             return await self._ask_there(request, match.kind, version, there, mark + query)
         if (request.method, access) == ("GET", "archive") and self._guards.copies:
-            mark, query = "?", await self._guards.copies.checked(container, query)
+            mark = "?"
+            query = await self._guards.copies.checked(container, query)
         if match.kind is routes.Kind.MERGED:
             call = replace(call, target=path + mark + query, params=match.params)
             return await self._answer(request, match.name, self._for(match, asked, call))
@@ -389,7 +395,8 @@ class _Counted:
     def __init__(self, tasks: set[asyncio.Task[object]]) -> None:
         task = asyncio.current_task()
         assert task is not None
-        self._tasks, self._task = tasks, task
+        self._tasks = tasks
+        self._task = task
 
     def __enter__(self) -> None:
         self._tasks.add(self._task)

@@ -17,7 +17,9 @@ from swarmd.errors import InvalidArgumentError, PreconditionError
 from swarmd.lib.large_files import choose_large_temp_dir
 from swarmd.lib.printable import one_line, quote_word
 
-TEMPLATE_FILE, COMPOSE_FILE, _META_FILE = "template.toml", "docker-compose.yml", "meta.json"
+TEMPLATE_FILE = "template.toml"
+COMPOSE_FILE = "docker-compose.yml"
+_META_FILE = "meta.json"
 _MAX_FILE_BYTES = 1 << 20
 _MAX_CATALOGUE_BYTES = 64 << 20
 _CACHE_LIFETIME_S = 24 * 3600
@@ -141,7 +143,8 @@ def _fetch(source: str) -> list[Entry]:
 def _read_folder(root: Path, source: str, commit: str) -> list[Entry]:
     parent = root / "blueprints" if _is_folder(root / "blueprints") else root
     children = sorted(filter(_is_folder, parent.iterdir())) if parent.is_dir() else []
-    entries, size = [], 0
+    entries = []
+    size = 0
     for folder in (root, *children):
         if folder.name.isprintable() and os.path.lexists(folder / TEMPLATE_FILE):
             entry = _read_entry(folder, Entry(name=folder.name, source=source, commit=commit))

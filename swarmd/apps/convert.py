@@ -31,7 +31,9 @@ from swarmd.model.settings import FOLLOW_IMAGE
 from swarmd.model.storage.writers import is_within
 
 #: Dokploy runs Compose in `code`, and writes inline files into `files` beside it.
-_ROOT, _CODE, _FILES = "/app", "/app/code", "/app/files"
+_ROOT = "/app"
+_CODE = "/app/code"
+_FILES = "/app/files"
 _PROXY_NETWORK = "dokploy-network"
 _SECCOMP_FILE = re.compile(r"seccomp[=:](?!(unconfined|builtin)\Z)")
 _SCHEME_NAME = re.compile("(PROTOCOL|SCHEME)$", re.IGNORECASE)
@@ -84,8 +86,10 @@ class _Converter:
     """Changes a copy of the model in place; lives for one call."""
 
     def __init__(self, template: Template, record: Record) -> None:
-        self._template, self._values = template, Values(template, record)
-        self._record, self._warnings = record, self._values.warnings
+        self._template = template
+        self._values = Values(template, record)
+        self._record = record
+        self._warnings = self._values.warnings
         self._hosts: set[str] = set()
         #: by service, the ports that its routes lead to
         self._routed_ports: dict[str, set[str]] = {}
@@ -162,7 +166,8 @@ class _Converter:
         routes: dict[str, list[str]] = {}
         addresses = set()
         for domain in self._template.domains:
-            name, path = domain.service_name, domain.path.rstrip("/")
+            name = domain.service_name
+            path = domain.path.rstrip("/")
             if name not in self._model["services"]:
                 raise self._template.refuse(f'"{name}"', f"{COMPOSE_FILE} has no service {name}")
             host = self._values.expand(domain.host or DOMAIN, "domains.host")
@@ -189,7 +194,8 @@ class _Converter:
     def _convert_payload(self, section: str, name: str, payload: _Section) -> None:
         """Move the data of a secret or config into a file of the project."""
         at = self._loaded.place(section, name)
-        file, variable = payload.pop("file", None), payload.pop("environment", None)
+        file = payload.pop("file", None)
+        variable = payload.pop("environment", None)
         content = payload.pop("content", None)
         if payload.get("external") or GENERATE in payload:
             return
@@ -199,7 +205,8 @@ class _Converter:
         at.spend(text_steps(text))
         if secrets := find_marked(text):
             self._included[section, name] = secrets
-            text, payload["template_driver"] = to_go_template(text), "golang"
+            text = to_go_template(text)
+            payload["template_driver"] = "golang"
         payload["file"] = f"{section}/{name}.txt"
         self._files[payload["file"]] = text
 
@@ -310,7 +317,8 @@ class _Converter:
             return to_go_template(text) if marked else text
 
         for key in service.keys() & {"environment", "entrypoint", "command", "healthcheck"}:
-            before, service[key] = service[key], _map_texts(service[key], insert)
+            before = service[key]
+            service[key] = _map_texts(service[key], insert)
             if key != "environment" and service[key] != before:
                 service.setdefault("labels", {})[COMMAND_SECRETS] = "yes"
         for name in sorted(names):

@@ -29,7 +29,8 @@ def export_plain(
     project: Converted, stack: str, passwords: Mapping[str, str], folder: Path
 ) -> None:
     """Write a project that Docker Compose takes too, with new passwords in its `.env`."""
-    model, files = copy.deepcopy(project.model), dict(project.files)
+    model = copy.deepcopy(project.model)
+    files = dict(project.files)
     variables = _Variables(project, passwords)
     for section in ("secrets", "configs"):
         for name, payload in model[section].items():
@@ -52,7 +53,8 @@ class _Variables:
     """Generates the secrets of a plain project, and collects them for its `.env`."""
 
     def __init__(self, project: Converted, passwords: Mapping[str, str]) -> None:
-        self._project, self._secrets = project, dict(passwords)
+        self._project = project
+        self._secrets = dict(passwords)
         self.env: dict[str, str] = {}
         for name in project.secrets:
             self.get_secret(name)

@@ -378,7 +378,8 @@ def _list_needs(
     """Only the hosts of this command count as allowed: others can write the remembered ones."""
     domain = choices.domain.lower()
     for need in needs:
-        subject, grant = need["Object"], need["Grant"]
+        subject = need["Object"]
+        grant = need["Grant"]
         kind, _, host = grant.partition("=")
         is_below = domain and f".{host}".endswith(f".{domain}") and "*" not in host
         is_chosen = kind == "host" and (is_below or host in choices.settings.values())
@@ -397,7 +398,8 @@ def _complete_specs(specs: compose.StackSpecs, app: App) -> compose.StackSpecs:
     ) -> compose.StackPayloads:
         filled = dict(payloads.specs)
         for name, text in texts.items():
-            full_name, data = f"{specs.stack}_{name}", base64.b64encode(text.encode()).decode()
+            full_name = f"{specs.stack}_{name}"
+            data = base64.b64encode(text.encode()).decode()
             filled[full_name] = {**filled[full_name], "Data": data}
         return replace(payloads, specs=filled)
 

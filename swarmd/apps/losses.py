@@ -74,7 +74,8 @@ def _fetch_manual_changes(client: Client, stack: str) -> set[_Value] | None:
 def _list_values(differences: Sequence[Json], side: str) -> Iterator[_Value]:
     """Yield one side of each change to a service.  A tag's new digest is nobody's choice."""
     for difference in differences:
-        name, action = difference["Name"], difference["Action"]
+        name = difference["Name"]
+        action = difference["Action"]
         if difference["Kind"] != "service":
             continue
         if action == {"Before": "remove", "After": "create"}[side]:

@@ -70,7 +70,8 @@ def find_public_passwords(
     if trial is None:
         names = [name for name in names[:_MAX_TRIALS] if _try_secrets(template, record, [name])]
         trial = _try_secrets(template, record, names) or project
-    found, repeated = [], _list_remaining(trial)
+    found = []
+    repeated = _list_remaining(trial)
     for service in routed:
         secrets = trial.model["services"][service].get("secrets", ())
         for name in (name for name in names if name_secret(template, name) in secrets):

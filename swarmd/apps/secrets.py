@@ -8,7 +8,9 @@ import re
 from collections.abc import Callable, Mapping
 from urllib.parse import quote_plus
 
-_START, _END = "\ue000", "\ue001"  # for private use, so no syntax gives them a meaning
+#: Unicode keeps these two for private use, so no syntax gives them a meaning.
+_START = "\ue000"
+_END = "\ue001"
 _MARKER = re.compile(rf"{_START}([\w.-]+){_END}", re.ASCII)
 _OPENING_BRACE = re.compile(rf"\{{(?=[{{{_START}])")
 _URL_PASSWORD = re.compile(rf"(://[^\s:/@]*:){_MARKER.pattern}@", re.ASCII)

@@ -106,10 +106,8 @@ def parse(entry: Entry, *, completes_values: bool = True) -> Template:
     )
     if completes_values:
         template = _complete_values(template)
-    routed, declared = (
-        {domain.service_name for domain in template.domains},
-        template.list_parameters(),
-    )
+    routed = {domain.service_name for domain in template.domains}
+    declared = template.list_parameters()
     literals = find_replaceable(entry.compose_text, routed, template.files.values())
     return replace(
         template, literals={name: text for name, text in literals.items() if name not in declared}

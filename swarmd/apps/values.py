@@ -45,7 +45,8 @@ def is_password(template: Template, name: str, value: str = "") -> bool:
         return True
     if name in template.literals or PASSWORD_HASH.search(f"{value} {texts.get(name, '')}"):
         return True
-    pending, seen = [texts.get(name, "")], set[str]()
+    pending = [texts.get(name, "")]
+    seen = set[str]()
     while pending:
         references = set(_REFERENCE.findall(pending.pop())) - seen
         seen |= references
@@ -86,7 +87,8 @@ class Values:
     """Expands texts on demand, so that an unused variable needs no value."""
 
     def __init__(self, template: Template, record: Record) -> None:
-        self._template, self._record = template, record
+        self._template = template
+        self._record = record
         secrets = {name: name_secret(template, name) for name in record.passwords}
         self._given = {**record.settings, **{key: mark(name) for key, name in secrets.items()}}
         #: secret → its `x-swarmd-generate`.  A given password has one too, so that it outlives `down`.
@@ -97,7 +99,8 @@ class Values:
         self._env = {
             key: text for key, text in self._given.items() if key not in template.variables
         }
-        self._chars, self._budget = 0, Budget()
+        self._chars = 0
+        self._budget = Budget()
         names = [name for name, text in template.variables.items() if text == DOMAIN]
         self._subdomains = sorted(names, key=lambda name: name != "main_domain")[1:]
 
@@ -241,7 +244,8 @@ class Values:
         """Add a secret, and return its name.  An owner's further ones are numbered."""
         if len(self.generators) >= _MAX_SECRETS:
             raise ValueError(f"a template may have at most {_MAX_SECRETS} secrets")
-        name, number = _slug(owner), 1
+        name = _slug(owner)
+        number = 1
         while name in self.generators:
             number += 1
             name = f"{_slug(owner)}.{number}"

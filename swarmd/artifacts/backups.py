@@ -66,9 +66,15 @@ class Artifacts:
         images: Images,
         records: Callable[[], View | None],
     ) -> None:
-        self._archive, self._crypto, self._clock = ports.archive, ports.crypto, ports.clock
-        self._identity, self._managers, self._peers = identity, managers, peers
-        self._images, self._records, self._folders = images, records, FolderArchives(ports)
+        self._archive = ports.archive
+        self._crypto = ports.crypto
+        self._clock = ports.clock
+        self._identity = identity
+        self._managers = managers
+        self._peers = peers
+        self._images = images
+        self._records = records
+        self._folders = FolderArchives(ports)
         images.is_backed_up = self._has_image
         #: the repository that was listed last, until when that holds, and what it has
         self._listing: tuple[Repository, Seconds, dict[Artifact, Snapshot]] | None = None
@@ -215,7 +221,8 @@ class Artifacts:
 
     async def _answer_restore_image(self, peer: Peer, payload: bytes) -> bytes:
         """A `Pull` → whether its spec's image is in the backups, and so now on this manager."""
-        key, planned = unpack(payload, Pull).version, self._images.list_pre_pulling
+        key = unpack(payload, Pull).version
+        planned = self._images.list_pre_pulling
         image = (await permitted_spec(self._view(), planned, peer.node_id, key)).spec.image
         if found := await self._find(Artifact(ArtifactKind.IMAGE, image)):
             async with contextlib.aclosing(self._read(*found)) as chunks:

@@ -30,7 +30,8 @@ class _Packer:
     """Writes the archive in batches.  Its methods block, and get the volume and its store."""
 
     def __init__(self, version_id: str, volume: Tree, store: Tree) -> None:
-        version, stored = load_version(store, version_id), set(store.list_names())
+        version = load_version(store, version_id)
+        stored = set(store.list_names())
         if version is None:
             raise PreconditionError("its store lacks that version")
         files = [item for item in sorted(version.entries.items()) if item[1].kind is EntryKind.FILE]
@@ -50,7 +51,8 @@ class _Packer:
             + bytes(-len(data) % TAR_BLOCK_BYTES + 2 * TAR_BLOCK_BYTES)
         )
         #: of the first pending file: the bytes that are packed, and whether the store has it
-        self._offset, self._is_stored = 0, True
+        self._offset = 0
+        self._is_stored = True
 
     def pack_batch(self, volume: Tree, store: Tree) -> bytes:
         """The next part; empty at the end."""
@@ -58,7 +60,8 @@ class _Packer:
         while self._pending and len(batch) < _BATCH_BYTES:
             batch += b"".join(self._pack_piece(volume, store, *self._pending[0]))
         if not batch:
-            batch, self._end = bytearray(self._end[:_BATCH_BYTES]), self._end[_BATCH_BYTES:]
+            batch = bytearray(self._end[:_BATCH_BYTES])
+            self._end = self._end[_BATCH_BYTES:]
         return bytes(batch)
 
     def _pack_piece(self, volume: Tree, store: Tree, path: str, entry: Entry) -> Iterator[bytes]:
@@ -109,7 +112,8 @@ class FolderArchives:
     """One node's.  Every method raises SwarmError."""
 
     def __init__(self, ports: Ports) -> None:
-        self._engine, self._files = ports.engine, ports.volume_files
+        self._engine = ports.engine
+        self._files = ports.volume_files
         self._local = LocalVolumes(ports)
 
     async def _find_paths(self, name: str) -> list[str]:

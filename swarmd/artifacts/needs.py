@@ -21,7 +21,9 @@ from swarmd.store.homes import homes_of
 from swarmd.store.stacks import list_revised_specs
 from swarmd.store.view import View
 
-_NAME_TAG, _NEEDS_TAG, _OMITS_TAG = "name=", "needs=", "omits="
+_NAME_TAG = "name="
+_NEEDS_TAG = "needs="
+_OMITS_TAG = "omits="
 _VERSION_ID = re.compile("[0-9a-f]{16}")
 
 

@@ -35,7 +35,9 @@ class Autoscaler:
     """Scales services during one leadership term."""
 
     def __init__(self, store: Store, usage: CollectUsage, prometheus: Prometheus) -> None:
-        self._store, self._usage, self._prometheus = store, usage, prometheus
+        self._store = store
+        self._usage = usage
+        self._prometheus = prometheus
         self._scalers: dict[ServiceID, Scaler] = {}
         self._bell = Bell()
 

@@ -48,7 +48,9 @@ class Scaler:
         room: Room | None = None,
     ) -> Scaling:
         """The next decision; equal to `current` if there is nothing to record."""
-        have, replicas, why = current.replicas, 0, ""
+        have = current.replicas
+        replicas = 0
+        why = ""
         if zone := policy.unknown_zone:
             problem = unknown_zone_problem(zone, "it cannot follow the timetable")
             demands = [*demands, Demand(problem=problem)]
@@ -58,8 +60,10 @@ class Scaler:
             why = highest.text
         scheduled = policy.scheduled(now)
         if scheduled > replicas or not demands:
-            replicas, why = scheduled, f"the timetable asked for {scheduled}"
-        replicas, bound = policy.limited(replicas), ""
+            replicas = scheduled
+            why = f"the timetable asked for {scheduled}"
+        replicas = policy.limited(replicas)
+        bound = ""
         if room and replicas > room.replicas:
             replicas, bound = room
         self._decided = replicas
@@ -94,7 +98,8 @@ class Scaler:
 
 
 def _recommendation(policy: Policy, have: int, demand: Demand) -> int:
-    low, high = round(demand.low, 9), round(demand.high, 9)  # sums of floats are inexact
+    low = round(demand.low, 9)
+    high = round(demand.high, 9)  # sums of floats are inexact
     if low > have * (1 + policy.tolerance):
         return policy.limited(math.ceil(low))
     if high < have * (1 - policy.tolerance):
@@ -104,7 +109,8 @@ def _recommendation(policy: Policy, have: int, demand: Demand) -> int:
 
 def current_scaling(view: View, service: Service) -> Scaling:
     """The stored decision, or the number that replaces it under the current limits."""
-    replicas, stored = view.scaled_spec(service).replicas, service.scaling
+    replicas = view.scaled_spec(service).replicas
+    stored = service.scaling
     if stored is None:
         return Scaling(replicas=replicas)
     if stored.replicas == replicas:

@@ -29,7 +29,8 @@ class Waker:
     def __init__(
         self, links: ConnectionPool, *counts: Callable[[], Awaitable[Mapping[ServiceID, int]]]
     ) -> None:
-        self._links, self._counts = links, counts
+        self._links = links
+        self._counts = counts
         #: the address of the manager with which the agent has its session
         self.leader = ""
         #: the count of each service at zero when it was last reported; None before the first reading

@@ -114,5 +114,6 @@ def _texts(certificate: x509.Certificate, key: ec.EllipticCurvePrivateKey) -> tu
 
 
 def _key_text(key: PrivateKeyTypes) -> str:
-    form, plain = serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
+    form = serialization.PrivateFormat.PKCS8
+    plain = serialization.NoEncryption()
     return key.private_bytes(_PEM, form, plain).decode()

@@ -59,7 +59,8 @@ def certificate_in(answer: bytes) -> str:
         certificate = said["result"]["certificate"] if said["success"] else None
         errors = list(said.get("errors") or ())
     except (*UNREADABLE, KeyError, TypeError, AttributeError):
-        certificate, errors = None, []
+        certificate = None
+        errors = []
     if isinstance(certificate, str) and certificate.strip():
         return certificate.strip() + "\n"
     reasons = "; ".join(str(e.get("message", e)) if isinstance(e, dict) else str(e) for e in errors)

@@ -144,7 +144,8 @@ class X509Crypto:
     def cross_sign(self, certificate: str, root: tuple[str, str], now: Timestamp) -> str:
         """As `Crypto.cross_sign`: an intermediate certificate that expires with the root."""
         subject = x509.load_pem_x509_certificate(certificate.encode())
-        issuer, key = x509.load_pem_x509_certificate(root[0].encode()), _private_key(root[1])
+        issuer = x509.load_pem_x509_certificate(root[0].encode())
+        key = _private_key(root[1])
         return _pem(
             x509.CertificateBuilder()
             .subject_name(subject.subject)
@@ -266,7 +267,8 @@ def _facts(parsed: x509.Certificate) -> CertificateFacts:
 def _requested_key(request: str) -> ec.EllipticCurvePublicKey:
     try:
         parsed = x509.load_pem_x509_csr(request.encode())
-        public_key, is_signed = parsed.public_key(), parsed.is_signature_valid
+        public_key = parsed.public_key()
+        is_signed = parsed.is_signature_valid
     except MALFORMED as error:
         raise InvalidArgumentError(f"not a certificate request: {error}") from error
     if not is_signed:

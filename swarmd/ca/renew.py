@@ -7,7 +7,8 @@ from swarmd.ports import CertificateFacts, Timestamp
 
 #: The part of its life after which a certificate is renewed, at the earliest and at the latest
 #: (swarmkit ca/config.go: CertLowerRotationRange, CertUpperRotationRange).
-EARLIEST, LATEST = 0.5, 0.8
+EARLIEST = 0.5
+LATEST = 0.8
 #: However long it lives: the rest of its life is how long its host may be off.
 _MAX_AGE: Timestamp = 7 * 24 * HOUR
 

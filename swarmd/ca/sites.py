@@ -21,9 +21,11 @@ from swarmd.ca.own_root import MALFORMED, extension
 from swarmd.errors import InvalidArgumentError
 from swarmd.ports.crypto import SiteFacts
 
-_LEAST_RSA_BITS, _MOST_RSA_BITS = 2048, 8192
+_LEAST_RSA_BITS = 2048
+_MOST_RSA_BITS = 8192
 #: A chain with its key has about 6 KiB, and the largest key 6.3 KiB.
-_MOST_KIB, _MOST_KEY_KIB = 64, 8
+_MOST_KIB = 64
+_MOST_KEY_KIB = 8
 _OTHER_KEY = f"use an ECDSA key, or an RSA key of {_LEAST_RSA_BITS} to {_MOST_RSA_BITS} bits"
 _BLOCK = re.compile(r"-----BEGIN ([A-Z ]{1,40})-----[^-]*-----END \1-----")
 
@@ -124,7 +126,11 @@ def _is_consistent(key: rsa.RSAPrivateNumbers) -> bool:
 
     A new leader reads all keys at once.  With a false prime, only that host's handshakes fail.
     """
-    p, q, d, n, e = key.p, key.q, key.d, key.public_numbers.n, key.public_numbers.e
+    p = key.p
+    q = key.q
+    d = key.d
+    n = key.public_numbers.n
+    e = key.public_numbers.e
     return (
         p * q == n
         and n % 2 == 1

@@ -56,7 +56,9 @@ class _AdviceStream:
         self, original: TextIO, swarm: str, words: Collection[str], *, may_carry_data: bool
     ) -> None:
         self.original = original
-        self._swarm, self._words, self._may_carry_data = swarm, words, may_carry_data
+        self._swarm = swarm
+        self._words = words
+        self._may_carry_data = may_carry_data
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self.original, name)

@@ -10,7 +10,8 @@ class Board:
     """Lines, each with a key, on standard output."""
 
     def __init__(self, *, is_quiet: bool) -> None:
-        self._is_quiet, self._is_terminal = is_quiet, sys.stdout.isatty()
+        self._is_quiet = is_quiet
+        self._is_terminal = sys.stdout.isatty()
         self._lines: dict[str, str] = {}
         #: rows of the terminal that the next drawing replaces
         self._rows = 0
@@ -18,7 +19,8 @@ class Board:
     def show(self, lines: dict[str, str], *, is_final: bool = False) -> None:
         """Bring the display up to date."""
         changed = [line for key, line in lines.items() if self._lines.get(key) != line]
-        is_same, self._lines = lines == self._lines, lines
+        is_same = lines == self._lines
+        self._lines = lines
         if self._is_quiet or (is_same and not is_final):
             return
         if not self._is_terminal:
@@ -36,7 +38,8 @@ class Board:
         """Erase the lines from a terminal, so that the next `show` draws them below other output."""
         if self._rows:
             click.echo(f"\x1b[{self._rows}A\r\x1b[J", nl=False, color=True)
-            self._rows, self._lines = 0, {}
+            self._rows = 0
+            self._lines = {}
 
     def keep(self) -> None:
         """Leave the lines as they were last shown."""

@@ -145,7 +145,8 @@ class Command(click.Command):
         assert self.callback is not None
         if "project_directory" in ctx.params:  # it takes the project's flags after the verb too
             for name in ctx.obj.project_flags.keys() & ctx.params.keys():
-                early, late = ctx.obj.project_flags[name], ctx.params[name]
+                early = ctx.obj.project_flags[name]
+                late = ctx.params[name]
                 ctx.params[name] = early + late if isinstance(early, tuple) else late or early
         try:
             return ctx.invoke(self.callback, ctx.obj, ctx.args, **ctx.params)
@@ -243,7 +244,9 @@ class _Parser:
     def _short(self, arg: str, remaining: Iterator[str], values: dict[str, object]) -> None:
         letters = arg[1:]
         while letters:
-            where, letter, letters = f"in -{letters}", letters[0], letters[1:]
+            where = f"in -{letters}"
+            letter = letters[0]
+            letters = letters[1:]
             option = self._options.get(f"-{letter}")
             if option is None:
                 # Many write -advertise-addr for --advertise-addr.
@@ -406,7 +409,8 @@ class LazyGroup(click.Group):
         found = self.get_command(ctx, args[0])
         if found is not None:
             return args[0], found, args[1:]
-        path, program = ctx.command_path, ctx.find_root().info_name
+        path = ctx.command_path
+        program = ctx.find_root().info_name
         usage = f"Usage:  {path}\n\n" if ctx.parent else ""
         raise UsageError(
             f"{program}: unknown command: {path} {args[0]}{self._question(ctx, args[0])}\n\n"
@@ -448,7 +452,9 @@ def command(
 
     def decorate(function: Callable[..., Any]) -> Command:
         made = click.command(name, cls=Command, help=help_text)(function)
-        made.usage, made.count, made.is_interspersed = usage, count, is_interspersed
+        made.usage = usage
+        made.count = count
+        made.is_interspersed = is_interspersed
         return made
 
     return decorate

@@ -92,7 +92,8 @@ def distance(one: str, other: str) -> int:
             if before and column > 1 and one[row - 2] == against and letter == other[column - 2]:
                 cost = min(cost, before[column - 2] + 1)
             now.append(cost)
-        before, last = last, now
+        before = last
+        last = now
     return last[-1]
 
 

@@ -98,7 +98,8 @@ class _UserSession(Session):
         return super().client
 
     def _switch_to(self, name: str, *, is_pinned: bool = False) -> None:
-        self.swarm, self.host = name, open_host(name, print_note, is_pinned=is_pinned)
+        self.swarm = name
+        self.host = open_host(name, print_note, is_pinned=is_pinned)
         vars(self).pop("client", None)
 
     def pin_host(self) -> None:

@@ -122,7 +122,8 @@ def _show(display: "Display", service_id: str, now: Progress, *, is_job: bool) -
 def _check_replaced(service: Json, lost: Sequence[Json], tasks: Sequence[Json]) -> None:
     """Raise unless tasks of another spec have followed these, so that an update is still to begin."""
     if {task["ID"] for task in given_up(service, tasks)} == {task["ID"] for task in lost}:
-        name, error = service["Spec"]["Name"], lost[0]["Status"].get("Err", "no error was reported")
+        name = service["Spec"]["Name"]
+        error = lost[0]["Status"].get("Err", "no error was reported")
         raise PreconditionError(
             f"a task of {name} failed, and its restart policy allows no other: {one_line(error)}. "
             f"To see more: swarmd service ps {name}"

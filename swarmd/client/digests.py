@@ -40,7 +40,8 @@ class Digests:
 
     def pinned(self, spec: Json, headers: dict[str, str]) -> tuple[Json, str]:
         """The tagged spec with its image's digest and platforms, and a warning or ""."""
-        spec, warning = tagged(spec), ""
+        spec = tagged(spec)
+        warning = ""
         name = spec["TaskTemplate"]["ContainerSpec"]["Image"]
         # No registry knows an image id, or a built image.
         if name not in self._found and not name.startswith(("sha256:", BUILT)):

@@ -51,10 +51,13 @@ class TlsDuplex(Duplex):
     def __init__(self, server: Server) -> None:
         super().__init__(socket.create_connection(server.address, _CONNECT_TIMEOUT_S))
         self.connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+        self._incoming = ssl.MemoryBIO()
+        self._outgoing = ssl.MemoryBIO()
         name = SERVER_NAME if server.root else server.address[0]
         self._tls = server.context.wrap_bio(self._incoming, self._outgoing, server_hostname=name)
-        self._lock, self._received, self._has_ended = threading.Lock(), bytearray(), False
+        self._lock = threading.Lock()
+        self._received = bytearray()
+        self._has_ended = False
         try:
             self._shake_hands()
         except OSError:

@@ -321,7 +321,8 @@ class Client:
         """
         from swarmd.client import duplex, https  # noqa: PLC0415 - slow to import
 
-        data, headers = _encoded(body), {"Upgrade": "tcp", **self.own_headers}
+        data = _encoded(body)
+        headers = {"Upgrade": "tcp", **self.own_headers}
         if self.host.startswith("https://"):
             headers["Authorization"] = f"Bearer {https.token(self.host)}"
             stream: Duplex = duplex.TlsDuplex(https.server_at(self.host))

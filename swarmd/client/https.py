@@ -128,7 +128,8 @@ def _address(host: str) -> tuple[str, int]:
 def _roots(address: tuple[str, int]) -> list[str]:
     """What an unverified server claims.  It gets nothing."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    context.check_hostname = False
+    context.verify_mode = ssl.CERT_NONE
     with contextlib.closing(
         HTTPSConnection(*address, timeout=_CONNECT_S, context=context)
     ) as asked:

@@ -19,7 +19,8 @@ from swarmd.client.polling import Deadline, is_outage
 from swarmd.errors import ErrorCode, PreconditionError, StateError, SwarmError, UnavailableError
 
 #: Seconds for ssh to connect, and for a daemon to answer: while other hosts are left, and at most.
-_QUICK_S, _PATIENT_S = 3, 20
+_QUICK_S = 3
+_PATIENT_S = 20
 #: After so long without an answer, the manager has to show that it is alive.
 _SILENCE_S = 2.0
 _READS_BY_POST = ("/swarmd/plan", "/swarmd/whatif")
@@ -53,7 +54,8 @@ class _TunnelClient(Client):
         is_alive: Callable[[], bool] | None = None,
     ) -> None:
         super().__init__(tunnel.host, patience_s)
-        self._tunnel, self._is_alive = tunnel, is_alive
+        self._tunnel = tunnel
+        self._is_alive = is_alive
 
     def _locate(self) -> str:
         return f"unix://{self._tunnel.path}"
@@ -76,13 +78,15 @@ class _Managers:
     ) -> None:
         self._record = self._saved = record
         self._record_name = record_name
-        self._say, self._is_pinned = say, is_pinned
+        self._say = say
+        self._is_pinned = is_pinned
         self._lock = threading.RLock()
         #: they stay open after a change of manager, since a stream may still use one
         self._tunnels: dict[str, ssh.Tunnel] = {}
         self._current = ""
         #: the current manager is used without a check, and for a write only until the deadline
-        self._is_trusted, self._fresh_until = False, Deadline(0)
+        self._is_trusted = False
+        self._fresh_until = Deadline(0)
         #: the manager that got each write with an unknown outcome
         self._unconfirmed: dict[bytes, str] = {}
         #: a pinned host that is in no swarm, which the command is about to change
@@ -211,7 +215,8 @@ class _Managers:
         return next(hosts, "")
 
     def _switch(self, host: str, verdicts: dict[str, Verdict]) -> None:
-        record, now = self._record, _now()
+        record = self._record
+        now = _now()
         is_stand_in = host != (self._current or record.host)
         is_last_resort = len(verdicts) > 1 and verdicts[host].usability is not Usability.MANAGER
         if is_stand_in or (is_last_resort and not self._current):
@@ -223,7 +228,9 @@ class _Managers:
             h: at for h, at in failed_at.items() if now - at < choice.AVOIDED_S and h != host
         }
         self._record = record._replace(failed_at=failed_at)
-        self._current, self._is_trusted, self._fresh_until = host, True, Deadline(_SILENCE_S)
+        self._current = host
+        self._is_trusted = True
+        self._fresh_until = Deadline(_SILENCE_S)
         self._save()
 
     def _probe(self, host: str, limit_s: int) -> Verdict:

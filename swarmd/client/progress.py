@@ -13,7 +13,8 @@ _INTERVAL_S = 10.0
 @contextlib.contextmanager
 def report_progress(say: Callable[[str], None], state: str | Callable[[], str]) -> Iterator[None]:
     """Say the state and the elapsed time at intervals, from another thread.  A quick step is silent."""
-    done, started_at = threading.Event(), time.perf_counter()
+    done = threading.Event()
+    started_at = time.perf_counter()
 
     def report() -> None:
         while not done.wait(_INTERVAL_S):

@@ -26,7 +26,8 @@ _ADDRESS = re.compile(
     r"(?::(?P<port>[0-9]{1,5}))?(?P<socket>/[\w./-]*)?",
     re.ASCII,
 )
-_READY, _CLOSED = "swarmd-ready", "swarmd-closed"
+_READY = "swarmd-ready"
+_CLOSED = "swarmd-closed"
 #: These override the user's configuration.  A shared connection would keep the forwarding for ever,
 #: and the user's own forwardings may be taken by another session.
 _OPTIONS = (

@@ -238,7 +238,8 @@ class _Converter:
             raise self._at("security_opt").refusal(str(error)) from error
 
     def _mode(self, deploy: model.Deploy) -> dict[str, Json]:
-        mode, replicas = deploy.get("mode") or "replicated", deploy.get("replicas")
+        mode = deploy.get("mode") or "replicated"
+        replicas = deploy.get("replicas")
         if mode in ("global", "global-job"):
             if replicas is not None:
                 raise self._at("deploy", "replicas").refusal(
@@ -261,7 +262,8 @@ class _Converter:
         policy = deploy.get("restart_policy")
         if policy is None:
             return self._old_restart_policy()
-        delay, window = policy.get("delay"), policy.get("window")
+        delay = policy.get("delay")
+        window = policy.get("window")
         return given(
             {
                 "Condition": policy.get("condition") or "any",
@@ -282,7 +284,8 @@ class _Converter:
                 f"invalid restart policy: unknown policy '{restart.partition(':')[0]}' (must be "
                 "one of 'no', 'always', 'unless-stopped', or 'on-failure')"
             )
-        word, attempts = match[1], int(match[2] or 0)
+        word = match[1]
+        attempts = int(match[2] or 0)
         if word == "no":
             return {"Condition": "none"} if self.loaded.is_compose else None
         condition = "on-failure" if word == "on-failure" else "any"

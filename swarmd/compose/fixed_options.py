@@ -34,7 +34,8 @@ def find_changed_networks(
 ) -> Iterator[ComposeError]:
     """An error for each of the stack's networks that has other options than its files say."""
     for network in existing:
-        name, labels = network["Name"], network.get("Labels") or {}
+        name = network["Name"]
+        labels = network.get("Labels") or {}
         is_own = name in specs.networks and labels.get(NAMESPACE_LABEL) == specs.stack
         if is_own and (keys := ", ".join(_compare_network(specs.networks[name], network))):
             yield specs.declared[f"network {name}"].error(
@@ -53,7 +54,8 @@ def _compare_network(wanted: api.Network, found: api.Network) -> Iterator[str]:
             yield key
     if wanted.get("EnableIPv6") and not found.get("EnableIPv6"):
         yield "enable_ipv6"
-    options, present = wanted.get("Options") or {}, found.get("Options") or {}
+    options = wanted.get("Options") or {}
+    present = found.get("Options") or {}
     removed = present.keys() - _CHOSEN_OPTIONS if found["Driver"] == "overlay" else ()
     for key in sorted({*options, *removed}):
         if options.get(key) != present.get(key) and not (key == _ENCRYPTED and key in present):
@@ -86,7 +88,8 @@ def _list_drivers(spec: api.ServiceSpec) -> Iterator[tuple[str, _Driver]]:
     """Yield the volumes that a service would create, by name.  Templates are left out."""
     for mount in spec["TaskTemplate"]["ContainerSpec"].get("Mounts") or ():
         options = mount.get("VolumeOptions", {})
-        config, name = options.get("DriverConfig", {}), mount.get("Source", "")
+        config = options.get("DriverConfig", {})
+        name = mount.get("Source", "")
         driver = _Driver(_normalize(config.get("Name", "")), config.get("Options") or {})
         if name and options.get("Labels") and "{{" not in f"{name}{driver}":
             yield name, driver

@@ -43,7 +43,8 @@ def stack_networks(loaded: Loaded, stack: str) -> Sequence[StackNetwork]:
 def _stack_network(loaded: Loaded, stack: str, name: str) -> StackNetwork:
     network = loaded.model["networks"].get(name, {})
     full_name = _network_name(name, network, stack)
-    is_external, at = bool(network.get("external")), loaded.place("networks", name)
+    is_external = bool(network.get("external"))
+    at = loaded.place("networks", name)
     if not is_external and (problem := dns_name_problem(full_name)):
         raise at.refusal(f'"{full_name}": {problem}')
     return StackNetwork(full_name, is_external, _network_create(full_name, network, stack), at)
@@ -95,7 +96,8 @@ def _network_name(name: str, network: model.Network, stack: str) -> str:
 
 
 def _network_create(full_name: str, network: model.Network, stack: str) -> api.Network:
-    ipam, driver = network.get("ipam", {}), network.get("driver", "")
+    ipam = network.get("ipam", {})
+    driver = network.get("driver", "")
     options: dict[str, Json] = {
         key: value
         for key, value in network.get("driver_opts", {}).items()

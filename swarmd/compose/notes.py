@@ -126,7 +126,8 @@ class Remark(str):
     def __new__(cls, text: str, brief: str = "", item: str = "") -> Self:
         """`text` is the whole line."""
         remark = super().__new__(cls, text)
-        remark.brief, remark.item = brief, item
+        remark.brief = brief
+        remark.item = item
         return remark
 
 

@@ -22,7 +22,8 @@ def chosen(loaded: Loaded, names: Sequence[str], *, with_dependencies: bool) -> 
         if name not in services:
             known = ", ".join(sorted([*services, *loaded.left_out]))
             raise InvalidArgumentError(f"no such service: {name}. The project has {known}")
-    found, waiting = set[str](), list(names or services)
+    found = set[str]()
+    waiting = list(names or services)
     while waiting:
         if (name := waiting.pop()) in services and name not in found:
             found.add(name)

@@ -229,7 +229,8 @@ def _deployment(
         return CreateService(name, spec, resolves_image=resolve_image != "never")
     is_same = _get_label(spec, IMAGE_LABEL) == _get_label(existing["Spec"], IMAGE_LABEL)
     resolves_image = resolve_image == "always" or (resolve_image == "changed" and not is_same)
-    deployed, template = existing["Spec"].get("TaskTemplate", {}), spec["TaskTemplate"].copy()
+    deployed = existing["Spec"].get("TaskTemplate", {})
+    template = spec["TaskTemplate"].copy()
     template["ForceUpdate"] = deployed.get("ForceUpdate") or 0
     if is_same and not resolves_image:
         image = deployed.get("ContainerSpec", {}).get("Image", "")

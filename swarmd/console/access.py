@@ -24,8 +24,11 @@ class Authenticator:
     """The sessions of one console.  With an `owner` it accepts links, otherwise passwords."""
 
     def __init__(self, client: Client, owner: str | None, clock: Callable[[], float]) -> None:
-        self._client, self._owner, self._clock = client, owner, clock
-        self._links, self._sessions = Tokens(LINK_S), Tokens(SESSION_S)
+        self._client = client
+        self._owner = owner
+        self._clock = clock
+        self._links = Tokens(LINK_S)
+        self._sessions = Tokens(SESSION_S)
         self._attempts = Attempts()
         #: one hash at a time bounds the memory and CPU that strangers can take
         self._hashing = asyncio.Lock()

@@ -81,13 +81,15 @@ def _list_members(client: Client, stack: str, kind: str) -> list[Json]:
 
 
 def _plan_deployment(client: Client, chore: Chore) -> _Plan:
-    deployed, is_edit = _fetch_project(client, chore.stack), chore.action == "edit"
+    deployed = _fetch_project(client, chore.stack)
+    is_edit = chore.action == "edit"
     if is_edit and chore.base != identify_files(deployed):
         raise PreconditionError(
             "Other files were deployed since you began. Copy your changes, and press Discard to see them."
         )
     edit = Edit(texts=chore.texts, variables=chore.variables) if is_edit else Edit()
-    pull, warnings = "" if is_edit else PULL_IF_ALLOWED, list[str]()
+    pull = "" if is_edit else PULL_IF_ALLOWED
+    warnings = list[str]()
     request = Request(deployed=deployed, pull=pull, remove_orphans=is_edit)
     plan = plan_stored(client, chore.stack, edit, request, warnings.append)
     outcome = plan.preview(warnings.append).outcome(needs_of=chore.stack)
@@ -156,7 +158,8 @@ def _await_stop(client: Client, service: Json) -> None:
 
 
 def _plan_order(client: Client, chore: Chore) -> _Plan:
-    services, is_stop = _list_in_start_order(client, chore.stack), chore.action == "stop"
+    services = _list_in_start_order(client, chore.stack)
+    is_stop = chore.action == "stop"
     risks = _describe_anonymous(client, services, "" if is_stop else "idle")
     if is_stop:
         services.reverse()
@@ -236,7 +239,8 @@ def _plan_protection(client: Client, chore: Chore) -> _Plan:
 
 def _plan_trial(client: Client, chore: Chore) -> _Plan:
     def apply() -> list[str]:
-        lines, failures = list[str](), list[str]()
+        lines = list[str]()
+        failures = list[str]()
         for title, trial in try_copies(client, chore.stack, SILENT.progress):
             if trial["Phase"] != "done":
                 failures.append(f"The trial of the {title} {trial['Text']}.")

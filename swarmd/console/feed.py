@@ -51,27 +51,33 @@ class Feed:
         """Poll while there are pages."""
         while True:
             if not self._pages:
-                self._index, self._tables, self._error = None, {}, ""
+                self._index = None
+                self._tables = {}
+                self._error = ""
                 self._mirror = Mirror(self._client)
                 await self._wanted.wait()
             try:
                 taken_s = await self._poll()
             except HttpError as error:
                 # The daemon may come back with another state, such as a backup's.
-                taken_s, self._mirror = 0, Mirror(self._client)
+                taken_s = 0
+                self._mirror = Mirror(self._client)
                 self._publish(self._tables, self._problems, str(error))
             await asyncio.sleep(min(max(_POLL_S, taken_s * _PAUSE_FACTOR), _MAX_PAUSE_S))
 
     async def messages(self, rights: Rights) -> AsyncGenerator[str, None]:
         """The state as far as `rights` show it, then its changes."""
-        bell, seen = Bell(), None
+        bell = Bell()
+        seen = None
         sent: Tables = {}
         self._pages.add(bell)
         self._wanted.ring()
         try:
             while True:
                 if seen != self._serial and (self._tables or self._error):
-                    seen, before, sent = self._serial, sent, self._seen_with(rights)
+                    seen = self._serial
+                    before = sent
+                    sent = self._seen_with(rights)
                     news = {"changes": delta(before, sent)} if before else {"tables": sent or None}
                     del before  # a whole copy of the state
                     yield _json(**news, error=self._error)
@@ -96,7 +102,8 @@ class Feed:
                 503, "No leader answers. More than half of the managers must be up."
             ) from None
         clock = asyncio.get_running_loop().time
-        began, tables = clock(), self._tables
+        began = clock()
+        tables = self._tables
         if index != self._index or self._error:
             lists = {key: await self._client.get(f"/{key}", query) for key, query in _LISTS.items()}
             await self._mirror.update()
@@ -104,16 +111,20 @@ class Feed:
             tables = summarize(lists, list(self._mirror.tasks.values()))
         elif began < self._asked_at + _PROBLEMS_S:
             return 0
-        self._index, self._asked_at = index, clock()
+        self._index = index
+        self._asked_at = clock()
         self._publish(tables, await problems.load(self._client), "")
         # One slow answer is no sign of load: now and then the leader waits for the nodes' disks.
-        earlier_s, self._asked_s = self._asked_s, clock() - self._asked_at
+        earlier_s = self._asked_s
+        self._asked_s = clock() - self._asked_at
         return self._asked_at - began + min(earlier_s, self._asked_s)
 
     def _publish(self, tables: Tables, found: list[Json], error: str) -> None:
         if (tables, found, error) == (self._tables, self._problems, self._error):
             return
-        self._tables, self._problems, self._error = tables, found, error
+        self._tables = tables
+        self._problems = found
+        self._error = error
         self._serial += 1
         for bell in self._pages:
             bell.ring()

@@ -38,7 +38,8 @@ def run(client: Client, job: Json, warn: Callable[[str], None]) -> Json:
     if job["step"] == "form":
         return {"parameters": _list_parameters(entry)}
     try:
-        request, app = Request(node=job["node"] or None), _configure(entry, job)
+        request = Request(node=job["node"] or None)
+        app = _configure(entry, job)
         with plan_app(client, app, request, lambda text: warn(_reword(text))) as plan:
             return _apply(plan, job, warn) if job["step"] == "apply" else _describe(plan, warn)
     except SwarmError as error:
@@ -100,7 +101,8 @@ def _compute_version(plan: AppPlan, lines: list[str]) -> str:
 
     A folder's version depends on when its files were written; the record covers their content.
     """
-    app, keys = plan.app, ("Kind", "Name", "Action")
+    app = plan.app
+    keys = ("Kind", "Name", "Action")
     changes = sorted(
         [difference[key] for key in keys]
         + [str(field) for field in difference["Fields"] if not field["Field"].startswith("files.")]

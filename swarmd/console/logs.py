@@ -90,7 +90,8 @@ async def _follow(
 
 async def tail(kind: str, client: Client, name: str) -> list[str]:
     """The last lines of a service or task."""
-    query, decoder = {**_QUERY, kind: name, "follow": "0", "tail": str(_TAIL)}, Decoder()
+    query = {**_QUERY, kind: name, "follow": "0", "tail": str(_TAIL)}
+    decoder = Decoder()
     lines: list[Json] = []
     async with client.stream("/swarmd/logs", query) as response:
         async for data in response.content.iter_any():

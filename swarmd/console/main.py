@@ -98,7 +98,9 @@ async def serving(
 ) -> AsyncIterator[Authenticator]:
     """Serve the daemon at `host` to its `owner`, or else to the cluster's users."""
     async with contextlib.aclosing(Client(host)) as client, asyncio.TaskGroup() as group:
-        access, feed, volumes = Authenticator(client, owner, clock), Feed(client), Volumes(client)
+        access = Authenticator(client, owner, clock)
+        feed = Feed(client)
+        volumes = Volumes(client)
         application = Console(client, access, feed, volumes, catalogue).application()
         runner = web.AppRunner(
             application,
@@ -109,7 +111,8 @@ async def serving(
             shutdown_timeout=0.5,
         )
         await runner.setup()
-        polling, loading = group.create_task(feed.run()), group.create_task(volumes.run())
+        polling = group.create_task(feed.run())
+        loading = group.create_task(volumes.run())
         try:
             await web.SockSite(runner, listener, ssl_context=tls).start()
             yield access

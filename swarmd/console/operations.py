@@ -87,7 +87,8 @@ async def cancel(client: Client, user: User, cancellation: Cancellation) -> None
 async def _prepare(client: Client, change: SlotChange) -> tuple[Json, Json]:
     """Return the request for the daemon, and the plan for the page."""
     request: Json = {"Action": change.action, "Slot": change.slot, "Node": change.node}
-    backup, is_home_down = None, False
+    backup = None
+    is_home_down = False
     if change.action == "restore":
         backup = await _find_backup(client, change)
         homes = (await list_slots(client))["Homes"]

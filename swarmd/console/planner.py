@@ -63,7 +63,8 @@ def main() -> None:
 
 def _handle_upload(client: Client, warn: Callable[[str], None], job: Json) -> Json:
     """A stack keeps the meaning that its files have had: Compose's, or that of `stack deploy`."""
-    job, deployed = {"version": "", **job}, fetch_project(client, job["stack"])
+    deployed = fetch_project(client, job["stack"])
+    job = {"version": "", **job}
     if deployed.is_compose or deployed.source is not Source.FILES or job["version"]:
         from swarmd.console import projects  # noqa: PLC0415 - slow to import
 

@@ -33,7 +33,8 @@ _EXECUTABLE = 0o111
 
 def run(client: Client, job: Json, deployed: DeployedProject, warn: Callable[[str], None]) -> Json:
     """Plan the upload in the current directory; with the job's `version`, deploy it."""
-    stack, file = job["stack"], Path(job["file"])
+    stack = job["stack"]
+    file = Path(job["file"])
     if deployed.source is not Source.FILES:
         raise PreconditionError(
             f"{stack} {deployed.describe_source()}, and an upload would replace that. To do so, "
@@ -81,7 +82,8 @@ def compute_version(differences: list[Json]) -> str:
 
 def _list_gaps(plan: ProjectPlan) -> Iterator[str]:
     """Yield what the project's folder has, and an upload lacks: variables, files and their modes."""
-    loaded, deployed = plan.project.load()[0], plan.data.swarm.services
+    loaded = plan.project.load()[0]
+    deployed = plan.data.swarm.services
     for note in loaded.notes:
         if note.text.endswith(UNSET_NOTE):
             yield f"{note.text.removesuffix(UNSET_NOTE)}is not set: upload the .env too."
@@ -101,7 +103,8 @@ def _list_gaps(plan: ProjectPlan) -> Iterator[str]:
     services: Mapping[str, Spec] = plan.specs.services
     changed = plan.folders.list_changed()
     for name in services.keys() & deployed.keys():
-        old, new = _list_modes(deployed[name]), _list_modes(services[name])
+        old = _list_modes(deployed[name])
+        new = _list_modes(services[name])
         changed += (key for key in old.keys() & new.keys() if old[key] & ~new[key] & _EXECUTABLE)
         private = _list_modes(deployed[name], ["Secrets"]).keys()
         changed += private & _list_modes(services[name], ["Configs"]).keys()

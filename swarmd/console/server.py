@@ -80,7 +80,10 @@ class Console:
         volumes: Volumes,
         catalogue: str = "",
     ) -> None:
-        self._client, self._access, self._feed, self._volumes = client, access, feed, volumes
+        self._client = client
+        self._access = access
+        self._feed = feed
+        self._volumes = volumes
         self._apps = Apps(catalogue)
         self._headers = assets.security_headers()
         self._log_streams: Counter[str] = Counter()
@@ -88,9 +91,13 @@ class Console:
         self._planning: set[str] = set()
 
     def _list_calls(self) -> list[tuple[str, str, UserRole, _Call]]:
-        read, operate, deploy = UserRole.READ, UserRole.OPERATE, UserRole.DEPLOY
-        root, volumes = UserRole.ADMINISTER, self._volumes
-        slot, cancellation = f"{{id:{operations.SLOT}}}", operations.Cancellation
+        read = UserRole.READ
+        operate = UserRole.OPERATE
+        deploy = UserRole.DEPLOY
+        root = UserRole.ADMINISTER
+        volumes = self._volumes
+        slot = f"{{id:{operations.SLOT}}}"
+        cancellation = operations.Cancellation
         return [
             ("GET", "/session", read, self._session),
             ("POST", "/logout", read, self._log_out),
@@ -141,7 +148,9 @@ class Console:
         ]
 
     def _list_stack_calls(self) -> list[tuple[str, str, UserRole, _Call]]:
-        read, operate, deploy = UserRole.READ, UserRole.OPERATE, UserRole.DEPLOY
+        read = UserRole.READ
+        operate = UserRole.OPERATE
+        deploy = UserRole.DEPLOY
         return [
             ("GET", "/protections", read, self._list(applications.list_protections)),
             ("GET", f"/stacks/{_ID}/source", deploy, self._detail(applications.describe_source)),
@@ -156,7 +165,8 @@ class Console:
 
     def application(self) -> web.Application:
         """All routes behind the guards."""
-        read, deploy = UserRole.READ, UserRole.DEPLOY
+        read = UserRole.READ
+        deploy = UserRole.DEPLOY
         streams: list[tuple[str, UserRole, _Stream]] = [
             ("/state", read, self._state),
             (f"/services/{_ID}/logs", read, self._logs),

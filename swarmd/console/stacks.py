@@ -102,7 +102,8 @@ async def _run_upload(
 async def plan(client: Client, user: User, upload: Upload) -> Json:
     """What deploying would change."""
     planned, notes, folder = await _run_upload(client, user, upload)
-    differences, saved = planned["Differences"], planned.get("ID", "")
+    differences = planned["Differences"]
+    saved = planned.get("ID", "")
     if folder.encode() in msgspec.json.encode(differences):
         raise HttpError(400, "An uploaded file cannot mount a relative path. Use an absolute path.")
     if not saved and any(difference["Action"] for difference in differences):

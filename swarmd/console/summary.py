@@ -84,7 +84,8 @@ class ListedTask(_Part, frozen=True, kw_only=True):
 
 def summarize(lists: Mapping[str, Sequence[Json]], tasks: Sequence[ListedTask]) -> Tables:
     """The tables for the API's lists of nodes, services, networks, secrets and configs."""
-    by_service, by_node = defaultdict(list), defaultdict(list)
+    by_service = defaultdict(list)
+    by_node = defaultdict(list)
     down = {node["ID"] for node in lists["nodes"] if node["Status"]["State"] == "down"}
     for task in tasks:
         by_service[task.service_id].append(task)
@@ -118,7 +119,8 @@ def limited(tables: Tables, stacks: Collection[str]) -> Tables:
         }
         for name in ("services", "networks", "secrets", "configs")
     }
-    services, nodes = own["services"], tables["nodes"]
+    services = own["services"]
+    nodes = tables["nodes"]
     names = {"", *(row["name"].lower() for row in services.values())}
 
     def node(row: Json) -> Json:
@@ -160,7 +162,8 @@ def task_row(task: ListedTask) -> Json:
 
 
 def _node(node: Json, tasks: Sequence[ListedTask]) -> Json:
-    description, manager = node.get("Description", {}), node.get("ManagerStatus", {})
+    description = node.get("Description", {})
+    manager = node.get("ManagerStatus", {})
     resources = description.get("Resources", {})
     reserved = [task.spec.resources.reservations for task in tasks]
     return {
@@ -180,9 +183,12 @@ def _node(node: Json, tasks: Sequence[ListedTask]) -> Json:
 
 
 def _service(service: Json, tasks: Sequence[ListedTask]) -> Json:
-    spec, counts = service["Spec"], service["ServiceStatus"]
-    template, mode = spec["TaskTemplate"], next(iter(spec["Mode"]))
-    container, endpoint = template["ContainerSpec"], service.get("Endpoint", {})
+    spec = service["Spec"]
+    counts = service["ServiceStatus"]
+    template = spec["TaskTemplate"]
+    mode = next(iter(spec["Mode"]))
+    container = template["ContainerSpec"]
+    endpoint = service.get("Endpoint", {})
     reserved = template.get("Resources", {}).get("Reservations", {})
     limits = template.get("Resources", {}).get("Limits", {})
     networks = {network["Target"] for network in template.get("Networks", ())}
@@ -242,8 +248,10 @@ def _describe_rollback(spec: Json, previous: Json | None) -> str:
     """What a rollback returns to, in words that can follow "Roll back to"."""
     if previous is None:
         return ""
-    template, old_template = spec["TaskTemplate"], previous["TaskTemplate"]
-    image, old_image = template["ContainerSpec"]["Image"], old_template["ContainerSpec"]["Image"]
+    template = spec["TaskTemplate"]
+    old_template = previous["TaskTemplate"]
+    image = template["ContainerSpec"]["Image"]
+    old_image = old_template["ContainerSpec"]["Image"]
     if image != old_image:
         name = short_image(old_image)
         return f"the previous {name}" if name == short_image(image) else name
@@ -275,7 +283,9 @@ def _has_failed(update: Json) -> bool:
 
 def _steering(update: Json, is_canary: bool) -> list[str]:
     """The verbs that apply.  A canary that waits needs a pause only to hold back its verdict."""
-    state, awaits, has_failed = update.get("State"), update.get("Awaits"), _has_failed(update)
+    state = update.get("State")
+    awaits = update.get("Awaits")
+    has_failed = _has_failed(update)
     is_judged = awaits == "promotion" and "Trial" in update
     applies = {
         "promote": is_canary and not has_failed,
@@ -288,7 +298,8 @@ def _steering(update: Json, is_canary: bool) -> list[str]:
 
 def _automation(labels: Mapping[str, str]) -> Json:
     limits = f"{labels.get(settings.MIN) or 1} to {labels.get(settings.MAX)}"
-    schedule, zone = labels.get(settings.SCHEDULE), labels.get(settings.TIME_ZONE) or "UTC"
+    schedule = labels.get(settings.SCHEDULE)
+    zone = labels.get(settings.TIME_ZONE) or "UTC"
     return {
         "limits": limits if settings.is_autoscaled(labels) else "",
         "schedule": f"{schedule} ({zone})" if schedule else "",

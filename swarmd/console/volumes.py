@@ -9,7 +9,8 @@ from swarmd.console.operations import SLOT_LISTS
 from swarmd.linux.clock import SystemClock
 
 #: An answer is reused this long.  For the volumes, the manager asks every node.
-_VOLUMES_S, _OPERATIONS_S = 30.0, 1.0
+_VOLUMES_S = 30.0
+_OPERATIONS_S = 1.0
 _FAILURE_S = 2.0
 #: A slow answer is reused for so many times as long as it took.
 _PAUSE_FACTOR = 4
@@ -22,8 +23,12 @@ class _Shared:
     """One request at a time, and only while somebody asks.  It goes on if its page leaves."""
 
     def __init__(self, client: Client, path: str, fresh_s: float, *keys: str) -> None:
-        self._client, self._path, self._fresh_s, self._keys = client, path, fresh_s, keys
-        self._wanted, self._fresh = asyncio.Event(), asyncio.Event()
+        self._client = client
+        self._path = path
+        self._fresh_s = fresh_s
+        self._keys = keys
+        self._wanted = asyncio.Event()
+        self._fresh = asyncio.Event()
         self._answer = msgspec.Raw()
         self._error: HttpError | None = None
 
@@ -52,7 +57,8 @@ class _Shared:
             else:
                 shown: Json = {key: part for key, part in found.items() if key in self._keys}
                 shown["Time"] = clock.wall() // 10**6
-                self._answer, self._error = msgspec.Raw(msgspec.json.encode(shown)), None
+                self._answer = msgspec.Raw(msgspec.json.encode(shown))
+                self._error = None
             self._fresh.set()
             least_s = _FAILURE_S if self._error else self._fresh_s
             await asyncio.sleep(max(least_s, _PAUSE_FACTOR * (clock.monotonic() - began)))

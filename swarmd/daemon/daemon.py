@@ -356,7 +356,8 @@ class Daemon:
         self, select: SelectTasks, options: LogOptions
     ) -> AsyncGenerator[LogBatch, None]:
         """See `Cluster`."""
-        leading, identity = self._leading(), id_of(self.token(16))
+        leading = self._leading()
+        identity = id_of(self.token(16))
         reading = leading.dispatcher.logs.read(identity, select, options)
         try:
             async for batch in reading:
@@ -460,7 +461,8 @@ class Daemon:
 
     async def ask_leader(self, payload: bytes, *, is_write: bool) -> AsyncGenerator[bytes, None]:
         """See `Leadership`."""
-        manager, node = self._manager(), self.node
+        manager = self._manager()
+        node = self.node
         assert node is not None
         if manager.raft.has_room:
             address = manager.leader_address()

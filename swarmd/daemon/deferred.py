@@ -51,7 +51,8 @@ class DeferredHandlers:
 
     def __init__(self, daemon: Daemon, *parts: Mapping[str, Handler]) -> None:
         """The `parts` are the handlers that every node has."""
-        self._daemon, self._parts = daemon, parts
+        self._daemon = daemon
+        self._parts = parts
         self._loaded: Mapping[str, Handler] = {}
         #: the routes that only the leader answers; empty until the handlers are loaded
         self.forwarded: set[str] = set()

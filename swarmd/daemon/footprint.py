@@ -13,7 +13,9 @@ _LIBC = ctypes.CDLL(None)
 #: musl lacks these calls, and returns free memory by itself.
 _IS_GLIBC = hasattr(_LIBC, "gnu_get_libc_version")
 #: Parameters of `mallopt`.
-_M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD, _M_ARENA_MAX = -1, -3, -8
+_M_TRIM_THRESHOLD = -1
+_M_MMAP_THRESHOLD = -3
+_M_ARENA_MAX = -8
 #: Larger than the buffers of streams, which should be reused without a system call.
 _LARGE_BLOCK_BYTES = 2 << 20
 _TRIM_INTERVAL_S = 3.0

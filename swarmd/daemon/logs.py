@@ -19,7 +19,8 @@ from swarmd.linux.background import is_journal
 #: Attributes of every record; all others were given as `extra`.
 _PLAIN = frozenset(vars(logging.makeLogRecord({}))) | {"message", "asctime", "taskName"}
 #: The copy on disk has so much of each text, and of a traceback.
-_TEXT_CHARS, _TRACEBACK_CHARS = 2_000, 20_000
+_TEXT_CHARS = 2_000
+_TRACEBACK_CHARS = 20_000
 _PRIORITIES = (
     (logging.ERROR, syslog.LOG_ERR),
     (logging.WARNING, syslog.LOG_WARNING),

@@ -180,7 +180,8 @@ async def run(
     if not pinned.has_known_files():
         # Refuses a wrong pysyncobj at the start, not at a promotion.
         importlib.import_module("swarmd.raft.syncobj")
-    stop, loop = _Stop(), asyncio.get_running_loop()
+    stop = _Stop()
+    loop = asyncio.get_running_loop()
     if guard is not None:
         guard.on_refusal = lambda error: (
             loop.is_closed() or loop.call_soon_threadsafe(stop.request_restart, error)
@@ -224,7 +225,8 @@ async def _run(
     loop = asyncio.get_running_loop()
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, stop.set)
-    upstream, kernel = Upstream(engine_path), LinuxKernel()
+    upstream = Upstream(engine_path)
+    kernel = LinuxKernel()
     proxy = HAProxy(kernel, proxy_root_for(config.state_dir))
     vrrp = Keepalived(kernel, vrrp_root_for(config.state_dir))
     relay = OnDemandRelay(kernel)
@@ -265,7 +267,8 @@ async def _run(
             daemon = Daemon(
                 ports, settings, default_advertise_address=config.swarm_default_advertise_addr
             )
-            stop.would_lock, stop.is_urgent = daemon.would_restart_lock, daemon.needs_quick_restart
+            stop.would_lock = daemon.would_restart_lock
+            stop.is_urgent = daemon.needs_quick_restart
             if await _has_started(daemon, stop):
                 await upstream.refresh(_FIRST_LOOK_S)
                 async with relay.running():

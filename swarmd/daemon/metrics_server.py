@@ -31,17 +31,20 @@ _MAX_CONNECTIONS = 32
 
 class _Exporter:
     def __init__(self, daemon: Daemon) -> None:
-        self._daemon, self._clock = daemon, SystemClock()
+        self._daemon = daemon
+        self._clock = SystemClock()
         self._registry = CollectorRegistry()
         self._registry.register(self)
         ProcessCollector(registry=self._registry)
-        self._body, self._fresh_until = b"", 0.0
+        self._body = b""
+        self._fresh_until = 0.0
         self._problems: Found | None = None
         #: counts grace times from the scrape that first saw a problem; None unless this node leads
         self._watch: Watch | None = None
 
     def collect(self) -> Iterator[Metric]:
-        node, crypto = self._daemon.node, self._daemon.crypto
+        node = self._daemon.node
+        crypto = self._daemon.crypto
         expires_at = crypto.facts(node.identity.certificate).not_after if node else 0
         standing = self._daemon.standing()
         yield from metrics.of_daemon(standing, expires_at)
@@ -64,7 +67,8 @@ class _Exporter:
 
     async def find_problems(self) -> None:
         try:
-            self._problems, now = await self._daemon.problems(), self._daemon.now()
+            self._problems = await self._daemon.problems()
+            now = self._daemon.now()
         except SwarmError:  # it is not the leader
             self._problems = self._watch = None
         else:

@@ -34,7 +34,8 @@ class NodeRunner:
     """Runs one node at most."""
 
     def __init__(self, ports: Ports, settings: NodeSettings, api: ApiHooks) -> None:
-        self.ports, self.settings = ports, settings
+        self.ports = ports
+        self.settings = settings
         self.hooks = NodeHooks(api=api, on_session=self._on_session, on_change=self._tell)
         self.node: Node | None = None
         #: the identity of a node that waits for its unlock key
@@ -79,7 +80,8 @@ class NodeRunner:
     def begin(self, identity: Identity) -> Node:
         """Create a node with this identity and start it."""
         self._ready.clear()
-        self.error, self.locked = "", None
+        self.error = ""
+        self.locked = None
         node = Node(identity, self.ports, self.settings, self.hooks)
         self.node = node
         self._next.put_nowait(node)
@@ -100,7 +102,9 @@ class NodeRunner:
 
     async def end(self) -> None:
         """Stop the node and wait until it has stopped."""
-        running, self._running, self.node = self._running, None, None
+        running = self._running
+        self._running = None
+        self.node = None
         if running is not None:
             running.cancel()
             await asyncio.wait([running])

@@ -118,7 +118,8 @@ async def prepare(
     if is_in_swarm_mode(info):
         raise BadRequestError(SWARM_MODE)
     links = await ports.kernel.list_links()
-    system, first = interfaces(links), cards(links)
+    system = interfaces(links)
+    first = cards(links)
     if isinstance(asked, JoinRequest):
         first = on_the_way(asked.remote_addrs, ports.network) or first
     listen, advertise = resolve(

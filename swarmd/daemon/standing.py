@@ -13,12 +13,14 @@ from swarmd.wire.swarm import Standing
 
 def get_standing(runner: NodeRunner) -> Standing:
     """See `api.cluster.Cluster.standing`."""
-    node, locked = runner.node, runner.locked
+    node = runner.node
+    locked = runner.locked
     if locked is not None:
         return Standing(state="locked", error=IS_LOCKED, node_address=locked.host)
     if node is None:
         return Standing(state="inactive")
-    identity, manager = node.identity, node.manager
+    identity = node.identity
+    manager = node.manager
     is_manager = runner.is_manager
     state = "active" if is_manager or runner.is_ready else "pending"
     error = runner.error or explain_refusal(node)
@@ -41,7 +43,9 @@ def get_standing(runner: NodeRunner) -> Standing:
 
 async def examine(runner: NodeRunner, *, is_local: bool) -> Sequence[Answered]:
     """See `api.extensions.doctor.Examination`."""
-    node, ports, settings = runner.node, runner.ports, runner.settings
+    node = runner.node
+    ports = runner.ports
+    settings = runner.settings
     if node is None:
         servers = settings.upstreams().servers
         host = await collect_facts(ports.engine, ports.kernel, settings.state_dir, servers)

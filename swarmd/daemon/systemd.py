@@ -12,7 +12,8 @@ _URGENT_TIMEOUT_US = 7_000_000
 #: That of the packaged unit.  Whoever raises it has a slow host, and raises the urgent one with it.
 _USUAL_TIMEOUT_US = 60_000_000
 _PINGS_PER_TIMEOUT = 7
-_LATE_PING_S, _BUSY_S = 2.0, 600.0
+_LATE_PING_S = 2.0
+_BUSY_S = 600.0
 _MEMORY_PRESSURE = Path("/proc/pressure/memory")
 #: Of the last ten seconds, in which all processes waited for memory.
 _MAX_STALLED_PERCENT = 10.0
@@ -45,7 +46,8 @@ async def feed_watchdog(is_urgent: Callable[[], bool] = lambda: False) -> None:
         return
     usual_us = timeout_us = int(asked)
     urgent_us = _URGENT_TIMEOUT_US * max(usual_us, _USUAL_TIMEOUT_US) // _USUAL_TIMEOUT_US
-    loop, busy_until = asyncio.get_running_loop(), 0.0
+    loop = asyncio.get_running_loop()
+    busy_until = 0.0
     while True:
         is_short = is_urgent() and loop.time() >= busy_until
         wanted_us = min(usual_us, urgent_us) if is_short else usual_us

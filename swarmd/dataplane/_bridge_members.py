@@ -92,7 +92,8 @@ def track_owners(
 ) -> dict[str, Owner]:
     """The addresses in use, and the vacant ones that a running container may still remember."""
     running = [container for container in containers if container.pid]
-    networks, held = list_extensions(plane), {}
+    networks = list_extensions(plane)
+    held = {}
     for network in networks:
         for endpoint in network.endpoints:
             if endpoint.node_id != plane.node_id:
@@ -128,7 +129,8 @@ def adapt_tasks(
     owners: Mapping[str, Owner],
 ) -> Iterator[LocalTask]:
     """Yield the tasks; those in an extension with their resolver and their forwarded addresses."""
-    extensions, by_id = list_extensions(plane), {c.id: c for c in containers}
+    extensions = list_extensions(plane)
+    by_id = {c.id: c for c in containers}
     present = {owner: address for address, owner in owners.items() if not owner.left_at}
     present |= {owner: address for address, owner in list_virtual_ips(plane).items()}
     for task in tasks:

@@ -31,7 +31,8 @@ class ExtendedBridges:
     """The bridges of one engine that overlays extend."""
 
     def __init__(self, ports: Ports, on_change: Callable[[], None]) -> None:
-        self._ports, self._on_change = ports, on_change
+        self._ports = ports
+        self._on_change = on_change
         self._plane = DataPlane()
         #: the engine's id → (marker in its list, what it said then)
         self._inspected: dict[str, tuple[str, Container | None]] = {}
@@ -47,7 +48,8 @@ class ExtendedBridges:
 
     def follow(self, plane: DataPlane, tasks: Sequence[LocalTask]) -> bool:
         """Switch to the newest data plane, and return whether `refresh` is due."""
-        self._plane, before = plane, self._seen
+        self._plane = plane
+        before = self._seen
         extensions = members.list_extensions(plane)
         self._seen = (extensions, members.list_virtual_ips(plane), tasks) if extensions else None
         return self._seen != before
@@ -105,7 +107,8 @@ class ExtendedBridges:
             return {}
 
     async def _save(self) -> None:
-        disk, data = self._ports.disk, msgspec.json.encode(self._owners)
+        disk = self._ports.disk
+        data = msgspec.json.encode(self._owners)
         try:
             await disk.run(lambda: disk.write(_FILE, data))
         except OSError as error:
@@ -116,7 +119,8 @@ class ExtendedBridges:
         failures: dict[str, str] = {}
         while True:
             await self._bell.wait(_RETRY_INTERVAL_S if failures else None)
-            before, failures = failures, {}
+            before = failures
+            failures = {}
             for network, container in self._missing:
                 end = {
                     "Aliases": container.ends[network.bridge].aliases,

@@ -22,7 +22,8 @@ from swarmd.ports import Kernel, Seconds
 log = logging.getLogger(__name__)
 
 #: Rounds take a twentieth of the time while many tasks end, but no pause is longer than this.
-_REST_FACTOR, _MAX_REST_S = 20, 2.0
+_REST_FACTOR = 20
+_MAX_REST_S = 2.0
 _SETTLE_S: Seconds = 1.0
 _RETRY_S: Seconds = 5.0
 _COMPONENT = "connections to lost tasks"
@@ -58,8 +59,11 @@ class ResetLoop:
     def __init__(
         self, kernel: Kernel, repairs: Repairs, settled: Callable[[], Awaitable[None]]
     ) -> None:
-        self._kernel, self._repairs, self._settled = kernel, repairs, settled
-        self._peers, self._bell = DeadPeers(), Bell()
+        self._kernel = kernel
+        self._repairs = repairs
+        self._settled = settled
+        self._peers = DeadPeers()
+        self._bell = Bell()
         #: None until the agent has looked
         self._tasks: Sequence[LocalTask] | None = None
         self._failure = ""
@@ -92,7 +96,8 @@ class ResetLoop:
 
     async def _reset(self, tasks: Sequence[LocalTask]) -> str:
         """Returns why some connections may remain.  Their addresses stay due then."""
-        due, failure = dict(self._peers.due), ""
+        due = dict(self._peers.due)
+        failure = ""
         for call in self._list_calls(due, tasks):
             try:
                 await call()
@@ -109,7 +114,8 @@ class ResetLoop:
         self, due: Mapping[str, NetworkID], tasks: Sequence[LocalTask]
     ) -> Iterator[Callable[[], Awaitable[None]]]:
         """Yield the calls for published ports, for the host, which has the proxy, and for containers."""
-        plane, network_ids = self._peers.plane, set(due.values())
+        plane = self._peers.plane
+        network_ids = set(due.values())
         networks = {network.id: network for network in plane.networks if network.id in network_ids}
         ingress_id = plane.ingress.id if plane.ingress else None
         if backends := ipv4(address for address in due if due[address] == ingress_id):

@@ -48,7 +48,8 @@ class BackendFilter:
 
     def take(self, plane: DataPlane) -> None:
         """Store the newest data plane from the leader."""
-        before, self.told = self.told or DataPlane(), plane
+        before = self.told or DataPlane()
+        self.told = plane
         self._encrypted = {network.id for network in plane.networks if network.is_encrypted}
         old, new = ({n.id: n.endpoints for n in version.networks} for version in (before, plane))
         for network_id in old | new:
@@ -67,7 +68,8 @@ class BackendFilter:
 
     def serve(self, task_ids: Collection[TaskID]) -> tuple[TaskID, ...]:
         """Set which local tasks serve, and return those that stopped serving."""
-        before, self._here = self._here, frozenset(task_ids)
+        before = self._here
+        self._here = frozenset(task_ids)
         if before is None:
             self._filtered_plane.judge()
             return ()
@@ -76,7 +78,8 @@ class BackendFilter:
 
     def suspend(self, task_ids: Collection[TaskID]) -> None:
         """Set which local tasks are not ready.  They may return, so they are not withdrawn."""
-        before, self._unready = self._unready, frozenset(task_ids)
+        before = self._unready
+        self._unready = frozenset(task_ids)
         self._filtered_plane.judge(before ^ self._unready)
 
     def withdraw(self, node_id: NodeID, task_ids: Collection[TaskID]) -> None:
@@ -102,7 +105,8 @@ class BackendFilter:
 
     def reach_all_but(self, node_ids: Set[NodeID], *, is_encrypted: bool = False) -> None:
         """Set the nodes with which this node cannot exchange traffic in networks of this kind."""
-        before, self._unreached[is_encrypted] = self._unreached[is_encrypted], node_ids
+        before = self._unreached[is_encrypted]
+        self._unreached[is_encrypted] = node_ids
         self._filtered_plane.judge_nodes(sorted((*(before - node_ids), *(node_ids - before))))
 
     def plane(self) -> DataPlane | None:

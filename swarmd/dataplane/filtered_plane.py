@@ -14,7 +14,8 @@ from swarmd.model.ids import NetworkID, NodeID, ServiceID, TaskID
 from swarmd.model.networking.dataplane import Backend, DataPlane, PlaneService, ServiceNetwork
 from swarmd.model.networking.dataplane_diff import changed_memberships, differing
 
-_ID, _TASK_ID = attrgetter("id"), attrgetter("task_id")
+_ID = attrgetter("id")
+_TASK_ID = attrgetter("task_id")
 #: An estimate of how many backends can be read in the time of a search for one.
 _SEARCH_COST = 50
 _Where = tuple[ServiceID, NetworkID]

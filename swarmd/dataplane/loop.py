@@ -78,7 +78,8 @@ class DataPlanes:
         delivery: Delivery,
         on_host: Callable[[], None],
     ) -> None:
-        self._ports, self._links = ports, links
+        self._ports = ports
+        self._links = links
         self._repairs = Repairs()
         self._mesh = MeshLoop(ports.kernel, repairs=self._repairs, idle_relay=ports.idle_relay)
         self._overlay = OverlayLoop(
@@ -181,7 +182,8 @@ class DataPlanes:
 
     def _run_standalone(self) -> None:
         """Only on demand: most nodes have no network that standalone containers may join."""
-        group, self._group_for_standalone = self._group_for_standalone, None
+        group = self._group_for_standalone
+        self._group_for_standalone = None
         if group is not None:
             group.create_task(self._ports.supervise("standalone containers", self.standalone.run))
             join = partial(self._bridges.run, self.standalone.connect)

@@ -28,7 +28,8 @@ def nameservers(
         nonlocal seen, known
         stamps = [_stamp(file) for file in files]
         if stamps != seen:
-            seen, known = stamps, upstreams(*map(_text, files))
+            seen = stamps
+            known = upstreams(*map(_text, files))
         return known
 
     return now

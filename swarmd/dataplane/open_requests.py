@@ -28,7 +28,9 @@ class OpenRequests:
     """Both sides: it asks about this node's tasks, and answers for this node's proxy."""
 
     def __init__(self, proxy: ProxyLoop, backends: BackendFilter, delivery: Delivery) -> None:
-        self._proxy, self._backends, self._delivery = proxy, backends, delivery
+        self._proxy = proxy
+        self._backends = backends
+        self._delivery = delivery
         #: for each local task, the nodes that have named it
         self._busy_peers: dict[TaskID, dict[NodeID, PlaneNode]] = {}
 
@@ -61,7 +63,8 @@ class OpenRequests:
 
     async def _may_be_busy(self, node: PlaneNode, task_id: TaskID) -> bool:
         """A proxy serves on while its swarmd restarts, so silence is no all-clear."""
-        address, payload = self._delivery.address_of(node), pack(Withdrawn(task_ids=(task_id,)))
+        address = self._delivery.address_of(node)
+        payload = pack(Withdrawn(task_ids=(task_id,)))
         with contextlib.suppress(SwarmError, ConnectionError):
             answer = await self._delivery.peers.call(
                 address, methods.OPEN_REQUESTS, payload, timeout_s=_CALL_TIMEOUT_S

@@ -129,7 +129,8 @@ class StandaloneLoop:
 
     def follow(self, plane: DataPlane) -> None:
         """Switch to the newest data plane."""
-        before, self._plane = self._plane, plane
+        before = self._plane
+        self._plane = plane
         if attachable(plane):
             self._on_needed()
         if plane.networks == before.networks:
@@ -203,7 +204,8 @@ class StandaloneLoop:
     async def _look_and_tell(self) -> None:
         """Raises EngineError, and what a call raises."""
         async with self._telling:
-            plane, session = self._plane, self._session
+            plane = self._plane
+            session = self._session
             # Before the look: what is made meanwhile may not be seen.
             reserved = tuple(self._reserved)
             found = await self._look(plane)
@@ -234,7 +236,8 @@ class StandaloneLoop:
         if not names:
             return ()
         engine = self._ports.engine
-        before, self._looks = self._looks, {}
+        before = self._looks
+        self._looks = {}
         for container_id, mark in (await engine.list_members(names, TASK_ID_LABEL)).items():
             known = before.get(container_id)
             if known is None or known[0] != mark:
@@ -265,7 +268,8 @@ class StandaloneLoop:
     async def _move(self, container_id: str, network_id: NetworkID) -> None:
         """To another address: its own was given to somebody while this node was away."""
         container = next((c for c in self._found if c.id == container_id), None)
-        first, joined = engine_name(network_id), container.ends if container else ()
+        first = engine_name(network_id)
+        joined = container.ends if container else ()
         name = next((name for name in joined if without_segment(name) == first), "")
         if container is None or not name:
             return

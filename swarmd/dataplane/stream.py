@@ -31,7 +31,8 @@ log = logging.getLogger(__name__)
 #: Pause before a stream that ended is opened again.
 AGAIN_S = 0.3
 #: A wrong plane is requested again at once; if that does not help, with back-off in this range.
-ANEW_S, ANEW_MOST_S = 5.0, 300.0
+ANEW_S = 5.0
+ANEW_MOST_S = 300.0
 #: Parts that are hashed in one turn of the loop.
 _PORTION_PARTS = 1000
 
@@ -54,7 +55,9 @@ class PlaneStream:
         repairs: Repairs,
         uniform: Callable[[float, float], float],
     ) -> None:
-        self._links, self._on_plane, self._repairs = links, on_plane, repairs
+        self._links = links
+        self._on_plane = on_plane
+        self._repairs = repairs
         #: (leader's address, session id)
         self._session: tuple[str, str] | None = None
         self._new_session = asyncio.Event()
@@ -71,13 +74,15 @@ class PlaneStream:
         """Switch to the agent's current session, and return whether it is a new one."""
         if session == self._session:
             return False
-        self._session, self._resumes = session, resumes
+        self._session = session
+        self._resumes = resumes
         self._new_session.set()
         return True
 
     async def run(self) -> None:
         """Receive until cancelled.  A new session cancels the old stream, which may hang."""
-        self._mirror, self._shards = PlaneMirror(), None  # a run that failed may have damaged it
+        self._mirror = PlaneMirror()  # a run that failed may have damaged it
+        self._shards = None
         while True:
             self._new_session.clear()
             async with asyncio.TaskGroup() as group:
@@ -112,12 +117,14 @@ class PlaneStream:
             if 0 < len(self._shards) <= MOST_SHARDS:
                 request = PlaneRequest(session_id=session_id, shards=tuple(self._shards))
                 return methods.RESUME_PLANE, pack(request)
-        self._mirror, self._shards = PlaneMirror(), None
+        self._mirror = PlaneMirror()
+        self._shards = None
         return methods.DATA_PLANE, session_id.encode()
 
     def _take(self, change: PlaneChange) -> DataPlane | None:
         if change.node_id:  # the first that changes the mirror
-            shards, self._shards = self._shards or {}, None
+            shards = self._shards or {}
+            self._shards = None
             change = with_removals(change, shards)
         return self._mirror.take(change)
 

@@ -34,7 +34,8 @@ AGAIN_S: Seconds = 1.0
 #: A sender waits this long for the leader before it tries the direct path.
 POST_S: Seconds = 3.0
 #: These keep the answer to a poll within one frame.  A notice holds over a thousand tasks.
-MOST_NOTICES, MOST_NOTICE_BYTES = 64, 32 << 10
+MOST_NOTICES = 64
+MOST_NOTICE_BYTES = 32 << 10
 
 
 class Notice(Record, frozen=True, kw_only=True):
@@ -58,7 +59,8 @@ class Mailboxes:
         """Handle a `Notice`; reply once its receiver has confirmed it."""
         if len(payload) > MOST_NOTICE_BYTES:
             raise UnavailableError("the withdrawal is too large for a mailbox")
-        posted, confirmed = unpack(payload, Notice), asyncio.Event()
+        posted = unpack(payload, Notice)
+        confirmed = asyncio.Event()
         if posted.node_id not in self._bells:
             raise UnavailableError(f"node {posted.node_id} does not poll this manager")
         notice = Notice(node_id=NodeID(peer.node_id), withdrawn=posted.withdrawn)

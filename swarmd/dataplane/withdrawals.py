@@ -49,7 +49,8 @@ class Withdrawals:
     def __init__(
         self, tell: Tell, get_service: Callable[[TaskID], ServiceID | None] = lambda _: None
     ) -> None:
-        self._tell, self._get_service = tell, get_service
+        self._tell = tell
+        self._get_service = get_service
         #: told in the next round, with the peers of each task
         self._gathered: dict[TaskID, tuple[PlaneNode, ...]] = {}
         #: tasks that are being told, until all peers have heard of them
@@ -90,7 +91,8 @@ class Withdrawals:
         async with asyncio.TaskGroup() as group:
             while True:
                 await self._bell.wait()
-                gathered, self._gathered = self._gathered, {}
+                gathered = self._gathered
+                self._gathered = {}
                 group.create_task(self._round(gathered))
                 await asyncio.sleep(_GATHER_S)
 
@@ -114,7 +116,8 @@ class Withdrawals:
 
     async def _tell_one(self, peer: PlaneNode, withdrawn: Withdrawn) -> None:
         waits = self._waits.setdefault(peer.id, {})
-        reason, began = "too late", asyncio.get_running_loop().time()
+        reason = "too late"
+        began = asyncio.get_running_loop().time()
         try:
             async with asyncio.timeout(DEAD_S if peer.id in self._lost else TOLD_S) as wait:
                 waits[wait] = None

@@ -75,7 +75,8 @@ class Execution:
                 self._change(step)
 
     def _prepare(self, step: steps.Preparation) -> None:
-        client, stack = self.client, self.plan.project.name
+        client = self.client
+        stack = self.plan.project.name
         match step:
             case steps.CreateOverlay():
                 create_overlay(client, step)
@@ -90,7 +91,8 @@ class Execution:
                 pull_image(client, stack, step, self.plan.request.logins, self._recorded)
 
     def _change(self, step: steps.Change) -> None:
-        client, stack = self.client, self.plan.project.name
+        client = self.client
+        stack = self.plan.project.name
         match step:
             case steps.AdoptVolume():
                 adopt_volume(client, step, self._recorded)
@@ -171,7 +173,8 @@ class Execution:
 
     def commit(self, step: steps.CommitWrites, switch: "Switch | None") -> Deployment:
         """Make the writes as one revision, after the hand-over of a take-over."""
-        plan, options = self.plan, make_options(self.plan)
+        plan = self.plan
+        options = make_options(self.plan)
         commit = Commit(
             host=self.client.host,
             stack=plan.project.name,

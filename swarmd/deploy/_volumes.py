@@ -83,7 +83,8 @@ class FolderUploader:
 
         It waits until the deadline for a task to start with the new version of an existing folder.
         """
-        item, node_id = self._items[step.volume], self.node_ids.get(step.volume, step.node_id)
+        item = self._items[step.volume]
+        node_id = self.node_ids.get(step.volume, step.node_id)
         if not node_id:
             return
         assert item.update.version is not None
@@ -104,7 +105,8 @@ def update_stores(client: Client, step: UpdateStores) -> list[str]:
     service = cast("api.Service | None", client.find(path("services", step.service)))
     if not service:
         return []
-    container, stores = service["Spec"]["TaskTemplate"]["ContainerSpec"], dict(step.mounts)
+    container = service["Spec"]["TaskTemplate"]["ContainerSpec"]
+    stores = dict(step.mounts)
     mounts = [stores.pop(mount.get("Source", ""), mount) for mount in container["Mounts"]]
     container["Mounts"] = [*mounts, *stores.values()]
     query = {"version": str(service["Version"]["Index"])}

@@ -37,7 +37,8 @@ def open_checkout(root: Path, asked: Asked, variables: str) -> Project:
 
     Raises InvalidArgumentError or OSError.
     """
-    root, dotenv = root.resolve(), None
+    root = root.resolve()
+    dotenv = None
     with contextlib.chdir(root):
         directory = asked.directory or (str(Path(asked.files[0]).parent) if asked.files else ".")
         folder = Path(confine(root, directory)).resolve()

@@ -50,7 +50,8 @@ class Commit:
         """Dry-run the writes, and have the leader carry them out as one.  Raises SwarmError."""
         attempt = 1
         while True:
-            planned, held = PlannedClient(self.host), _HeldMessages(messages)
+            planned = PlannedClient(self.host)
+            held = _HeldMessages(messages)
             service_ids = write(planned, held.messages)
             try:
                 response = self._post(planned, held.warnings, messages)

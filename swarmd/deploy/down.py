@@ -40,7 +40,8 @@ from swarmd.model.storage.volumes import volumes as volumes_of
 from swarmd.model.storage.writers import describe_holders
 
 #: A node removes the containers of a removed service a little later.
-_RELEASE_TIMEOUT_S, _POLL_INTERVAL_S = 30.0, 0.5
+_RELEASE_TIMEOUT_S = 30.0
+_POLL_INTERVAL_S = 0.5
 _SLOT = "{{.Task.Slot}}"
 _STALE_FOLDERS = (
     "The current files of these paths stay in the swarm, for the next `swarmd up`. Docker Compose "
@@ -394,7 +395,8 @@ def remove_volumes(
 
     Returns the nodes that keep one, and the problems.
     """
-    kept, problems = set(), []
+    kept = set()
+    problems = []
     for volume in volumes:
         subject = one_line(f"volume {volume['Name']} on {volume['Hostname']}")
         if volume["Name"].startswith(f"{stack}_{DATA_DIRECTORY}"):

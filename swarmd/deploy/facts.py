@@ -35,7 +35,8 @@ class ClientFacts:
     """The `Facts` of the client's swarm.  `logins` go with the queries about images."""
 
     def __init__(self, client: Client, logins: Logins | None = None) -> None:
-        self.client, self.logins = client, logins
+        self.client = client
+        self.logins = logins
 
     def fetch_project(self, stack: str) -> DeployedProject:
         return fetch_project(self.client, stack)

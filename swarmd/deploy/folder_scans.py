@@ -33,7 +33,8 @@ def scan_folder(project: Path, folder: Folder, owner: tuple[int, int] | None = N
 
     `owner` is the uid and gid for files that have none of their own, as those of a commit.
     """
-    root, root_name = Path(os.path.realpath(folder.path)), folder.file_name or ROOT
+    root = Path(os.path.realpath(folder.path))
+    root_name = folder.file_name or ROOT
     origin = name_checkout(platform.node(), str(root))
     scan = Scan(origin=origin, covered=folder.covered, has_owners=owner != (0, 0))
     if not os.path.lexists(root):
@@ -77,26 +78,31 @@ def _add_entry(
     scan: Scan, name: str, path: Path, siblings: Collection[str], *, is_written: bool
 ) -> frozenset[str]:
     """Add one path to the scan, and return the names of its children that are to be scanned."""
-    info, names, content, size, is_database = path.lstat(), frozenset[str](), "", 0, False
+    info = path.lstat()
+    names = frozenset[str]()
+    content = ""
+    size = 0
+    is_database = False
     if stat.S_ISDIR(info.st_mode):
         children = () if name in scan.covered else path.iterdir()  # then it is only a mount point
-        kind, names = (
-            EntryKind.DIRECTORY,
-            frozenset(child.name for child in children) - {FINDER_FILE},
-        )
+        kind = EntryKind.DIRECTORY
+        names = frozenset(child.name for child in children) - {FINDER_FILE}
         is_database = is_written and is_database_directory(names)
     elif stat.S_ISLNK(info.st_mode):
-        kind, content = EntryKind.LINK, os.readlink(path)  # noqa: PTH115 - a Path would normalize it
+        kind = EntryKind.LINK
+        content = os.readlink(path)  # noqa: PTH115 - a Path would normalize it
     elif stat.S_ISREG(info.st_mode) and name in scan.covered:
         # An empty mount point: the store would show the services what the mount is to hide.
-        kind, content = EntryKind.FILE, hashlib.sha256().hexdigest()
+        kind = EntryKind.FILE
+        content = hashlib.sha256().hexdigest()
     elif stat.S_ISREG(info.st_mode):
         with path.open("rb") as file:
             is_database = is_written and is_database_file(
                 path.name, file.peek(HEAD_BYTES), siblings
             )
             content = "" if is_database else hashlib.file_digest(file, "sha256").hexdigest()
-            kind, size = EntryKind.FILE, file.tell()
+            kind = EntryKind.FILE
+            size = file.tell()
     else:
         return names  # a socket or a pipe belongs to a process of this machine
     (name + content).encode()
@@ -130,7 +136,8 @@ def pack_version(version: FolderVersion, files: Mapping[Path, Entry]) -> TarStre
 
 def _pack_member(name: str, size: int, pieces: Iterator[bytes]) -> Iterator[bytes]:
     header = tarfile.TarInfo(name)
-    header.size, header.mode = size, 0o600
+    header.size = size
+    header.mode = 0o600
     yield header.tobuf(tarfile.GNU_FORMAT)
     yield from pieces
     yield bytes(-size % tarfile.BLOCKSIZE)

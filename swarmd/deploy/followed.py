@@ -16,12 +16,14 @@ def keep_followed_image(
 
     It is not if it was taken back.  Nor is a bare tag: nodes may have an old image under it.
     """
-    template, name = spec["TaskTemplate"], spec["Name"]
+    template = spec["TaskTemplate"]
+    name = spec["Name"]
     image = template["ContainerSpec"]["Image"]
     versions = cast(
         "answers.ServiceVersions", client.get(path("swarmd", "services", service_id, "versions"))
     )
-    state, digest = versions.get("Following"), image.partition("@")[2]
+    state = versions.get("Following")
+    digest = image.partition("@")[2]
     if not state or state["Tag"] != tag_of(image) or "@" in spec["Labels"][IMAGE_LABEL]:
         return None
     if digest in state["Rejected"]:

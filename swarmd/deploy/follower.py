@@ -24,7 +24,10 @@ from swarmd.ports.follower import FollowerJob, FollowerResult
 
 _CHECKOUT = Path("/repository")
 _RESOLVER_FILES = ("/etc/hosts", "/etc/resolv.conf")
-_ROOTS, _LOGIN, _KEY, _KNOWN_HOSTS = "/etc/roots", "/etc/login", "/etc/key", "/etc/known_hosts"
+_ROOTS = "/etc/roots"
+_LOGIN = "/etc/login"
+_KEY = "/etc/key"
+_KNOWN_HOSTS = "/etc/known_hosts"
 _GIT_VARIABLES = {
     "PATH": "/usr/bin:/bin",
     "GIT_SSL_CAINFO": _ROOTS,
@@ -71,9 +74,11 @@ def _make_credential_files(url: str, secret: bytes) -> dict[str, bytes]:
             return {}
         if ":" not in text or "\n" in text:
             raise InvalidArgumentError("for this URL, --git-secret needs one line: USER:TOKEN")
-        login, server = ":".join(quote(part, safe="") for part in text.split(":", 1)), urlsplit(url)
+        login = ":".join(quote(part, safe="") for part in text.split(":", 1))
+        server = urlsplit(url)
         return {_LOGIN: f"{server.scheme}://{login}@{server.netloc}\n".encode()}
-    key, known_hosts = _PRIVATE_KEY.search(text), _PRIVATE_KEY.sub("", text).strip()
+    key = _PRIVATE_KEY.search(text)
+    known_hosts = _PRIVATE_KEY.sub("", text).strip()
     if not (key and known_hosts):
         raise InvalidArgumentError(
             "for ssh, --git-secret needs a private key and the server's line of known_hosts"

@@ -15,7 +15,8 @@ from swarmd.errors import InvalidArgumentError, ProgramError
 from swarmd.lib.large_files import choose_large_temp_dir
 from swarmd.model.deployment.branch import REF_PATTERN
 
-_TIMEOUT_S, _LOOKUP_TIMEOUT_S = 300.0, 30.0
+_TIMEOUT_S = 300.0
+_LOOKUP_TIMEOUT_S = 30.0
 _MAX_ERROR_CHARS = 400
 _HTTP_USER = re.compile(r"(https?://)[^/\s]*@", re.IGNORECASE)
 _PASSWORD = re.compile(r"(://[^/\s:@]*):[^/\s]*@")
@@ -81,7 +82,8 @@ def fetch(
         scheme, user, password, host = login.groups()
         online["SWARMD_GIT_LOGIN"] = unquote(f"username={user}\npassword={password}\n")
         helper = f"credential.{scheme}{host}.helper={_LOGIN_HELPER}"
-        url, login_options = redact(url), ["-c", "credential.helper=", "-c", helper]
+        url = redact(url)
+        login_options = ["-c", "credential.helper=", "-c", helper]
 
     def check_out(hash_name: str) -> str:
         with tempfile.TemporaryDirectory(
@@ -108,7 +110,8 @@ def fetch(
 def find_head(url: str, branch: str, *, environ: Mapping[str, str] | None = None) -> str:
     """Return a branch's newest commit without fetching it.  Raises as `fetch` does."""
     _check(url, branch)
-    ref, source = f"refs/heads/{branch}", f"{branch} of {url}"
+    ref = f"refs/heads/{branch}"
+    source = f"{branch} of {url}"
     args = ("ls-remote", "--heads", "--", url, ref)
     listed = _run(args, _make_environment(environ), source, _LOOKUP_TIMEOUT_S)
     if found := re.search(rf"^([0-9a-f]{{40,64}})\t{re.escape(ref)}$", listed, re.MULTILINE):

@@ -49,16 +49,19 @@ def name_missing_grants(
 
     The refusal itself knows nothing of builds, and may come before any spec is sent.
     """
-    refusal, grants = "", set[str]()
+    refusal = ""
+    grants = set[str]()
     try:
         yield
     except SwarmError as error:
-        refusal, grants = error.advice.cause, find_missing_grants(error)
+        refusal = error.advice.cause
+        grants = find_missing_grants(error)
         if not grants:
             raise
         further_refusal, further = _find_own_needs(client, make_specs)
         if further - grants:
-            refusal, grants = f"{refusal}\n{further_refusal}", grants | further
+            refusal = f"{refusal}\n{further_refusal}"
+            grants = grants | further
     if not (refusal or (builds and client.is_limited())):
         return
     caller = cast("answers.Caller", client.get("/swarmd/caller"))

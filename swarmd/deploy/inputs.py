@@ -75,7 +75,8 @@ def find_used_variables(loaded: compose.Loaded, env_files: Iterable[str] = ()) -
 
 def _trim(text: str, wanted: Collection[str], variables: Mapping[str, str], *, is_raw: bool) -> str:
     """A file of variables without unused ones and comments, where old passwords tend to stay."""
-    values, bare = _parse(text, variables), _COMMENT.sub("", text)
+    values = _parse(text, variables)
+    bare = _COMMENT.sub("", text)
     used = {name: value for name, value in values.items() if name in wanted}
     if not is_raw and ("#" in bare or len(_ASSIGNMENT.findall(bare)) > len(used)):
         return format_variables(used)
@@ -83,8 +84,10 @@ def _trim(text: str, wanted: Collection[str], variables: Mapping[str, str], *, i
 
 
 def _collect_inputs(plan: Plan, loaded: compose.Loaded) -> ProjectInputs:
-    project, used = plan.project, find_used_variables(loaded)
-    variables, parsed = project.variables, {file["Text"] for file in plan.files}
+    project = plan.project
+    used = find_used_variables(loaded)
+    variables = project.variables
+    parsed = {file["Text"] for file in plan.files}
     wanted = used.union(
         *(
             {*service.get("environment", ()), *service.get("labels", ())}
@@ -153,7 +156,8 @@ def describe_undone_edits(plan: Plan) -> str:
     """A clause on the edits in the console that the plan's files lack; empty if there are none."""
     if (inputs := plan.deployed.inputs) is None:
         return ""
-    old, new = index_values(plan.deployed.files), index_values(list_files(plan))
+    old = index_values(plan.deployed.files)
+    new = index_values(list_files(plan))
     names = [
         name for name in inputs.edited if name in inputs.withheld or old.get(name) != new.get(name)
     ]

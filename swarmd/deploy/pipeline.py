@@ -154,10 +154,8 @@ def plan_project(
     client: Client, project: Project, request: Request, warn: Callable[[str], None]
 ) -> ProjectPlan:
     """Decide all that `up` or `run` will do.  Raises SwarmError for what cannot work."""
-    facts, explain = (
-        ClientFacts(client, request.logins),
-        functools.partial(_explain_refusal, client, request),
-    )
+    facts = ClientFacts(client, request.logins)
+    explain = functools.partial(_explain_refusal, client, request)
     plan = planner.plan_project(facts, project, request, warn, explain)
     return ProjectPlan(client=client, **vars(plan))
 

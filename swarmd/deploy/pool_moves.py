@@ -37,7 +37,8 @@ class PoolMoves:
         """Return whether anything has moved.  Raises PreconditionError."""
         if not self._services:
             return False
-        verdict, begin = Deadline(_VERDICT_S), Deadline(_BEGIN_S)
+        verdict = Deadline(_VERDICT_S)
+        begin = Deadline(_BEGIN_S)
         show_once = functools.cache(messages.progress)
         for listed in poll(self._fetch, interval_s=0.5, advice=_GOES_ON):
             moves = self._read_moves(listed)

@@ -34,7 +34,8 @@ _OVERRIDE_FILES = (
 )
 NAME_VARIABLE = "COMPOSE_PROJECT_NAME"
 #: Upload limits per bind-mounted directory.
-MOST_FILES, MOST_BYTES = 100, 2 << 20
+MOST_FILES = 100
+MOST_BYTES = 2 << 20
 _LFS_POINTER = b"version https://git-lfs.github.com/spec/"
 _COPY_ADVICE = "copy it into the image instead"
 
@@ -309,7 +310,9 @@ def local_files(
 
     This is the project's `mounts.Look`.  Raises InvalidArgumentError at the upload limits.
     """
-    root, files, size = Path(mounted), [], 0
+    root = Path(mounted)
+    files = []
+    size = 0
     try:
         if not root.exists():
             return None
@@ -322,7 +325,8 @@ def local_files(
                     + os.path.relpath(allowed[1], folder)
                 )
             with path.open("rb") as file:
-                data, info = file.read(MOST_BYTES + 1), os.fstat(file.fileno())
+                data = file.read(MOST_BYTES + 1)
+                info = os.fstat(file.fileno())
             name = "" if path == root else path.relative_to(root).as_posix()
             mode = stat.S_IMODE(info.st_mode) & ~mask
             files.append(LocalFile(name, data, mode, info.st_uid, info.st_gid))

@@ -129,7 +129,8 @@ def _await_copies(
     client: Client, stack: str, progress: _Progress, requested: set[tuple[str, str]]
 ) -> Status:
     """Each operation is requested once, and added to `requested` by its slot and action."""
-    deadline, shown = Deadline(_STALL_TIMEOUT_S), set[str]()
+    deadline = Deadline(_STALL_TIMEOUT_S)
+    shown = set[str]()
     statuses = poll(
         lambda: fetch_status(client, stack),
         interval_s=_POLL_INTERVAL_S,

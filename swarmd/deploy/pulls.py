@@ -63,7 +63,9 @@ class Puller:
     """Pulls the images that a plan has chosen."""
 
     def __init__(self, client: Client, images: ImagePlanner, logins: Logins | None) -> None:
-        self._client, self._images, self._logins = client, images, logins
+        self._client = client
+        self._images = images
+        self._logins = logins
 
     def check_available(self) -> None:
         """Raise MissingImageError unless one node gets each new image, even if no step pulls it."""
@@ -105,7 +107,8 @@ class Puller:
         """Pull each image on its service's nodes, and return what has failed."""
         problems = []
         for name in self._images.specs:
-            image, short_name = self._images.tags.get(name), self._images.short_name(name)
+            image = self._images.tags.get(name)
+            short_name = self._images.short_name(name)
             if image is None or self._images.policies[name] is PullPolicy.NEVER:
                 reason = "its pull policy is never" if image else "no registry has its image"
                 messages.progress(f"Skipping {short_name}: {reason}")

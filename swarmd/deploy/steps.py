@@ -230,8 +230,10 @@ class _Deployer:
     ) -> None:
         self._client = client
         self._specs = specs
-        self._logins, self._lookups = options.logins, options.lookups
-        self._restarted, self._source = options.restarted, options.source
+        self._logins = options.logins
+        self._lookups = options.lookups
+        self._restarted = options.restarted
+        self._source = options.source
         self._messages = messages
         self._digests = Digests(client)
         self._names_services = names_services

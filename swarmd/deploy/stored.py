@@ -95,7 +95,8 @@ def _refuse(warning: str) -> NoReturn:
 
 
 def _open(stack: str, files: Sequence[StackFile], edited: Collection[str] = ()) -> _StoredProject:
-    inputs, texts = files[0].inputs, {file.name: file.text for file in files}
+    inputs = files[0].inputs
+    texts = {file.name: file.text for file in files}
     assert inputs is not None
     if not inputs.main_files or not texts.keys() >= set(inputs.main_files):
         raise PreconditionError(f"the swarm lacks some files of {stack}: {_USE_UP}")
@@ -135,7 +136,8 @@ def _apply_edit(stack: str, files: Sequence[StackFile], edit: Edit) -> _StoredPr
         StackFile(name=file.name, text=edit.texts.get(file.name, file.text), inputs=inputs)
         for file in files
     ]
-    old, new = index_values(files), index_values(edited)
+    old = index_values(files)
+    new = index_values(edited)
     return _open(stack, edited, {name for name in {*old, *new} if old.get(name) != new.get(name)})
 
 
@@ -169,7 +171,8 @@ def _keep_data(
     """An update without data keeps the deployed data.  Those that are `changed` have another source."""
 
     def keep(payloads: StackPayloads) -> StackPayloads:
-        encoded, kept = base64.b64encode(_PLACEHOLDER.encode()).decode(), dict(payloads.specs)
+        encoded = base64.b64encode(_PLACEHOLDER.encode()).decode()
+        kept = dict(payloads.specs)
         names = [name for name, spec in kept.items() if spec.get("Data") == encoded]
         existing = named(client, payloads.kind, names)
         for name in names:

@@ -119,9 +119,13 @@ def open_source(name: str) -> Iterator[TarStream]:
 
 def _check_acls(chunks: Iterator[bytes]) -> Iterator[bytes]:
     """Refuse an ACL that is only text.  It names users, whose ids only its own host knows."""
-    buffer, offset, extended = b"", 0, b""
+    buffer = b""
+    offset = 0
+    extended = b""
     for chunk in chunks:
-        buffer, offset = buffer[offset:] + chunk, max(offset - len(buffer), 0)
+        skipped = min(offset, len(buffer))
+        buffer = buffer[skipped:] + chunk
+        offset -= skipped
         while (start := offset + tarfile.BLOCKSIZE) <= len(buffer):
             try:
                 header = tarfile.TarInfo.frombuf(buffer[offset:start], "utf-8", "replace")
@@ -188,7 +192,8 @@ def _walk(folder: Path) -> Iterator[tuple[str, Path, os.stat_result]]:
 
 def _fingerprint(folder: Path) -> tuple[int, bytes]:
     """Estimate the folder's archive size, and compute a digest that changes with any file."""
-    size, digest = 0, hashlib.sha256()
+    size = 0
+    digest = hashlib.sha256()
     for name, _, info in _walk(folder):
         size += 4 * tarfile.BLOCKSIZE
         size += info.st_size // max(info.st_nlink, 1) if stat.S_ISREG(info.st_mode) else 0
@@ -206,7 +211,9 @@ def _pack(folder: Path, owner: tuple[int, int] | None, *, with_files: bool) -> I
         if header.isreg() and info.st_nlink > 1:
             first = first_names.setdefault((info.st_dev, info.st_ino), name)
             if first != name:
-                header.type, header.linkname, header.size = tarfile.LNKTYPE, first, 0
+                header.type = tarfile.LNKTYPE
+                header.linkname = first
+                header.size = 0
         yield header.tobuf(tarfile.PAX_FORMAT, "utf-8", "surrogateescape")
         if header.size:
             yield from _read_file(path, info)
@@ -227,10 +234,13 @@ def _read_file(path: Path, info: os.stat_result) -> Iterator[bytes]:
 
 def _make_header(name: str, path: Path, info: os.stat_result) -> tarfile.TarInfo:
     header = tarfile.TarInfo(name)
-    header.type, header.mode = _TYPES[stat.S_IFMT(info.st_mode)], stat.S_IMODE(info.st_mode)
-    header.uid, header.gid = info.st_uid, info.st_gid
+    header.type = _TYPES[stat.S_IFMT(info.st_mode)]
+    header.mode = stat.S_IMODE(info.st_mode)
+    header.uid = info.st_uid
+    header.gid = info.st_gid
     header.size = info.st_size if header.isreg() else 0
-    header.devmajor, header.devminor = os.major(info.st_rdev), os.minor(info.st_rdev)
+    header.devmajor = os.major(info.st_rdev)
+    header.devminor = os.minor(info.st_rdev)
     if header.issym():
         header.linkname = os.readlink(path)  # noqa: PTH115 - a Path would normalize it
     seconds, nanoseconds = divmod(abs(info.st_mtime_ns), 10**9)

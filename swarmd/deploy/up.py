@@ -100,7 +100,8 @@ def addresses(client: Client, stack: str) -> Iterator[tuple[str, str]]:
     for service in sorted(
         _list_serving(client, stack), key=lambda service: service["Spec"]["Name"]
     ):
-        name, labels = service["Spec"]["Name"].removeprefix(f"{stack}_"), service["Spec"]["Labels"]
+        name = service["Spec"]["Name"].removeprefix(f"{stack}_")
+        labels = service["Spec"]["Labels"]
         for route in option(labels, ROUTE) or ():
             yield name, f"https://{route.address}"
         allocated = service.get("Endpoint", {}).get("Ports", ())

@@ -81,7 +81,8 @@ class _Transfer:
     def __init__(
         self, client: Client, target: Target, request: Json, on_progress: OnProgress
     ) -> None:
-        self._client, self._on_progress = client, on_progress
+        self._client = client
+        self._on_progress = on_progress
         request = request | {
             "Slot": target.slot,
             "Volume": target.volume,

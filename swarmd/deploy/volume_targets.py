@@ -36,15 +36,18 @@ def resolve_target(client: Client, project: Project, asked: Target, source: str 
     services = project.load_all().model["services"]
     name, _, number = asked.slot.rpartition(".")
     if not (name and number.isdecimal()):
-        name, number = asked.slot, ""
+        name = asked.slot
+        number = ""
     wanted = asked.volume
     if name not in services:
         users = (key for key, service in services.items() if _match_mounts(service, name))
         if wanted or (user := next(users, None)) is None:
             return asked
-        name, wanted = user, name
+        wanted = name
+        name = user
     mounts = _select_mounts(services[name], wanted, source)
-    swarm, full_name = look_at(client, project.name), name_in(project.name, name)
+    swarm = look_at(client, project.name)
+    full_name = name_in(project.name, name)
     if deployed := swarm.services.get(full_name):
         path = mounts[0]["target"] if len(mounts) == 1 else wanted
         if len(mounts) != 1 or _find_volume(deployed, path):
@@ -121,12 +124,11 @@ def _plan_target(
         loaded, project.name, read_mount, swarm.has_volume, list(chooser.choose(loaded))
     )
     plan = DataPlan(project.name, swarm, files)
-    specs, full_name = plan.specs(plan.files.loaded), name_in(project.name, name)
+    specs = plan.specs(plan.files.loaded)
+    full_name = name_in(project.name, name)
     services = specs.services
-    labels, volume = (
-        services[full_name]["Labels"],
-        _find_volume(services[full_name], mount["target"]),
-    )
+    labels = services[full_name]["Labels"]
+    volume = _find_volume(services[full_name], mount["target"])
     group = next((g for g in groups(specs, swarm, services) if full_name in g.services), None)
     if not volume or not (group or is_sticky(labels)):
         raise InvalidArgumentError(

@@ -31,7 +31,8 @@ _OWN_LABELS = (
     *(rollout.ANSWER_CHECK, rollout.AUTO_ROLLBACK, rollout.HEALTH_WAIT),
     *(rollout.PORT_WAIT, rollout.PULL_POLICY),
 )
-_OWN_PREFIX, _LABELS = "io.swarmd.", "deploy.labels."
+_OWN_PREFIX = "io.swarmd."
+_LABELS = "deploy.labels."
 _DEPENDENCY_FIELDS = {
     _LABELS + settings.DEPENDS_ON: "depends_on",
     _LABELS + settings.DEPENDS_ON_OPTIONAL: "depends_on (optional)",
@@ -66,7 +67,8 @@ class FileNames:
     @classmethod
     def from_plan(cls, plan: "Plan") -> Self:
         """The names of a plan's files."""
-        stack, files = plan.project.name, plan.data.files
+        stack = plan.project.name
+        files = plan.data.files
         labels = {
             name_in(stack, name): service.get("deploy", {}).get("labels", {})
             for name, service in files.loaded.written["services"].items()
@@ -123,7 +125,8 @@ class WordedPlan(NamedTuple):
 
 def word_plan(plan: "Plan", warnings: Iterable[str], *, is_verbose: bool = False) -> WordedPlan:
     """Sort the plan's lines and these warnings, which include those of `plan.list_warnings`."""
-    described, warnings = list(plan.list_lines()), list(warnings)
+    described = list(plan.list_lines())
+    warnings = list(warnings)
     risks = list(dict.fromkeys([*warnings, *(str(t) for t in described if isinstance(t, Risk))]))
     lines = [line for line in described if not isinstance(line, Risk)]
     if is_verbose:

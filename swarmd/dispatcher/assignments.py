@@ -109,7 +109,8 @@ class AssignmentFeed:
                 starting.setdefault(task.service_id, []).append(task)
         found = {i: _credentials(view, group, self._header) for i, group in starting.items()}
         wanted = {i: login for i, login in found.items() if login.auth}
-        previous, self._credentials = self._credentials, wanted
+        previous = self._credentials
+        self._credentials = wanted
         current = dict.fromkeys(previous, _Credentials()) | wanted
         return {i: login for i, login in current.items() if previous.get(i) != login}
 
@@ -121,7 +122,8 @@ def _credentials(view: View, tasks: Sequence[Task], header: Header) -> _Credenti
         return _Credentials()
     # If two versions with different registries start here at once, the newer one wins.
     newest = view.spec_of(max(tasks, key=lambda task: task.spec_version)).image
-    registry, login = registry_of(newest), login_of(view, newest)
+    registry = registry_of(newest)
+    login = login_of(view, newest)
     # The node uses it for every image of that registry, and a login may be for one path only.
     images = {view.spec_of(task).image for task in tasks}
     if any(registry_of(image) == registry and login_of(view, image) is None for image in images):

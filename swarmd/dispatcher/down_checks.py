@@ -96,7 +96,9 @@ class DownChecks:
         clock: Clock,
         ask_session: Callable[[NodeID], None],
     ) -> None:
-        self._sessions, self._witness, self._clock = sessions, witness, clock
+        self._sessions = sessions
+        self._witness = witness
+        self._clock = clock
         self._request_heartbeat = ask_session
         #: rung when a node was found dead
         self.found = Bell()

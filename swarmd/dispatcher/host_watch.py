@@ -28,8 +28,10 @@ class HostWatch:
         has_session: Callable[[NodeID], bool],
         on_silent: Callable[[Node], Awaitable[None]],
     ) -> None:
-        self._witness, self._find_node = witness, find_node
-        self._has_session, self._on_silent = has_session, on_silent
+        self._witness = witness
+        self._find_node = find_node
+        self._has_session = has_session
+        self._on_silent = on_silent
         self._watched: set[NodeID] = set()
         self._queue: asyncio.Queue[NodeID] = asyncio.Queue()
         self._probe_limit = asyncio.Semaphore(_MAX_PARALLEL_PROBES)

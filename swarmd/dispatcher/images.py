@@ -243,7 +243,8 @@ def _list_spared_specs(view: View) -> list[StoredSpec]:
 def _list_former_specs(view: View) -> Iterator[StoredSpec]:
     """The specs that only the task history has, and that are older than the last good release."""
     for service in view.services().values():
-        specs, image = view.specs_of(service.id).values(), view.spec(service).image
+        specs = view.specs_of(service.id).values()
+        image = view.spec(service).image
         good = [
             stored.version for stored in specs if stored.proven_at and stored.spec.image != image
         ]

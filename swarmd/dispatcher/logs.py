@@ -34,7 +34,9 @@ class _Reader:
     """One client's log subscription, with the batches buffered for it."""
 
     def __init__(self, reader_id: str, select: Select, options: LogOptions) -> None:
-        self.id, self.select, self.options = reader_id, select, options
+        self.id = reader_id
+        self.select = select
+        self.options = options
         #: (arrival number at the broker, bytes, batch), oldest first
         self.batches: deque[tuple[int, int, LogBatch]] = deque()
         self.held_bytes = 0
@@ -82,7 +84,8 @@ class _Reader:
     def drop(self) -> None:
         """Free its batches, and release the agents that wait."""
         self.batches.clear()
-        self.held_bytes, self.is_dropped = 0, True
+        self.held_bytes = 0
+        self.is_dropped = True
         self._release_publishers()
         self._is_readable.set()
 

@@ -99,18 +99,23 @@ class Dispatcher:
     """Serves the agents' sessions during one leadership term."""
 
     def __init__(self, store: Store, ports: DispatcherPorts, term: int, witness: Witness) -> None:
-        self._store, self._term = store, term
-        self._clock, self._random, self._crypto = ports.clock, ports.random, ports.crypto
+        self._store = store
+        self._term = term
+        self._clock = ports.clock
+        self._random = ports.random
+        self._crypto = ports.crypto
         self._witness = witness
         #: the highest heartbeat slowdown that a node may have been sent in this term
         self._slowdown = 1
         self._sessions = Sessions(self._period_s(store.view()))
-        self._clones, self._slow_stops = Clones(), SlowStops()
+        self._clones = Clones()
+        self._slow_stops = SlowStops()
         self.reports = NodeReports()
         #: called when a node is no longer silent
         self.on_heard: Callable[[], None] = lambda: None
         #: the streams of the data plane, which tasks anywhere may change, and all others
-        self._plane_streams, self._streams = Wakeups(), Wakeups()
+        self._plane_streams = Wakeups()
+        self._streams = Wakeups()
         self.logs = LogBroker(self._streams.wake_all)
         self._planes = PlaneLog()
         #: as last announced to all sessions
@@ -260,7 +265,8 @@ class Dispatcher:
 
     def _on_change(self, touched: Sequence[Touched] | None) -> None:
         if touched is None:
-            self._managers, self._floating = (), None
+            self._managers = ()
+            self._floating = None
             self._plane_reload.ring()
             self._wake_all_streams()
             return
@@ -270,7 +276,8 @@ class Dispatcher:
             self._plane_streams.wake_all(can_wait=self._planes.is_only_nodes_since(before))
         kinds = {change.kind for change in touched}
         if kinds & {Kind.NODE, Kind.CLUSTER}:
-            announced, self._floating = self._floating, floating_plan(self._store.glance())
+            announced = self._floating
+            self._floating = floating_plan(self._store.glance())
             if announced != self._floating:
                 self._streams.wake_all()
         managers = managers_of(self._store.glance()) if Kind.NODE in kinds else self._managers
@@ -350,7 +357,8 @@ class Dispatcher:
             await self._write(
                 lambda view, now: engine_health(view, node_id, beat.engine_reachable, now)
             )
-        node, now = self._store.view().node(node_id), self._store.now()
+        node = self._store.view().node(node_id)
+        now = self._store.now()
         return STAYS_UP if self._slow_stops.hold(node, now, is_wanted=beat.is_stopping) else b""
 
     async def goodbye(self, peer: Peer, payload: bytes) -> bytes:
@@ -411,7 +419,8 @@ class Dispatcher:
 
     async def assignments(self, peer: Peer, payload: bytes) -> AsyncGenerator[bytes, None]:
         """Stream a node's assignments: session id → Assignments."""
-        node_id, session_id = NodeID(peer.node_id), _decode_session_id(payload)
+        node_id = NodeID(peer.node_id)
+        session_id = _decode_session_id(payload)
         self._check_session(node_id, session_id)
         feed = AssignmentFeed(node_id, self._term, partial(header, self._crypto))
         async for _ in self._watch_changes(node_id, session_id):
@@ -435,7 +444,8 @@ class Dispatcher:
 
     def resume_plane(self, peer: Peer, payload: bytes) -> AsyncGenerator[bytes, None]:
         """Like `data_plane`, without the shards that the node has: PlaneRequest → PlaneChanges."""
-        node_id, request = NodeID(peer.node_id), unpack(payload, PlaneRequest)
+        node_id = NodeID(peer.node_id)
+        request = unpack(payload, PlaneRequest)
         return self._stream_plane(
             node_id, request.session_id, PlaneFeed(node_id, self._planes, request)
         )
@@ -453,7 +463,8 @@ class Dispatcher:
 
     async def log_subscriptions(self, peer: Peer, payload: bytes) -> AsyncGenerator[bytes, None]:
         """Stream the requests for a node's logs: session id → LogSubscriptions."""
-        node_id, session_id = NodeID(peer.node_id), _decode_session_id(payload)
+        node_id = NodeID(peer.node_id)
+        session_id = _decode_session_id(payload)
         self._check_session(node_id, session_id)
         feed = SubscriptionFeed()
         async for _ in self._watch_changes(node_id, session_id):

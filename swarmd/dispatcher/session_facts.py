@@ -37,7 +37,8 @@ def session_message(
     view: View, peer: Peer, session_id: str, term: int, managers: tuple[ManagerAddress, ...]
 ) -> SessionMessage | None:
     """Build the message of a node's session; None if the node is not in the swarm."""
-    node, cluster = view.node(peer.node_id), view.cluster
+    node = view.node(peer.node_id)
+    cluster = view.cluster
     if node is None or cluster is None:
         return None
     leases = leases_on(view, node)

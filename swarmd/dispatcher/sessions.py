@@ -191,7 +191,8 @@ class Sessions:
         return expired
 
     def _extend_deadlines_after_stall(self, now: Seconds) -> None:
-        last, self._last_tick = self._last_tick, now
+        last = self._last_tick
+        self._last_tick = now
         if last is None:
             return
         lateness = now - last - TICK_S

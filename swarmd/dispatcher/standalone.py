@@ -98,7 +98,8 @@ def holder_here(view: View, node_id: NodeID, request: AttachRequest) -> TaskID:
     Compose creates a container's successor before it removes that.  The engine allows it, and
     refuses to start the second while the first runs.
     """
-    node, network = view.node(node_id), find_network(view, request.network)
+    node = view.node(node_id)
+    network = find_network(view, request.network)
     is_supported = node is not None and node.feature_level >= SHARED_ADDRESSES_LEVEL
     if request.container_id or not (request.address and is_supported):
         return TaskID("")
@@ -233,7 +234,9 @@ class _Reconciler:
     """Reconciles the records of a node's containers with its report."""
 
     def __init__(self, view: View, node_id: NodeID, report: StandaloneContainers) -> None:
-        self._view, self._node_id, self._report = view, node_id, report
+        self._view = view
+        self._node_id = node_id
+        self._report = report
         self._known = _containers_on(view, node_id)
         self._ids = {c.container_id: c.id for c in self._known.values() if c.container_id}
         self._reserved = {(entry.id, entry.network_id) for entry in report.reserved}

@@ -18,7 +18,8 @@ from swarmd.ports import Crypto
 from swarmd.ports.registries import Account
 from swarmd.store.view import View
 
-_HUB, _HUB_SERVER = "docker.io", "https://index.docker.io/v1/"
+_HUB = "docker.io"
+_HUB_SERVER = "https://index.docker.io/v1/"
 #: Docker's official images.
 PUBLIC = f"{_HUB}/library/"
 _FALLBACK = "swarmdfallback"
@@ -26,7 +27,8 @@ _FALLBACK = "swarmdfallback"
 
 def repository_of(image: str) -> str:
     """The image with its registry, and without tag and digest: `docker.io/library/busybox`."""
-    registry, short = registry_of(image), familiar_image(image)
+    registry = registry_of(image)
+    short = familiar_image(image)
     name = re.sub(r"(:[^/:@]*)?(@.*)?$", "", short, count=1)
     if registry != _HUB:
         return registry.lower() + name.removeprefix(registry)

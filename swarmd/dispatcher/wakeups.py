@@ -24,7 +24,8 @@ class Wakeups:
     def __init__(self) -> None:
         #: in order of arrival: a set would be woken in arbitrary order
         self._events: dict[NodeID, dict[asyncio.Event, None]] = {}
-        self._urgent, self._deferred = Bell(), Bell()
+        self._urgent = Bell()
+        self._deferred = Bell()
 
     @contextmanager
     def event(self, node_id: NodeID) -> Iterator[asyncio.Event]:

@@ -31,7 +31,8 @@ async def export_directory(
     calls: EngineCalls, container_id: str, path: str
 ) -> AsyncGenerator[bytes, None]:
     """As `Engine.export_directory`.  With the dot, the archive's names begin below the directory."""
-    route, query = f"/containers/{container_id}/archive", {"path": f"{path}/."}
+    route = f"/containers/{container_id}/archive"
+    query = {"path": f"{path}/."}
     async with calls.stream("GET", route, query, silence_s=_EXPORT_SILENCE_S) as answer:
         async for chunk in answer.content.iter_any():
             yield chunk

@@ -126,7 +126,8 @@ def make_tar_header(name: str, size: int, mode: int = 0o644) -> bytes:
     import tarfile  # noqa: PLC0415 - an idle daemon does not need it
 
     info = tarfile.TarInfo(name)
-    info.size, info.mode = size, mode
+    info.size = size
+    info.mode = mode
     return info.tobuf(tarfile.GNU_FORMAT)
 
 
@@ -136,7 +137,9 @@ class _File:
     def __init__(self, name: str, size: int, *, is_pax: bool) -> None:
         #: in the rewritten archive; empty if it is left out
         self.name = name
-        self.size, self.left, self.is_pax = size, size, is_pax
+        self.size = size
+        self.left = size
+        self.is_pax = is_pax
         self.hash = hashlib.sha256()
         #: stays empty if the file is too large for a document
         self.content = bytearray()
@@ -149,7 +152,9 @@ class Rewriter:
     """
 
     def __init__(self, most_bytes: int, skipped: Container[str] = (), prefix: str = "") -> None:
-        self._room, self._skipped, self._prefix = most_bytes, skipped, prefix
+        self._room = most_bytes
+        self._skipped = skipped
+        self._prefix = prefix
         self._documents: dict[str, bytes] = {}
         #: digest → name in the rewritten archive, and size
         self._names: dict[str, str] = {}
@@ -215,7 +220,8 @@ class Rewriter:
         self._count += 1
         if self._count > _MOST_FILES:
             raise WireError(f"the archive has more than {_MOST_FILES} files")
-        size, self._next_size = self._next_size or max(info.size, 0), 0
+        size = self._next_size or max(info.size, 0)
+        self._next_size = 0
         self._padding = -size % TAR_BLOCK_BYTES
         if not size:
             return b""
@@ -235,8 +241,10 @@ class Rewriter:
             file.content += data
         if file.left:
             return data
-        self._file, digest = None, f"sha256:{file.hash.hexdigest()}"
-        self._names[digest], self._sizes[digest] = file.name, file.size
+        self._file = None
+        digest = f"sha256:{file.hash.hexdigest()}"
+        self._names[digest] = file.name
+        self._sizes[digest] = file.size
         if file.is_pax and (size := _PAX_SIZE.search(file.content)):  # of a layer above 8 GiB
             self._next_size = int(size[1])
         elif file.content.lstrip().startswith(b"{"):
@@ -274,7 +282,8 @@ class ArchiveVerifier(Rewriter):
         index = _parsed(self._documents.get(self._digest, b""))
         listed = {manifest.digest: manifest.platform for manifest in index.manifests}
         for data in self.manifests():
-            manifest, own = _parsed(data), digest_of(data)
+            manifest = _parsed(data)
+            own = digest_of(data)
             # In the classic image store, an image id is the digest of the config itself.
             config_id = (manifest.config or _Descriptor()).digest or own
             config = _parsed(self._documents.get(config_id, b""))

@@ -17,7 +17,8 @@ from swarmd.errors import WireError
 from swarmd.lib.decoding import UNREADABLE
 
 #: The first bytes of compressed data.
-GZIP_MAGIC, ZSTD_MAGIC = b"\x1f\x8b", b"\x28\xb5\x2f\xfd"
+GZIP_MAGIC = b"\x1f\x8b"
+ZSTD_MAGIC = b"\x28\xb5\x2f\xfd"
 _OCI = "application/vnd.oci.image"
 
 
@@ -87,7 +88,9 @@ class BuiltVerifier(Rewriter):
     def __init__(self, name: str, digest: str, known: Mapping[str, int], most_bytes: int) -> None:
         # The containerd store takes two uploads of one file name for the same file.
         super().__init__(most_bytes, prefix=f"{digest[-16:]}-")
-        self._name, self._digest, self._known = name, digest, known
+        self._name = name
+        self._digest = digest
+        self._known = known
         #: after `finish`: how many of the lowest layers the engine had
         self.known_count = 0
 

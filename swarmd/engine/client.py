@@ -380,7 +380,8 @@ class DockerEngine:
 
     async def hold_volumes(self, names: Collection[str]) -> None:
         """Let exactly these volumes have a container that never runs, so that no prune takes them."""
-        held, errors = await self._list_held(), []
+        held = await self._list_held()
+        errors = []
         for name in sorted(held.symmetric_difference(names)):
             holder = volumes.name_holder(name)
             try:
@@ -399,7 +400,8 @@ class DockerEngine:
                 await self.remove_image(volumes.HOLDER_IMAGE)
 
     async def _create_holder(self, volume: str) -> None:
-        holder, image = volumes.name_holder(volume), volumes.HOLDER_IMAGE
+        holder = volumes.name_holder(volume)
+        image = volumes.HOLDER_IMAGE
         request = volumes.build_holder_request(volume, image)
         try:
             await self.create_container(holder, request)

@@ -35,7 +35,8 @@ _DISPOSABLE = re.compile(
 def parse_container(data: bytes) -> ComposeContainer | None:
     """Parse `GET /containers/{id}/json`.  None if only its image has Compose's labels."""
     found = decoded(data, dict[str, Any])
-    labels, policy = found["Config"]["Labels"], found["HostConfig"]["RestartPolicy"]
+    labels = found["Config"]["Labels"]
+    policy = found["HostConfig"]["RestartPolicy"]
     is_one_off = labels.get(f"{_PREFIX}oneoff") == "True"  # Compose 1 gives those no hash
     if not (is_one_off or f"{_PREFIX}config-hash" in labels) or TASK_ID_LABEL in labels:
         return None
@@ -85,7 +86,8 @@ def _parse_mount(mount: dict[str, Any]) -> ComposeMount:
 
 def _list_undeclared_data(found: dict[str, Any]) -> list[ComposeMount]:
     """A known store's directory, as if its image had declared a volume there."""
-    config, host_config = found["Config"], found["HostConfig"]
+    config = found["Config"]
+    host_config = found["HostConfig"]
     targets = [mount["Destination"] for mount in found["Mounts"] or ()]
     targets += host_config.get("Tmpfs") or ()
     if (
@@ -167,7 +169,8 @@ def build_replacement_request(
     `volumes` are its anonymous ones by their targets, and `names` those of its partners by their ids.
     """
     request = json.loads(re.sub("[0-9a-f]{64}", lambda m: names.get(m[0], m[0]), container.request))
-    host, (policy, max_retries) = request["HostConfig"], container.restart_policy
+    host = request["HostConfig"]
+    (policy, max_retries) = container.restart_policy
     mounts = [m for m in host.get("Mounts") or () if posixpath.normpath(m["Target"]) not in volumes]
     bound = {bind.partition(":")[0] for bind in host.get("Binds") or ()}
     for target, name in volumes.items():

@@ -12,7 +12,8 @@ import struct
 from collections.abc import Iterator
 from pathlib import Path
 
-_PID_FILE, _PROCESSES = Path("/run/docker.pid"), Path("/proc")
+_PID_FILE = Path("/run/docker.pid")
+_PROCESSES = Path("/proc")
 _CONFIG = "/etc/docker/daemon.json"
 _CONFIG_FLAG = re.compile(r"\0--config-file[=\0]([^\0]+)")
 _CREDENTIALS = struct.Struct("3i")

@@ -349,7 +349,8 @@ def identifiers(data: bytes) -> tuple[str, ...]:
 
 def info(data: bytes, version: bytes, api_version: str) -> EngineInfo:
     """Parse `GET /info` and `GET /version`.  `api_version` is the negotiated version."""
-    seen, said = decoded(data, _Info), decoded(version, _Version)
+    seen = decoded(data, _Info)
+    said = decoded(version, _Version)
     pairs = (label.partition("=") for label in seen.labels or ())
     return EngineInfo(
         id=seen.id,

@@ -35,7 +35,8 @@ class EngineRegistries:
     """`grants` are the daemon's own flags, which no manager can change."""
 
     def __init__(self, socket_path: str, grants: Collection[str]) -> None:
-        self._path, self._grants = socket_path, grants
+        self._path = socket_path
+        self._grants = grants
 
     async def verify(self, account: Account) -> None:
         """As `Registries.verify`."""
@@ -60,7 +61,8 @@ class EngineRegistries:
 
     async def ask_program(self, name: str, server: str) -> Account:
         """As `Registries.ask_program`."""
-        program, lines = f"docker-credential-{name}", list[bytes]()
+        program = f"docker-credential-{name}"
+        lines = list[bytes]()
         if program_grant(name) not in self._grants:
             flag = allow_flags([program_grant(name)])
             raise ProgramError(f"the leader may not run {program}: start its swarmd with {flag}")

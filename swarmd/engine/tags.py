@@ -100,7 +100,8 @@ async def fetch_manifests(socket_path: str, image: str, auth: str) -> list[Manif
 @contextlib.asynccontextmanager
 async def _open_engine(socket_path: str, image: str) -> AsyncIterator[EngineCalls]:
     """Its errors become those of the image's registry."""
-    host, engine = image.partition("/")[0], EngineCalls(socket_path)
+    host = image.partition("/")[0]
+    engine = EngineCalls(socket_path)
     await engine.open()
     try:
         yield engine
@@ -175,7 +176,10 @@ class _Lookup:
     def __init__(
         self, session: aiohttp.ClientSession, host: str, repository: str, login: dict[str, str]
     ) -> None:
-        self._session, self._host, self._repository, self._login = session, host, repository, login
+        self._session = session
+        self._host = host
+        self._repository = repository
+        self._login = login
 
     async def ask(self, method: str, url: URL) -> tuple[str, bytes]:
         answer, body = await self._send(method, url, {})
@@ -250,7 +254,8 @@ def _build_limit_error(host: str, pause_s: Seconds | None) -> RegistryError:
 
 
 async def _ask_engine(engine: EngineCalls, image: str, auth: str) -> _Distribution:
-    host, path = image.partition("/")[0], f"/distribution/{quote(image, '/:@')}/json"
+    host = image.partition("/")[0]
+    path = f"/distribution/{quote(image, '/:@')}/json"
     async with engine.stream("GET", path, {}, headers={"X-Registry-Auth": auth}) as answer:
         found = await _read_object(answer)
     with contextlib.suppress(msgspec.ValidationError):

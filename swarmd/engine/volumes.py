@@ -175,7 +175,8 @@ def parse_held(containers: bytes) -> set[str]:
 def parse_writers(containers: bytes, cluster_id: str) -> Iterator[Writer]:
     """The writers in the response of `GET /containers/json`, without sidecars and ended tasks."""
     for container in decoded(containers, list[_Container]):
-        labels, is_running = container.labels or {}, container.state in _ALIVE
+        labels = container.labels or {}
+        is_running = container.state in _ALIVE
         task_id = labels.get(TASK_ID_LABEL, "") if labels.get(CLUSTER_LABEL) == cluster_id else ""
         mounts = [m for m in container.mounts or () if m.is_writable and (m.name or m.source)]
         has_ended = not is_running and container.state != "created"

@@ -17,7 +17,8 @@ _INTERVAL_S: Seconds = 2.0
 #: Longer than two rounds whose probes fail, and than the leader takes to give up a dead host's tasks.
 _MEMORY_S: Seconds = 12.0
 #: They bound a round's work.  The node's filter has left only the best backends.
-_MAX_SERVICES, _MAX_NODES = 50, 2
+_MAX_SERVICES = 50
+_MAX_NODES = 2
 
 #: The leader's data plane, and what this node's filter leaves of it; None before the first.
 ReadPlanes = Callable[[], tuple[DataPlane, DataPlane] | None]
@@ -70,7 +71,8 @@ class Reach:
     """Probes the nodes that have those tasks.  A host whose swarmd is away answers too."""
 
     def __init__(self, probe: Probe, read_planes: ReadPlanes) -> None:
-        self._probe, self._read_planes = probe, read_planes
+        self._probe = probe
+        self._read_planes = read_planes
         #: when each round ended, and its shortfall
         self._results: deque[tuple[Seconds, int]] = deque()
 

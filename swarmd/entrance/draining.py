@@ -21,7 +21,8 @@ from swarmd.routes.loop import ProxyLoop
 log = logging.getLogger(__name__)
 
 #: A load balancer gets this long to notice, and then its connections this long to end.
-_NOTICE_S, _CLOSE_S = 10.0, 2.0
+_NOTICE_S = 10.0
+_CLOSE_S = 2.0
 #: As the agent's wait for its tasks, which runs meanwhile.
 _VACATE_TIMEOUT_S: Seconds = 15.0
 #: If the host has not stopped by then, it was a false alarm.
@@ -40,7 +41,8 @@ class Entrance:
         grants: Collection[str],
         read_planes: ReadPlanes | None = None,
     ) -> None:
-        self._ports, self._proxy = ports, proxy
+        self._ports = ports
+        self._proxy = proxy
         program = find_floating_program(grants)
         self._floating = ports.vrrp and FloatingLoop(
             ports.vrrp, ports.kernel, proxy, call_node, node_id=node_id, program=program
@@ -68,7 +70,8 @@ class Entrance:
 
     def _start_if_needed(self) -> None:
         if self._pending and self._floating and self._floating.is_needed:
-            (group, is_removed), self._pending = self._pending, None
+            (group, is_removed) = self._pending
+            self._pending = None
             run = partial(self._floating.run, is_removed)
             group.create_task(self._ports.supervise("floating address", run))
 

@@ -65,9 +65,15 @@ class FloatingLoop:
         node_id: NodeID,
         program: str,
     ) -> None:
-        self._vrrp, self._kernel, self._proxy = vrrp, kernel, proxy
-        self._call_node, self._node_id, self._program = call_node, node_id, program
-        self._bell, self._claim_bell, self._settled = Bell(), Bell(), Settled()
+        self._vrrp = vrrp
+        self._kernel = kernel
+        self._proxy = proxy
+        self._call_node = call_node
+        self._node_id = node_id
+        self._program = program
+        self._bell = Bell()
+        self._claim_bell = Bell()
+        self._settled = Settled()
         self._plan: FloatingPlan | None = None
         self._knows_plan = False
         #: of the router, while this node is the holder
@@ -115,7 +121,8 @@ class FloatingLoop:
 
     def follow(self, plan: FloatingPlan | None) -> None:
         """Take the leader's plan; None if this node is no candidate."""
-        self._plan, self._knows_plan = plan, True
+        self._plan = plan
+        self._knows_plan = True
         self._bell.ring()
 
     async def settle(self) -> None:
@@ -138,7 +145,8 @@ class FloatingLoop:
         """`FloatingPlan` → why this node could not follow it; empty if it could."""
         plan = unpack(payload, FloatingPlan)
         try:
-            links, current = await self._kernel.list_links(), await self._vrrp.read_config()
+            links = await self._kernel.list_links()
+            current = await self._vrrp.read_config()
             if current is None or current.address != plan.address:
                 config = configure(plan, self._node_id, links)
                 await check_start(self._vrrp, config, links)
@@ -154,7 +162,8 @@ class FloatingLoop:
         if source is None:
             raise PreconditionError("only candidates hand the floating address to each other")
         try:
-            config, links = await self._vrrp.read_config(), await self._kernel.list_links()
+            config = await self._vrrp.read_config()
+            links = await self._kernel.list_links()
             # A host that answers for the address would give away its own connections.
             if config and not (self._is_retaining or _has_address(links, config)):
                 await self._vrrp.relay_connections(config, source)
@@ -177,7 +186,8 @@ class FloatingLoop:
                 group.create_task(self.reach.run(lambda: self.is_needed))
             while True:
                 if is_removed():
-                    self._plan, self._knows_plan = None, True
+                    self._plan = None
+                    self._knows_plan = True
                 number = self._settled.begin()
                 try:
                     await self._reconcile()
@@ -210,7 +220,8 @@ class FloatingLoop:
         await self._vrrp.end_retention(wanted)  # swarmd may have been killed in a hand-over
         if await self._is_restart_due(wanted):
             await self._restart_router(wanted)
-        fitness, is_draining = self._judge_fitness(), self._proxy.is_draining
+        fitness = self._judge_fitness()
+        is_draining = self._proxy.is_draining
         # The address may arrive just after the drain has begun.
         has_changed = fitness != self._fitness or not was_holder
         if fitness is Fitness.DRAINING and has_changed and self._held and wanted.peers:
@@ -219,7 +230,8 @@ class FloatingLoop:
                 await self._hand_over(wanted, partial(self._vrrp.set_fitness, Fitness.DRAINING))
             except OSError as error:  # the address must move all the same
                 log.warning("could not keep the open connections", extra={"reason": error})
-        self._fitness, self._has_drained = fitness, is_draining
+        self._fitness = fitness
+        self._has_drained = is_draining
         await self._vrrp.set_fitness(fitness)
 
     async def _can_reload(self, current: VrrpConfig, wanted: VrrpConfig) -> bool:
@@ -247,7 +259,8 @@ class FloatingLoop:
 
     async def _is_restart_due(self, config: VrrpConfig) -> bool:
         if not await self._vrrp.is_outdated():
-            self._outdated_since, self._restart_problem = None, ""
+            self._outdated_since = None
+            self._restart_problem = ""
             return False
         now = asyncio.get_running_loop().time()
         if self._outdated_since is None:
@@ -339,7 +352,8 @@ class FloatingLoop:
     async def _wait_for_move(self, config: VrrpConfig, timeout_s: Seconds) -> bool:
         """Whether the address leaves this host, or comes to it, within that time."""
         loop = asyncio.get_running_loop()
-        deadline, was_holder = loop.time() + timeout_s, self.is_holder
+        deadline = loop.time() + timeout_s
+        was_holder = self.is_holder
         while self.is_holder == was_holder and loop.time() < deadline:
             await asyncio.sleep(_POLL_INTERVAL_S)
             links = await self._kernel.list_links()
@@ -347,7 +361,8 @@ class FloatingLoop:
         return self.is_holder != was_holder
 
     def _set_held(self, config: VrrpConfig | None) -> None:
-        was_holder, self._held = self.is_holder, config
+        was_holder = self.is_holder
+        self._held = config
         if self.is_holder != was_holder:
             log.info("the floating address has moved", extra={"is_here": self.is_holder})
             listened_s = asyncio.get_running_loop().time() - self._supervised_since

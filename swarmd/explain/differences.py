@@ -157,9 +157,11 @@ def differences(
     lowest number of running tasks of each affected service.
     """
     for kind in _KINDS:
-        former, other = kind.records(before), kind.records(asked)
+        former = kind.records(before)
+        other = kind.records(asked)
         for key in {**former, **other}:
-            old, new = former.get(key), other.get(key)
+            old = former.get(key)
+            new = other.get(key)
             if old is not new:
                 yield _of_object(kind, old, new)
     names = {found.name: found.id for view in (before, asked) for found in view.services().values()}
@@ -217,13 +219,17 @@ class _Service:
     """One service in the three states; lives for one call."""
 
     def __init__(self, before: View, asked: View, after: View, identity: ServiceID) -> None:
-        self._before, self._asked, self._after, self._id = before, asked, after, identity
+        self._before = before
+        self._asked = asked
+        self._after = after
+        self._id = identity
         self._was = _wanted(before, identity)
         self._is = {**_newly_completed(before, after, identity), **_wanted(after, identity)}
 
     def difference(self, name: str, least: int) -> Difference | None:
         """None if it stays as it is, with all its tasks."""
-        old, new = self._before.service(self._id), self._asked.service(self._id)
+        old = self._before.service(self._id)
+        new = self._asked.service(self._id)
         changes = self._changes(old, new) or _new_run(old, new)
         is_changed = not (old and new) or bool(changes)
         tasks = self._tasks(name)
@@ -261,12 +267,15 @@ class _Service:
         reserved = reservations(self._after.spec(service))
         if not (reserved.nano_cpus or reserved.memory_bytes):
             return ()
-        chosen, found = {task.after for task in tasks}, []
+        chosen = {task.after for task in tasks}
+        found = []
         for node_id in {task.node_id for task in self._is.values()}:
-            node, used = self._after.node(node_id), self._after.usage(node_id)
+            node = self._after.node(node_id)
+            used = self._after.usage(node_id)
             if node is not None and node.description is not None and node.hostname in chosen:
                 has = node.description.resources
-                cpus, memory = has.nano_cpus - used.nano_cpus, has.memory_bytes - used.memory_bytes
+                cpus = has.nano_cpus - used.nano_cpus
+                memory = has.memory_bytes - used.memory_bytes
                 found.append(Capacity(hostname=node.hostname, nano_cpus=cpus, memory_bytes=memory))
         scarce = "memory_bytes" if reserved.memory_bytes else "nano_cpus"
         return tuple(sorted(found, key=attrgetter(scarce, "hostname")))
@@ -289,7 +298,8 @@ class _Service:
         return field_changes("service", was, fields.of_spec(self._asked, self._asked.spec(new)))
 
     def _tasks(self, name: str) -> tuple[TaskChange, ...]:
-        was, is_ = self._was, self._is
+        was = self._was
+        is_ = self._is
         numbers = [key for key in {**was, **is_} if isinstance(key, int)]
         nodes = [key for key in {**was, **is_} if not isinstance(key, int)]
         keys: list[SlotKey] = [*sorted(numbers), *sorted(nodes, key=self._hostname)]

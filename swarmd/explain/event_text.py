@@ -163,7 +163,10 @@ def shown(view: View, event: Event, hostnames: Mapping[str, str] | None = None) 
     if not event.subject.hostname and (hostname := hostnames.get(event.subject.node_id)):
         named = msgspec.structs.replace(event.subject, hostname=hostname)
         event = msgspec.structs.replace(event, subject=named)
-    subject, before, after, reason = event.subject, event.before, event.after, event.reason
+    subject = event.subject
+    before = event.before
+    after = event.after
+    reason = event.reason
     if subject.name == subject.node_id and (node := view.node(subject.id)) and node.hostname:
         # A node reports its hostname only after it has joined.
         subject = msgspec.structs.replace(subject, name=node.hostname, hostname=node.hostname)
@@ -173,7 +176,8 @@ def shown(view: View, event: Event, hostnames: Mapping[str, str] | None = None) 
         changes = field_changes(subject.kind, was, fields_of(view, after))
     action = "remove" if after is None else "update" if before else "create"
     if reason and event.is_access:
-        action, reason = reason.cause.value, None
+        action = reason.cause.value
+        reason = None
     shown_reason = None
     if reason:
         text = reason_text(reason, hostnames.get(reason.subject, ""))
@@ -288,7 +292,8 @@ def _service(before: ServiceSummary, after: ServiceSummary) -> Iterator[str]:
         yield after.update_message or after.update
     if before.run != after.run:
         yield f"run {after.run} began"
-    old, new = before.scaling, after.scaling
+    old = before.scaling
+    new = after.scaling
     if new and (old is None or old.replicas != new.replicas):
         yield f"autoscaled to {new.replicas}"
     if new and new.problem != (old.problem if old else ""):

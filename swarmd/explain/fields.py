@@ -57,7 +57,8 @@ _POINTER = re.compile(
     r"""|"?\{\{ ?secret \\?"[\w./-]+\\?"(?: ?\| ?urlquery)? ?\}\}"?"""
 )
 #: The same for any path, under a name such as POSTGRES_PASSWORD_FILE or --key-path.
-_OF_A_FILE, _PATH = re.compile(r"(file|path|dir)$", re.IGNORECASE), re.compile(r'"?\.?/[\w./-]+"?')
+_OF_A_FILE = re.compile(r"(file|path|dir)$", re.IGNORECASE)
+_PATH = re.compile(r'"?\.?/[\w./-]+"?')
 _HIDDEN = "(hidden)"
 _ADDED_BY_CLIENTS = frozenset({"TaskTemplate.Runtime", "TaskTemplate.Placement.Platforms", "Name"})
 
@@ -125,7 +126,8 @@ def _is_pointer(name: str, value: str) -> bool:
 
 def _without_passwords(text: str) -> str:
     """Hide the values of confidential names within commands, options and connection strings."""
-    parts, end = [], 0
+    parts = []
+    end = 0
     for name in _ASSIGNMENT.finditer(text):
         word = name[0].rstrip('=": ')
         is_confidential = name.start() >= end and CONFIDENTIAL_NAME.search(word)
@@ -229,7 +231,8 @@ def _ports(key: str, value: list[dict[str, Any]]) -> _Found:
     """One item for each port, or for a wide range of them."""
     kinds: dict[tuple[str, str, int | None], set[int]] = {}
     for port in value:
-        published, target = port.get("PublishedPort", 0), port.get("TargetPort", 0)
+        published = port.get("PublishedPort", 0)
+        target = port.get("TargetPort", 0)
         mode = " (mode: host)" if port.get("PublishMode") == "host" else ""
         suffix = f"/{port.get('Protocol') or 'tcp'}{mode}"
         kind = port.get(HOST_IP, ""), suffix, published - target if published else None
@@ -261,7 +264,8 @@ def _numbers(first: int, last: int) -> str:
 def _mounts(key: str, value: list[dict[str, Any]]) -> _Found:
     """The short syntax, and whatever options it does not have."""
     for mount in value:
-        source, target = mount.get("Source", ""), mount.get("Target", "")
+        source = mount.get("Source", "")
+        target = mount.get("Target", "")
         kind = mount.get("Type") or "volume"
         parts = [source or kind, target, *(["ro"] if mount.get("ReadOnly") else [])]
         options = {
@@ -269,7 +273,8 @@ def _mounts(key: str, value: list[dict[str, Any]]) -> _Found:
             for name, part in mount.items()
             if name not in ("Type", "Source", "Target", "ReadOnly") and _says_more(part)
         }
-        volume, version = source.removesuffix(STORE_SUFFIX), target.rpartition("/")[2]
+        volume = source.removesuffix(STORE_SUFFIX)
+        version = target.rpartition("/")[2]
         is_version = is_store(source) and parts[1:] == [make_store_target(volume, version), "ro"]
         if is_version and options == {"VolumeOptions": {"NoCopy": True}}:
             yield (f"files.{volume}", ""), f"version {version}"
@@ -321,7 +326,8 @@ def _files(view: View, value: list[dict[str, Any]], key: str) -> _Found:
     """Secrets and configs: where they are, and which revision of them."""
     for reference in value:
         noun = "Secret" if "SecretID" in reference or "SecretName" in reference else "Config"
-        identity, name = reference.get(f"{noun}ID", ""), reference.get(f"{noun}Name", "")
+        identity = reference.get(f"{noun}ID", "")
+        name = reference.get(f"{noun}Name", "")
         payload = view.secret(identity) if noun == "Secret" else view.config(identity)
         file = reference.get("File") or {}
         owner = f"{file.get('UID', '0')}:{file.get('GID', '0')}"
@@ -369,7 +375,8 @@ _KEYS: Mapping[str, str] = {
         for name, key in (("NanoCPUs", "cpus"), ("MemoryBytes", "memory"))
     },
 }
-_duration, _size = _one(duration_text), _one(size_text)
+_duration = _one(duration_text)
+_size = _one(size_text)
 _cores = _one(lambda value: number_text(value / _NANO))
 _RULES: Mapping[str, Callable[[str, Any], _Found]] = {
     "Mode": _mode,

@@ -49,7 +49,9 @@ class Forecast:
     """A copy of the cluster's state on which the leader and the agents are simulated."""
 
     def __init__(self, view: View, now: Timestamp) -> None:
-        self._tables, self._now, self._end = Tables.of(view), now, now + HORIZON
+        self._tables = Tables.of(view)
+        self._now = now
+        self._end = now + HORIZON
         self._work_queue = WorkQueue()
         self._work_queue.everything(view)
         #: tasks that their agents may have something to do with
@@ -73,8 +75,11 @@ class Forecast:
         return other
 
     def _detach(self) -> None:
-        self._tables, self._work_queue = Tables.of(self.view()), copy.deepcopy(self._work_queue)
-        self._touched, self._uncounted, self._completed = {}, set(), set(self._completed)
+        self._tables = Tables.of(self.view())
+        self._work_queue = copy.deepcopy(self._work_queue)
+        self._touched = {}
+        self._uncounted = set()
+        self._completed = set(self._completed)
         self.least = {}
         self.skip_to(self._now)
 
@@ -136,7 +141,8 @@ class Forecast:
 
     def _agents(self) -> Generator[None, None, bool]:
         """Each does what it has to; whether any had anything."""
-        reports, has_moved = self._reports(), False
+        reports = self._reports()
+        has_moved = False
         while some := tuple(itertools.islice(reports, _AT_ONCE)):
             self.change(*some)
             has_moved = True
@@ -145,7 +151,8 @@ class Forecast:
         return has_moved
 
     def _reports(self) -> Iterator[Change]:
-        touched, self._touched = self._touched, {}
+        touched = self._touched
+        self._touched = {}
         for task_id in touched:
             task = self._tables.task(task_id)
             node = self._tables.node(task.node_id) if task else None
@@ -199,7 +206,8 @@ def compared(before: View, after: View) -> list[Move]:
     for service in {**before.services(), **after.services()}.values():
         tasks = [task for task in after.tasks_of(service.id).values() if task.is_wanted]
         waiting = [task for task in tasks if task.status.state is TaskState.PENDING]
-        was, will_be = _slots(before, service), _slots(after, service)
+        was = _slots(before, service)
+        will_be = _slots(after, service)
         move = Move(
             service=service.name,
             before=_places(before, service),

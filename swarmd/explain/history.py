@@ -129,7 +129,8 @@ def rewind(view: View, at: Timestamp, objects: Objects) -> Iterator[None]:
 
 def _undo_scaling(event: Event, objects: Objects) -> None:
     """A routine event lacks the spec, so only the autoscaler's decision is taken from it."""
-    key, before = (event.subject.kind, event.subject.id), event.before
+    key = (event.subject.kind, event.subject.id)
+    before = event.before
     if event.reason and event.reason.cause is Cause.AUTOSCALED and key in objects:
         subject, summary = objects[key]
         if isinstance(summary, ServiceSummary) and isinstance(before, ServiceSummary):
@@ -149,7 +150,8 @@ def _undo(
                 _undo_scaling(event, objects)
             if event.is_access or is_overflow:
                 continue
-            subject, before = event.subject, event.before
+            subject = event.subject
+            before = event.before
             if before is None or (isinstance(before, TaskSummary) and before.state.is_terminal):
                 objects.pop((subject.kind, subject.id), None)
             else:

@@ -67,7 +67,8 @@ def runs(begun: Sequence[Event], of_tasks: Sequence[Event], known_from: int) -> 
 
 def _bare(began: Event, state: str) -> Run:
     assert isinstance(began.after, ServiceSummary)
-    number, at = began.after.run or 0, rfc3339(began.time)
+    number = began.after.run or 0
+    at = rfc3339(began.time)
     return Run(number=number, began_at=at, principal=began.principal, state=state)
 
 

@@ -260,7 +260,8 @@ def _failure_text(view: View, service: Service, failure: Failure, tasks: Sequenc
             return f"{text}. {holder}"
     # What a process or its check prints may speak of logins too.
     is_refused = any(t.status.err == failure.text and not t.status.container for t in tasks)
-    image, has_login = view.spec(service).image, bool(service.registry_auth)
+    image = view.spec(service).image
+    has_login = bool(service.registry_auth)
     scope = login.scope if (login := login_of(view, image)) else ""
     advice = login_advice(failure.text, image, has_login=has_login, of_swarm=scope)
     return f"{text}. {advice}" if advice and is_refused else text
@@ -285,7 +286,8 @@ def _is_slow(task: Task, before: Task | None, now: Timestamp) -> bool:
 def _slow_start(view: View, tasks: Sequence[Task], now: Timestamp) -> str:
     """How long tasks have been starting, and what the health check of the oldest one says."""
     task = min(tasks, key=lambda task: (not task.has_process, task.observed_at, task.id))
-    node, container = view.node(task.node_id), task.status.container
+    node = view.node(task.node_id)
+    container = task.status.container
     where = f"on {node.hostname if node else task.node_id}"
     spent = duration_text((now - task.observed_at) // SECOND * SECOND)
     who = "1 task has" if len(tasks) == 1 else f"{len(tasks)} tasks have"
@@ -306,7 +308,8 @@ def _slow_start(view: View, tasks: Sequence[Task], now: Timestamp) -> str:
 
 def _describe_wait(spec: ServiceSpec, where: str) -> str:
     """Only the node knows whether the image has a health check, which replaces the wait for a port."""
-    container, ports = spec.task_template.container_spec, list_probed_ports(spec)
+    container = spec.task_template.container_spec
+    ports = list_probed_ports(spec)
     test = container.healthcheck.test if container and container.healthcheck else ()
     if not ports or (test and test[0] != "NONE"):
         return f"the health check {where} has not passed yet"
@@ -399,7 +402,9 @@ def refusing_nodes(view: View, service: Service, waiting: Sequence[Task]) -> tup
     if held_back(view, service, [task]) and all(node.is_ready for node in homes(view, task)):
         return ()  # it waits for another task, not for a node
     spec = view.spec_of(task)
-    filters, needs, own = pipeline(view, task), Needs.of(spec), own_counts(view, service.id)
+    filters = pipeline(view, task)
+    needs = Needs.of(spec)
+    own = own_counts(view, service.id)
     found = []
     for node in view.nodes().values():
         if task.node_id in ("", node.id):
@@ -418,7 +423,8 @@ def _failures(view: View, service: Service, tasks: Sequence[Task]) -> tuple[Fail
         is_stuck = task.is_wanted and task.node_id and task.state is not TaskState.PENDING
         text = task.status.err
         if text and (task.status.state in FAILED_STATES or is_stuck):
-            node, is_replaced = view.node(task.node_id), not clean.is_clean(task)
+            node = view.node(task.node_id)
+            is_replaced = not clean.is_clean(task)
             kind = _OF_ONE.sub("…", text), is_replaced
             found[kind] = Failure(
                 text=task.status.full_error,

@@ -151,10 +151,8 @@ def _ranking(view: View, task: Task, placement: Placement) -> Iterator[str]:
 
 
 def _comparison(choice: Choice, other: str) -> str:
-    (faults, own, active), (their_faults, their_own, their_active) = (
-        choice.rank,
-        choice.runner_up_rank,
-    )
+    (faults, own, active) = choice.rank
+    (their_faults, their_own, their_active) = choice.runner_up_rank
     if faults != their_faults:
         return f"The service had just failed {their_faults} times on {other}, the next best node."
     if choice.setting in _BY_SETTING:

@@ -38,7 +38,8 @@ class PastTask(msgspec.Struct, frozen=True, kw_only=True, rename=docker_name):
 def find_deployments(events: Iterable[Event]) -> Iterator[Deployment]:
     """Find the deployments among a service's events.  Scaling is none."""
     for event in events:
-        before, after = event.before, event.after
+        before = event.before
+        after = event.after
         if not isinstance(after, ServiceSummary):
             continue
         if not isinstance(before, ServiceSummary):
@@ -75,7 +76,8 @@ def find_past_tasks(events: Iterable[Event], stored_ids: Container[str]) -> list
 
 def _find_final_state(event: Event) -> str:
     """How the task ended with this event; empty if it did not."""
-    before, after = event.before, event.after
+    before = event.before
+    after = event.after
     if isinstance(before, TaskSummary) and before.state.is_terminal:
         return ""
     if not isinstance(after, TaskSummary):

@@ -291,7 +291,8 @@ class GossipCore:
         if is_back:
             # A partition may have healed: sync soon, but not with all members at once.
             soon = own_time + self._random.uniform(0, self._settings.reconnect_interval_s / 2)
-            self._sync_at, self._sync_with = min(self._sync_at, soon), member.node_id
+            self._sync_at = min(self._sync_at, soon)
+            self._sync_with = member.node_id
 
     def _announce(self, me: GossipMember, own_time: Seconds) -> None:
         """Store and broadcast a new record of this node."""
@@ -407,7 +408,8 @@ class GossipCore:
 
     def _drain_outputs(self) -> list[Output]:
         """Return and clear the pending events and packets."""
-        changes, self._changes = self._changes, []
+        changes = self._changes
+        self._changes = []
         return [*changes, *self._outbox.drain()]
 
     @property

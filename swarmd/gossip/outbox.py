@@ -56,7 +56,8 @@ class Outbox:
 
     def drain(self) -> list[Send]:
         """Empty the outbox and return its content as packets."""
-        messages, self._messages = self._messages, {}
+        messages = self._messages
+        self._messages = {}
         return [
             send for to, encoded in messages.items() for send in self._build_packets(to, encoded)
         ]

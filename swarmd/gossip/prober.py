@@ -77,7 +77,8 @@ class Prober:
             if probe.indirect_at is not None and own >= probe.indirect_at:
                 self._probe_indirectly(probe)
             if own >= probe.ends_at:
-                asked, missing = probe.asked_count, probe.asked_count - probe.nack_count
+                asked = probe.asked_count
+                missing = probe.asked_count - probe.nack_count
                 self._awareness.worsen(missing if asked else 1)
                 yield probe.target
         if own >= (self._next_probe_at if probe is None else probe.ends_at):

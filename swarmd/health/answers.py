@@ -78,7 +78,8 @@ def find_failed_answers(
             yield _describe_ejections(view, service, ejections, now)
     if not facts.outages:
         return
-    findings, servers = {finding.key: finding for finding in others}, _index_servers(view)
+    findings = {finding.key: finding for finding in others}
+    servers = _index_servers(view)
     for (service_id, address), outage in facts.outages.items():
         service = view.service(service_id)
         if service and not service.is_stopped and view.scaled_spec(service).slots != 0:
@@ -111,7 +112,8 @@ def _find_backends(
     view: View, service: Service, servers: Mapping[_StackNetwork, Sequence[Service]]
 ) -> list[Service]:
     """The service, and the servers of its stack that it can reach, also through one another."""
-    found, visited = {service.id: service}, set[_StackNetwork]()
+    found = {service.id: service}
+    visited = set[_StackNetwork]()
     pending = _list_networks(view, service)
     while pending:
         if (network := pending.pop()) not in visited:
@@ -129,13 +131,12 @@ def _describe_outage(
     names = called(view, tasks[0]) if len(tasks) == 1 else f"the tasks of {service.name}"
     if is_canary := _are_canaries(view, service, tasks):
         names = f"the canaries of {service.name}" if tasks[1:] else f"the canary {names}"
-    title, cause = f"{address} fails {outage.errors} of {outage.requests} requests", ""
+    title = f"{address} fails {outage.errors} of {outage.requests} requests"
+    cause = ""
     command = f"swarmd route logs {shlex.quote(address.partition('/')[0])}"
     if outage.is_stall:
-        title, cause = (
-            f"{address} does not answer",
-            f"{outage.errors} requests got no answer from {names}",
-        )
+        title = f"{address} does not answer"
+        cause = f"{outage.errors} requests got no answer from {names}"
         command = f"swarmd service logs --tail 50 {service.name}"
         if not any(task.is_wanted and task.is_ready for task in view.tasks_of(service.id).values()):
             cause = f"{outage.errors} requests got no answer, and {service.name} has no ready task"
@@ -179,7 +180,9 @@ def _relate(
     findings: Mapping[str, Finding],
 ) -> Finding:
     """Any of `backends` may be what the route needs, such as its database."""
-    returned_at, is_planned, follows = 0, False, problem.follows
+    returned_at = 0
+    is_planned = False
+    follows = problem.follows
     for service in backends:
         tasks = view.tasks_of(service.id).values()
         finding = findings.get(service_key(service.id))
@@ -203,7 +206,8 @@ def _relate_to_release(
     view: View, service: Service, problem: Problem, outage: Outage, findings: Mapping[str, Finding]
 ) -> Sequence[Finding]:
     """A bad release is one incident, from the first doubt until its last task is replaced."""
-    status, key = service.update_status, update_key(service.id)
+    status = service.update_status
+    key = update_key(service.id)
     if status is None or isinstance(findings.get(problem.follows), Problem):
         return [problem]
     state = view.current(service).check_state
@@ -255,7 +259,8 @@ def _describe_ejections(
     on_trial = [task_id for task_id, ejection in ejections.items() if not ejection.has_recovered]
     if not (tasks := _list_tasks(view, service, task_ids or on_trial)):
         return Undecided(key)
-    ejection, name = ejections[tasks[0].id], called(view, tasks[0])
+    ejection = ejections[tasks[0].id]
+    name = called(view, tasks[0])
     verb = f"and {len(tasks) - 1} more get" if tasks[1:] else "gets"
     problem = Problem(
         key=key,

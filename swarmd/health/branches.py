@@ -21,7 +21,8 @@ _MAX_WARNINGS = 3
 def find_branch_problems(view: View, now: Timestamp) -> Iterator[Problem]:
     """Yield suspensions, failed checks, commits that are held or have failed, and new warnings."""
     for _, branch in list_followed(view.cluster):
-        stack, name = branch.stack, branch.spec.branch
+        stack = branch.stack
+        name = branch.spec.branch
         problem = Problem(
             key=f"branch/{stack}",
             topic=Topic.DEPLOYMENT,
@@ -44,7 +45,8 @@ def find_branch_problems(view: View, now: Timestamp) -> Iterator[Problem]:
 
 def _describe_warnings(view: View, template: Problem, now: Timestamp) -> Iterator[Problem]:
     """Nobody has watched the last commit deploy, so its new warnings are a problem for a day."""
-    stack, deployments = template.stack, list_deployments(view, template.stack)
+    stack = template.stack
+    deployments = list_deployments(view, template.stack)
     if len(deployments) < 2:  # the command that starts following has printed them
         return
     before, last = deployments[-2:]
@@ -68,7 +70,8 @@ def _describe_failure(
     view: View, template: Problem, commit: Commit, now: Timestamp
 ) -> Iterator[Problem]:
     """A commit that has made a revision is one incident with that revision's failure."""
-    stack, name = template.stack, describe_commit(commit.id)
+    stack = template.stack
+    name = describe_commit(commit.id)
     known = next(of_stack(view, stack, now), None) if commit.revision else None
     cause = " ".join(commit.failure.split())
     if known is None:

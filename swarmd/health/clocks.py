@@ -40,7 +40,8 @@ def find_wrong_clocks(view: View, facts: Facts) -> Iterator[Finding]:
     elif abs(median) > _MAX_OFFSET // 2 or 2 * len(votes) <= len(managers):
         yield Undecided(_SWARM_KEY)
     for node in view.nodes().values():
-        key, offset = clock_key(node.id), offsets.get(node.id, 0)
+        key = clock_key(node.id)
+        offset = offsets.get(node.id, 0)
         # While those two differ, a node that agrees with either may be right.
         error = min(abs(offset), abs(offset - median))
         if error > _MAX_OFFSET:

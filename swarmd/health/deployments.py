@@ -35,7 +35,8 @@ def stack_key(stack: str) -> str:
 
 def of_update(service: Service, judge: Judge) -> Iterator[Finding]:
     """An update that is paused or stuck, or that the leader has rolled back."""
-    status, key = service.update_status, update_key(service.id)
+    status = service.update_status
+    key = update_key(service.id)
     current = judge.view.current(service)
     failure = find_bad_answers(judge.view, service, current)
     if failure and not (status and status.state.is_paused):
@@ -47,7 +48,8 @@ def of_update(service: Service, judge: Judge) -> Iterator[Finding]:
     is_aborted = status.failure == ABORTED
     has_failed = service.was_rolled_back and not is_aborted
     if is_paused or (has_failed and judge.now - status.started_at < DAY):
-        failure, who = status.failure, "its rollback is" if status.state.is_rollback else "is"
+        failure = status.failure
+        who = "its rollback is" if status.state.is_rollback else "is"
         how = f"{who} paused" if is_paused else "is rolled back"
         cause = failure.cause if failure else status.message
         yield Problem(

@@ -13,10 +13,12 @@ def find_stalled_expiries(view: View, now: Timestamp) -> Iterator[Problem]:
     """Yield a warning for each TTL that is suspended, and each removal that takes over an hour."""
     for stack, expiry in view.expiries().items():
         if view.cluster and is_suspended(view, expiry):
-            title, since = f"the TTL of stack {stack} is suspended", view.cluster.restored_at
+            title = f"the TTL of stack {stack} is suspended"
+            since = view.cluster.restored_at
             cause = "the swarm was restored or recovered. Give the stack its TTL again, or none"
         elif expiry.has_expired and now > expiry.counted_at + HOUR:
-            title, since = f"the expired stack {stack} is not removed yet", expiry.counted_at
+            title = f"the expired stack {stack} is not removed yet"
+            since = expiry.counted_at
             cause = "a node is away, or cannot delete a volume, which the leader then logs"
         else:
             continue

@@ -141,16 +141,17 @@ def _describe_few_managers(view: View, service: Service, slot: int) -> Problem |
 def _describe_progress(
     view: View, service: Service, slot: int, home: Node, now: Timestamp
 ) -> Problem:
-    outlook, restore = (
-        forecast(view, service, slot, home, now),
-        find_restore(view, service, slot, home),
-    )
+    outlook = forecast(view, service, slot, home, now)
+    restore = find_restore(view, service, slot, home)
     if outlook.backup is None:
-        title, cause = "does not fail over", outlook.obstacle
+        title = "does not fail over"
+        cause = outlook.obstacle
     elif restore and restore.failure:
-        title, cause = "has not failed over, and is tried again", restore.failure
+        title = "has not failed over, and is tried again"
+        cause = restore.failure
     elif restore:
-        title, cause = "is failing over", status_text(restore)
+        title = "is failing over"
+        cause = status_text(restore)
     elif is_relayed(home, now):
         title = f"keeps running on {name_of(home)}"
         cause = (
@@ -192,7 +193,8 @@ def _describe_failed_pool(
 
 
 def _describe_lost_writes(view: View, record: Failover, writes: LostWrites, node: Node) -> Problem:
-    host, volumes = name_of(node), ", ".join(writes.volumes)
+    host = name_of(node)
+    volumes = ", ".join(writes.volumes)
     if record.id in node.homes:  # the slot is back there, and has set that copy aside
         volumes += " (its name now ends in -before- and the time of the slot's return)"
     state = "is down" if node.status.state is NodeState.DOWN else "is back"

@@ -79,9 +79,11 @@ def relate_findings(
     unresolved = frozenset(finding.key for finding in findings)
     known = {finding.key: finding for finding in findings if isinstance(finding, Problem)}
     causes = {key: _cause_of(view, problem, known) for key, problem in known.items()}
-    problems, undecided = {}, unresolved - known.keys()
+    problems = {}
+    undecided = unresolved - known.keys()
     for key, problem in known.items():
-        root, grace = _root(key, causes), problem.grace
+        root = _root(key, causes)
+        grace = problem.grace
         if grace and problem.service_id and deployments.stack_key(problem.stack) in undecided:
             grace = max(grace, SLOW)  # the deployment's verdict comes first
         cause = problem.cause[:_CAUSE_CHARS]
@@ -176,7 +178,8 @@ def _find_image_problems(view: View, service: Service) -> Iterator[Problem]:
 
 def _cause_of(view: View, problem: Problem, known: Mapping[str, Problem]) -> str:
     """The key of the problem from which this one follows directly; empty if there is none."""
-    service, keys = view.service(problem.service_id), [problem.follows]
+    service = view.service(problem.service_id)
+    keys = [problem.follows]
     if service and problem.topic is Topic.DEPLOYMENT:
         keys.append(deployments.stack_key(problem.stack))
     elif service and problem.key == service_key(service.id):
@@ -192,7 +195,8 @@ def _cause_of(view: View, problem: Problem, known: Mapping[str, Problem]) -> str
 
 def _root(key: str, causes: Mapping[str, str]) -> str:
     """The first cause.  In a cycle, which an older version may have stored, each is its own."""
-    root, seen = key, {key}
+    root = key
+    seen = {key}
     while causes[root]:
         root = causes[root]
         if root in seen:

@@ -174,7 +174,9 @@ class _Failure:
     """The states before and after one node has failed."""
 
     def __init__(self, settled: Forecast, node: Node, now: Timestamp) -> None:
-        self._before, self._node, self._began = settled.view(), node, settled.now
+        self._before = settled.view()
+        self._node = node
+        self._began = settled.now
         self._recoveries = {
             slot: _forecast_slot(self._before, slot, now)
             for slot in list_stranded_slots(self._before, node)
@@ -241,7 +243,8 @@ class _Failure:
                 yield replace(effect, tasks=0, running=len(running))
 
     def _predict_local(self, service: Service, task: Task, successor: Task | None) -> Effect:
-        spec, slot = self._before.spec(service), slot_of(self._before, task)
+        spec = self._before.spec(service)
+        slot = slot_of(self._before, task)
         effect = self._follow(service, task, successor)
         if not is_sticky(spec.labels):
             paths = _list_local_paths(spec)

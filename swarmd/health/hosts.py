@@ -22,7 +22,9 @@ from swarmd.store.view import View
 from swarmd.wire.times import rfc3339
 
 #: Percent of a disk: below the first it is well again, from the others on a warning, and critical.
-_ROOMY, _FILLING, _FULL = 85, 90, 97
+_ROOMY = 85
+_FILLING = 90
+_FULL = 97
 #: A worker's text becomes a part of a command.
 _IMAGE_IDS = re.compile(r"\w[\w:]*( \w[\w:]*)*", re.ASCII)
 #: By what takes most of a disk.  Only a person knows which images and volumes may go.
@@ -71,7 +73,8 @@ def _is_away(node: Node, facts: Facts) -> bool:
 def _outage(view: View, node: Node, facts: Facts, now: Timestamp | None) -> Iterator[Finding]:
     if not _is_away(node, facts):
         return
-    name, is_down = _name(node), node.status.state is NodeState.DOWN
+    name = _name(node)
+    is_down = node.status.state is NodeState.DOWN
     lacks_engine = is_down and node.status.message == ENGINE_AWAY
     problem = Problem(
         key=node_key(node.id),
@@ -194,7 +197,8 @@ def _advise_third_manager(view: View) -> NextStep:
 
 
 def _disk(node: Node, facts: Facts) -> Iterator[Finding]:
-    key, disk = f"disk/{node.id}", facts.disks.get(node.id)
+    key = f"disk/{node.id}"
+    disk = facts.disks.get(node.id)
     if disk is None or not disk.total_bytes:
         yield Undecided(key)
         return

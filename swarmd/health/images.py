@@ -12,7 +12,8 @@ from swarmd.store.view import View
 
 def find_image_problems(view: View, service: Service, state: Following) -> Iterator[Problem]:
     """A failed update is not among them: `deployments` reports that."""
-    name, status = service.name, service.update_status
+    name = service.name
+    status = service.update_status
     if state.problem or not state.tag:
         yield Problem(
             key=f"registry/{service.id}",
@@ -23,9 +24,11 @@ def find_image_problems(view: View, service: Service, state: Following) -> Itera
             grace=PLANNED,
         )
     if state.is_watched and status and status.awaits is Awaited.PROMOTION:
-        cause, command = "it runs as a canary, until you promote or abort it", "service ps"
+        cause = "it runs as a canary, until you promote or abort it"
+        command = "service ps"
     elif state.is_offered and state.obstacle:
-        cause, command = f"it was not updated, because {state.obstacle}", "history"
+        cause = f"it was not updated, because {state.obstacle}"
+        command = "history"
     elif state.is_offered and (state.is_held or not updates_image(view.spec(service).labels)):
         cause = f"{state.tag} is now {short_image(state.latest)}"
         if state.is_held:

@@ -67,7 +67,8 @@ def _of_last_run(view: View, service: Service) -> list[Task]:
 
 
 def _missed(view: View, service: Service, base: Problem, now: Timestamp) -> Problem | None:
-    plan, job = schedule_of(view.spec(service).labels), service.job
+    plan = schedule_of(view.spec(service).labels)
+    job = service.job
     if plan is None or job is None:
         return None
     due = plan.next_after(max(job.started_at, job.rescheduled_at))

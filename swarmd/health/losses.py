@@ -159,10 +159,12 @@ def _list_restore_steps(
 def find_losses(view: View, now: Timestamp) -> Iterator[Problem]:
     """Slots that await their restore, or go on without their data, until a user decides."""
     for loss in view.losses().values():
-        service, slot = view.service_named(loss.service), (loss.service, loss.slot)
+        service = view.service_named(loss.service)
+        slot = (loss.service, loss.slot)
         if service is None or loss.is_accepted or not keeps_data(view, slot):
             continue
-        spec, has_backup = view.scaled_spec(service), find_newest_copy(view, slot) is not None
+        spec = view.scaled_spec(service)
+        has_backup = find_newest_copy(view, slot) is not None
         is_expected = move_after(spec.labels) is not None and not has_backup
         is_urgent = loss.slot <= spec.replicas and not is_expected
         needs_restore = has_backup and find_returned_host(view, loss) is None

@@ -78,7 +78,8 @@ def describe_mirrors(view: View, service: Service, now: Timestamp) -> Iterator[s
 
 def _list_mirrors(view: View) -> Iterator[tuple[Service, Mirror, Node]]:
     for mirror in view.mirrors().values():
-        service, home = view.service_named(mirror.service), view.node(mirror.source)
+        service = view.service_named(mirror.service)
+        home = view.node(mirror.source)
         if service and home and mirror_interval(view.spec(service).labels):
             yield service, mirror, home
 
@@ -90,7 +91,8 @@ def _is_behind(view: View, service: Service, mirror: Mirror, now: Timestamp) -> 
 
 def _describe_pool(view: View, item: Reported) -> Problem:
     node, fault, since = item
-    name, percent = name_of(node), min(fault.count, 100)
+    name = name_of(node)
+    percent = min(fault.count, 100)
     title = f"the pool of {name} is {percent}% full" if percent else f"{name} cannot use its pool"
     advice = Advice("")
     command = f"swarmd volume pool show    # on {quote_word(name)}"
@@ -157,7 +159,8 @@ def _describe_missing_image(view: View, mirror: Mirror) -> Problem | None:
 
 
 def _describe_late_mirror(view: View, mirror: Mirror, home: Node) -> Problem:
-    copy, target = mirror.copy, view.node(mirror.target)
+    copy = mirror.copy
+    target = view.node(mirror.target)
     move = find_move_into_pool(view, mirror)
     is_moving = mirror.needs_move and move is not None and not move.has_ended
     is_stuck = target is None or (mirror.problem and not is_moving)

@@ -168,13 +168,15 @@ def _find_refused_routes(view: View, reported: Sequence[Reported]) -> Iterator[P
 def _find_unfinished_take_overs(view: View, reported: Sequence[Reported]) -> Iterator[Problem]:
     """Projects that neither Docker Compose nor the swarm runs in full, or that both run."""
     for node, fault, since in reported:
-        project, name = fault.subject, node.hostname or node.id
+        project = fault.subject
+        name = node.hostname or node.id
         if fault.kind == FaultKind.ABANDONED_TAKE_OVER:
             specs = map(view.spec, view.services_in(project))
             count = sum(TAKEN_FROM_LABEL in spec.labels for spec in specs)
             if count >= max(fault.count, 1):
                 continue
-            title, command = f"a take-over on {name} was not completed", "swarmd up --take-over"
+            title = f"a take-over on {name} was not completed"
+            command = "swarmd up --take-over"
             cause = (
                 f"Docker Compose's containers of {project} are stopped, and the swarm has {count} of "
                 f"its {fault.count} services. No data is lost. Do not start Compose: repeat the "

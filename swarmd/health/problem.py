@@ -25,7 +25,10 @@ from swarmd.store.view import View
 MINUTE = 60 * SECOND
 DAY = 24 * HOUR
 #: Grace times: of what is certain, of what may heal at once, of what may only be slow, of planned work.
-CERTAIN, BRIEF, SLOW, PLANNED = 5 * SECOND, 30 * SECOND, 10 * MINUTE, 30 * MINUTE
+CERTAIN = 5 * SECOND
+BRIEF = 30 * SECOND
+SLOW = 10 * MINUTE
+PLANNED = 30 * MINUTE
 #: Of what clients have suffered long enough.  It also ends the grace time of its cause.
 IMMEDIATE = 0
 
@@ -155,6 +158,7 @@ def logs_command(task: Task) -> str:
 
 def called(view: View, task: Task) -> str:
     """Such as "web.2 on node3"; "agent on node3" for a global task."""
-    name, node = view.spec_of(task).name, view.node(task.node_id)
+    name = view.spec_of(task).name
+    node = view.node(task.node_id)
     name = task.short_name(name) if task.slot else name
     return f"{name} on {node.hostname}" if node and node.hostname else name

@@ -44,7 +44,8 @@ def find_lost_quorum(
     away = sorted(
         node.hostname or node.id for node, voter in voters if voter.raft_id not in reached
     )
-    own, left = view.node(own_id), len(voters) - len(away)
+    own = view.node(own_id)
+    left = len(voters) - len(away)
     lack = "has no leader" if 2 * left > len(voters) else "has lost the quorum"
     names = ", ".join(away[:_MAX_NAMES]) + (" and others" if away[_MAX_NAMES:] else "")
     root = Problem(

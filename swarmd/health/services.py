@@ -50,7 +50,8 @@ from swarmd.store.data_location import locate_data
 #: Each diagnosis of waiting tasks examines every node, so one list has only this many.
 _DIAGNOSES = 5
 #: How long a phase of a move, and then the start of its task, may keep a slot away unreported.
-_MOVE_TIME, _START_TIME = 60 * SECOND, 20 * SECOND
+_MOVE_TIME = 60 * SECOND
+_START_TIME = 20 * SECOND
 #: A service that has served may be without any ready task for this long.  Its clients fail meanwhile.
 _MAX_OUTAGE = 45 * SECOND
 
@@ -64,12 +65,15 @@ class Examiner:
     """Examines services at one moment."""
 
     def __init__(self, judge: Judge) -> None:
-        self._view, self._now, self._judge = judge.view, judge.now, judge
+        self._view = judge.view
+        self._now = judge.now
+        self._judge = judge
         self._diagnoses = 0
 
     def server(self, service: Service) -> Iterator[Finding]:
         """What is wrong with a service whose tasks should keep running."""
-        view, tasks = self._view, self._view.tasks_of(service.id).values()
+        view = self._view
+        tasks = self._view.tasks_of(service.id).values()
         slots = group_by_slot(tasks)
         ready = {key_of(task) for task in tasks if task.is_wanted and task.is_ready}
         lacking = [
@@ -110,7 +114,8 @@ class Examiner:
 
     def _find_unattended(self, service: Service, base: Problem) -> Problem | None:
         """The problem of tasks that count as ready, although their node is down."""
-        view, tasks = self._view, self._view.tasks_of(service.id).values()
+        view = self._view
+        tasks = self._view.tasks_of(service.id).values()
         unattended = [task for task in tasks if is_serving_unattended(view, task)]
         if not unattended:
             return None
@@ -150,7 +155,9 @@ class Examiner:
             return None
         if not crashes.is_loop(self._now):
             return Undecided(base.key)
-        view, task, ended = self._view, crashes.task, crashes.series
+        view = self._view
+        task = crashes.task
+        ended = crashes.series
         has_started = not ended or ended[0].state is not TaskState.REJECTED
         cause = f"{called(view, ended[0])} {ending(ended[0])}" if ended else ""
         return replace(
@@ -167,7 +174,8 @@ class Examiner:
 
     def waiting(self, service: Service, base: Problem) -> Problem | None:
         """The problem of tasks that the scheduler has tried, and cannot place."""
-        view, tasks = self._view, self._view.tasks_of(service.id).values()
+        view = self._view
+        tasks = self._view.tasks_of(service.id).values()
         waiting = [t for t in tasks if t.is_wanted and t.state in UNPLACED_STATES and t.status.err]
         if not waiting:
             return None
@@ -178,7 +186,8 @@ class Examiner:
         nodes = refusing_nodes(view, service, waiting) if self._diagnoses <= _DIAGNOSES else ()
         verb = f"and {len(waiting) - 1} more wait" if waiting[1:] else "waits"
         cause = f"{called(view, first)} {verb}: {phrase(nodes) or first.status.err}"
-        left, spec = self._node_left_by(first), view.spec(service)
+        left = self._node_left_by(first)
+        spec = view.spec(service)
         is_held = any(
             operation.service == service.name for operation in view.open_operations().values()
         )
@@ -257,7 +266,8 @@ class Examiner:
             for task, *_ in lacking:
                 if _has_failed_check(task) and self._now - task.observed_at >= _MAX_OUTAGE:
                     # Any grace time would wait for the verdict of an open deployment.
-                    cause, since = describe_start(view, task), task.created_at
+                    cause = describe_start(view, task)
+                    since = task.created_at
                     return replace(base, cause=cause, since=since, grace=IMMEDIATE, task_id=task.id)
         for task, *before in lacking:
             if task.status.is_unready:
@@ -267,13 +277,15 @@ class Examiner:
             last = task if task.is_terminal else next(iter(before), None)
             if last and has_ended_by_itself(last) and not is_pause(task, (task, *before)):
                 cause = f"{called(view, last)} {ending(last)}"
-                since, grace = last.observed_at, _MAX_OUTAGE if is_outage else 2 * MINUTE
+                since = last.observed_at
+                grace = _MAX_OUTAGE if is_outage else 2 * MINUTE
                 return replace(base, cause=cause, since=since, grace=grace, task_id=last.id)
             age = self._now - max(task.created_at, task.not_before)
             if age >= (_MAX_OUTAGE if is_outage and last else SLOW):
                 # A slow start after an update or a drain is planned work.
                 grace = BRIEF if age >= SLOW else SLOW
-                cause, since = describe_start(view, task), task.created_at
+                cause = describe_start(view, task)
+                since = task.created_at
                 return replace(base, cause=cause, since=since, grace=grace, task_id=task.id)
         return None
 

@@ -123,7 +123,8 @@ def _describe_course(view: View, course: _Course, prospects: Sequence[_Prospect]
     seconds = max(prospect.time_left for prospect in prospects) // SECOND
     if course is _Course.FAILS_OVER and seconds:
         delay = duration_text(seconds * SECOND)
-        singular, plural = f"fails over in {delay}", f"fail over in {delay}"
+        singular = f"fails over in {delay}"
+        plural = f"fail over in {delay}"
     else:
         singular, plural = {
             _Course.FAILS_OVER: ("is failing over", "are failing over"),

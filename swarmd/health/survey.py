@@ -40,7 +40,10 @@ class Survey:
     ) -> None:
         self._traffic = traffic
         self._reports = reports or NodeReports()
-        self._store, self._raft, self._usage, self._crypto = store, raft, usage, crypto
+        self._store = store
+        self._raft = raft
+        self._usage = usage
+        self._crypto = crypto
         self._disks: Mapping[NodeID, DiskSpace] = {}
         self._disks_fresh_until: Seconds = float("-inf")
         self._collect_writers = writers
@@ -111,7 +114,8 @@ class Survey:
         return found
 
     def _gather_facts(self) -> Facts:
-        view, status = self._store.view(), self._raft.status()
+        view = self._store.view()
+        status = self._raft.status()
         lost = {peer.id for peer in status.members if peer.is_voter and not peer.is_connected}
         unreachable = {
             node.id

@@ -20,7 +20,8 @@ def find_expiring_tokens(view: View, now: Timestamp) -> Iterator[Finding]:
     if not view.cluster:
         return
     for token in view.cluster.tokens:
-        key, lifetime = f"token/{token.name}", token.expires_at - token.created_at
+        key = f"token/{token.name}"
+        lifetime = token.expires_at - token.created_at
         since = token.expires_at - min(_NOTICE, lifetime // 4)
         is_in_use = token.used_at and token.expires_at - token.used_at <= _IN_USE
         if now < since or lifetime < _MIN_LIFETIME or not is_in_use:

@@ -201,7 +201,9 @@ def routes(view: View, crypto: Crypto, now: Timestamp) -> Iterator[Problem]:
         if entry.is_served and entry.route.is_closed
     }
     for entry in found.entries:
-        host, address, service_id = entry.route.host, entry.route.key[1], entry.route.service_id
+        host = entry.route.host
+        address = entry.route.key[1]
+        service_id = entry.route.service_id
         if entry.problem and (count := faults.pop(service_id, 0)):
             which = f"{count} routes" if count > 1 else f"the route {address}"
             yield Problem(

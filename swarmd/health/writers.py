@@ -56,7 +56,8 @@ def find_unchecked_nodes(view: View, facts: Facts) -> Iterator[Problem]:
 
 def _read_faults(task: Task, faults: Iterable[Fault]) -> tuple[list[Conflict], list[Writer]]:
     """The task's reported conflicts, and stand-ins for the tasks that run beside them."""
-    conflicts, running = [], []
+    conflicts = []
+    running = []
     for fault in faults:
         task_id, _, container_id = fault.subject.partition("/")
         if fault.kind == FaultKind.FOREIGN_WRITER and task_id == task.id:
@@ -74,8 +75,10 @@ def find_foreign_writers(view: View, service: Service, facts: Facts) -> Iterator
     A node's heartbeats count only if it gives no list, because they are older.
     """
     for task in list_guarded_tasks(view, service):
-        key, node = f"writer/{service.id}/{task.node_id}", view.node(task.node_id)
-        writers, report = facts.writers.get(task.node_id), facts.reports.get(task.node_id)
+        key = f"writer/{service.id}/{task.node_id}"
+        node = view.node(task.node_id)
+        writers = facts.writers.get(task.node_id)
+        report = facts.reports.get(task.node_id)
         if node is not None and writers is not None:
             own = next((writer for writer in writers if writer.task_id == task.id), None)
             conflicts = list(find_conflicts(own, view.spec(service).labels, writers)) if own else []

@@ -25,11 +25,13 @@ _Decoder = Callable[[bytes], Iterator[bytes]]
 
 async def decompress(chunks: AsyncIterator[bytes]) -> AsyncGenerator[bytes, None]:
     """The content of gzip or zstd in small pieces; other data as it is.  Raises WireError."""
-    start, decode = b"", None
+    start = b""
+    decode = None
     read_bytes = content_bytes = 0
     async for chunk in chunks:
         read_bytes += len(chunk)
-        data, start = start + chunk, b""
+        data = start + chunk
+        start = b""
         if decode is None and len(data) < len(ZSTD_MAGIC):
             start = data
             continue

@@ -44,7 +44,8 @@ _PRUNE_DELAY_S: Seconds = 3.0
 #: How long an unneeded image stays.  It arrives before its spec, and a saved plan waits an hour.
 GRACE_S: Seconds = 7200.0
 #: A manager keeps large uploads in this part of its host's free memory, up to the limit.
-_UPLOADS_SHARE, _MAX_UPLOADS_BYTES = 8, 512 << 20
+_UPLOADS_SHARE = 8
+_MAX_UPLOADS_BYTES = 512 << 20
 
 
 class BuiltImages:
@@ -57,7 +58,10 @@ class BuiltImages:
         ask_leader: Callable[[bytes], Awaitable[bytes]],
         arrivals: Arrivals,
     ) -> None:
-        self._ports, self._engine, self._peers, self._ask = ports, ports.engine, peers, ask_leader
+        self._ports = ports
+        self._engine = ports.engine
+        self._peers = peers
+        self._ask = ask_leader
         self._arrivals = arrivals
         #: by name, which never stands for other content
         self._layers: dict[str, dict[str, int]] = {}
@@ -161,7 +165,10 @@ class BuiltImages:
         *,
         is_upload: bool = False,
     ) -> None:
-        parts, archive, size, most_bytes = _parts(image), bytearray(), 0, MOST_BYTES
+        parts = _parts(image)
+        archive = bytearray()
+        size = 0
+        most_bytes = MOST_BYTES
 
         async def recorded() -> AsyncIterator[bytes]:
             nonlocal size, most_bytes
@@ -258,7 +265,8 @@ class BuiltImages:
                 log.warning("could not prune built images", extra={"reason": str(error)})
 
     async def _prune(self) -> bool:
-        names, now = await self.names(), self._ports.clock.monotonic()
+        names = await self.names()
+        now = self._ports.clock.monotonic()
         asked = pack(sorted(set(map(short_name, names))))
         needed = unpack(await self._ask(asked), frozenset[str]) if names else frozenset()
         self._layers = {name: self._layers[name] for name in names if name in self._layers}

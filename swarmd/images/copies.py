@@ -78,7 +78,9 @@ class Copies:
     """Sends, receives and lists one node's copies."""
 
     def __init__(self, ports: Ports) -> None:
-        self._ports, self._engine, self._disk = ports, ports.engine, ports.disk
+        self._ports = ports
+        self._engine = ports.engine
+        self._disk = ports.disk
         #: oldest first.  Two services with one image may each have an offer for the same node.
         self._offers: list[_Unused] = []
         self._writing = asyncio.Lock()

@@ -84,8 +84,12 @@ class Images:
         peers: ConnectionPool,
         ask_leader: Callable[[str, bytes], Awaitable[bytes]],
     ) -> None:
-        self._engine, self._crypto, self._identity = ports.engine, ports.crypto, identity
-        self._managers, self._peers, self.copies = managers, peers, Copies(ports)
+        self._engine = ports.engine
+        self._crypto = ports.crypto
+        self._identity = identity
+        self._managers = managers
+        self._peers = peers
+        self.copies = Copies(ports)
         self._ask_leader = ask_leader
         self._turns: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         needed = partial(ask_leader, methods.NEEDED_IMAGES)

@@ -77,7 +77,10 @@ class Keeping:
         calls: tuple[HoldOn, PullOn] | None = None,
     ) -> None:
         self._calls = calls
-        self._built, self._identity, self._peers, self._offer_on = built, identity, peers, offer_on
+        self._built = built
+        self._identity = identity
+        self._peers = peers
+        self._offer_on = offer_on
 
     async def run(self, store: Store) -> None:
         """As the leader, make the missing copies of all spared images, until cancelled."""
@@ -122,7 +125,8 @@ class Keeping:
             images = list_spared_builds(view)
             new = set(images).difference(told)
             if new and delay_s < _MAX_DELAY_S and is_fetching(view, new):
-                images, delay_s = [image for image in images if image in told], delay_s + PERIOD_S
+                images = [image for image in images if image in told]
+                delay_s = delay_s + PERIOD_S
             else:
                 delay_s = 0.0
             found = await self.spread(view, images)
@@ -153,7 +157,8 @@ class Keeping:
         """Bring the image to this manager, which may be none of its keepers.  Raises SwarmError."""
         if await self._built.has(image):
             return
-        own, problem = view.node(self._identity().node_id), "no node that answers has it"
+        own = view.node(self._identity().node_id)
+        problem = "no node that answers has it"
         if own is None:
             raise PreconditionError("this node was removed from the swarm")
         held = await self._held(view, [image])
@@ -206,7 +211,8 @@ class Keeping:
         self, view: View, nodes: Collection[Node], only: str
     ) -> dict[str, frozenset[str]]:
         """The built images of each of the nodes that answers, by its id."""
-        own, asked = self._identity(), {node.id for node in nodes}
+        own = self._identity()
+        asked = {node.id for node in nodes}
         found: dict[str, frozenset[str]] = {}
 
         async def ask(node: Node) -> None:

@@ -46,7 +46,9 @@ class PrePulls:
     """Runs the pre-pulls of one leadership term."""
 
     def __init__(self, store: Store, pull_on: PullOn, crypto: Crypto) -> None:
-        self._store, self._pull_on, self._crypto = store, pull_on, crypto
+        self._store = store
+        self._pull_on = pull_on
+        self._crypto = crypto
         self._running: dict[SpecKey, asyncio.Task[None]] = {}
         self._planned: dict[SpecKey, set[NodeID]] = {}
         self._bell = Bell()

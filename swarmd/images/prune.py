@@ -68,7 +68,10 @@ class Pruner:
         meters: Meters,
         ask_leader: Callable[[bytes], Awaitable[bytes]],
     ) -> None:
-        self._engine, self._disk, self._meters, self._ask = engine, disk, meters, ask_leader
+        self._engine = engine
+        self._disk = disk
+        self._meters = meters
+        self._ask = ask_leader
         #: by image id or kept name, oldest first
         self._pulled: dict[str, _Entry] = {}
         self._built: BuiltImages | None = None
@@ -78,15 +81,19 @@ class Pruner:
         self._expected: dict[str, Seconds] = {}
         #: in the leader's last answer
         self._lowest_threshold = DEFAULT_PRUNE_AT
-        self._bell, self._turn = Bell(), asyncio.Lock()
+        self._bell = Bell()
+        self._turn = asyncio.Lock()
 
     def manage(self, built: BuiltImages) -> None:
         """Prune these images too, and make room for those that arrive."""
-        self._built, built.on_arrival, built.make_room = built, self._on_arrival, self._make_room
+        self._built = built
+        built.on_arrival = self._on_arrival
+        built.make_room = self._make_room
 
     def manage_logs(self, logs: Keeper) -> None:
         """Have these logs give way when no image is left to remove."""
-        self._logs, logs.free_images = logs, self._prune_briefly
+        self._logs = logs
+        logs.free_images = self._prune_briefly
 
     def _on_arrival(self, name: str) -> None:
         """Ask the leader soon: within a period, specs may name a build and replace it again."""

@@ -36,7 +36,8 @@ class Renewal:
     """Runs the programs during one leadership term."""
 
     def __init__(self, store: Store, ports: Ports) -> None:
-        self._store, self._ports = store, ports
+        self._store = store
+        self._ports = ports
 
     @property
     def is_needed(self) -> bool:
@@ -89,5 +90,6 @@ class Renewal:
             return replace(old, problem=problem)
         if account == account_of(ports.crypto, old):
             return replace(old, problem="")
-        identity, key = id_of(ports.random.token(16)), ports.random.token(KEY_BYTES)
+        identity = id_of(ports.random.token(16))
+        key = ports.random.token(KEY_BYTES)
         return sealed(ports.crypto, replace(old, id=identity, key=key, problem=""), account)

@@ -54,7 +54,8 @@ class PullGuard:
     def __init__(
         self, measure: Callable[[], Awaitable[DiskSpace]], free: Callable[[], Awaitable[bool]]
     ) -> None:
-        self._measure, self._free = measure, free
+        self._measure = measure
+        self._free = free
 
     async def run(self, pull: Callable[[], Coroutine[None, None, _T]]) -> _T:
         """Return what `pull` does.  Raises EngineError, also if the image does not fit."""

@@ -125,7 +125,8 @@ async def find_source(
     image = stored.shared_image or stored.spec.image
     if not (pinned_digest(image) or built_parts(image)):
         return None
-    offer, skipped = Offer(image=image, node_id=node_id), {node_id, *search.tried}
+    offer = Offer(image=image, node_id=node_id)
+    skipped = {node_id, *search.tried}
     likely = {task.node_id for task in view.tasks_of(stored.service_id).values()}
     up = (node for node in view.nodes().values() if node.status.state is NodeState.READY)
     nodes = random.shuffled([node for node in up if node.id not in skipped])
@@ -141,7 +142,8 @@ async def find_source(
 
 async def permitted_spec(view: View, planned: Planned, node_id: str, key: SpecKey) -> StoredSpec:
     """The spec whose image a node asks for.  Raises NotPermittedError unless it is to have it."""
-    service, stored = view.service(key[0]), view.stored_spec(*key)
+    service = view.service(key[0])
+    stored = view.stored_spec(*key)
     if service and stored and (is_copied(stored) or shares_image(view.spec(service).labels)):
         if node_id in nodes_of(view, stored):
             return stored

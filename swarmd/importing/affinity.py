@@ -119,7 +119,8 @@ def _selects(selector: Field, pod: Pod) -> bool:
     """Whether a label selector matches the pod."""
     labels = pod.template["metadata.labels"].pairs()
     for expression in selector["matchExpressions"].each():
-        value, operator = labels.get(expression["key"].text()), expression["operator"].text()
+        value = labels.get(expression["key"].text())
+        operator = expression["operator"].text()
         has = (
             value in expression["values"].texts() if operator.endswith("In") else value is not None
         )

@@ -22,7 +22,8 @@ def storage_of(pod: Pod, claim: Field) -> Field | None:
 
 def ask_data(pod: Pod, claim: str, source: str) -> None:
     """Add a step if the volume `source` starts empty, although its claim has data somewhere."""
-    volume, found = _bound(pod, claim), pod.find("PersistentVolumeClaim", claim)
+    volume = _bound(pod, claim)
+    found = pod.find("PersistentVolumeClaim", claim)
     if volume:
         volume.left_out("this type of volume needs Kubernetes")
     if name := identity(volume)[1] if volume else found and found["spec.volumeName"].text():
@@ -34,7 +35,8 @@ def ask_data(pod: Pod, claim: str, source: str) -> None:
 
 def _bound(pod: Pod, name: str) -> Field | None:
     """The volume that the claim names, that names the claim, or that alone fits it."""
-    claim, volumes = pod.find("PersistentVolumeClaim", name), pod.neighbours.volumes
+    claim = pod.find("PersistentVolumeClaim", name)
+    volumes = pod.neighbours.volumes
     if claim and (wanted := claim["spec.volumeName"].text()):
         return next((volume for volume in volumes if identity(volume)[1] == wanted), None)
     for volume in volumes:
@@ -52,7 +54,8 @@ def _bound(pod: Pod, name: str) -> Field | None:
 
 
 def _fits(claim: Field, volume: Field) -> bool:
-    wanted, offered = claim["spec"], volume["spec"]
+    wanted = claim["spec"]
+    offered = volume["spec"]
     labels = volume["metadata.labels"].pairs()
     return (
         wanted["volumeName"].text() in ("", identity(volume)[1])

@@ -9,13 +9,15 @@ from swarmd.importing.stack import Stack, inert, slug
 from swarmd.model.settings import EARLY_NAMES, PORT_MAP
 
 #: Labels that Kubernetes adds to each pod of a StatefulSet.
-_POD_NAME, _POD_INDEX = "statefulset.kubernetes.io/pod-name", "apps.kubernetes.io/pod-index"
+_POD_NAME = "statefulset.kubernetes.io/pod-name"
+_POD_INDEX = "apps.kubernetes.io/pod-index"
 _SOURCE_RANGES = "service.beta.kubernetes.io/load-balancer-source-ranges"
 
 
 def expose(stack: Stack, service: Field, pods: Pods) -> None:
     """Give the selected workloads the Service's names, and publish its ports."""
-    spec, name = service["spec"], service["metadata.name"].required()
+    spec = service["spec"]
+    name = service["metadata.name"].required()
     labels = spec["selector"].pairs()
     candidates = pods.candidates(spec["selector"]) if labels else ()
     selected = [pod for pod in candidates if pod.has_labels(labels)]
@@ -38,7 +40,8 @@ def expose(stack: Stack, service: Field, pods: Pods) -> None:
 
 
 def _ports(stack: Stack, service: Field, reachable: Sequence[Pod]) -> None:
-    spec, name = service["spec"], service["metadata.name"].text()
+    spec = service["spec"]
+    name = service["metadata.name"].text()
     kind = spec["type"].text()
     is_published = kind in ("NodePort", "LoadBalancer")
     spec["type"].to(f"ports of {reachable[0].main.name}" if is_published else "network aliases")
@@ -69,7 +72,8 @@ def _is_guarded(service: Field, port: Field, pod: Pod, target: int) -> bool:
     if service["spec.type"].text() != "LoadBalancer":
         return False
     source = service["spec.loadBalancerSourceRanges"]
-    ranges, notes = source.texts(), service["metadata.annotations"].pairs()
+    ranges = source.texts()
+    notes = service["metadata.annotations"].pairs()
     ranges = ranges or notes.get(_SOURCE_RANGES, "").replace(",", " ").split()
     is_internal = any(
         "internal" in (key.rpartition("/")[2] if value == "true" else value).lower()
@@ -128,7 +132,8 @@ def is_headless(service: Field) -> bool:
 
 def _ask_one_task(stack: Stack, service: Field, pods: Pods) -> bool:
     """Add a step if the Service selects one pod of a StatefulSet; returns whether it does."""
-    labels, name = service["spec.selector"].pairs(), service["metadata.name"].text()
+    labels = service["spec.selector"].pairs()
+    name = service["metadata.name"].text()
     owner, _, ordinal = labels.pop(_POD_NAME, "").rpartition("-")
     ordinal = labels.pop(_POD_INDEX, ordinal)
     if ordinal:
@@ -162,7 +167,9 @@ def _leave_out(stack: Stack, service: Field, *, is_on_host: bool) -> None:
 
 
 def _headless(service: Field, pod: Pod) -> None:
-    main, name, source = pod.main, service["metadata.name"].text(), service["spec.clusterIP"]
+    main = pod.main
+    name = service["metadata.name"].text()
+    source = service["spec.clusterIP"]
     is_published = any(port["mode"] == "ingress" for port in main.body.get("ports", ()))
     if is_published or PORT_MAP in main.at("deploy").get("labels", ()):
         source.left_out(f"published and mapped ports need a virtual IP: resolve tasks.{name}")
@@ -188,7 +195,8 @@ def _map_all(pods: Sequence[Pod], service: Field, port: Field) -> list[tuple[Pod
 
 
 def _map(pod: Pod, service: Field, port: Field, target: int) -> None:
-    number, name = port["port"].count(), service["metadata.name"].text()
+    number = port["port"].count()
+    name = service["metadata.name"].text()
     for key in ("port", "targetPort", "protocol", "name"):
         port[key].to(f"port {target} of {pod.main.name}")
     if is_headless(service):  # Kubernetes does not map its ports either
@@ -204,7 +212,8 @@ def _map(pod: Pod, service: Field, port: Field, target: int) -> None:
 
 def _publish(pod: Pod, target: int, port: Field, kind: str) -> None:
     source = port["port" if kind == "LoadBalancer" else "nodePort"].to("a published port")
-    published, protocol = source.count(), port["protocol"].text("tcp").lower()
+    published = source.count()
+    protocol = port["protocol"].text("tcp").lower()
     others = (
         mapping for entry in pod.stack.services.values() for mapping in entry.body.get("ports", ())
     )

@@ -46,7 +46,8 @@ class Field:
     def __init__(self, value: Any, origin: str, path: str = "") -> None:
         self.value: Any = value.value if isinstance(value, Scalar) else value
         self._spelling = value.spelling if isinstance(value, Scalar) else ""
-        self.origin, self.path = origin, path
+        self.origin = origin
+        self.path = path
         self._children: dict[object, Field] = {}
         self._line: ReportLine | None = None
 

@@ -49,7 +49,8 @@ class Ingresses:
 
     def add(self, ingress: Field, neighbours: Neighbours, pods: Pods) -> None:
         """Translate one Ingress."""
-        name, spec = inert(identity(ingress)[1]), ingress["spec"]
+        name = inert(identity(ingress)[1])
+        spec = ingress["spec"]
         lost = f"Replace the Ingress {name} where it is left out: add routes by hand."
         options = options_of(self._stack, ingress, neighbours)
         for default in filter(None, (spec["defaultBackend"], spec["backend"])):
@@ -142,12 +143,14 @@ def _is_for(tls: Field, host: str) -> bool:
 
 def _path(entry: Field, options: Options) -> tuple[str, bool]:
     """Its pattern, and whether the tasks get the request without it."""
-    text, kind = entry["path"].text() or "/", entry["pathType"].text()
+    text = entry["path"].text() or "/"
+    kind = entry["pathType"].text()
     path = {"Exact": text + ENDS, "Prefix": text.removesuffix("/")}.get(kind, beginning_with(text))
     strips = False
     for (end, target), pattern in _STRIPPING.items():
         if options.rewrite == target and text.endswith(end):
-            text, strips = text.removesuffix(end).removesuffix("/"), True
+            text = text.removesuffix(end).removesuffix("/")
+            strips = True
             path = text and text + pattern
             break
     # ingress-nginx would send every path to `/`.  For the root, files mean no change by that.

@@ -62,14 +62,16 @@ class Options:
 
 def options_of(stack: Stack, ingress: Field, neighbours: Neighbours) -> Options:
     """Read the annotations, and declare the secret of its passwords."""
-    notes, options = ingress["metadata.annotations"].entries(), Options()
+    notes = ingress["metadata.annotations"].entries()
+    options = Options()
 
     def note(name: str) -> Field:
         return notes.get(_NGINX + name, Field(None, ingress.origin))
 
     allowed = note("allowlist-source-range") or note("whitelist-source-range")
     options.put(allowed, routes.ALLOW, allowed.text())
-    size, timeout = note("proxy-body-size"), note("proxy-read-timeout")
+    size = note("proxy-body-size")
+    timeout = note("proxy-read-timeout")
     options.put(size, routes.MAX_BODY, "" if size.text() == "0" else size.text())
     options.put(timeout, routes.TIMEOUT, timeout.text() and timeout.text().removesuffix("s") + "s")
     options.labels |= dict.fromkeys((routes.COOKIE, routes.PROTOCOL, routes.AUTH), "")

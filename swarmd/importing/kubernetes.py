@@ -64,7 +64,8 @@ def translate(stack: Stack, manifests: Sequence[Field]) -> None:
     stack.objects += [(manifest, _REASONS) for manifest in objects]
     classes = [manifest for manifest in objects if manifest["kind"].text() == "PriorityClass"]
     pods: list[Pod] = []
-    ingresses, accounts = Ingresses(stack), Accounts(objects)
+    ingresses = Ingresses(stack)
+    accounts = Accounts(objects)
     volumes = [manifest for manifest in objects if manifest["kind"].text() == "PersistentVolume"]
     for members in _by_namespace(objects):
         neighbours = Neighbours(members, volumes)
@@ -164,7 +165,8 @@ def _deployment(pod: Pod, spec: Field) -> None:
     _replicated(pod, spec)
     if deadline := spec["progressDeadlineSeconds"]:
         pod.main.setting(deadline, settings.PROGRESS_DEADLINE, deadline.seconds())
-    config, replicas = pod.main.at("deploy.update_config"), spec["replicas"].count(1)
+    config = pod.main.at("deploy.update_config")
+    replicas = spec["replicas"].count(1)
     if spec["strategy.type"].to("deploy.update_config").text() == "Recreate":
         config.update(order="stop-first", parallelism=0)
         return
@@ -172,7 +174,8 @@ def _deployment(pod: Pod, spec: Field) -> None:
         pod_count(spec[f"strategy.rollingUpdate.{key}"].to("deploy.update_config"), replicas)
         for key in ("maxSurge", "maxUnavailable")
     )
-    surge, missing = math.ceil(extra), math.floor(fewer)
+    surge = math.ceil(extra)
+    missing = math.floor(fewer)
     config.update(order="start-first" if surge else "stop-first", parallelism=surge or missing or 1)
 
 
@@ -246,7 +249,8 @@ def _cron_job(pod: Pod, spec: Field) -> None:
 
 def _schedule(text: str) -> tuple[str, str]:
     """A schedule that means in Debian's cron what it means in Kubernetes, and its `CRON_TZ`."""
-    fields, zone = text.replace("?", "*").split(), ""
+    fields = text.replace("?", "*").split()
+    zone = ""
     if fields and fields[0].startswith(("TZ=", "CRON_TZ=")):
         zone = fields.pop(0).partition("=")[2]
     match fields:
@@ -255,7 +259,8 @@ def _schedule(text: str) -> tuple[str, str]:
             weekday = re.sub(r"(^|,)(\w+)/", r"\1\2-6/", weekday)
             # There one of two restricted day fields has to match, even if it begins with a star.
             if not {day, weekday} & {"*", "*/1"}:
-                day, weekday = day.replace("*/", "1-31/"), weekday.replace("*/", "0-6/")
+                day = day.replace("*/", "1-31/")
+                weekday = weekday.replace("*/", "0-6/")
             fields = [minute, hour, day, month, weekday]
     return " ".join(fields), zone
 
@@ -295,7 +300,8 @@ def _autoscaler(manifest: Field, pods: Pods) -> bool:
         )
         return False
     spec["scaleTargetRef.apiVersion"].to("the target")
-    least, most = spec["minReplicas"], spec["maxReplicas"]
+    least = spec["minReplicas"]
+    most = spec["maxReplicas"]
     if most.count() < least.count(1):
         raise most.error("is less than minReplicas: raise it, or swap the two")
     if least.count(1) and not pod.owner["spec.replicas"].count(1):

@@ -66,7 +66,9 @@ def _is_cloud_role(annotation: str) -> bool:
 
 def add_steps(pod: Pod, accounts: Accounts) -> None:
     """Add the steps for one pod."""
-    spec, name, steps = pod.spec, pod.main.name, pod.stack.steps
+    spec = pod.spec
+    name = pod.main.name
+    steps = pod.stack.steps
     if accounts.uses_api(pod):
         steps.append(
             f"Check that {name} works without its service account: there is no Kubernetes API."

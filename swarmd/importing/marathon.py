@@ -146,7 +146,8 @@ def _pod(stack: Stack, pod: Field, main: Section) -> None:
         _constrain(stack, main, constraint, words)
     tasks.networks(pod)
     for index, container in enumerate(pod["containers"].each()):
-        name, service = container["name"].to(f"the service {main.name}"), main
+        name = container["name"].to(f"the service {main.name}")
+        service = main
         if index:
             service = stack.service(name, f"{main.name}-{name.required()}")
             service.follow(main)

@@ -122,10 +122,8 @@ def endpoints(stack: Stack, container: Field, service: Section, main: Section) -
     """Publish the endpoints of a pod's container; returns its ports by name."""
     found = {}
     for endpoint in container["endpoints"].each():
-        name, host = (
-            endpoint["name"].to("an ENDPOINT_ variable").required(),
-            endpoint["hostPort"].to("ports"),
-        )
+        name = endpoint["name"].to("an ENDPOINT_ variable").required()
+        host = endpoint["hostPort"].to("ports")
         free = _FIRST_PORT + len(main.body.get("ports", ()))
         found[name] = endpoint["containerPort"].to("ports").count() or host.count() or free
         service.at("environment")[f"ENDPOINT_{name.upper()}"] = str(found[name])
@@ -153,7 +151,8 @@ def environment(stack: Stack, variables: Field, service: Section, secrets: Field
 def parameters(flags: Field, service: Section) -> None:
     """Translate flags of `docker run`."""
     for flag in flags.each():
-        key, value = flag["key"].text(), flag["value"].text()
+        key = flag["key"].text()
+        value = flag["value"].text()
         if path := _SCALARS.get(key):
             service.put(path, value)
         elif path := _LISTS.get(key):
@@ -172,10 +171,8 @@ def app_volumes(stack: Stack, app: Field, service: Section) -> None:
     volumes = app["container.volumes"].each()
     persistent = {volume["containerPath"].text() for volume in volumes if volume["persistent"]}
     for volume in volumes:
-        path, host = (
-            volume["containerPath"].to("volumes").required(),
-            volume["hostPath"].to("volumes"),
-        )
+        path = volume["containerPath"].to("volumes").required()
+        host = volume["hostPath"].to("volumes")
         target = posixpath.join(_SANDBOX, path)
         is_read_only = volume["mode"].to("volumes").text() == "RO"
         if volume["persistent"] or host.text() in persistent:
@@ -208,7 +205,8 @@ def pod_volumes(
         name, path = (mount[key].to("volumes").required() for key in ("name", "mountPath"))
         if name not in volumes:
             raise mount.error(f"refers to the volume {name}, which the pod lacks: declare it")
-        volume, target = volumes[name], posixpath.join(_SANDBOX, path)
+        volume = volumes[name]
+        target = posixpath.join(_SANDBOX, path)
         is_read_only = mount["readOnly"].to("volumes").flag()
         if target != path:
             service.put("working_dir", _SANDBOX)
@@ -272,7 +270,8 @@ def _network_check(stack: Stack, check: Field, service: Section, target: Target)
     if READY in service.body.get("labels", ()):
         check.left_out("a task has only one probe of each kind")
         return
-    interval, timeout = check["intervalSeconds"].seconds(60), check["timeoutSeconds"].seconds(20)
+    interval = check["intervalSeconds"].seconds(60)
+    timeout = check["timeoutSeconds"].seconds(20)
     grace = f"{max(1, check['gracePeriodSeconds'].count(300))}s"
     retries = check["maxConsecutiveFailures"].count(3)
     service.probe(check, READY, target, interval=interval, timeout=timeout, retries=1)

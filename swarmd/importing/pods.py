@@ -30,7 +30,8 @@ def _memory_request(source: Field) -> str:
 def _dns_options(source: Field) -> list[str]:
     options = []
     for variable in source.each():
-        name, value = variable["name"].required(), variable["value"].text()
+        name = variable["name"].required()
+        value = variable["value"].text()
         if name == "ndots":
             variable.left_out("the names of services resolve without search domains")
         else:
@@ -65,7 +66,8 @@ _CONTAINER: Table = {
 
 def translate_pod(pod: Pod) -> None:
     """Fill the main service, and add services for sidecars and init containers."""
-    spec, main = pod.spec, pod.main
+    spec = pod.spec
+    main = pod.main
     if not spec["containers"].each():
         raise spec["containers"].error("is missing: add a container")
     first, *others = spec["containers"].each()
@@ -96,7 +98,8 @@ def translate_pod(pod: Pod) -> None:
 
 
 def _network(pod: Pod) -> None:
-    spec, main = pod.spec, pod.main
+    spec = pod.spec
+    main = pod.main
     main.copy(spec, _NETWORK)
     if spec["hostNetwork"].to("networks").flag():
         pod.stack.use_host_network(main)
@@ -177,7 +180,8 @@ def _container(pod: Pod, container: Field, service: Section) -> None:
 
 def _probes(pod: Pod, container: Field, service: Section) -> None:
     for key, label in (("readinessProbe", READY), ("livenessProbe", LIVE)):
-        probe, where = container[key], f"the container label {label}"
+        probe = container[key]
+        where = f"the container label {label}"
         if not (target := _target(pod, probe, where)):
             continue
         if label == READY and pod.mode == "replicated-job":
@@ -250,5 +254,6 @@ def _target(pod: Pod, probe: Field, where: str) -> Target | None:
         f"{header['name'].required()}: {header['value'].text()}"
         for header in action["httpHeaders"].to(where).each()
     )
-    port, path = pod.port(action["port"].to(where)), action["path"].to(where).text()
+    port = pod.port(action["port"].to(where))
+    path = action["path"].to(where).text()
     return Target(scheme, port, path, headers)

@@ -22,7 +22,8 @@ _STEPS = {
 
 def translate_priority(pod: Pod, objects: Sequence[Field]) -> None:
     """Set the pod's priority.  `objects` are those of all namespaces, as a class has none."""
-    name, source = pod.spec["priorityClassName"], pod.spec["priority"]
+    name = pod.spec["priorityClassName"]
+    source = pod.spec["priority"]
     for manifest in objects:
         kind, title = identity(manifest)
         if kind == "PriorityClass" and (

@@ -75,7 +75,9 @@ for _tag in ("int", "float", "bool"):
 
 def import_files(stack: Stack, files: Sequence[tuple[str, str]]) -> None:
     """Translate (name, text) pairs into the stack.  Raises InvalidArgumentError."""
-    manifests, definitions, budget = [], [], Budget()
+    manifests = []
+    definitions = []
+    budget = Budget()
     for name, text in files:
         pasted = _repaired(text.removeprefix("\ufeff"))
         stack.steps += [

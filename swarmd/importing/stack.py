@@ -257,7 +257,8 @@ class Stack:
 
         Different volumes can have similar names.  Then the later ones get a hash.
         """
-        key, identity = slug("-".join(words)) or "volume", (namespace, *words)
+        key = slug("-".join(words)) or "volume"
+        identity = (namespace, *words)
         if self._volumes.setdefault(key, identity) != identity:
             key = hashed(key, identity, len(key) + _HASH_LENGTH + 1)
         self.top.at("volumes").setdefault(key, {})

@@ -76,20 +76,25 @@ def _report_mount(pod: Pod, service: Section, mount: Field, target: str) -> None
 
 
 def _directory(pod: Pod, service: Section, mount: Field, volume: Field, target: str) -> None:
-    stack, part = pod.stack, posixpath.normpath(f"/{mount['subPath'].text()}").lstrip("/")
+    stack = pod.stack
+    part = posixpath.normpath(f"/{mount['subPath'].text()}").lstrip("/")
     name = (pod.main.name, mount["name"].text())
-    kind, source, options = "volume", "", dict[str, object]()
+    kind = "volume"
+    source = ""
+    options = dict[str, object]()
     claim = volume["persistentVolumeClaim.claimName"]
     storage = (claim and storage_of(pod, claim)) or volume
     if path := (storage["hostPath.path"] or storage["local.path"]).to("a bind mount").text():
-        kind, source = "bind", posixpath.normpath(posixpath.join(path, part))
+        kind = "bind"
+        source = posixpath.normpath(posixpath.join(path, part))
         options["bind"] = _bind_options(mount, storage)
     elif storage["nfs"]:
         words, space = ((claim.text(),), pod.namespace) if claim else (name, "")
         source = stack.volume(*words, part, namespace=space)
         stack.top.at("volumes")[source]["driver_opts"] = _nfs_options(storage, part)
     elif volume["metadata"]:
-        source, options["per"] = stack.volume(*name, part), "slot"
+        source = stack.volume(*name, part)
+        options["per"] = "slot"
         _note_part(stack, name, part)
         pod.main.at("deploy.labels")[settings.STICKY] = "yes"  # also for a sidecar's volume
         volume["spec"].left_out("a local volume has no size, class or access mode")
@@ -177,7 +182,8 @@ def _owner(service: Section) -> str:
 
 def _ask_owner(pod: Pod, service: Section, volume: str) -> None:
     """Kubernetes makes a new volume writable.  The engine gives it the owner in the image."""
-    user, group = _owner(service), pod.spec["securityContext.fsGroup"].count()
+    user = _owner(service)
+    group = pod.spec["securityContext.fsGroup"].count()
     if user or (group and "user" not in service.body):
         # The engine would reset the owner of a volume that is still empty.
         script = f"mkdir -p /v/lost+found; chown -R {user or 0}:{group} /v; chmod g+ws /v"
@@ -234,7 +240,8 @@ def _files(
     """Mount each key of a ConfigMap or Secret as a config or secret of its own."""
     kind, section = _PAYLOADS[prefix]
     owner = (source["secretName"] or source["name"]).to(section).required()
-    found, is_optional = pod.find(kind, owner), source["optional"].to(section).flag()
+    found = pod.find(kind, owner)
+    is_optional = source["optional"].to(section).flag()
     if found is None:
         for part in (mount, source):
             if is_optional:

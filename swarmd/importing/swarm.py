@@ -240,7 +240,9 @@ class _Swarm:
     """One import of a swarm."""
 
     def __init__(self, stack: Stack, lists: Lists, only: str) -> None:
-        self._stack, self._lists, self._only = stack, lists, only
+        self._stack = stack
+        self._lists = lists
+        self._only = only
         self._hostnames = {
             node["ID"]: (node.get("Description") or {}).get("Hostname") or node["ID"]
             for node in lists["nodes"]
@@ -260,7 +262,8 @@ class _Swarm:
     def add_service(self, record: Mapping[str, Any]) -> None:
         """Translate a service, and declare what it uses."""
         spec = self._report("service", record["Spec"])
-        task, container = spec["TaskTemplate"], spec["TaskTemplate.ContainerSpec"]
+        task = spec["TaskTemplate"]
+        container = spec["TaskTemplate.ContainerSpec"]
         if not container:
             spec.left_out("swarmd does not run plugins")
             return
@@ -317,7 +320,8 @@ class _Swarm:
         network = next(known, None)
         if network is None:
             raise attachment["Target"].error("names a network that the swarm does not have")
-        name, declared = network["Name"], self._stack.top.at("networks")
+        name = network["Name"]
+        declared = self._stack.top.at("networks")
         options = Section().copy(attachment, _unchanged(DriverOpts="driver_opts"))
         for alias in attachment["Aliases"].kept("aliases").texts():
             if alias != service.name:

@@ -31,7 +31,9 @@ class ContainerVariables:
     """Translates a container's environment when it is constructed."""
 
     def __init__(self, pod: Pod, container: Field, service: Section) -> None:
-        self._pod, self._container, self._service = pod, container, service
+        self._pod = pod
+        self._container = container
+        self._service = service
         #: None for a value that is not in the input
         self._values: dict[str, list[_Part] | None] = {}
         for source in container["envFrom"].each():
@@ -78,7 +80,8 @@ class ContainerVariables:
         return found
 
     def _take(self, kind: str, name: str, entry: Field, data: bytes) -> None:
-        is_secret, text = kind == "Secret", data.decode(errors="replace")
+        is_secret = kind == "Secret"
+        text = data.decode(errors="replace")
         if text.encode() != data or "\0" in text:
             self._values[name] = None
             entry.left_out("a variable cannot hold binary data")
@@ -109,7 +112,8 @@ class ContainerVariables:
                 self._pod.ask_for(kind, name, source)
 
     def _add(self, variable: Field) -> None:
-        name, source = variable["name"].required(), variable["valueFrom"]
+        name = variable["name"].required()
+        source = variable["valueFrom"]
         if not source:
             variable["name"].kept("environment")
             value = variable["value"].kept("environment")
@@ -131,8 +135,10 @@ class ContainerVariables:
             )
 
     def _add_key(self, name: str, variable: Field, kind: str, reference: Field) -> None:
-        owner, key = reference["name"].text(), reference["key"].text()
-        found, is_optional = self._pod.find(kind, owner), reference["optional"].flag()
+        owner = reference["name"].text()
+        key = reference["key"].text()
+        found = self._pod.find(kind, owner)
+        is_optional = reference["optional"].flag()
         origin = f"the key {key} of the {kind} {owner}"
         if found and (entry := data_of(found).get(key)):
             self._take(kind, name, *entry)
@@ -144,7 +150,8 @@ class ContainerVariables:
             self._pod.stack.ask_variable(self._service, name, variable, origin)
 
     def _pod_field(self, reference: Field) -> _Part | None:
-        pod, path = self._pod, reference["fieldPath"].text()
+        pod = self._pod
+        path = reference["fieldPath"].text()
         reference["apiVersion"].to("environment")
         if match := re.fullmatch(r"(metadata\.(?:labels|annotations))\['(.+)'\]", path):
             found = pod.template[match[1]].entries().get(match[2])
@@ -172,7 +179,8 @@ def _template(parts: list[_Part]) -> str:
     done = text = ""
     for part in parts:
         if part.is_template:
-            done, text = done + re.sub(r"\{\Z", '{{"{"}}', literal(text)) + part.text, ""
+            done = done + re.sub(r"\{\Z", '{{"{"}}', literal(text)) + part.text
+            text = ""
         else:
             text += part.text
     return done + literal(text)

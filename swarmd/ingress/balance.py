@@ -46,7 +46,8 @@ class Family(msgspec.Struct, frozen=True):
         return self.among(address for backend in backends for address in backend.addresses)
 
 
-IPV4, IPV6 = Family("ip", "ipv4"), Family("ip6", "ipv6")
+IPV4 = Family("ip", "ipv4")
+IPV6 = Family("ip6", "ipv6")
 
 
 class Slots(msgspec.Struct, frozen=True):
@@ -70,14 +71,17 @@ class Slots(msgspec.Struct, frozen=True):
 
     def changed(self, gone: Collection[str], come: Collection[str]) -> "Slots":
         """Return the slots with `gone` removed and `come` added; most others keep their slot."""
-        backends, count = len(self.places) - len(gone) + len(come), self.count
+        backends = len(self.places) - len(gone) + len(come)
+        count = self.count
         if backends > count:
             # Spare slots let a large service grow without a new rule each time.
             count = backends + (_max_empty_slots(backends) // 2 if count else 0)
         free = [*sorted((*self.empty, *(self.places[a] for a in gone))), *range(self.count, count)]
         if count - backends > _max_empty_slots(backends):
             moved = [a for a, slot in self.places.items() if slot >= backends and a not in gone]
-            gone, come, count = [*gone, *moved], [*come, *moved], backends
+            gone = [*gone, *moved]
+            come = [*come, *moved]
+            count = backends
             free = [slot for slot in free if slot < count]
         placed = dict(zip(come, free, strict=False))
         places = edited(self.places, gone, placed)

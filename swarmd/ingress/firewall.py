@@ -56,7 +56,8 @@ def lacks_rules(plane: DataPlane, listed: str) -> bool:
     The engine moves its own rules to the top when it starts or creates a network.  Following it is
     routine, and no repair.
     """
-    current, accepts = _FilterTable(listed), _forward_rules(plane)
+    current = _FilterTable(listed)
+    accepts = _forward_rules(plane)
     wanted = {
         FORWARD: accepts,
         "FORWARD": (_JUMP,) if accepts else (),

@@ -187,7 +187,8 @@ def _per_bridge_chains(plane: DataPlane, family: Family) -> Iterator[Chain | Set
     drops packets from elsewhere that claim to belong to such a connection: with br_netfilter the host
     tracks these, and would accept them as established.  Only answers of the mesh may do that.
     """
-    jumps, ip = [], family.keyword
+    jumps = []
+    ip = family.keyword
     for network in plane.networks:
         if not network.segments:
             bridge = bridge_name(network.vni)

@@ -89,8 +89,10 @@ class HostMesh:
         self._lingering_udp = Outlasting()
         self._stale_flows = StalePortFlows(kernel, IPV4)
         self._rules = _Rules()
-        self._writer, self._ipv6_writer = TableWriter(kernel), TableWriter(kernel)
-        self._router, self._ipv6_router = OverlayRouter(kernel, IPV4), OverlayRouter(kernel, IPV6)
+        self._writer = TableWriter(kernel)
+        self._ipv6_writer = TableWriter(kernel)
+        self._router = OverlayRouter(kernel, IPV4)
+        self._ipv6_router = OverlayRouter(kernel, IPV6)
         #: containers that the host's programs reach, and those of them that have no routes yet
         self._direct: set[TaskID] = set()
         self._unrouted: set[TaskID] = set()
@@ -143,12 +145,14 @@ class HostMesh:
     def route_directly(self, task_ids: Collection[TaskID]) -> bool:
         """See `MeshLoop.route_directly`.  Return whether their routes need a full check."""
         added = set(task_ids) - self._direct
-        self._direct, self._unrouted = set(task_ids), self._unrouted | added
+        self._direct = set(task_ids)
+        self._unrouted = self._unrouted | added
         return bool(added)
 
     def forget(self, *, rules_too: bool) -> None:
         """Make the next write read the routes from the kernel, and with `rules_too` the rules."""
-        self._expected_plane, self._routed_plane = self._routed_plane or DataPlane(), None
+        self._expected_plane = self._routed_plane or DataPlane()
+        self._routed_plane = None
         if rules_too:
             self._writer.forget()
             self._ipv6_writer.forget()
@@ -177,7 +181,8 @@ class HostMesh:
             self._tables.of(self.ports, self.taken, self._removed_vnis), udp_backends, zone, guarded
         )
         await self.pause()
-        known, self._routed_plane = self._routed_plane, None
+        known = self._routed_plane
+        self._routed_plane = None
         if known is None:
             return await self._write_all(plane, rules)
         work = moved_work(known, plane)
@@ -241,7 +246,8 @@ class HostMesh:
             and firewall.lacks_rules(self._firewall_plane, listed)
         ):
             self.mended.append("the firewall rules")
-        self._firewall_plane, self.is_firewall_right = plane, not changes
+        self._firewall_plane = plane
+        self.is_firewall_right = not changes
         for command in changes:
             await self._kernel.output(*command)
 
@@ -264,7 +270,8 @@ class HostMesh:
         await self.pause()
         for port in changed:
             if way := self.ports.ways.get(port):
-                old, added = before.get(port), way.targets.addresses
+                old = before.get(port)
+                added = way.targets.addresses
                 if old and old.service_id == way.service_id:
                     added -= old.targets.addresses
                 self._counters.update(dict.fromkeys(added, COUNTER_PREFIX + way.service_id))
@@ -279,7 +286,8 @@ class HostMesh:
             or (self._removed_vnis and self._routed_plane is None)
         ):
             self._removed_vnis = _bridge_vnis(await self._kernel.list_links())
-        self._vnis, self._removed_vnis = vnis, self._removed_vnis - vnis
+        self._vnis = vnis
+        self._removed_vnis = self._removed_vnis - vnis
 
     async def _write_all(self, plane: DataPlane, rules: _Rules) -> bool:
         """Reconcile with the kernel's actual routes; return False if the bridge is not ready."""
@@ -289,7 +297,8 @@ class HostMesh:
             await self._write_rules(rules)
             await self._route_overlays(plane)
             return False
-        work, placeholder = route_work(plane, observed), nobody_lines(plane)
+        work = route_work(plane, observed)
+        placeholder = nobody_lines(plane)
         missing = set(work.before)
         if missing and missing.intersection(route_work(self._expected_plane, observed).before):
             self.mended.append("the routes of published ports")
@@ -304,7 +313,8 @@ class HostMesh:
     async def _route_overlays(self, plane: DataPlane) -> None:
         """Keep the overlays out of the main routing table.  A failure for IPv6 becomes a warning."""
         links = await self._kernel.list_links()
-        direct, self._unrouted = self._direct | self._unrouted, set()
+        direct = self._direct | self._unrouted
+        self._unrouted = set()
         is_repaired = await self._router.write(links, plane, direct)
         try:
             if self._kernel.has_ipv6():
@@ -337,7 +347,8 @@ class HostMesh:
         except OSError:
             self.guarded = frozenset()
             raise
-        self._rules, self.guarded = rules, rules.guarded
+        self._rules = rules
+        self.guarded = rules.guarded
         if self.ports.plane.networks and not self._keeps_half_closed:
             # The setting exists only once rules have loaded connection tracking.
             self._keeps_half_closed = True

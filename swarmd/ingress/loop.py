@@ -50,7 +50,8 @@ class MeshLoop:
         repairs: Repairs | None = None,
         idle_relay: IdleRelay | None = None,
     ) -> None:
-        self._kernel, self._pace = kernel, Pace(period_s)
+        self._kernel = kernel
+        self._pace = Pace(period_s)
         self._repairs = repairs or Repairs()
         self._host = HostMesh(kernel)
         #: the IPv6 relay, which has a loop of its own
@@ -78,7 +79,8 @@ class MeshLoop:
 
     def follow(self, plane: DataPlane) -> None:
         """Set the newest data plane, which must exclude backends known to be dead."""
-        before, self._plane = self._plane, plane
+        before = self._plane
+        self._plane = plane
         if before is None or not _has_same_mesh(before, plane):
             self._settled.tell()
             self._bell.ring()
@@ -159,8 +161,10 @@ class MeshLoop:
                     pause_s = None
                     await separate_unused_overlays(self._kernel)
                 else:
-                    is_full_check, self._is_full_check_due = self._is_full_check_due, False
-                    began, is_costly = loop.time(), self._has_new_ports
+                    is_full_check = self._is_full_check_due
+                    self._is_full_check_due = False
+                    began = loop.time()
+                    is_costly = self._has_new_ports
                     is_full_check = is_full_check or began >= self._full_check_at
                     if await self._reconcile(self._plane, is_full_check=is_full_check):
                         if is_full_check:
@@ -187,10 +191,12 @@ class MeshLoop:
     async def _reconcile(self, plane: DataPlane, *, is_full_check: bool) -> bool:
         """Write the plane, and in a full check repair drift; return False if it needs a retry."""
         generation = self._settled.begin()
-        has_new_ports, self._has_new_ports = self._has_new_ports, False
+        has_new_ports = self._has_new_ports
+        self._has_new_ports = False
         converged = self._converged_plane
         is_known = converged is not None and _has_same_mesh(converged, plane)
-        self._converged_plane, self._host.mended = None, []
+        self._converged_plane = None
+        self._host.mended = []
         if converged is None:
             self._host.is_firewall_right = False
         try:

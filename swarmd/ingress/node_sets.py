@@ -84,5 +84,6 @@ def _remote_bridges(plane: DataPlane) -> Iterator[tuple[str, int]]:
 def _contains_any(subnet: str, addresses: list[int]) -> bool:
     """Return whether the subnet contains one of the sorted, numeric `addresses`."""
     network = ipaddress.IPv4Network(subnet)
-    first, last = int(network.network_address), int(network.broadcast_address)
+    first = int(network.network_address)
+    last = int(network.broadcast_address)
     return bisect_left(addresses, first) != bisect_left(addresses, last + 1)

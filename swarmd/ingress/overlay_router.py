@@ -19,7 +19,8 @@ class OverlayRouter:
     """Keeps the overlays' routes of one address family out of the host's main table."""
 
     def __init__(self, kernel: Kernel, family: Family) -> None:
-        self._kernel, self._family = kernel, family
+        self._kernel = kernel
+        self._family = family
         self._writer = TableWriter(kernel)
         self._writer.forget()
         #: the bridges and the direct addresses of the last write

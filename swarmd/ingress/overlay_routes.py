@@ -92,7 +92,8 @@ def has_old_routes(routes: Iterable[Route]) -> bool:
 
 def build_table(bridges: Collection[Bridge], family: Family) -> Table:
     """The nftables table that marks packets for the routing rules; empty without bridges."""
-    table, ip = Table(f"{family.keyword} {ROUTING_TABLE_NAME}"), family.keyword
+    table = Table(f"{family.keyword} {ROUTING_TABLE_NAME}")
+    ip = family.keyword
     if not bridges:
         return table
     # Not a set within the rules: that is empty for a moment when they are written, as at each start.
@@ -166,7 +167,9 @@ def plan_routes(
     own = [route for route in routes if _is_overlay(route.device)]
     present = {(route.table, route.destination, route.device) for route in own}
     host_routes = _index_host_routes(routes)
-    additions, removals, unused = [], [], []
+    additions = []
+    removals = []
+    unused = []
     for bridge in (bridge for bridge in bridges if bridge.is_up):
         destination = _destination(bridge.subnet)
         target = f"{destination} dev {bridge.name}"

@@ -40,7 +40,8 @@ class Reservations:
     """The ports that one node holds, on addresses of one family."""
 
     def __init__(self, kernel: Kernel, *, is_ipv6: bool = False) -> None:
-        self._kernel, self._is_ipv6 = kernel, is_ipv6
+        self._kernel = kernel
+        self._is_ipv6 = is_ipv6
         #: the published and the excluded ports as of the last `take`
         self._is_served: Mapping[Port, bool] = {}
         self._addresses: Mapping[Port, Addresses] = {}
@@ -60,7 +61,8 @@ class Reservations:
         """
         await self._update_wanted(ports, excluding)
         await self._reserve_with_freed_files()
-        taken, inside = {}, set()
+        taken = {}
+        inside = set()
         for done, port in enumerate(list(self._missing)):
             await pause_between(done)
             if not (others := await self._try_reserve(port, ports.plane)):
@@ -113,7 +115,9 @@ class Reservations:
         """Release all reserved ports."""
         for held in self._held.values():
             held.close()
-        self._held, self._missing, self._is_served = {}, {}, {}
+        self._held = {}
+        self._missing = {}
+        self._is_served = {}
         self._unreserved = {}
 
     async def _update_wanted(self, ports: Published, excluding: frozenset[Port]) -> None:
@@ -131,7 +135,8 @@ class Reservations:
                 self._release_port(port)
             elif port not in self._held and port not in self._unreserved:
                 self._missing[port] = None
-        self._is_served, self._excluded = ports.is_served, excluding
+        self._is_served = ports.is_served
+        self._excluded = excluding
 
     async def _reserve_with_freed_files(self) -> None:
         """Reserve the ports that had no file, for as long as there is one now."""

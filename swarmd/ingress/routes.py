@@ -117,7 +117,8 @@ def nobody_lines(plane: DataPlane) -> Nobody:
     """
     if plane.ingress is None or not ipv4(plane.ingress.node_addresses(plane.node_id)):
         return Nobody()
-    bridge, port = bridge_name(plane.ingress.vni), vxlan_name(plane.ingress.vni)
+    bridge = bridge_name(plane.ingress.vni)
+    port = vxlan_name(plane.ingress.vni)
     neighbour = f"neigh replace {BACK_ADDRESS} lladdr {BACK_MAC} dev {bridge} nud permanent"
     return Nobody((neighbour,), (f"fdb replace {BACK_MAC} dev {port} master static",))
 

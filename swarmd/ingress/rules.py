@@ -175,17 +175,17 @@ class HostRules:
 
         `left` has the VXLAN ids of networks that the plane lacks, but whose bridges still exist.
         """
-        plane, base, table = ports.plane, self._base, self._port_table.table
+        plane = ports.plane
+        base = self._base
+        table = self._port_table.table
         is_same = (taken.inside, left) == (self._loopback_taken, self._removed_vnis)
         if not (is_same and is_same_but_tasks(self._plane, plane)):
             self._nodes = self._nodes.following(self._plane, plane) or node_sets(plane)
             base = _build_base_tables(plane, self._nodes, taken.inside, left)
             table = table.having(base.routed.parts, instead_of=self._base.routed.parts)
-        local_tasks, routed, bridged = (
-            tasks_here(self._local_tasks, self._plane, plane),
-            base.routed,
-            base.bridged,
-        )
+        local_tasks = tasks_here(self._local_tasks, self._plane, plane)
+        routed = base.routed
+        bridged = base.bridged
         if plane.ingress is None or not bridged.sets:  # the node is not in the ingress network
             self._port_table = _PortTable(routed)
             self._ipv6 = base.ipv6
@@ -203,8 +203,11 @@ class HostRules:
                 self._confining = confining
                 self._ipv6 = base.ipv6.having(list_host_parts(plane, self._confined, IPV6))
             self._port_table = replace(self._port_table, table=table).following(ports, taken)
-        self._plane, self._local_tasks, self._base = plane, local_tasks, base
-        self._loopback_taken, self._removed_vnis = taken.inside, left
+        self._plane = plane
+        self._local_tasks = local_tasks
+        self._base = base
+        self._loopback_taken = taken.inside
+        self._removed_vnis = left
         return self._port_table.table, bridged
 
 
@@ -272,7 +275,8 @@ def _build_base_tables(
     loopback_taken: Collection[Port],
     removed_vnis: Collection[int],
 ) -> _BaseTables:
-    routed, bridged = Table(f"ip {TABLE}"), Table(f"bridge {TABLE}")
+    routed = Table(f"ip {TABLE}")
+    bridged = Table(f"bridge {TABLE}")
     ipv6 = ipv6_guards(plane, sorted(removed_vnis), nodes)
     if plane.networks or removed_vnis:
         routed = routed.having(

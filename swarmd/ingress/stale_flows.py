@@ -20,7 +20,8 @@ class StalePortFlows:
     """Follows the published UDP ports of one address family."""
 
     def __init__(self, kernel: Kernel, family: Family) -> None:
-        self._kernel, self._family = kernel, family
+        self._kernel = kernel
+        self._family = family
         #: the ports that may have translated flows; None = not read yet
         self._published: set[int] | None = None
         #: the ports whose untranslated flows were deleted since NAT began to serve them
@@ -53,7 +54,8 @@ class StalePortFlows:
                 () if closed is None else {*opened, *closed},
                 is_ipv6=self._family is IPV6,
             )
-        self._published, self._served = published, served
+        self._published = published
+        self._served = served
 
     def _is_stale(
         self,

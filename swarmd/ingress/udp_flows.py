@@ -92,9 +92,11 @@ class Outlasting:
     def ways(self, published: Reachability, now: Seconds) -> Reachability:
         """Return the ports for the table of flows: the published ones, or else those lingering."""
         if published:
-            self._last, self._until = published, None
+            self._last = published
+            self._until = None
         elif self._until is None:
-            self._last, self._until = dict.fromkeys(self._last, _NO_BACKENDS), now + 2 * _MARGIN_S
+            self._last = dict.fromkeys(self._last, _NO_BACKENDS)
+            self._until = now + 2 * _MARGIN_S
         elif now >= self._until:
             self._last = {}
         return self._last
@@ -131,9 +133,11 @@ def leading_rules(
     `listed` is the result of `listed_backends`.
     """
     frontend = "udp dport" if are_ports else f"{family.keyword} daddr"
-    table, address = flows_table(family), f"{family.name}_addr"
+    table = flows_table(family)
+    address = f"{family.name}_addr"
     kind = "inet_service" if are_ports else address
-    served, known = _served_elements(ways), listed or frozenset()
+    served = _served_elements(ways)
+    known = listed or frozenset()
     lines = [
         f"add table {table}",
         f"add map {table} zones {{ typeof {_flow_key(family)} : ct original zone; {_ZONES_OPTIONS} }}",

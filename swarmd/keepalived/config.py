@@ -15,8 +15,11 @@ from ipaddress import IPv4Address
 from swarmd.errors import ProgramError
 from swarmd.ports.vrrp import ADVERT_INTERVAL_S, FITNESS_LIFETIME_S, Fitness, VrrpConfig
 
-CONFIG, FITNESS, RENEWED_AT = "keepalived.conf", "fitness", "renewed-at"
-_HOLDER_WEIGHT, _FITNESS_WEIGHT = 40, 80
+CONFIG = "keepalived.conf"
+FITNESS = "fitness"
+RENEWED_AT = "renewed-at"
+_HOLDER_WEIGHT = 40
+_FITNESS_WEIGHT = 80
 #: From 2.3 on, keepalived refuses a program whose path leads through a link, as /bin usually is.
 _SHELL = f"{os.path.realpath('/bin')}/sh"
 
@@ -86,7 +89,8 @@ def build_config(config: VrrpConfig, folder: str) -> str:
     """The text of `CONFIG`.  Raises ProgramError."""
     if not re.fullmatch(r"\w[\w.-]*", config.interface, re.ASCII):
         raise ProgramError(f"keepalived cannot use the interface {config.interface!r}: rename it")
-    address, source = IPv4Address(config.address), IPv4Address(config.source)
+    address = IPv4Address(config.address)
+    source = IPv4Address(config.source)
     peers = [IPv4Address(peer) for peer in config.peers]
     # A container's packets leave with its host's address, but have passed a router by then.
     hops = "" if config.is_routed else " min_ttl 255"

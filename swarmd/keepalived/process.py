@@ -22,13 +22,15 @@ from swarmd.linux.networking import arp
 from swarmd.ports import Kernel, MemoryFile, Seconds
 from swarmd.ports.vrrp import Fitness, VrrpConfig
 
-_FOLDER, _SAVED_CONFIG = "keepalived", "config.json"
+_FOLDER = "keepalived"
+_SAVED_CONFIG = "config.json"
 #: It exists while the address is retained, so that the next swarmd can undo that.
 _SAVED_ARP = "arp.json"
 #: Missing if 0.4.0 has started it, in a unit with a random name, which needrestart would restart.
 _HAS_NAMED_UNIT = "has-named-unit"
 #: The parent starts the child again if that crashes.
-_PARENT_PID, _CHILD_PID = "parent.pid", "child.pid"
+_PARENT_PID = "parent.pid"
+_CHILD_PID = "child.pid"
 _POLL_INTERVAL_S: Seconds = 0.05
 _START_TIMEOUT_S: Seconds = 10.0
 _STOP_TIMEOUT_S: Seconds = 3.0
@@ -39,7 +41,9 @@ class Keepalived:
     """See `Vrrp`."""
 
     def __init__(self, kernel: Kernel, root: Path) -> None:
-        self._kernel, self._root, self._files = kernel, root, MountedFiles(root)
+        self._kernel = kernel
+        self._root = root
+        self._files = MountedFiles(root)
         self._folder = self._files.path(_FOLDER)
 
     def close(self) -> None:
@@ -70,7 +74,8 @@ class Keepalived:
 
     async def start(self, config: VrrpConfig) -> None:
         """See `Vrrp`."""
-        command, texts = self._build_command(), await self._build_files(config)
+        command = self._build_command()
+        texts = await self._build_files(config)
         files = [MemoryFile(name=name, data=text.encode()) for name, text in texts.items()]
         await self._files.write(_FOLDER, files)
         await self._launch(command)

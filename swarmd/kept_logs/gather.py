@@ -30,10 +30,12 @@ ALL_S: Seconds = 15 * 60.0
 #: A search whose reader takes nothing for so long is ended, and makes room for others.
 IDLE_S: Seconds = 10 * 60.0
 #: Searches at a time: of one caller, and of all callers together that are limited to stacks.
-MOST_OF_CALLER, MOST_LIMITED = 3, MOST_SEARCHES - 2
+MOST_OF_CALLER = 3
+MOST_LIMITED = MOST_SEARCHES - 2
 _AT_ONCE = 64
 #: So many problems of one node are told, each with so many characters.
-_PROBLEMS, _PROBLEM_CHARS = 5, 500
+_PROBLEMS = 5
+_PROBLEM_CHARS = 500
 #: What is shown of an origin, all in one.
 _NAMES = re.compile(r"[\w.-]{1,400}", re.ASCII)
 
@@ -49,7 +51,9 @@ class Gatherer:
     def __init__(
         self, ports: Ports, identity: Callable[[], Identity], peers: ConnectionPool, keeper: Keeper
     ) -> None:
-        self._files, self._identity, self._peers = ports.log_files, identity, peers
+        self._files = ports.log_files
+        self._identity = identity
+        self._peers = peers
         #: searches this node
         self.own = Searcher(ports, keeper)
         #: the caller of each search, and whether it is limited to stacks
@@ -106,14 +110,17 @@ class Gathering:
     """
 
     def __init__(self, query: Query, ask: Ask, counted: Counted) -> None:
-        self._query, self._ask, self._counted = query, ask, counted
+        self._query = query
+        self._ask = ask
+        self._counted = counted
         self.silent: dict[NodeID, str] = {}
         self.problems: list[str] = []
         self.unreadable: set[str] = set()
 
     async def lines(self, view: View, nodes: Sequence[Node]) -> AsyncGenerator[list[Found], None]:
         """The lines of these nodes, in the order of time."""
-        loop, merged = asyncio.get_running_loop(), self._merged(view, nodes)
+        loop = asyncio.get_running_loop()
+        merged = self._merged(view, nodes)
         # This generator does not run while its reader is idle, so a task has to close the other.
         closing: list[asyncio.Task[None]] = []
 
@@ -180,7 +187,8 @@ class Gathering:
     ) -> AsyncGenerator[list[Found], None]:
         problems: list[str] = []
         unreadable: list[str] = []
-        now, left_s = asyncio.get_running_loop().time, ALL_S
+        now = asyncio.get_running_loop().time
+        left_s = ALL_S
         try:
             while True:
                 began = now()

@@ -30,7 +30,8 @@ log = logging.getLogger(__name__)
 MOST_LINES = 500_000
 #: How long a removal waits for the whole log, and then for its last lines alone.
 #: Together they are less than `swarmd down` waits for a volume to be free.
-WHOLE_S, LAST_S = 15.0, 10.0
+WHOLE_S = 15.0
+LAST_S = 10.0
 LAST_LINES = 1_000
 #: Interval of looks at the free space.
 TIDY_S: Seconds = 10.0
@@ -54,7 +55,9 @@ class Keeper:
         cluster_id: ClusterID,
         tasks: Callable[[], Iterable[Local]],
     ) -> None:
-        self._ports, self._config, self._cluster_id = ports, config, cluster_id
+        self._ports = ports
+        self._config = config
+        self._cluster_id = cluster_id
         #: those that the agent has now
         self.tasks = tasks
         #: by task and number; None until the disk was read
@@ -190,7 +193,8 @@ class Keeper:
 
     async def _copy(self, local: Local, tail: int) -> None:
         assert local.container is not None
-        origin, ports = origin_of(local.task, local.spec), self._ports
+        origin = origin_of(local.task, local.spec)
+        ports = self._ports
         kept = (await self._known()).get(origin.task_id, {}).values()
         oldest = oldest_kept(self._config, ports.clock.wall())
         since = max([oldest, *(part.last + 1 for part in kept)])
@@ -213,7 +217,8 @@ class Keeper:
     async def _write(self, origin: Origin, draft: "_Draft") -> None:
         if not draft.lines:
             return
-        known, data = await self._known(), draft.finish()
+        known = await self._known()
+        data = draft.finish()
         async with self._changing:
             name = Part(
                 cluster_id=self._cluster_id,
@@ -298,7 +303,8 @@ class _Draft:
         self._data.append(self._compressor.compress(text))
         self.text_bytes += len(text)
         self.lines += len(piece)
-        self.first, self.last = min(self.first or piece[0], *piece), max(self.last, *piece)
+        self.first = min(self.first or piece[0], *piece)
+        self.last = max(self.last, *piece)
 
     def finish(self) -> bytes:
         return b"".join([*self._data, self._compressor.flush()])

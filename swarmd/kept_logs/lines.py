@@ -15,14 +15,18 @@ from swarmd.model.spec import SECOND
 from swarmd.ports import Engine, LogChunk, Seconds, Timestamp
 from swarmd.wire.times import parse_rfc3339, rfc3339_fixed
 
-STAMP, STREAM, TEXT = slice(30), slice(31, 37), slice(40, None)
-STDOUT, STDERR = b"stdout", b"stderr"
+STAMP = slice(30)
+STREAM = slice(31, 37)
+TEXT = slice(40, None)
+STDOUT = b"stdout"
+STDERR = b"stderr"
 #: Lines are handled in pieces of about this size, and the event loop runs between them.
 PIECE_BYTES = 128 * 1024
 #: The longest wait for a piece from the engine, which reads a log from its start to find a time.
 ENGINE_S: Seconds = 60.0
 #: The engine's answers if the container is gone or going, and if its log driver only writes.
-GONE, UNREADABLE = (404, 409), 501
+GONE = (404, 409)
+UNREADABLE = 501
 
 _HEAD = re.compile(rb"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{9}Z std(?:out|err) [FP] ")
 _LINE_BYTES = 64 * 1024

@@ -16,7 +16,8 @@ class Source(Generic[T]):
     """Items in the order of time.  It is not opened before the others have reached `begins`."""
 
     def __init__(self, pieces: AsyncGenerator[list[T], None], begins: bytes = b"") -> None:
-        self.pieces, self.begins = pieces, begins
+        self.pieces = pieces
+        self.begins = begins
         #: read, and not yet passed on
         self.held: list[T] = []
 

@@ -111,7 +111,9 @@ def to_drop(
     largest stack.  A service without a stack counts as a stack.  Both count by their names, so one
     that is created again gets no second share.
     """
-    dropped, kept, oldest = [], [], oldest_kept(config, now)
+    dropped = []
+    kept = []
+    oldest = oldest_kept(config, now)
     ordered = sorted(parts, key=attrgetter("last", "number"))
     surplus = _list_surplus_tasks(ordered)
     for part in ordered:

@@ -41,7 +41,8 @@ class Searcher:
     """Answers the searches of managers."""
 
     def __init__(self, ports: Ports, keeper: Keeper) -> None:
-        self._ports, self._keeper = ports, keeper
+        self._ports = ports
+        self._keeper = keeper
         self._searches = 0
 
     async def answer(self, _peer: Peer, payload: bytes) -> AsyncGenerator[bytes, None]:
@@ -84,7 +85,8 @@ class _Search:
     """One search."""
 
     def __init__(self, ports: Ports, query: Query) -> None:
-        self._ports, self._query = ports, query
+        self._ports = ports
+        self._query = query
         self._since = lines.stamp(query.since)
         self._until = b"~" if query.until is None else lines.stamp(query.until)
         self._streams = (lines.STDOUT * query.stdout, lines.STDERR * query.stderr)
@@ -119,7 +121,8 @@ class _Search:
                     self._origins[Source(pieces, lines.stamp(first))] = origin
                     kept.pop(origin.task_id, None)
         for parts in kept.values():
-            first, last = min(part.first for part in parts), max(part.last for part in parts)
+            first = min(part.first for part in parts)
+            last = max(part.last for part in parts)
             if query.selects(parts[0].origin) and query.overlaps(first, last):
                 self._origins[Source(self._of_files(parts), lines.stamp(first))] = parts[0].origin
 
@@ -153,7 +156,8 @@ class _Search:
         tail = self._query.tail
         unwanted = 0 if tail is None else sum(part.lines for part in parts) - tail
         for part in parts:
-            skip, unwanted = max(0, unwanted), unwanted - part.lines
+            skip = max(0, unwanted)
+            unwanted = unwanted - part.lines
             if skip >= part.lines or not self._query.overlaps(part.first, part.last):
                 continue
             try:
@@ -166,7 +170,9 @@ class _Search:
                 self._problems[f"the kept log {part.name} cannot be read: {error}"] = None
 
     async def _of_file(self, name: str) -> AsyncGenerator[list[bytes], None]:
-        inflater, offset, rest = zlib.decompressobj(GZIP), 0, b""
+        inflater = zlib.decompressobj(GZIP)
+        offset = 0
+        rest = b""
         while not inflater.eof:
             data = inflater.unconsumed_tail
             if not data:
@@ -183,13 +189,15 @@ class _Search:
     async def _blocks(self) -> AsyncGenerator[_Block, None]:
         now = asyncio.get_running_loop().time
         most = BLOCK_BYTES if self._query.pattern else PIECE_BYTES
-        block, due = _Block(), now() + _BLOCK_S
+        block = _Block()
+        due = now() + _BLOCK_S
         async with contextlib.aclosing(rounds(self._origins, lambda line: line[STAMP])) as merged:
             async for taken in merged:
                 block.add(taken)
                 if block.size_bytes >= most or now() > due:
                     yield block
-                    block, due = _Block(), now() + _BLOCK_S
+                    block = _Block()
+                    due = now() + _BLOCK_S
         if block.rounds:
             yield block
 
@@ -229,7 +237,8 @@ class _Search:
                 stop = bisect.bisect_left(numbers, start + len(own), at)
                 matching = (own[number - start] for number in numbers[at:stop])
                 found += ((index, line) for line in matching if self._is_wanted(line))
-                start, at = start + len(own), stop
+                start = start + len(own)
+                at = stop
             found.sort(key=lambda pair: pair[1][STAMP])
             origins = tuple(self._origins[source] for source, _ in taken)
             size = first = 0
@@ -237,7 +246,8 @@ class _Search:
                 size += len(line)
                 if size >= PIECE_BYTES or count == len(found):
                     yield Batch(origins=origins, lines=tuple(found[first:count]))
-                    size, first = 0, count
+                    size = 0
+                    first = count
 
     def _is_wanted(self, line: bytes) -> bool:
         return self._since <= line[STAMP] <= self._until and line[STREAM] in self._streams

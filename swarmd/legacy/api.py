@@ -41,7 +41,8 @@ def init_server(
     held: Sequence[Inherited] = (),
 ) -> None:
     """Check and audit callers as a daemon does.  As in 0.2.0, root may copy a task's secrets."""
-    swarm, clock = elsewhere._swarm, SystemClock()
+    swarm = elsewhere._swarm
+    clock = SystemClock()
     records = _Records(swarm.view, clock.wall)
     trace = Trace(front, swarm.own_id, clock.monotonic)
     containers = CallerContainers(records, elsewhere, front, trace, X509Crypto())

@@ -51,7 +51,8 @@ def adapt(path: str, current: Any) -> Any:
 
 
 def _wrap(path: str, current: _Function) -> _Function:
-    signature, renamed = inspect.signature(current), KEYWORDS.get(path, {})
+    signature = inspect.signature(current)
+    renamed = KEYWORDS.get(path, {})
 
     def call(*args: Any, **kwargs: Any) -> Any:
         if path in ADAPTERS and not _is_current(path, _bind(signature, args, kwargs)):

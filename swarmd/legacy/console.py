@@ -77,7 +77,8 @@ def summarize(
     lists: Mapping[str, Sequence[Json]], tasks: Sequence[ListedTask], shortages: Mapping[str, str]
 ) -> Tables:
     """Return the console's tables, with one of problems."""
-    tables, by_service = summary.summarize(lists, tasks), defaultdict(list)
+    tables = summary.summarize(lists, tasks)
+    by_service = defaultdict(list)
     for task in tasks:
         by_service[task.service_id].append(task)
     problems = _list_problems(tables["nodes"], tables["services"], by_service, shortages)

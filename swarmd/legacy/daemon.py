@@ -136,7 +136,9 @@ def init_images(  # noqa: PLR0913, PLR0917 - a released signature
         if getattr(handler, "__self__", None) is self.copies:
             self.handlers[method] = getattr(copies, handler.__name__)
     copies.arrivals = self.copies.arrivals
-    self._engine, self._pruner, self.copies = engine, pruner, copies
+    self._engine = engine
+    self._pruner = pruner
+    self.copies = copies
     pruner.manage(self.built)
 
 

@@ -36,7 +36,8 @@ def install() -> None:
 
 def keep_old_names(module_name: str) -> None:
     """Apply the rows of a module that has just been executed.  The finder does this by itself."""
-    names, path = vars(sys.modules[module_name]), module_name.removeprefix(_PREFIX)
+    names = vars(sys.modules[module_name])
+    path = module_name.removeprefix(_PREFIX)
     names["__getattr__"] = partial(_find_old_name, path)
     for row, target in MEMBERS.items():
         if row.startswith(f"{path}:"):

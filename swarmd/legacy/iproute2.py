@@ -156,7 +156,8 @@ def _read_vxlan(info: _LinkInfo) -> Vxlan | None:
     if info.info_kind != "vxlan":
         return None
     fields = msgspec.structs.asdict(msgspec.convert(info.info_data, _Vxlan))
-    ipv4, ipv6 = fields.pop("local"), fields.pop("local6")
+    ipv4 = fields.pop("local")
+    ipv6 = fields.pop("local6")
     return Vxlan(local=ipv4 or ipv6, **fields)
 
 

@@ -34,7 +34,8 @@ def note_difference(
 ) -> None:
     """Spare `differing` the comparison.  Plain tuples cannot keep the note, and are compared."""
     if isinstance(old, Revised) and isinstance(new, Revised):
-        new.follows, new.difference = old.mark, difference
+        new.follows = old.mark
+        new.difference = difference
 
 
 def init_quota_entry(self: QuotaEntry) -> None:

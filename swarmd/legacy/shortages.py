@@ -62,7 +62,8 @@ def phrase(nodes: Sequence[Json]) -> str:
 
 
 def _amount(gap: Json) -> str:
-    need, resource = str(gap["Need"]), gap["Resource"]
+    need = str(gap["Need"])
+    resource = gap["Resource"]
     if resource == "memory":
         return re.sub(r"(?<=\d)(?=[A-Z])", " ", need) + " of memory"
     return need if resource == "CPU" else f"{need} {resource}"

@@ -27,7 +27,8 @@ def make_task_probes(engine: SimEngine) -> SimTaskProbes:
 
 def make_simulated_ports(engine: SimEngine) -> dict[str, Any]:
     """Make the later fields of `Ports`.  They share only the engine with the caller's world."""
-    state, is_alive = engine._state, engine._is_alive
+    state = engine._state
+    is_alive = engine._is_alive
 
     def violate(rule: str) -> None:
         raise AssertionError(rule)

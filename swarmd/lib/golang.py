@@ -125,7 +125,8 @@ def nano_cpus(text: str) -> int:
     """Cores (`0.5`, `1/2`, `5e-1`) in billionths.  Raises ValueError, also below a billionth."""
     unreadable = ValueError(f"failed to parse {text} as a rational number")
     if fraction := _FRACTION.fullmatch(text):
-        above, below = int(fraction[1] + fraction[2]), int(fraction[3])
+        above = int(fraction[1] + fraction[2])
+        below = int(fraction[3])
     elif number := _exact(text):
         above, below = number
     else:

@@ -60,9 +60,11 @@ def changed_keys(before: Mapping[K, V], after: Mapping[K, V]) -> list[K]:
     """The keys that only one table has, or whose values differ.  Quick for `edited` copies."""
     if before is after:
         return []
-    (base, *old), (other, *new) = _layers(before), _layers(after)
+    (base, *old) = _layers(before)
+    (other, *new) = _layers(after)
     if base is not other:
-        old, new = [_plain(before)], [_plain(after)]
+        old = [_plain(before)]
+        new = [_plain(after)]
     suspects = dict.fromkeys(chain.from_iterable(map(_not_identical, old, new)))
     return [key for key in suspects if _differs(before.get(key, _ABSENT), after.get(key, _ABSENT))]
 
@@ -109,8 +111,10 @@ class Layered(MutableMapping[K, V]):  # noqa: PLW1641 - like a dict, it has no h
         if changes > LAYER_SIZE and self._copied > len(self._base):
             return fork(self.merged())
         other = Layered(self._base)
-        other._size, other._copied = self._size, self._copied
-        other._deleted, other._changed = self._deleted.copy(), self._changed.copy()
+        other._size = self._size
+        other._copied = self._copied
+        other._deleted = self._deleted.copy()
+        other._changed = self._changed.copy()
         return other
 
     def merged(self) -> dict[K, V]:
@@ -120,7 +124,10 @@ class Layered(MutableMapping[K, V]):  # noqa: PLW1641 - like a dict, it has no h
             for key in self._deleted:
                 del base[key]
             base.update(self._changed)
-            self._base, self._deleted, self._changed, self._copied = base, {}, {}, 0
+            self._base = base
+            self._deleted = {}
+            self._changed = {}
+            self._copied = 0
         return self._base
 
     def get(self, key: K, default: Any = None) -> Any:

@@ -1,7 +1,10 @@
 """Estimates the CPU time of a password's hash, by measurements on one x86-64 core."""
 
-_BCRYPT_ROUND_MS, _BCRYPT_SETUP_MS = 0.068, 1.0
-_SHA2_ROUND_MS, _SHA2_DEFAULT_ROUNDS, _SHA2_MIN_ROUNDS = 0.0007, 5000, 1000
+_BCRYPT_ROUND_MS = 0.068
+_BCRYPT_SETUP_MS = 1.0
+_SHA2_ROUND_MS = 0.0007
+_SHA2_DEFAULT_ROUNDS = 5000
+_SHA2_MIN_ROUNDS = 1000
 
 
 def estimate_hash_ms(hashed: str) -> float:

@@ -6,8 +6,10 @@ A path is a pattern.  `/api` stands for itself and all below it, `/api*` for all
 
 import re
 
-BEGINS, ENDS = "*", "$"
-_HOST_CHARS, _PATH_CHARS = 253, 255
+BEGINS = "*"
+ENDS = "$"
+_HOST_CHARS = 253
+_PATH_CHARS = 255
 _PART = r"[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?"
 _HOST = re.compile(rf"(?:\*\.)?(?:{_PART}\.)*(?![0-9]+$){_PART}")
 _SEGMENT = r"/(?!\.\.?(?:[/*$]|$))[A-Za-z0-9._~@+=-]+"

@@ -25,7 +25,8 @@ log = logging.getLogger(__name__)
 _T = TypeVar("_T")
 
 #: A loop keeps crashing if it crashed so often within so many minutes.
-_OFTEN, _MINUTES = 3, 10
+_OFTEN = 3
+_MINUTES = 10
 
 
 class Crashes:

@@ -47,7 +47,9 @@ class Timeout:
     __slots__ = ("_cancellations", "_deadlines", "task")
 
     def __init__(self, task: asyncio.Task[Any], deadlines: dict["Timeout", float]) -> None:
-        self.task, self._deadlines, self._cancellations = task, deadlines, task.cancelling()
+        self.task = task
+        self._deadlines = deadlines
+        self._cancellations = task.cancelling()
 
     def __enter__(self) -> None:
         pass

@@ -23,7 +23,8 @@ _LIMITS = ("LimitNOFILE=1048576", "OOMScoreAdjust=-500", "MemorySwapMax=0")
 #: At a shutdown the helper carries traffic until swarmd has stopped the tasks.  Not for one that a
 #: stopping swarmd starts: systemd would have each wait for the other.
 STOPS_LAST = ("Before=swarmd.service", "After=network.target")
-_END_TIMEOUT_S, _POLL_INTERVAL_S = 3.0, 0.02
+_END_TIMEOUT_S = 3.0
+_POLL_INTERVAL_S = 0.02
 
 
 def own_command(*words: str) -> tuple[str, ...]:

@@ -26,10 +26,18 @@ from swarmd.errors import ProgramError
 log = logging.getLogger(__name__)
 
 _CLONE_NEWNS = 0x20000
-_MS_RDONLY, _MS_NOSUID, _MS_NODEV, _MS_NOEXEC, _MS_REMOUNT = 0x1, 0x2, 0x4, 0x8, 0x20
-_MS_NOSYMFOLLOW, _MS_BIND, _MS_REC, _MS_SLAVE = 0x100, 0x1000, 0x4000, 0x80000
+_MS_RDONLY = 0x1
+_MS_NOSUID = 0x2
+_MS_NODEV = 0x4
+_MS_NOEXEC = 0x8
+_MS_REMOUNT = 0x20
+_MS_NOSYMFOLLOW = 0x100
+_MS_BIND = 0x1000
+_MS_REC = 0x4000
+_MS_SLAVE = 0x80000
 _RESTRICTIONS = _MS_NOSYMFOLLOW | _MS_NODEV | _MS_NOSUID | _MS_NOEXEC
-_ST_NOSYMFOLLOW, _MNT_DETACH = 0x2000, 0x2
+_ST_NOSYMFOLLOW = 0x2000
+_MNT_DETACH = 0x2
 #: Beside a volume's directory, where no container reaches it and the engine removes it too.
 _LINK_TREE = "swarmd-links"
 _UPGRADE = "upgrade to Linux 5.10 or later"

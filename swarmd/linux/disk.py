@@ -66,7 +66,8 @@ class FileDisk:
 
     def rename(self, old: str, new: str) -> None:
         """Rename a file atomically and durably, replacing `new`."""
-        source, target = self._path(old), self._path(new)
+        source = self._path(old)
+        target = self._path(new)
         _make_folder(target.parent)
         source.replace(target)
         _sync_folder(target.parent)
@@ -123,7 +124,8 @@ class OpenFile:
         parts = []
         while size and (part := os.pread(self._descriptor, size, offset)):
             parts.append(part)
-            size, offset = size - len(part), offset + len(part)
+            size = size - len(part)
+            offset = offset + len(part)
         return b"".join(parts)
 
     def pwrite(self, data: bytes, offset: int) -> None:
@@ -132,7 +134,8 @@ class OpenFile:
         while rest:
             # A full disk shows as a short write first and as ENOSPC at the next.
             size = os.pwrite(self._descriptor, rest[:_PIECE_BYTES], offset)
-            rest, offset = rest[size:], offset + size
+            rest = rest[size:]
+            offset = offset + size
 
     def truncate(self, size: int) -> None:
         """Cut the file to `size` bytes."""

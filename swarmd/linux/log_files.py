@@ -18,7 +18,8 @@ from swarmd.linux.thread import CallThread
 from swarmd.ports import DiskSpace
 
 #: For a few megabytes of text, which take grep a hundredth of that with a usual pattern.
-_CPU_S, _MEMORY_BYTES = 2, 256 << 20
+_CPU_S = 2
+_MEMORY_BYTES = 256 << 20
 _NO_MATCH = 1
 
 

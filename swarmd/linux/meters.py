@@ -43,7 +43,8 @@ class LinuxMeters:
     """See `ports.Meters`.  `root` is where /proc and /sys are mounted."""
 
     def __init__(self, root: Path = Path("/")) -> None:
-        self._proc, self._mounts = root / "proc", root / "sys/fs/cgroup"
+        self._proc = root / "proc"
+        self._mounts = root / "sys/fs/cgroup"
         self._cgroups: dict[str, _Cgroup] = {}
 
     def host(self) -> Reading:
@@ -58,12 +59,15 @@ class LinuxMeters:
 
     def containers(self, pids: Mapping[str, int]) -> Mapping[str, Reading]:
         """See `Meters`."""
-        known, self._cgroups, readings = self._cgroups, {}, {}
+        known = self._cgroups
+        self._cgroups = {}
+        readings = {}
         for container_id, pid in pids.items():
             with contextlib.suppress(OSError):
                 cgroup = known.get(container_id) or self._find(container_id, pid)
                 reading = Reading(cpu_ns=cgroup.cpu_ns(), memory_bytes=cgroup.memory_bytes())
-                self._cgroups[container_id], readings[container_id] = cgroup, reading
+                self._cgroups[container_id] = cgroup
+                readings[container_id] = reading
         return readings
 
     async def disk(self, path: str) -> DiskSpace:

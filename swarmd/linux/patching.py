@@ -20,7 +20,8 @@ async def patch_files(
     source: str, target: str, names: Sequence[str], old_kernel: OldKernel
 ) -> None:
     """Raises ProgramError or OSError.  A file that fails keeps a wrong time, and is left to rsync."""
-    cancelled, thread = threading.Event(), ThreadPoolExecutor(1, "confined")
+    cancelled = threading.Event()
+    thread = ThreadPoolExecutor(1, "confined")
 
     def patch_all() -> None:
         confine_thread([source, target], old_kernel)
@@ -40,7 +41,8 @@ async def patch_files(
 
 
 def _patch(original: int, copy: int, cancelled: threading.Event) -> None:
-    new, old = os.fstat(original), os.fstat(copy)
+    new = os.fstat(original)
+    old = os.fstat(copy)
     is_same = (new.st_size, new.st_mtime_ns) == (old.st_size, old.st_mtime_ns)
     if is_same or not stat.S_ISREG(new.st_mode):
         return

@@ -31,8 +31,10 @@ from swarmd.linux.confinement import (
 
 #: restic removes its lock after an interrupt.
 _INTERRUPT_S = 5.0
-_POLL_S, _LOOK_S = 0.01, 0.5
-_KEPT_LINES, _LINE_CHARS = 20, 500
+_POLL_S = 0.01
+_LOOK_S = 0.5
+_KEPT_LINES = 20
+_LINE_CHARS = 500
 _READ_BYTES = 1 << 16
 #: A Python that was built for an old C library, as conda's is, has no `os.memfd_create`.
 _LIBC = ctypes.CDLL(None, use_errno=True)
@@ -214,7 +216,8 @@ async def _read_lines(pipe: IO[bytes], take: Callable[[bytes], None]) -> None:
 
 
 async def _chunks(descriptor: int) -> AsyncIterator[bytes]:
-    loop, readable = asyncio.get_running_loop(), asyncio.Event()
+    loop = asyncio.get_running_loop()
+    readable = asyncio.Event()
     os.set_blocking(descriptor, False)
     while True:
         loop.add_reader(descriptor, readable.set)

@@ -18,8 +18,10 @@ from swarmd.linux.networking import socket_tables
 from swarmd.ports.task_probes import ProbeRequest
 
 _STATUS = re.compile(rb"HTTP/1\.[01] ([1-5]\d\d)(?:\s|$)")
-_INTERIM, _PASSING = range(100, 200), range(200, 400)
-_MOST_BYTES, _MOST_READS = 16 << 10, 32
+_INTERIM = range(100, 200)
+_PASSING = range(200, 400)
+_MOST_BYTES = 16 << 10
+_MOST_READS = 32
 
 
 class NamespaceProbes:
@@ -93,7 +95,8 @@ async def _connected(stream: socket.socket, request: ProbeRequest) -> None:
     stream.connect_ex(target)
     code = stream.connect_ex(target)
     if code == errno.EALREADY:
-        loop, is_done = asyncio.get_running_loop(), asyncio.Event()
+        loop = asyncio.get_running_loop()
+        is_done = asyncio.Event()
         loop.add_writer(stream.fileno(), is_done.set)
         try:
             await is_done.wait()
@@ -153,5 +156,6 @@ def _find_server_name(request: ProbeRequest) -> str:
 def _unverified() -> ssl.SSLContext:
     """No certificate names a task's address, and the connection never leaves the task."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    context.check_hostname = False
+    context.verify_mode = ssl.CERT_NONE
     return context

@@ -52,7 +52,8 @@ _Transition = Callable[[View, Handover, Timestamp], Sequence[Change]]
 
 async def run_handovers(store: Store, ports: Ports, calls: TakeOverCalls, forward: Handler) -> None:
     """Keep one task running for each open handover.  `forward` answers a request of the API."""
-    bell, tasks = Bell(), dict[str, asyncio.Task[None]]()
+    bell = Bell()
+    tasks = dict[str, asyncio.Task[None]]()
     with store.ringing(Kind.HANDOVER, bell.ring):
         async with asyncio.TaskGroup() as group:
             while True:
@@ -116,7 +117,10 @@ class _Driver:
     """Takes one handover to its end."""
 
     def __init__(self, store: Store, ports: Ports, calls: TakeOverCalls, forward: Handler) -> None:
-        self._store, self._ports, self._calls, self._forward = store, ports, calls, forward
+        self._store = store
+        self._ports = ports
+        self._calls = calls
+        self._forward = forward
         self._answered_at = self._reported_at = ports.clock.monotonic()
 
     async def run(self, first: Handover) -> None:

@@ -28,8 +28,10 @@ class LeaseRelay:
         find_leader: Callable[[], str],
         renew: Callable[[NodeID, bytes], Awaitable[bytes]],
     ) -> None:
-        self._links, self._renew = links, renew
-        self._is_leader, self._find_leader = is_leader, find_leader
+        self._links = links
+        self._renew = renew
+        self._is_leader = is_leader
+        self._find_leader = find_leader
 
     def handlers(self) -> Mapping[str, Callable[[Peer, bytes], Awaitable[bytes]]]:
         """The handlers by method."""

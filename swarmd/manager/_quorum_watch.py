@@ -53,7 +53,10 @@ class QuorumWatch:
     """One manager's watch for a leader."""
 
     def __init__(self, store: Store, raft: RaftDriver, ports: Ports, links: ConnectionPool) -> None:
-        self._store, self._raft, self._ports, self._links = store, raft, ports, links
+        self._store = store
+        self._raft = raft
+        self._ports = ports
+        self._links = links
         self._had_leader = True
         #: when that last changed
         self._since: Timestamp = 0
@@ -96,7 +99,8 @@ class QuorumWatch:
         while True:
             if self._raft.hears_leader != self._had_leader:
                 self._had_leader = not self._had_leader
-                self._since, self._view = self._store.now(), None
+                self._since = self._store.now()
+                self._view = None
             await asyncio.sleep(_INTERVAL_S)
 
     async def _send_alarms(self) -> bool:
@@ -131,7 +135,8 @@ class QuorumWatch:
 
     async def _send_all_clears(self) -> bool:
         """Returns False if a message has failed."""
-        now, results = self._store.now(), []
+        now = self._store.now()
+        results = []
         if now - self._since >= CALM:
             for receiver_id, incidents in list(self._told.items()):
                 receiver = self._store.glance().receivers().get(receiver_id)
@@ -174,7 +179,8 @@ class QuorumWatch:
         self._told = {
             key: told for key, told in {**self._told, receiver_id: incidents}.items() if told
         }
-        disk, data = self._ports.disk, pack(self._told) if self._told else b""
+        disk = self._ports.disk
+        data = pack(self._told) if self._told else b""
         try:
             await disk.run(lambda: disk.write(_FILE, data) if data else disk.delete(_FILE))
         except OSError as error:

@@ -16,7 +16,8 @@ _CATCH_UP_S: Seconds = 5.0
 
 async def read_latest(store: Store, raft: RaftDriver, clock: Clock) -> View:
     """The state with the rest of the log.  Without a leader, that is replayed on a copy."""
-    view, unapplied = store.view(), raft.unapplied()
+    view = store.view()
+    unapplied = raft.unapplied()
     if not unapplied:
         return view
     if raft.hears_leader:

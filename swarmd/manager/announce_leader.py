@@ -35,7 +35,9 @@ class LeaderAnnouncer:
     def __init__(
         self, store: Store, has_session: Callable[[NodeID], bool], announce: Announce
     ) -> None:
-        self._store, self._has_session, self._announce = store, has_session, announce
+        self._store = store
+        self._has_session = has_session
+        self._announce = announce
         #: hosts of managers that have no record, and have yet to be told
         self._unknown: set[str] = set()
 

@@ -28,7 +28,8 @@ class AtomicDeployments:
     """Runs during one leadership term.  It has no timer while no deployment is open."""
 
     def __init__(self, store: Store, is_silent: Callable[[NodeID], bool]) -> None:
-        self._store, self._contact = store, Contact(store.now(), is_silent)
+        self._store = store
+        self._contact = Contact(store.now(), is_silent)
         #: stacks that may have an open deployment
         self._stacks: dict[str, None] = {}
         self._bell = Bell()
@@ -57,7 +58,8 @@ class AtomicDeployments:
                 self._bell.ring()
 
     async def _look(self, stack: str) -> None:
-        view, decide = self._store.view(), partial(self._decide, stack)
+        view = self._store.view()
+        decide = partial(self._decide, stack)
         if open_deployment(view, stack) is None:
             del self._stacks[stack]
         elif decide(view, self._store.now()):

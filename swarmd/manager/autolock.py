@@ -41,8 +41,10 @@ class Autolock:
         ports: Ports,
         renew_certificate: Callable[[], None],
     ) -> None:
-        self._manager, self._ports = manager, ports
-        self._identity, self._keep = identity, keep
+        self._manager = manager
+        self._ports = ports
+        self._identity = identity
+        self._keep = keep
         self._renew_certificate = renew_certificate
         self._bell = Bell()
 
@@ -102,7 +104,8 @@ class Autolock:
             return
         # A disk that was full may not have it yet, and a crash would leave files that nothing opens.
         await self._keep(identity)
-        key, former = identity.raft_key, identity.former_raft_key
+        key = identity.raft_key
+        former = identity.former_raft_key
         await self._manager.raft.reseal(KeySealer(self._ports.crypto, key, former))
         now = self._identity()
         if now.raft_key == key:

@@ -38,7 +38,8 @@ _JUDGE_INTERVAL_S: Seconds = 1.0
 
 async def follow_branches(store: Store, ports: Ports) -> None:
     """Run a task for each branch that is not suspended, until cancelled."""
-    bell, slots = Bell(), asyncio.Semaphore(_MAX_PROCESSES)
+    bell = Bell()
+    slots = asyncio.Semaphore(_MAX_PROCESSES)
     tasks: dict[str, asyncio.Task[None]] = {}
     with store.ringing(Kind.CLUSTER, bell.ring):
         async with asyncio.TaskGroup() as group:
@@ -61,10 +62,14 @@ class _Poller:
     """Follows one branch."""
 
     def __init__(self, store: Store, ports: Ports, digest: str, slots: asyncio.Semaphore) -> None:
-        self._store, self._ports, self._digest, self._slots = store, ports, digest, slots
+        self._store = store
+        self._ports = ports
+        self._digest = digest
+        self._slots = slots
 
     async def run(self) -> None:
-        now, check_at = asyncio.get_running_loop().time, 0.0
+        now = asyncio.get_running_loop().time
+        check_at = 0.0
         while branch := self._get_branch():
             try:
                 await self._update(lambda _view, unchanged: unchanged)

@@ -88,7 +88,9 @@ class Authority:
         to_leader: Callable[[str, bytes], Awaitable[bytes]],
         is_leader: Callable[[], bool],
     ) -> None:
-        self._store, self._crypto, self._issuing = store, crypto, issuing
+        self._store = store
+        self._crypto = crypto
+        self._issuing = issuing
         #: makes the same call at the leader: (method, payload)
         self._to_leader = to_leader
         self._is_leader = is_leader

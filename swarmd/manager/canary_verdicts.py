@@ -31,7 +31,9 @@ class CanaryVerdicts:
     """Runs during one leadership term.  It has no timer while no canary is on trial."""
 
     def __init__(self, store: Store, read: ReadSamples, windows: Windows | None = None) -> None:
-        self._store, self._read, self._bell = store, read, Bell()
+        self._store = store
+        self._read = read
+        self._bell = Bell()
         #: only these tell a 401 from another 4xx
         self._windows = windows
         #: services that may be on trial

@@ -44,7 +44,8 @@ class GossipKeys:
     """Rotates the gossip keys during one leadership term."""
 
     def __init__(self, store: Store, random: Random) -> None:
-        self._store, self._random = store, random
+        self._store = store
+        self._random = random
         self._bell = Bell()
 
     async def run(self) -> None:

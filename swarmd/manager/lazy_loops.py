@@ -14,7 +14,9 @@ from swarmd.store.view import Contact, View
 from swarmd.volumes.report import VolumeReports
 from swarmd.volumes.repository import location_of
 
-_BRANCHES, _IMAGES, _EXPIRY = "git branches", "followed images", "stack expiry"
+_BRANCHES = "git branches"
+_IMAGES = "followed images"
+_EXPIRY = "stack expiry"
 _HANDOVERS = "handovers"
 _REPOSITORIES = "repository probes"
 

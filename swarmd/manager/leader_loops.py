@@ -57,8 +57,10 @@ class LeaderLoops:
         self._control = ControlLoop(store, self.dispatcher.is_silent)
         self.dispatcher.on_heard = self._control.heard
         self._deployments = AtomicDeployments(store, self.dispatcher.is_silent)
-        self._usage, self._keep_built = node.usage, node.keep_built
-        self._store, self._raft = store, raft
+        self._usage = node.usage
+        self._keep_built = node.keep_built
+        self._store = store
+        self._raft = raft
         self._membership = Membership(store, raft)
         self._gossip_keys = GossipKeys(store, ports.random)
         self._rotating = RootRotation(store, ports.random, ports.crypto)

@@ -96,7 +96,10 @@ class Manager:
         hooks: ManagerHooks,
         config: RaftConfig,
     ) -> None:
-        self._identity, self._ports, self._links, self._hooks = identity, ports, links, hooks
+        self._identity = identity
+        self._ports = ports
+        self._links = links
+        self._hooks = hooks
         self.store = Store(ports.clock, identity.node_id)
         self.raft = RaftDriver(
             RaftID(identity.raft_id),
@@ -154,7 +157,8 @@ class Manager:
                 # Everything that earlier leaders acknowledged is here before anything is decided.
                 if not await self._has_caught_up(term):
                     continue
-                node, resets = self._hooks.node, self.store.resets
+                node = self._hooks.node
+                resets = self.store.resets
                 leading = LeaderLoops(self.store, self.raft, self._ports, term, node)
                 await self._begin_anew()
                 self.leading = leading
@@ -305,7 +309,8 @@ class Manager:
         """
         if self._is_closed:
             raise NotPermittedError("this manager is recovering the swarm as its only manager")
-        place, node_id = self._place_of(claimed), connection.peer.node_id
+        place = self._place_of(claimed)
+        node_id = connection.peer.node_id
         if place is not None and place.node_id != node_id:
             raise NotPermittedError(
                 f"node {node_id} claims to be raft member {claimed}, which is {place.node_id}"
@@ -431,8 +436,10 @@ class Manager:
         )
 
     async def _find_image(self, peer: Peer, payload: bytes) -> bytes:
-        view, search = self.store.view(), unpack(payload, Search)
-        offer_on, random = self._hooks.node.offer_on, self._ports.random
+        view = self.store.view()
+        search = unpack(payload, Search)
+        offer_on = self._hooks.node.offer_on
+        random = self._ports.random
         source = await find_source(view, self._planned, offer_on, random, peer.node_id, search)
         return pack(source) if source else b""
 

@@ -48,7 +48,8 @@ class Membership:
     """Updates Raft's membership during one leadership term."""
 
     def __init__(self, store: Store, raft: Raft) -> None:
-        self._store, self._raft = store, raft
+        self._store = store
+        self._raft = raft
         #: rung when a node's record changed, or the settings did; the members change by this loop alone
         self._bell = Bell()
 

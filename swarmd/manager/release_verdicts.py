@@ -36,7 +36,9 @@ class ReleaseVerdicts:
     """Runs during one leadership term.  It has no timer while all routed services are proven."""
 
     def __init__(self, store: Store, windows: Windows) -> None:
-        self._store, self._windows, self._bell = store, windows, Bell()
+        self._store = store
+        self._windows = windows
+        self._bell = Bell()
         #: None while the service has no traffic
         self._services: dict[ServiceID, _Watched | None] = {}
 
@@ -62,7 +64,8 @@ class ReleaseVerdicts:
                 self._bell.ring()
 
     async def _judge(self, service_id: ServiceID) -> None:
-        view, read_at = self._store.view(), self._windows.read_at
+        view = self._store.view()
+        read_at = self._windows.read_at
         service = view.service(service_id)
         if service is None or not is_watched(view, service):
             del self._services[service_id]
@@ -77,7 +80,8 @@ class ReleaseVerdicts:
 
     def _find_watch(self, view: View, service: Service) -> _Watched | None:
         """A new one if a user has changed or resumed the service, or the last write has failed."""
-        known, stored = self._services[service.id], view.current(service).answers
+        known = self._services[service.id]
+        stored = view.current(service).answers
         is_same = known is not None and known.version == service.spec_version
         if known and is_same and stored and stored.state is known.watch.check.state:
             return known

@@ -52,8 +52,12 @@ class RoleWatcher:
         hooks: RoleWatcherHooks,
         config: RaftConfig,
     ) -> None:
-        self._identity, self._keep = identity, keep
-        self._ports, self._links, self._hooks, self._config = ports, links, hooks, config
+        self._identity = identity
+        self._keep = keep
+        self._ports = ports
+        self._links = links
+        self._hooks = hooks
+        self._config = config
         #: set when the identity changed
         self.changed = asyncio.Event()
 
@@ -87,7 +91,8 @@ class RoleWatcher:
 
         A promoted worker goes on as a worker for as long as its disk is full.
         """
-        is_promotion, has_failed = self._identity().role is Role.WORKER, False
+        is_promotion = self._identity().role is Role.WORKER
+        has_failed = False
         while True:
             await self._until(lambda own: own.role is Role.MANAGER)
             try:

@@ -26,7 +26,9 @@ class RootRotation:
     """Completes root rotations during one leadership term."""
 
     def __init__(self, store: Store, random: Random, crypto: Crypto) -> None:
-        self._store, self._random, self._crypto = store, random, crypto
+        self._store = store
+        self._random = random
+        self._crypto = crypto
         self._bell = Bell()
 
     async def run(self) -> None:

@@ -28,7 +28,8 @@ class SecretKeys:
     """Destroys one manager's keys for removed secrets."""
 
     def __init__(self, store: Store, raft: Raft) -> None:
-        self._store, self._raft = store, raft
+        self._store = store
+        self._raft = raft
         self._bell = Bell()
         self._bell.ring()  # for what an earlier process did not get to
 

@@ -30,7 +30,8 @@ class Signer:
     """Gets node certificates signed for one manager, locally or by an external CA."""
 
     def __init__(self, ports: Ports, shown: Callable[[], Credentials]) -> None:
-        self._crypto, self._signers = ports.crypto, ports.signers
+        self._crypto = ports.crypto
+        self._signers = ports.signers
         self.wall = ports.clock.wall
         #: what external CAs are shown
         self._shown = shown

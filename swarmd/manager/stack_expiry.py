@@ -38,7 +38,9 @@ class ExpiryLoop:
     def __init__(
         self, store: Store, volumes: VolumeReports, catalog: Catalog | None = None
     ) -> None:
-        self._store, self._volumes, self._catalog = store, volumes, catalog
+        self._store = store
+        self._volumes = volumes
+        self._catalog = catalog
 
     async def run(self) -> None:
         """Run until cancelled."""

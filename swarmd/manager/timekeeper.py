@@ -46,7 +46,10 @@ class Timekeeper:
     """One manager's comparison of clocks; the store's `TimeSource`."""
 
     def __init__(self, store: Store, raft: RaftDriver, clock: Clock, links: ConnectionPool) -> None:
-        self._store, self._raft, self._clock, self._links = store, raft, clock, links
+        self._store = store
+        self._raft = raft
+        self._clock = clock
+        self._links = links
         #: of the other managers, each with the monotonic time at which it was taken
         self._readings: Sequence[tuple[ClockReading, Seconds]] = ()
 
@@ -102,7 +105,8 @@ class Timekeeper:
         return offset
 
     async def _follow_leader(self) -> None:
-        managers, leader = managers_of(self._store.glance()), self._raft.leader
+        managers = managers_of(self._store.glance())
+        leader = self._raft.leader
         await self._poll([manager.address for manager in managers if manager.raft_id == leader])
         if (times := self._list_cluster_times()) and self._raft.leader == leader:
             self._adopt(times[0])

@@ -39,7 +39,8 @@ def _list_witnesses(view: View) -> set[str]:
 async def give_lead_away(store: Store, raft: RaftDriver) -> None:
     """As the leader, hand over whenever this node is a witness.  Runs until cancelled."""
     while True:
-        status, view = raft.status(), store.glance()
+        status = raft.status()
+        view = store.glance()
         if status.id in _list_witnesses(view) and (successor := choose_successor(view, status)):
             log.info("handing leadership over, because this manager is a witness")
             try:

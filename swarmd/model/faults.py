@@ -7,7 +7,8 @@ from swarmd.model.ids import NodeID
 from swarmd.ports import Timestamp
 
 #: Limits of one report.  A node keeps them, and the leader enforces them.
-MAX_FAULTS_PER_KIND, MAX_DETAIL_CHARS = 16, 300
+MAX_FAULTS_PER_KIND = 16
+MAX_DETAIL_CHARS = 300
 
 
 class FaultKind(StrEnum):

@@ -15,7 +15,8 @@ from swarmd.errors import InvalidArgumentError
 
 RANDOM_PATTERN = r"(password|hex|base64)(:[0-9]{1,9})?|uuid"
 JWT_PREFIX = "jwt:"
-_DEFAULT_LENGTH, _MAX_LENGTH = 32, 1024
+_DEFAULT_LENGTH = 32
+_MAX_LENGTH = 1024
 _MAX_JWT_CHARS = 4096
 _ALPHABETS = {"password": string.digits + string.ascii_lowercase, "hex": "0123456789abcdef"}
 #: With this many bytes more than characters, no character is measurably more likely than another.
@@ -39,7 +40,8 @@ class RandomGenerator(NamedTuple):
             return base64.b64encode(random_bytes(self.length))
         if self.kind == "uuid":
             return _format_uuid4(random_bytes(16).hex()).encode()
-        alphabet, characters = _ALPHABETS[self.kind], []
+        alphabet = _ALPHABETS[self.kind]
+        characters = []
         number = int.from_bytes(random_bytes(self.length + _SPARE_BYTES))
         for _ in range(self.length):
             number, digit = divmod(number, len(alphabet))

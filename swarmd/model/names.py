@@ -209,7 +209,8 @@ def invented_name(seed: str, attempt: int) -> str:
     import hashlib  # noqa: PLC0415 - OpenSSL takes its time, and commands invent no names
 
     digest = hashlib.sha256(f"name\0{seed}\0{attempt}".encode()).digest()
-    first, second = int.from_bytes(digest[:8], "big"), int.from_bytes(digest[8:16], "big")
+    first = int.from_bytes(digest[:8], "big")
+    second = int.from_bytes(digest[8:16], "big")
     return f"{_ADJECTIVES[first % len(_ADJECTIVES)]}_{_SURNAMES[second % len(_SURNAMES)]}"
 
 

@@ -31,7 +31,8 @@ def is_equivalent(old: ServiceSpec, new: ServiceSpec) -> bool:
         return False
     if (old.task_template, old.endpoint_spec) == (new.task_template, new.endpoint_spec):
         return True
-    old, new = in_one_order(old), in_one_order(new)
+    old = in_one_order(old)
+    new = in_one_order(new)
     return (old.task_template, old.endpoint_spec) == (new.task_template, new.endpoint_spec)
 
 
@@ -63,7 +64,8 @@ def in_one_order(spec: ServiceSpec) -> ServiceSpec:
 
 
 def _template(template: TaskSpec) -> TaskSpec:
-    container, placement = template.container_spec, template.placement
+    container = template.container_spec
+    placement = template.placement
     networks = (
         msgspec.structs.replace(network, aliases=tuple(sorted(network.aliases)))
         for network in template.networks

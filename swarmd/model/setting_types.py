@@ -123,7 +123,8 @@ def _share(label: str, text: str) -> tuple[int, bool]:
 
 
 def _named_ports(label: str, text: str) -> tuple[tuple[str, str, int], ...]:
-    entries, ports = text.replace(",", " ").split() or [""], []
+    entries = text.replace(",", " ").split() or [""]
+    ports = []
     for entry in entries:
         match = re.fullmatch(_NAMED_PORT, entry)
         if match is None or int(match[2]) > _LAST_PORT or len(entries) > _MAX_NAMED_PORTS:
@@ -142,7 +143,9 @@ def _port_map(label: str, text: str) -> tuple[tuple[str, int, int], ...]:
         match = re.fullmatch("([1-9][0-9]{0,4}):([1-9][0-9]{0,4})(?:/(tcp|udp))?", entry)
         if match is None:
             raise refusal
-        protocol, port, target = match[3] or "tcp", int(match[1]), int(match[2])
+        protocol = match[3] or "tcp"
+        port = int(match[1])
+        target = int(match[2])
         if max(port, target) > _LAST_PORT or found.setdefault((protocol, port), target) != target:
             raise refusal
     return tuple((*key, target) for key, target in found.items())

@@ -44,7 +44,8 @@ from swarmd.model.storage import volumes
 
 #: By label.  Some modules have rows of their own.
 SETTINGS = {**routes.SETTINGS, **volumes.SETTINGS, **project.SETTINGS, **rollout.SETTINGS}
-BINPACK, LEAST_LOAD = "binpack", "least-load"
+BINPACK = "binpack"
+LEAST_LOAD = "least-load"
 _PERCENT = 100
 
 
@@ -278,7 +279,8 @@ SHARE_IMAGE = _row(
 )
 _FULLNESS = number("(0?[1-9]|[1-9][0-9])%|off", "how full the disk may get, from 1% to 99%, or off")
 #: The thresholds of a service without the label, and of one with `off`: no disk is fuller.
-DEFAULT_PRUNE_AT, NEVER_PRUNE = 85, 100
+DEFAULT_PRUNE_AT = 85
+NEVER_PRUNE = 100
 
 
 def _parse_fullness(label: str, text: str) -> int:

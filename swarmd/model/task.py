@@ -69,7 +69,8 @@ OVERDUE = "the job did not complete within its time limit"
 STOPPED = "the engine shut down and stopped the task before it finished"
 VACATED = "swarmd stopped the task because its engine or host was about to stop"
 #: How the error of a task begins whose probe fails.
-NOT_READY, NOT_LIVE = "not ready", "not live"
+NOT_READY = "not ready"
+NOT_LIVE = "not live"
 #: The leader's error for a task that it spares, and a node's for one that it cannot inspect.
 UNREACHABLE = f"{NOT_READY}: its node is down, and the host does not answer"
 EXITED = f"{NOT_READY}: its container has stopped with the engine"

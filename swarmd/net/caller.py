@@ -163,7 +163,8 @@ class RpcConnection:
             raise UnavailableError(self._ended)
 
     def _hand_out(self, answer: Answer) -> None:
-        waiter, stream = self._waiting.get(answer.id), self._streams.get(answer.id)
+        waiter = self._waiting.get(answer.id)
+        stream = self._streams.get(answer.id)
         match answer:
             case Item(payload=payload):
                 assert stream is not None

@@ -39,7 +39,9 @@ class Quota:
         """With `most`, peers are addresses.  `takes_all` makes room even for the busiest one."""
         #: in the plural, for the log
         self.what = what
-        self._most_of_one, self._most, self._takes_all = most_of_one, most, takes_all
+        self._most_of_one = most_of_one
+        self._most = most
+        self._takes_all = takes_all
         #: peer → its connections, oldest first
         self._entries: dict[str, list[QuotaEntry]] = {}
         self._network: dict[str, str] = {}

@@ -72,7 +72,8 @@ def api_context(default: Credentials, named: Mapping[str, Credentials]) -> ssl.S
         context.options |= ssl.OP_NO_TICKET | ssl.OP_NO_RENEGOTIATION
         return context
 
-    context, others = made(default), {name: made(item) for name, item in named.items()}
+    context = made(default)
+    others = {name: made(item) for name, item in named.items()}
 
     def choose(connection: ssl.SSLObject | ssl.SSLSocket, name: str | None, _: object) -> None:
         if name in others:

@@ -243,7 +243,8 @@ class Reading:
         self._taken_bytes += max(size_bytes, 1)
         if self._taken_bytes < STREAM_WINDOW_BYTES // 4:
             return None
-        credit, self._taken_bytes = self._taken_bytes, 0
+        credit = self._taken_bytes
+        self._taken_bytes = 0
         return Credit(id=self._call_id, size_bytes=credit)
 
 

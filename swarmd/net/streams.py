@@ -51,7 +51,8 @@ TOLD_EVERY_S: Seconds = 60.0
 #: A peer whose kernel has acknowledged nothing for so long is gone (RFC 5482, RFC 1122 §4.2.3.6).
 DEAD_AFTER_S = 8
 #: When an idle connection is first probed, and the pause between two probes.
-PROBE_AFTER_S, PROBE_AGAIN_S = 4, 1
+PROBE_AFTER_S = 4
+PROBE_AGAIN_S = 1
 
 
 class TLSNetwork:
@@ -406,7 +407,9 @@ class StreamConnection(asyncio.Protocol):
         return self._transport
 
     def _flush(self) -> None:
-        gathered, self._gathered, self._gathered_bytes = self._gathered, [], 0
+        gathered = self._gathered
+        self._gathered = []
+        self._gathered_bytes = 0
         if gathered and self._ended is None:
             self._tls_transport.writelines(gathered)
 

@@ -21,13 +21,17 @@ async def follow_address(
     ports: Ports, own: Callable[[], Identity], move: Callable[[Identity], Awaitable[None]]
 ) -> None:
     """Run until cancelled.  `move` gets the identity with the new address, and may raise OSError."""
-    network, clock = ports.network, ports.clock
-    known, since = network.addresses(), clock.monotonic()
+    network = ports.network
+    clock = ports.clock
+    known = network.addresses()
+    since = clock.monotonic()
     while True:
         await asyncio.sleep(LOOK_S)
-        identity, now = placed(own(), network), clock.monotonic()
+        identity = placed(own(), network)
+        now = clock.monotonic()
         if identity.advertise_address == own().advertise_address:
-            known, since = network.addresses(), now
+            known = network.addresses()
+            since = now
         # One that the machine had all along is of another link: the node's own may be up again soon.
         elif identity.host not in known or now - since > STAYS_S:
             try:

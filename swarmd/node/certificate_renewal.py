@@ -56,10 +56,13 @@ class CertificateRenewal:
         leader: Callable[[], str],
         manager: Callable[[], Leader | None],
     ) -> None:
-        self._identity, self._keep = identity, keep
-        self._ports, self._links = ports, links
+        self._identity = identity
+        self._keep = keep
+        self._ports = ports
+        self._links = links
         #: the leader's address as the agent knows it, empty if it knows none; and the own manager half
-        self._leader, self._manager = leader, manager
+        self._leader = leader
+        self._manager = manager
         #: the certificate expired before it was renewed, so the node must be readmitted
         self.has_expired = False
         #: the epoch of the swarm in which this process has renewed it
@@ -110,7 +113,8 @@ class CertificateRenewal:
         if certificate.not_before < self._renewed_at < certificate.not_after:
             # One that is dated long ago is not due on that account: the next would be dated so as well.
             certificate = msgspec.structs.replace(certificate, not_before=self._renewed_at)
-        at, own = renew_at(certificate, self._ports.random.uniform), self._identity()
+        at = renew_at(certificate, self._ports.random.uniform)
+        own = self._identity()
         if own.begun_at > self._renewed_in and is_of_former_life(own, certificate):
             return min(at, own.begun_at + SETTLED)
         return at

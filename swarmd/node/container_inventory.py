@@ -91,9 +91,12 @@ class InventoryCache:
         peers: ConnectionPool,
     ) -> None:
         #: `view` gives None while this node is not a manager
-        self._identity, self._view, self._peers = identity, view, peers
+        self._identity = identity
+        self._view = view
+        self._peers = peers
         self._lists: dict[NodeID, Mapping[str, str]] = {}
-        self._wanted, self._warm = asyncio.Event(), asyncio.Event()
+        self._wanted = asyncio.Event()
+        self._warm = asyncio.Event()
         self._untried: set[NodeID] = set()
         self._dialling = asyncio.Semaphore(_DIALS_AT_ONCE)
 
@@ -144,13 +147,16 @@ class InventoryCache:
         } - {self._identity().node_id}
 
     async def _poll(self, node_id: NodeID) -> None:
-        known, pause_s = b"", PAUSE_S
+        known = b""
+        pause_s = PAUSE_S
         while True:
             try:
-                known, pause_s = await self._ask(node_id, known), PAUSE_S
+                known = await self._ask(node_id, known)
+                pause_s = PAUSE_S
             except (SwarmError, TimeoutError) as error:
                 log.debug("no list of containers", extra={"node": node_id, "reason": str(error)})
-                known, pause_s = b"", min(2 * pause_s, _MAX_RETRY_S)
+                known = b""
+                pause_s = min(2 * pause_s, _MAX_RETRY_S)
             self._untried.discard(node_id)
             if not self._untried:
                 self._warm.set()

@@ -27,9 +27,11 @@ log = logging.getLogger(__name__)
 _WRITERS_INTERVAL_S: Seconds = 30.0
 _DISK_INTERVAL_S: Seconds = 30.0
 #: Updates pull first from the second percentage on, until the disk is below the first.
-_ROOMY_PERCENT, _PULL_FIRST_PERCENT = 70, 75
+_ROOMY_PERCENT = 70
+_PULL_FIRST_PERCENT = 75
 #: The same in free bytes, because one large image can fill a small disk that is half empty.
-_ROOMY_BYTES, _PULL_FIRST_BYTES = 12 << 30, 10 << 30
+_ROOMY_BYTES = 12 << 30
+_PULL_FIRST_BYTES = 10 << 30
 #: From here on a node finds out what fills its disk, so that the leader's warning at 90% can say it.
 _FILLING_PERCENT = 88
 #: That reads all volumes, so it is repeated only when the disk has changed, or after this time.
@@ -50,8 +52,10 @@ class NodeFaults:
         list_pool_faults: Callable[[], Iterable[Fault]] = tuple,
         list_unrecorded: Callable[[], Awaitable[Sequence[EngineImage]]] | None = None,
     ) -> None:
-        self._ports, self._cluster_id = ports, cluster_id
-        self._planes, self._take_overs = planes, take_overs
+        self._ports = ports
+        self._cluster_id = cluster_id
+        self._planes = planes
+        self._take_overs = take_overs
         self._list_pool_faults = list_pool_faults
         self._of_writers: Sequence[Fault] = ()
         self._list_unrecorded = list_unrecorded
@@ -77,7 +81,8 @@ class NodeFaults:
 
     async def watch_disk(self, get_engine_root: Callable[[], str | None]) -> None:
         """Tell what fills the engine's disk while it is nearly full, until cancelled."""
-        clock, measured_at = self._ports.clock, 0.0
+        clock = self._ports.clock
+        measured_at = 0.0
         while True:
             await asyncio.sleep(_DISK_INTERVAL_S)
             if get_engine_root() is None:

@@ -24,7 +24,8 @@ class Liveness:
     def __init__(
         self, tell: Callable[[NodeID, bool], None], answers: Callable[[NodeID], Awaitable[bool]]
     ) -> None:
-        self._tell, self._answers = tell, answers
+        self._tell = tell
+        self._answers = answers
         #: node → how often it was reported dead, and when last; the oldest comes first
         self._reports: dict[NodeID, tuple[int, Seconds]] = {}
         #: reported dead, but still treated as alive
@@ -41,7 +42,8 @@ class Liveness:
             self._bell.ring()
 
     def _count(self, node_id: NodeID) -> int:
-        now, reports = asyncio.get_running_loop().time(), self._reports
+        now = asyncio.get_running_loop().time()
+        reports = self._reports
         while reports and reports[oldest := next(iter(reports))][1] < now - QUIET_S:
             del reports[oldest]
         count = reports.pop(node_id, (0, now))[0] + 1

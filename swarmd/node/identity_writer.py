@@ -43,7 +43,8 @@ class IdentityWriter:
     ) -> None:
         #: as it lies on the disk
         self.written = written
-        self._newest, self._ports = newest, ports
+        self._newest = newest
+        self._ports = ports
         #: called when the disk has another certificate, or other trusted roots
         self._on_certificates = on_certificates
         self._unsaved = Bell()
@@ -57,7 +58,8 @@ class IdentityWriter:
     async def write(self, identity: Identity) -> None:
         """Return when the disk has it.  Raises OSError."""
         await save(identity, self._ports)
-        before, self.written = self.written, identity
+        before = self.written
+        self.written = identity
         if (before.certificate, before.trusted) != (identity.certificate, identity.trusted):
             self._on_certificates()
 

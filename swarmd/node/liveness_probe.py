@@ -23,7 +23,9 @@ class LivenessProbe:
         dead: Callable[[], Iterable[NodeID]],
         is_alive: Callable[[NodeID], bool] = lambda _: False,
     ) -> None:
-        self._network, self._identity, self.dead = network, identity, dead
+        self._network = network
+        self._identity = identity
+        self.dead = dead
         self.is_alive = is_alive
 
     async def ask(self, node: Node) -> Answer:

@@ -28,7 +28,9 @@ class Relocations:
         peers: ConnectionPool,
         learn: Callable[[Sequence[ManagerAddress]], None],
     ) -> None:
-        self._managers, self._peers, self._learn = managers, peers, learn
+        self._managers = managers
+        self._peers = peers
+        self._learn = learn
         #: manager → its gossip address, while that is on an unverified host
         self._reported: dict[NodeID, Address] = {}
         self._bell = Bell()

@@ -59,7 +59,7 @@ from swarmd.peers.listener import PeerListener
 from swarmd.peers.manager_picker import ManagerPicker
 from swarmd.peers.pool import ConnectionPool
 from swarmd.peers.trust import Trust
-from swarmd.ports import Address, Connection, Peer
+from swarmd.ports import Address, Connection, Credentials, Peer
 from swarmd.ports.bundle import Ports
 from swarmd.routes.samples import ProxyCalls, read_samples
 from swarmd.store.view import View
@@ -87,8 +87,14 @@ class Node:
         self.manager: Manager | None = None
         #: the leader's newest message; None before the first session
         self.session: SessionMessage | None = None
-        self._ports, self._settings, self._hooks = ports, settings, hooks
-        own, credentials = self._own, lambda: self.identity.credentials
+        self._ports = ports
+        self._settings = settings
+        self._hooks = hooks
+        own = self._own
+
+        def credentials() -> Credentials:
+            return self.identity.credentials
+
         self._writer = IdentityWriter(identity, own, ports, self._describe_anew)
         # Each part is made after those that it calls.  What it reports goes to a method of the node.
         self.trust = Trust(own, self._records, ports.clock, ports.crypto)
@@ -119,8 +125,11 @@ class Node:
             list_tasks=self._tasks,
             image_holder=self.images.held,
         )
-        self._mirrors, self.stamps = self._runner.mirrors, self._runner.stamps
-        files, remove, slots = ports.volume_files, self.stamps.remove, self._mirrors.list_slots
+        self._mirrors = self._runner.mirrors
+        self.stamps = self._runner.stamps
+        files = ports.volume_files
+        remove = self.stamps.remove
+        slots = self._mirrors.list_slots
         self.volumes = VolumeReports(ports.engine, own, self.peers, files, remove, slots)
         self.take_overs = TakeOverCalls(ports, own, self.peers, remove, self._runner.transfers)
         parts = self.planes, self.take_overs.own, self._mirrors.list_faults
@@ -132,7 +141,8 @@ class Node:
         self.keeper = Keeper(ports, settings.kept_logs, identity.cluster_id, self._tasks)
         self.images.manage_logs(self.keeper)
         self.log_search = Gatherer(ports, own, self.peers, self.keeper)
-        self.agent, self._role_watcher = self._new_agent(), self._new_role_watcher()
+        self.agent = self._new_agent()
+        self._role_watcher = self._new_role_watcher()
 
     def _new_planes(self) -> DataPlanes:
         delivery = Delivery(
@@ -142,7 +152,8 @@ class Node:
             member=self.gossip.member,
             address_of=self._address_of,
         )
-        node_id, settings = self.identity.node_id, self._settings
+        node_id = self.identity.node_id
+        settings = self._settings
         planes = DataPlanes(
             self._ports, self.links, node_id, settings.upstreams, delivery, self._describe_anew
         )
@@ -296,7 +307,8 @@ class Node:
         self.agent.describe_anew()
 
     def _facts(self) -> NodeFacts:
-        written, crypto = self._writer.written, self._ports.crypto
+        written = self._writer.written
+        crypto = self._ports.crypto
         fixed = self._faults.add_facts(self._mirrors.add_facts(self._settings.facts))
         return current_facts(fixed, self.identity, written, self.planes, crypto)
 
@@ -305,7 +317,8 @@ class Node:
 
         A full disk does not end a session, because the node works from memory.
         """
-        before, self.identity = self.identity, identity
+        before = self.identity
+        self.identity = identity
         self._role_watcher.changed.set()
         self._writer.write_soon()
         if identity.certificate != before.certificate:
@@ -326,7 +339,8 @@ class Node:
 
     async def _move(self, identity: Identity) -> None:
         """Raises OSError, with all as it was, if the new address cannot be bound."""
-        old, new = self.identity, identity
+        old = self.identity
+        new = identity
         log.warning("the host's address changed", extra={"old": old.host, "new": new.host})
         if new.listen_address != old.listen_address:
             await self._listener.listen(Address(new.listen_address))
@@ -388,7 +402,8 @@ class Node:
         return pack(await export(self.manager, self._ports.clock))
 
     async def _ask_leader(self, method: str, payload: bytes) -> bytes:
-        leader, timeout_s = self.manager_picker.leader, self._settings.agent.manager_call_s
+        leader = self.manager_picker.leader
+        timeout_s = self._settings.agent.manager_call_s
         if not leader:
             raise UnavailableError("this node knows no leader")
         return await self.links.call(leader, method, payload, timeout_s=timeout_s)
@@ -412,7 +427,8 @@ class Node:
 
     async def _on_announcement(self, peer: Peer, payload: bytes) -> bytes:
         """LeaderAnnouncement → AnnouncementReply."""
-        announcement, before = unpack(payload, LeaderAnnouncement), self.identity
+        announcement = unpack(payload, LeaderAnnouncement)
+        before = self.identity
         manager = self.manager
         if announcement.begun_at > before.begun_at:
             self._follow(announcement)
@@ -490,7 +506,8 @@ class Node:
         await self.gossip.run()
 
     def _gossip_changed(self, member: GossipMember) -> None:
-        node_id, has_left = NodeID(member.node_id), member.status is Status.LEFT
+        node_id = NodeID(member.node_id)
+        has_left = member.status is Status.LEFT
         self._relocations.hear(member)
         self.planes.on_left(node_id, has_left=has_left)
         self._liveness.hear(node_id, is_alive=member.is_live)

@@ -125,7 +125,8 @@ def resolve(
         host = _specified(_address(host, system, refusal), refusal)
         _check_way(host, system, "advertise")
     else:
-        host, advertised_port = listen_host, port
+        host = listen_host
+        advertised_port = port
         if is_everywhere:
             host = _only_address(first) or _only_address(system)
     if not host:
@@ -153,10 +154,13 @@ def resolve_data_path(wished: str, system: Interfaces) -> str:
 
 def _host_port(text: str, port: int, refusal: str) -> tuple[str, int]:
     """`text` without and with a port; an IPv6 address with one is in brackets."""
-    host, colon, number = text, "", ""
+    host = text
+    colon = ""
+    number = ""
     if text.startswith("["):
         host, _, rest = text[1:].partition("]")
-        colon, number = rest[:1], rest[1:]
+        colon = rest[:1]
+        number = rest[1:]
         is_written = text.endswith("]") or colon == ":"
     else:
         is_written = True

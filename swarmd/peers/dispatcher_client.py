@@ -33,7 +33,8 @@ class RpcDispatcher:
     """`agent.dispatcher.DispatcherClient` at one address."""
 
     def __init__(self, links: ConnectionPool, address: str) -> None:
-        self._links, self.address = links, address
+        self._links = links
+        self.address = address
         self._is_given_up = False
         #: it has answered that it does not lead
         self.is_follower = False

@@ -29,7 +29,8 @@ REJOIN_STEPS = (
     "If this was the only manager, restore a backup instead of joining: `swarmd restore FILE`"
 )
 #: File formats: with unencrypted keys, and with encrypted keys.
-OPEN_FORMAT, SEALED_FORMAT = 1, 2
+OPEN_FORMAT = 1
+SEALED_FORMAT = 2
 RAFT_KEY_BYTES = 32
 
 

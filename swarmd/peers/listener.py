@@ -28,8 +28,10 @@ class PeerListener:
         serve: Callable[[Connection], Awaitable[None]],
         is_over: Callable[[Peer], bool],
     ) -> None:
-        self._ports, self._credentials = ports, credentials
-        self._serve, self._is_over = serve, is_over
+        self._ports = ports
+        self._credentials = credentials
+        self._serve = serve
+        self._is_over = is_over
         self._listener: Listener | None = None
         #: open connections → when they were accepted, on the monotonic clock
         self._connections: dict[Connection, Seconds] = {}
@@ -72,7 +74,8 @@ class PeerListener:
             for number, (connection, since) in enumerate(self._connections.copy().items(), 1):
                 if number % JUDGED_TOGETHER == 0:
                     await asyncio.sleep(JUDGE_S)
-                now, peer = self._ports.clock.monotonic(), connection.peer
+                now = self._ports.clock.monotonic()
+                peer = connection.peer
                 is_stranger = not peer.node_id
                 is_over = now - since > STRANGER_S if is_stranger else self._is_over(peer)
                 if is_over and connection in self._connections:

@@ -71,7 +71,9 @@ class ManagerPicker:
         manager: Callable[[], Leaders | None],
         learn: Callable[[Sequence[ManagerAddress]], None],
     ) -> None:
-        self._links, self._identity, self._manager = links, identity, manager
+        self._links = links
+        self._identity = identity
+        self._manager = manager
         #: told of all managers, as one of them knows them
         self._learn = learn
         #: address of the manager last asked; empty before the first
@@ -88,7 +90,8 @@ class ManagerPicker:
 
     async def renew_leases(self, request: LeaseRenewal) -> int:
         """Ask all managers at once, and return the first extension.  Raises SwarmError."""
-        own, answers = self._identity(), list[int]()
+        own = self._identity()
+        answers = list[int]()
         addresses = [own.own_door if m.node_id == own.node_id else m.address for m in own.managers]
 
         async def ask(address: str) -> None:

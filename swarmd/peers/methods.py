@@ -5,8 +5,12 @@ from collections.abc import Mapping
 from swarmd.ca.authorize import Access
 
 #: What a connection is for: its first frame.
-RPC, RAFT, API, VOLUME = b"rpc", b"raft", b"api", b"volume"
-ARCHIVE, SNAPSHOT = b"archive", b"snapshot"
+RPC = b"rpc"
+RAFT = b"raft"
+API = b"api"
+VOLUME = b"volume"
+ARCHIVE = b"archive"
+SNAPSHOT = b"snapshot"
 
 ROOT = "ca.root"
 JOIN = "ca.join"

@@ -35,7 +35,9 @@ class ConnectionPool:
     def __init__(
         self, network: Network, credentials: Callable[[], Credentials], judge: Judge
     ) -> None:
-        self._network, self._credentials, self._judge = network, credentials, judge
+        self._network = network
+        self._credentials = credentials
+        self._judge = judge
         #: by address, those that take new calls
         self._open: dict[str, RpcConnection] = {}
         #: the others, until their last calls end, with their addresses
@@ -77,7 +79,8 @@ class ConnectionPool:
     def drop_all(self) -> None:
         """Close all connections, as when this node's address changed and replies cannot arrive."""
         self.forget()
-        retired, self._retired = self._retired, {}
+        retired = self._retired
+        self._retired = {}
         for link in retired:
             link.close()
 

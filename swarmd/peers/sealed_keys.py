@@ -63,7 +63,8 @@ def at_rest(identity: Identity, crypto: Crypto, nonce: bytes) -> Identity:
 
 def opened(identity: Identity, key: bytes, crypto: Crypto) -> Identity:
     """The identity with its keys decrypted.  Raises WrongKeyError with Docker's message."""
-    nonce, seal = identity.sealed[:NONCE_BYTES], identity.sealed[NONCE_BYTES:]
+    nonce = identity.sealed[:NONCE_BYTES]
+    seal = identity.sealed[NONCE_BYTES:]
     if len(key) != KEY_BYTES:
         raise WrongKeyError(_WRONG)
     try:

@@ -37,8 +37,10 @@ class Trust:
         crypto: Crypto,
     ) -> None:
         #: the records; None on a worker
-        self._identity, self._view = identity, view
-        self._clock, self._crypto = clock, crypto
+        self._identity = identity
+        self._view = view
+        self._clock = clock
+        self._crypto = crypto
         #: what calls are judged by, and what that was made from
         self._policy = AccessPolicy(rules=methods.RULES, cluster_id=identity().cluster_id)
         self._made_from: tuple[Cluster | None, tuple[Demoted, ...]] = (None, ())
@@ -77,7 +79,8 @@ class Trust:
 
     def judge_manager(self, peer: Peer, address: str, node_id: str) -> None:
         """Raise NotPermittedError unless the peer is the manager expected at `address`."""
-        now, own = self._clock.wall(), self._identity()
+        now = self._clock.wall()
+        own = self._identity()
         authorize_server(peer, self._known(), now, self._standing(peer), node_id=node_id)
         if peer.node_id == own.node_id:
             return  # a backup may have the former node at this address
@@ -95,7 +98,8 @@ class Trust:
     # ---- what is known
 
     def _known(self) -> AccessPolicy:
-        view, told = self._view(), self._identity().demoted
+        view = self._view()
+        told = self._identity().demoted
         cluster = view.cluster if view is not None else None
         if self._made_from[0] is not cluster or self._made_from[1] is not told:
             self._made_from = (cluster, told)

@@ -13,7 +13,8 @@ class _Round:
     """One replication round, which ends when the learner has entry `target`."""
 
     def __init__(self, target: int, began_at: Seconds) -> None:
-        self.target, self.began_at = target, began_at
+        self.target = target
+        self.began_at = began_at
         self.is_quick = False
 
 

@@ -65,7 +65,10 @@ class Core:
         config: RaftConfig,
         hooks: CoreHooks,
     ) -> None:
-        self.me, self.log, self._machine, self._config = me, log, machine, config
+        self.me = me
+        self.log = log
+        self._machine = machine
+        self._config = config
         self._uniform = hooks.uniform
         #: the newest snapshot and its transfers to peers
         self.transfers = Transfers(config, head, self._can_send_bulk)
@@ -262,7 +265,8 @@ class Core:
 
         Both were in our term after the read began, so no later leader had been elected by then.
         """
-        syncobj, (member, term) = self.syncobj, witness
+        syncobj = self.syncobj
+        (member, term) = witness
         return (
             syncobj.leads
             and term == syncobj.term
@@ -345,7 +349,8 @@ class Core:
 
     def install(self) -> int:
         """Replace log, configuration and state with the received snapshot; return its index."""
-        head, image = self.transfers.head, self.transfers.unsaved
+        head = self.transfers.head
+        image = self.transfers.unsaved
         assert head is not None
         assert image is not None
         self.log.membership.rebase(head.index, head.configuration)
@@ -359,7 +364,8 @@ class Core:
 
     def check(self) -> None:
         """Assert the invariants; for tests and the simulator."""
-        syncobj, entries = self.syncobj, self.log.entries
+        syncobj = self.syncobj
+        entries = self.log.entries
         assert [entry[1] for entry in entries] == list(
             range(entries[0][1], entries[0][1] + len(entries))
         )

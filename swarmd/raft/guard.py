@@ -58,7 +58,10 @@ class Guard:
         config: RaftConfig,
         unsent_bytes: Callable[[RaftID], int],
     ) -> None:
-        self._me, self._log, self._transfers, self._config = me, log, transfers, config
+        self._me = me
+        self._log = log
+        self._transfers = transfers
+        self._config = config
         #: the current time; the core sets it before each call
         self.now: Seconds = 0.0
         #: appends and messages for reads, which may be sent at once
@@ -120,7 +123,8 @@ class Guard:
             if is_withheld:
                 return
             if part:
-                index, previous_term = part[-1][1], part[-1][2]
+                index = part[-1][1]
+                previous_term = part[-1][2]
                 self._bulk_bytes[to] = self._bulk_bytes.get(to, 0) + len(bytes(raw))
 
     def _encode_cached(self, part: list[Entry]) -> msgspec.Raw:
@@ -130,7 +134,8 @@ class Guard:
         """
         key = (part[0][1], part[-1][1], part[-1][2]) if part else (0, 0, 0)
         if key != self._encoded_key:
-            self._encoded_key, self._encoded = key, m.encode_entries(part)
+            self._encoded_key = key
+            self._encoded = m.encode_entries(part)
         return self._encoded
 
     def takes_bulk(self, member: RaftID) -> bool:
@@ -140,13 +145,15 @@ class Guard:
 
     def take_early(self) -> list[Post]:
         """Take the messages that may be sent before the journal is synced."""
-        messages, self.early = self.early, []
+        messages = self.early
+        self.early = []
         self._bulk_bytes.clear()
         return messages
 
     def take_late(self) -> list[Post]:
         """Take the messages that may be sent once this turn's journal is synced."""
-        messages, self.late = self.late, []
+        messages = self.late
+        self.late = []
         return messages
 
     def _withhold(self, to: RaftID, first: int) -> None:
@@ -208,7 +215,8 @@ class Guard:
 
     def may_campaign(self) -> bool:
         """Run a pre-vote; return True once a majority has granted it.  Called every tick (D10)."""
-        syncobj, configuration = self.syncobj, self._log.membership.current
+        syncobj = self.syncobj
+        configuration = self._log.membership.current
         if self._me not in configuration.voters:
             return False  # D13: we have not been added yet, or were removed
         others = syncobj.voters_but_me()
@@ -233,7 +241,8 @@ class Guard:
 
     def _request_read_confirmation(self, read: int) -> None:
         """Ask all voters once a heartbeat, and in between only the majority that answered first."""
-        peers, quickest = self.syncobj.voters_but_me(), self.reads.quickest
+        peers = self.syncobj.voters_but_me()
+        quickest = self.reads.quickest
         if self._is_read_broadcast_due or not self._log.membership.current.is_majority(quickest):
             self._read_broadcast_at = self.now
         else:
@@ -346,7 +355,8 @@ class Guard:
         entries = m.decode_entries(message, self._config.max_command_bytes)
         if entries is None:
             return
-        log, previous = self._log, (message.prev_index, message.prev_term)
+        log = self._log
+        previous = (message.prev_index, message.prev_term)
         if log.term_at(previous[0]) != previous[1]:
             # pysyncobj rejects it.
             self.translator.deliver_entries(peer, message.term, previous, entries, message.commit)
@@ -376,7 +386,8 @@ class Guard:
         """Deliver a snapshot piece, or only acknowledge it if the log covers that snapshot."""
         if not self._accept_leader_message(peer, message.term, message.number):
             return
-        piece, commit = message.piece, self.syncobj.commit
+        piece = message.piece
+        commit = self.syncobj.commit
         if piece is not None and self._log_covers_snapshot(piece):
             # Keep the entries after the snapshot: they may have been acknowledged (D6).
             known = max(commit, piece.index)

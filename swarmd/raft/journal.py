@@ -58,7 +58,9 @@ def frame_batch(sealer: Sealer, salt: bytes, number: int, records: bytes) -> byt
 
 def resealed(data: bytes, sealer: Sealer) -> bytes:
     """The segment with its batches re-encrypted; its length and any torn tail are kept."""
-    salt, offset, out = data[len(_MAGIC) : FIRST_BATCH], FIRST_BATCH, bytearray(data)
+    salt = data[len(_MAGIC) : FIRST_BATCH]
+    offset = FIRST_BATCH
+    out = bytearray(data)
     while (batch := _parse_batch(data, offset, salt)) is not None:
         number, body, end = batch
         out[offset:end] = frame_batch(sealer, salt, number, _unseal(sealer, salt, number, body))
@@ -86,7 +88,8 @@ def parse_segment(data: bytes, sealer: Sealer, after: int | None) -> Segment:
         if expected is not None and number != expected:
             raise CorruptError(f"journal: batch {expected} is missing, {number} is there")
         segment.batches.append(_unseal(sealer, salt, number, body))
-        segment.number, segment.end = number, end
+        segment.number = number
+        segment.end = end
     if not segment.batches:
         raise CorruptError("journal: the first batch of a segment is damaged")
     segment.is_torn = bool(data[segment.end :].strip(b"\0"))
@@ -117,7 +120,8 @@ def _parse_batch(data: bytes, offset: int, salt: bytes) -> tuple[int, bytes, int
 
 def _has_later_intact_batch(data: bytes, segment: Segment) -> bool:
     """Search for an intact batch after a torn one, at every offset: lengths may be damaged."""
-    first, last = segment.number + 1, segment.number + (1 << 20)
+    first = segment.number + 1
+    last = segment.number + (1 << 20)
     for offset in range(segment.end + 1, len(data.rstrip(b"\0"))):
         number = int.from_bytes(data[offset + 8 : offset + HEAD_BYTES], "little")
         if first <= number <= last and _parse_batch(data, offset, segment.salt) is not None:

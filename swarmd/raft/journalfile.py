@@ -33,14 +33,18 @@ class JournalFile:
     """Reads and writes the segment files `raft/journal-*`."""
 
     def __init__(self, disk: Disk, sealer: Sealer, *, step_bytes: int, segment_bytes: int) -> None:
-        self._disk, self._sealer = disk, sealer
-        self._step_bytes, self._segment_bytes = step_bytes, segment_bytes
+        self._disk = disk
+        self._sealer = sealer
+        self._step_bytes = step_bytes
+        self._segment_bytes = segment_bytes
         #: name -> highest entry index in it, oldest first; the last one is being written
         self._segments: dict[str, int] = {}
         self._file: DiskFile | None = None
         self._salt = b""
         #: the last batch's number, the next write offset, and the end of the preallocated space
-        self._last_batch_number, self._end, self._reserved = 0, 0, 0
+        self._last_batch_number = 0
+        self._end = 0
+        self._reserved = 0
         self._is_torn = False
         #: why the open file may no longer be the last segment; nothing is written then
         self._failure: JournalError | None = None
@@ -74,7 +78,8 @@ class JournalFile:
             raise JournalError(f"journal: {error}") from error
 
     def _open(self) -> Log:
-        log, names = Log(), segments(self._disk)
+        log = Log()
+        names = segments(self._disk)
         if not names:
             raise CorruptError("the journal is gone: this node must rejoin under a new raft id")
         previous_number: int | None = None
@@ -87,8 +92,11 @@ class JournalFile:
                 raise CorruptError(f"{name}: {error}") from error
             self._segments[name] = max(map(log.replay, segment.batches))
             previous_number = segment.number
-            self._salt, self._end, self._reserved = segment.salt, segment.end, len(data)
-            self._last_batch_number, self._is_torn = segment.number, segment.is_torn
+            self._salt = segment.salt
+            self._end = segment.end
+            self._reserved = len(data)
+            self._last_batch_number = segment.number
+            self._is_torn = segment.is_torn
         self._file = self._disk.open(names[-1])
         # What was read may have been written but not synced, by a process that was killed.
         self._file.sync()
@@ -150,8 +158,12 @@ class JournalFile:
             raise JournalError(f"journal: {error}") from error
         if self._file is not None:
             self._file.close()
-        self._file, self._salt, self._last_batch_number, self._is_torn = file, salt, number, False
-        self._end, self._reserved = len(data), reserved
+        self._file = file
+        self._salt = salt
+        self._last_batch_number = number
+        self._is_torn = False
+        self._end = len(data)
+        self._reserved = reserved
         self._segments[name] = 0
 
     def _write_segment(self, name: str, data: bytes) -> int:

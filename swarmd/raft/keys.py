@@ -59,7 +59,8 @@ def taken_out(data: bytes, start: int = 0) -> tuple[Keys, bytes]:
     """Extract the keys at offset `start`; return them, and the data with the keys zeroed."""
     if data[start : start + 1] != MARK:
         return {}, data
-    stripped, keys = bytearray(data), {}
+    stripped = bytearray(data)
+    keys = {}
     for name, offset in _locate_keys(data, start)[0]:
         keys[name] = data[offset : offset + KEY_BYTES]
         stripped[offset : offset + KEY_BYTES] = NO_KEY
@@ -80,7 +81,8 @@ def _locate_keys(data: bytes, start: int) -> tuple[list[tuple[str, int]], int]:
     """Return each key's name and offset, and the offset of the body.  Raises WireError."""
     try:
         (count,) = _COUNT.unpack_from(data, start + 1)
-        offset, offsets = start + 1 + _COUNT.size, []
+        offset = start + 1 + _COUNT.size
+        offsets = []
         for _ in range(count):
             length = data[offset]
             name = data[offset + 1 : offset + 1 + length].decode()
@@ -97,7 +99,8 @@ class KeyFile:
     """Stores a member's keys, sharded into files by the first byte of each name's digest."""
 
     def __init__(self, disk: Disk, sealer: Sealer) -> None:
-        self._disk, self._sealer = disk, sealer
+        self._disk = disk
+        self._sealer = sealer
         self._keys: dict[str, bytes] = {}
 
     @property

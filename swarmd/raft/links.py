@@ -48,7 +48,8 @@ class _Link:
     """One connection to one peer."""
 
     def __init__(self, peer: RaftID, connection: Connection) -> None:
-        self.peer, self.connection = peer, connection
+        self.peer = peer
+        self.connection = connection
         self.malformed = 0
 
 
@@ -58,12 +59,10 @@ class RaftLinks:
     def __init__(
         self, config: RaftConfig, wake: Callable[[], None], believes: Believes, hear: Hear
     ) -> None:
-        self._config, self._wake, self._is_authorized, self._handle_read = (
-            config,
-            wake,
-            believes,
-            hear,
-        )
+        self._config = config
+        self._wake = wake
+        self._is_authorized = believes
+        self._handle_read = hear
         self._current: dict[RaftID, _Link] = {}
         #: the links that were reported to the core
         self._known_to_core: dict[RaftID, _Link] = {}
@@ -138,7 +137,9 @@ class RaftLinks:
             if peer not in self._known_to_core:
                 self._known_to_core[peer] = link
                 core.link_up(now, peer)
-        inbox, self._inbox, self._inbox_bytes = self._inbox, [], 0
+        inbox = self._inbox
+        self._inbox = []
+        self._inbox_bytes = 0
         self._has_room.set()
         for link, message in inbox:
             if self._known_to_core.get(link.peer) is link:
@@ -217,8 +218,11 @@ class Dialler:
         config: RaftConfig,
         random: Random,
     ) -> None:
-        self._links, self._dial, self._peers_to_dial = links, dial, wanted
-        self._config, self._random = config, random
+        self._links = links
+        self._dial = dial
+        self._peers_to_dial = wanted
+        self._config = config
+        self._random = random
         #: the task that maintains each peer's connection
         self._tasks: dict[RaftID, asyncio.Task[None]] = {}
 

@@ -86,11 +86,15 @@ class RaftDriver:
     def __init__(
         self, me: RaftID, ports: RaftPorts, machine: StateMachine, config: RaftConfig
     ) -> None:
-        self._me, self._ports, self._machine, self._config = me, ports, machine, config
+        self._me = me
+        self._ports = ports
+        self._machine = machine
+        self._config = config
         self._wakeup = TimedEvent()
         self._links = RaftLinks(config, self._wakeup.set, ports.believes, self._handle_read)
         self._storage = Storage(ports.disk, ports.sealer, ports.random, config)
-        self._proposals, self._barriers = Proposals(config), Barriers()
+        self._proposals = Proposals(config)
+        self._barriers = Barriers()
         self._proposal_timeouts = Timeouts(config.proposal_s)
         #: None until `run` has read the disk, and again when it has ended
         self._core: Core | None = None
@@ -170,7 +174,8 @@ class RaftDriver:
         state = self._observed_state(core)
         while True:
             await self._run_turn(core)
-            previous, state = state, self._observed_state(core)
+            previous = state
+            state = self._observed_state(core)
             if state != previous:
                 self._notify_subscribers()
             if core.syncobj.is_behind:
@@ -249,7 +254,8 @@ class RaftDriver:
 
     async def _save(self, core: Core, now: Seconds) -> None:
         """Persist this turn's log changes and any received snapshot."""
-        image, journal = core.transfers.take_unsaved(), self._storage.journal
+        image = core.transfers.take_unsaved()
+        journal = self._storage.journal
         is_due = not journal.is_confirmed and now - self._written_at >= _DISK_INTERVAL_S
         if core.log.is_dirty or image is not None or is_due:
             await self._write_with_retry(core.log.take(), image)
@@ -419,7 +425,8 @@ class RaftDriver:
     async def transfer(self, to: RaftID | None = None) -> None:
         """Transfer leadership to another voter; see `interface.Raft`."""
         core = self._require_leader()
-        self._successor, self._transfer_sent_at = core.successor(to), float("-inf")
+        self._successor = core.successor(to)
+        self._transfer_sent_at = float("-inf")
         self._wakeup.set()
         stepped_down = asyncio.Event()
         unsubscribe = self.subscribe(lambda: None if core.syncobj.leads else stepped_down.set())

@@ -15,7 +15,9 @@ from swarmd.errors import WireError
 from swarmd.raft.interface import RaftID
 
 #: First byte of a command: pysyncobj's types.  3 is its VERSION, which we never write (D15).
-REGULAR, NO_OP, MEMBERSHIP = 0, 1, 2
+REGULAR = 0
+NO_OP = 1
+MEMBERSHIP = 2
 
 #: command, index, term: pysyncobj's order
 Entry = tuple[bytes, int, int]
@@ -53,7 +55,8 @@ class Configuration(msgspec.Struct, frozen=True):
 
     def after(self, change: Change) -> "Configuration":
         """The configuration with `change` applied; idempotent."""
-        voters, learners = set(self.voters), set(self.learners)
+        voters = set(self.voters)
+        learners = set(self.learners)
         voters.discard(change.member)
         learners.discard(change.member)
         if change.verb == "add":
@@ -72,7 +75,8 @@ class Tracker:
 
     def __init__(self) -> None:
         #: the configuration as of entry `_base_index`; from a snapshot
-        self._base, self._base_index = Configuration(), 0
+        self._base = Configuration()
+        self._base_index = 0
         #: (index, change) of the later membership entries, ascending
         self._changes: list[(tuple[int, Change])] = []
         #: the configuration in force now
@@ -94,7 +98,8 @@ class Tracker:
 
     def rebase(self, index: int, base: Configuration) -> None:
         """Take a snapshot's configuration at `index` as the new base."""
-        self._base, self._base_index = base, index
+        self._base = base
+        self._base_index = index
         self._changes = [pair for pair in self._changes if pair[0] > index]
         self.current = self.at(None)
 

@@ -164,7 +164,8 @@ def decode_entries(append: Append, max_command_bytes: int) -> list[Entry] | None
         entries = _entries_decoder.decode(append.entries)
     except _DECODE_ERRORS:
         return None
-    index, term = append.prev_index, append.prev_term
+    index = append.prev_index
+    term = append.prev_term
     for command, entry_index, entry_term in entries:
         index += 1
         if entry_index != index or not term <= entry_term <= append.term:

@@ -96,7 +96,8 @@ def check(core: type, config: ModuleType, version: str) -> None:
         raise StateError(f"pysyncobj {version} is installed; swarmd needs exactly {VERSION}")
     try:
         # The whole module: to find a class, `inspect` builds a syntax tree of 5 MiB.
-        source, actual = inspect.getsource(sys.modules[core.__module__]), digest(core, config)
+        source = inspect.getsource(sys.modules[core.__module__])
+        actual = digest(core, config)
     except (AttributeError, OSError) as error:
         raise StateError(f"pysyncobj {version} cannot be checked: {error}") from error
     missing = [name for name in ATTRIBUTES if f"self.{name.removeprefix('_SyncObj')}" not in source]

@@ -11,9 +11,11 @@ class Canvass:
     """A pre-vote: asks whether the voters would elect us, before a campaign raises the term."""
 
     def __init__(self, me: RaftID, patience_s: Seconds) -> None:
-        self._me, self._timeout_s = me, patience_s
+        self._me = me
+        self._timeout_s = patience_s
         #: the term that we would campaign in, and when we asked; 0 = nothing asked
-        self._term, self._asked_at = 0, 0.0
+        self._term = 0
+        self._asked_at = 0.0
         self._granted: dict[RaftID, None] = {}
 
     def is_open(self, term: int, now: Seconds) -> bool:
@@ -22,7 +24,9 @@ class Canvass:
 
     def ask(self, term: int, now: Seconds) -> None:
         """Start a new pre-vote; the caller sends the requests."""
-        self._term, self._asked_at, self._granted = term, now, {self._me: None}
+        self._term = term
+        self._asked_at = now
+        self._granted = {self._me: None}
 
     def heard(self, term: int, member: RaftID) -> None:
         """Record that `member` granted the pre-vote for `term`."""
@@ -39,7 +43,8 @@ class Canvass:
 
 class _PendingRead:
     def __init__(self, term: int, index: int, me: RaftID) -> None:
-        self.term, self.index = term, index
+        self.term = term
+        self.index = index
         self.confirmed: dict[RaftID, None] = {me: None}
 
 

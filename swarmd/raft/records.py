@@ -21,7 +21,9 @@ from swarmd.raft.interface import CorruptError, RaftID
 from swarmd.raft.keys import MARK, NO_KEYS, Keys, put_back, taken_out
 from swarmd.raft.membership import Entry, Tracker
 
-ENTRY, STATE, CUT = 1, 2, 3
+ENTRY = 1
+STATE = 2
+CUT = 3
 _RECORD = struct.Struct("<IB")
 _ENTRY = struct.Struct("<IBQQ")
 _INDEX_AND_TERM = struct.Struct("<QQ")
@@ -104,7 +106,8 @@ class Log:
         #: (command, index, term); indexes are consecutive
         self.entries: list[Entry] = []
         #: the current term and whom we voted for in it
-        self.term, self.vote = 0, RaftID("")
+        self.term = 0
+        self.vote = RaftID("")
         #: the configuration that results from the entries
         self.membership = Tracker()
         self._records: list[bytes] = []
@@ -156,7 +159,10 @@ class Log:
             is_trim=self._is_trim,
             keys=self._keys,
         )
-        self._records, self._keys, self._highest_index, self._is_trim = [], {}, 0, False
+        self._records = []
+        self._keys = {}
+        self._highest_index = 0
+        self._is_trim = False
         return batch
 
     def replay(self, data: bytes) -> int:
@@ -194,7 +200,8 @@ class Log:
     def compact(self, snapshot_index: int, keep_entries: int) -> None:
         """Drop what a snapshot covers, but for up to `keep_entries` that slow followers may need."""
         # The snapshot's last two entries stay: pysyncobj looks at both ends of the log (D16).
-        first, size = snapshot_index - self.first_index - 1, 0
+        first = snapshot_index - self.first_index - 1
+        size = 0
         for command, _, _ in reversed(self.entries[max(0, first - keep_entries) : max(0, first)]):
             size += len(command)
             if size > _MAX_KEPT_BYTES:
@@ -242,7 +249,8 @@ class Log:
         """Record the term and the vote together, since a vote counts only in its term."""
         if (term, vote or "") == (self.term, self.vote):
             return
-        self.term, self.vote = term, RaftID(vote or "")
+        self.term = term
+        self.vote = RaftID(vote or "")
         self._records.append(encode_state(term, self.vote))
 
     def getCurrentTerm(self) -> int:  # noqa: N802  pysyncobj's name

@@ -33,7 +33,9 @@ class KeySealer:
     """
 
     def __init__(self, crypto: Crypto, key: bytes, former_key: bytes = b"") -> None:
-        self._crypto, self._key, self._former_key = crypto, key, former_key
+        self._crypto = crypto
+        self._key = key
+        self._former_key = former_key
         #: derived keys by (key, salt); few are needed, for the last segment and the snapshot
         self._derived: dict[tuple[bytes, bytes], bytes] = {}
 

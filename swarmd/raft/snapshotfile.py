@@ -35,7 +35,9 @@ from swarmd.raft.snapshot import (
 NAME = "raft/snapshot"
 _MAGIC = b"SWSNAP1\n"
 _RECORD = struct.Struct("<II")
-_HEAD, _SLICE, _END = b"\x01", b"\x02", b"\x03"
+_HEAD = b"\x01"
+_SLICE = b"\x02"
+_END = b"\x03"
 #: A snapshot is synced after this many bytes, so that it never delays the journal's syncs long.
 _SYNC_BYTES = 4 << 20
 
@@ -56,12 +58,16 @@ class SnapshotWriter:
     """
 
     def __init__(self, disk: Disk, sealer: Sealer, salt: bytes, *, name: str) -> None:
-        self._disk, self.sealer, self._salt = disk, sealer, salt
+        self._disk = disk
+        self.sealer = sealer
+        self._salt = salt
         #: the file's name until `finish` renames it
         self._temp_name = f"{NAME}.{name}"
         self._file: DiskFile | None = None
         self._digest = hashlib.sha256()
-        self._record_count, self._end, self._unsynced = 0, 0, 0
+        self._record_count = 0
+        self._end = 0
+        self._unsynced = 0
 
     def begin(self, head: Head) -> None:
         """Create the file, replacing a half-written one, and write the head."""
@@ -189,7 +195,8 @@ def _parse(data: bytes, sealer: Sealer) -> Stored:
 
 
 def _decrypt_records(data: bytes, sealer: Sealer) -> Iterator[bytes]:
-    offset, count = len(_MAGIC) + SALT_BYTES, 0
+    offset = len(_MAGIC) + SALT_BYTES
+    count = 0
     salt = data[len(_MAGIC) : offset]
     while offset < len(data):
         if len(data) - offset < _RECORD.size:
@@ -200,4 +207,5 @@ def _decrypt_records(data: bytes, sealer: Sealer) -> Iterator[bytes]:
         if len(body) != length or zlib.crc32(body) != checksum:
             raise WireError(f"record {count}")
         yield sealer.unseal(salt, count, body)
-        offset, count = offset + length, count + 1
+        offset = offset + length
+        count = count + 1

@@ -33,7 +33,9 @@ class Snapshotter:
     def __init__(
         self, core: Core, storage: Storage, disk: Disk, config: RaftConfig, wake: Callable[[], None]
     ) -> None:
-        self._core, self._storage, self._disk = core, storage, disk
+        self._core = core
+        self._storage = storage
+        self._disk = disk
         self._wake = wake
         #: replaced when the settings change
         self.config = config
@@ -97,7 +99,8 @@ class Snapshotter:
             return
         head, parts = snapshot
         applied_bytes = self._core.applied_bytes
-        writer, run = self._storage.snapshot_writer(), self._disk.run
+        writer = self._storage.snapshot_writer()
+        run = self._disk.run
         try:
             await run(partial(writer.begin, head))
             for batch in _batch_parts(parts):
@@ -118,7 +121,8 @@ class Snapshotter:
             await run(writer.abort)
             raise
         log.info("wrote a snapshot", extra={"index": head.index})
-        self._finished, self._covered_bytes = head, applied_bytes
+        self._finished = head
+        self._covered_bytes = applied_bytes
         self._wake()
 
 
@@ -131,6 +135,7 @@ def _batch_parts(parts: Iterable[bytes]) -> Iterator[list[bytes]]:
         size += len(part)
         if size >= _BATCH_BYTES:
             yield batch
-            batch, size = [], 0
+            batch = []
+            size = 0
     if batch:
         yield batch

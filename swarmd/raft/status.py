@@ -23,7 +23,8 @@ def status_of(me: RaftID, core: Core | None, links: RaftLinks, *, is_stuck: bool
             snapshot_index=0,
             members=(),
         )
-    syncobj, configuration = core.syncobj, core.configuration
+    syncobj = core.syncobj
+    configuration = core.configuration
     return Status(
         id=me,
         leader=None if is_stuck else syncobj.leader,

@@ -34,7 +34,10 @@ class Storage:
     """All of a member's durable state except its id."""
 
     def __init__(self, disk: Disk, sealer: Sealer, random: Random, config: RaftConfig) -> None:
-        self._disk, self._sealer, self._random, self._config = disk, sealer, random, config
+        self._disk = disk
+        self._sealer = sealer
+        self._random = random
+        self._config = config
         self.journal = JournalFile(
             disk,
             sealer,
@@ -53,7 +56,8 @@ class Storage:
     def _open(self) -> tuple[Log, Stored | None]:
         self._keys.open()
         clear(self._disk)
-        log, stored = self.journal.open(), self._read_snapshot()
+        log = self.journal.open()
+        stored = self._read_snapshot()
         log.put_back(self._keys.keys)
         reconcile(log, stored.head if stored else None, self._config.keep_entries)
         return log, stored

@@ -161,7 +161,9 @@ class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # pysyncobj has no types
         config: RaftConfig,
     ) -> None:
         # Before super(), which evaluates every attribute of the instance.
-        self._hooks, self._log, self._config = hooks, log, config
+        self._hooks = hooks
+        self._log = log
+        self._config = config
         self._nodes: dict[RaftID, Peer] = {me: Peer(me)}
         #: the deadline for announcing the last commit to followers; None if it was announced
         self._announce_at: Seconds | None = None
@@ -195,7 +197,8 @@ class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # pysyncobj has no types
     @staticmethod
     def enter(now: Seconds, uniform: Callable[[float, float], float]) -> None:
         """Set the time and the random source that pysyncobj uses from now on."""
-        _environment.now, _environment.uniform = now, uniform
+        _environment.now = now
+        _environment.uniform = uniform
 
     def _node(self, member: RaftID) -> Peer:
         node = self._nodes.get(member)
@@ -261,7 +264,8 @@ class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # pysyncobj has no types
         Followers learn of a commit with the next entries, which saves a round trip.  If none
         come, they are told after `commit_s`.
         """
-        last, commit = self._log.last_index, self.commit
+        last = self._log.last_index
+        commit = self.commit
         self.doTick(0)
         is_due = self._announce_at is not None and self._announce_at <= _environment.now
         if not self.leads:
@@ -337,7 +341,8 @@ class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # pysyncobj has no types
         """
         node = self._node(member)
         is_voter = node in self.otherNodes
-        next_index, match = self.next_index(member), self.match_index(member)
+        next_index = self.next_index(member)
+        match = self.match_index(member)
         self._SyncObj__onReadonlyNodeDisconnected(node)
         if is_voter:
             self._SyncObj__raftNextIndex[node] = next_index
@@ -370,7 +375,8 @@ class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # pysyncobj has no types
 
     def _apply_limit(self) -> int:
         """Return the index of the last entry that this tick may apply."""
-        limit, size = min(self.commit, self.applied + self._config.turn_entries), 0
+        limit = min(self.commit, self.applied + self._config.turn_entries)
+        size = 0
         for index in range(self.applied + 1, limit + 1):
             size += len(self._log.entry(index)[0])
             if size >= self._config.turn_bytes:

@@ -29,14 +29,18 @@ class _Outgoing:
     """The progress of sending one image to one peer."""
 
     def __init__(self, header: Piece, image: bytes) -> None:
-        self.header, self.image, self.offset = header, image, 0
+        self.header = header
+        self.image = image
+        self.offset = 0
 
 
 class _Incoming:
     """The pieces of an image that have arrived so far."""
 
     def __init__(self, header: Piece) -> None:
-        self.header, self.data, self.digest = header, bytearray(), hashlib.sha256()
+        self.header = header
+        self.data = bytearray()
+        self.digest = hashlib.sha256()
 
 
 class Transfers:
@@ -74,7 +78,8 @@ class Transfers:
         head = head_of(image)
         if self.head is None or head.index != self.head.index:
             return
-        self._image, self.wants_image = image, False
+        self._image = image
+        self.wants_image = False
         self._header = Piece(head.index, head.term, len(image), digest, 0, b"")
 
     def unload(self) -> None:
@@ -83,7 +88,8 @@ class Transfers:
 
     def took(self, head: Head) -> None:
         """Record that a locally taken snapshot is on disk, and is now the newest."""
-        self.head, self._image = head, None
+        self.head = head
+        self._image = None
         self.unsaved = None  # a received snapshot is older than this one
 
     def saved(self) -> None:
@@ -103,7 +109,8 @@ class Transfers:
             transfer = self._start_transfer()
         if transfer is None or not self._may_send(node.id):
             return None
-        header, offset = transfer.header, transfer.offset
+        header = transfer.header
+        offset = transfer.offset
         data = transfer.image[offset : offset + self._config.piece_bytes]
         transfer.offset += len(data)
         is_last = transfer.offset == len(transfer.image)
@@ -166,5 +173,7 @@ class Transfers:
             return False
         if (head.index, head.term) != (incoming.header.index, incoming.header.term):
             return False
-        self.head, self._image, self.unsaved = head, None, image
+        self.head = head
+        self._image = None
+        self.unsaved = image
         return True

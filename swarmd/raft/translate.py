@@ -66,7 +66,8 @@ class Translator:
     ready = True
 
     def __init__(self, outgoing: Outgoing, node: Callable[[RaftID], object]) -> None:
-        self._outgoing, self._node = outgoing, node
+        self._outgoing = outgoing
+        self._node = node
         self._deliver: Callable[[object, _RawMessage], None] = lambda _node, _message: None
 
     # ---- pysyncobj calls ----------------------------------------------------------------------------
@@ -98,7 +99,8 @@ class Translator:
         return True
 
     def _send_append(self, to: RaftID, message: _RawMessage) -> None:
-        term, commit = message["term"], message["commit_index"]
+        term = message["term"]
+        commit = message["commit_index"]
         # A single entry above the batch size would be pickled and split wrongly (D17); the bound of
         # commands is below it.
         assert "transmission" not in message

@@ -50,7 +50,9 @@ class Proposals:
         """Pass all queued commands to the core, which appends them as one batch in its next tick."""
         if not self._queue:
             return
-        queue, self._queue, self._queued_bytes = self._queue, deque(), 0
+        queue = self._queue
+        self._queue = deque()
+        self._queued_bytes = 0
         for command, future in queue:
             if future.done():
                 continue
@@ -88,7 +90,9 @@ class Proposals:
 
     def refuse_queued(self, error: SwarmError) -> None:
         """Fail the commands that are still queued; they will never be applied."""
-        queue, self._queue, self._queued_bytes = self._queue, deque(), 0
+        queue = self._queue
+        self._queue = deque()
+        self._queued_bytes = 0
         for _, future in queue:
             _fail(future, error)
 
@@ -147,7 +151,8 @@ class Barriers:
                 _fail(future, NotLeaderError(core.syncobj.leader))
             elif not future.done():
                 future.set_result(core.syncobj.applied)
-        self._read_id, self._confirming = None, []
+        self._read_id = None
+        self._confirming = []
 
     def _start_read(self, core: Core) -> None:
         """Request one confirmation for all queued reads, or fail them if we do not lead."""
@@ -159,10 +164,13 @@ class Barriers:
         self._read_id = core.start_read()
         if self._read_id is None:
             return  # our first entry is not committed yet: ask in the next turn
-        self._confirming, self._queued = self._queued, []
+        self._confirming = self._queued
+        self._queued = []
 
     def close(self) -> None:
         """At shutdown, fail all waiting reads with NotLeaderError."""
         for future in [*self._queued, *self._confirming]:
             _fail(future, NotLeaderError(None))
-        self._queued, self._confirming, self._read_id = [], [], None
+        self._queued = []
+        self._confirming = []
+        self._read_id = None

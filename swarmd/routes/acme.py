@@ -79,7 +79,8 @@ class AcmeClient:
     async def _is_ours(self, host: str, thumbprint: str, address: str) -> bool | None:
         """None without an answer.  It follows only the redirect to HTTPS of a load balancer."""
         token = secrets.token_urlsafe()
-        path, owed = CHALLENGE_PATH + token, f"{token}.{thumbprint}".encode()
+        path = CHALLENGE_PATH + token
+        owed = f"{token}.{thumbprint}".encode()
         place = f"[{address}]" if ":" in address else address
         timeout = aiohttp.ClientTimeout(total=_CHECK_S)
         try:

@@ -137,7 +137,8 @@ def finish(
     """As `Acme.finish`.  The order's state says what is left to do."""
     request = crypto_util.make_csr(key.encode(), [host])
     with _client(account) as client:
-        waited_s, is_finalized = 0.0, False
+        waited_s = 0.0
+        is_finalized = False
         answered: set[str] = set()
         while waited_s < _FINISH_S:
             answer = _read(client, url)

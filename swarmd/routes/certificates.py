@@ -98,7 +98,8 @@ def wish_in(view: View, crypto: Crypto, labels: Mapping[str, str]) -> Wish | Non
     """None if the labels do not ask for certificates.  Raises InvalidArgumentError."""
     if not (email := option(labels, routes.ACME_EMAIL)):
         return None
-    roots, binding = "", None
+    roots = ""
+    binding = None
     if name := option(labels, routes.ACME_CA):
         text = secret_text(view, crypto, "", name)
         blocks = r"-----BEGIN CERTIFICATE-----[A-Za-z0-9+/=\s]+-----END CERTIFICATE-----"
@@ -166,7 +167,8 @@ def opened(crypto: Crypto, record: Certificate) -> Keys:
 
 def sealed(crypto: Crypto, record: Certificate, keys: Keys, random: bytes) -> Certificate:
     """The record with another sealed part.  Its key and id are 44 `random` bytes."""
-    key, identity = random[:32], random[32:].hex()
+    key = random[:32]
+    identity = random[32:].hex()
     return replace(record, id=identity, key=key, sealed=seal(crypto, key, pack(keys)))
 
 
@@ -175,7 +177,8 @@ def account_of(records: Records, wish: Wish) -> Certificate | None:
 
     A CA may accept a binding only once, so an account with one outlasts a change of the address.
     """
-    found, asked = records.get(ACCOUNT), wish.account
+    found = records.get(ACCOUNT)
+    asked = wish.account
     if not found or found.directory != asked.directory:
         return None
     is_same = found.binding_id == asked.binding[0] if asked.binding else found.email == asked.email
@@ -274,7 +277,8 @@ def tidied(
 def problem_of(host: str, records: Records, wish: Wish, now: Timestamp) -> str:
     """Why a host that needs a certificate has not got it; empty if nothing has failed."""
     name = wish.name_for(host)
-    record, account = records.get(name), account_of(records, wish)
+    record = records.get(name)
+    account = account_of(records, wish)
     failing = [entry for entry in (record, account) if entry and entry.problem]
     if not (failing and due([name], records, wish, now)):
         return ""

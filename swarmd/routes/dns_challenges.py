@@ -29,8 +29,10 @@ log = logging.getLogger(__name__)
 
 _MAX_CNAMES = 8
 #: After the first, a record that a server lacks is a problem.  After the second, its order fails.
-_USUAL_PROPAGATION, _MAX_PROPAGATION = 120 * SECOND, HOUR // 2
-_MIN_REMOVAL_PAUSE, _MAX_REMOVAL_PAUSE = 15 * SECOND, HOUR
+_USUAL_PROPAGATION = 120 * SECOND
+_MAX_PROPAGATION = HOUR // 2
+_MIN_REMOVAL_PAUSE = 15 * SECOND
+_MAX_REMOVAL_PAUSE = HOUR
 #: For this long, a CA's resolver may still have the value that a name had before.
 _CACHE_LIFETIME = 60 * SECOND
 
@@ -71,7 +73,9 @@ class DnsChallenges:
         acme: Acme,
         put: Callable[[Certificate, Certificate], Awaitable[None]],
     ) -> None:
-        self._store, self._acme, self._put = store, acme, put
+        self._store = store
+        self._acme = acme
+        self._put = put
         self._progress: dict[TxtRecord, _Progress] = {}
         #: the records that were removed within `_CACHE_LIFETIME`, and when
         self._removed_at: dict[TxtRecord, Timestamp] = {}
@@ -109,7 +113,8 @@ class DnsChallenges:
         provider = settings.find_provider(name)
         if provider is None or provider.name not in SINGLE_VALUE:
             return False
-        since, records = self._store.now() - _CACHE_LIFETIME, records_of(self._store.view())
+        since = self._store.now() - _CACHE_LIFETIME
+        records = records_of(self._store.view())
         names = [txt.name for txt, at in self._removed_at.items() if at > since]
         # A removal that keeps failing must not hold up a renewal.
         names += (
@@ -182,7 +187,8 @@ class DnsChallenges:
         return wake_at
 
     async def _remove(self, name: str, challenge: DnsChallenge, settings: DnsSettings) -> Timestamp:
-        txt, now = _txt(challenge), self._store.now()
+        txt = _txt(challenge)
+        now = self._store.now()
         progress = self._progress.setdefault(txt, _Progress(None))
         provider = settings.find_provider(txt.name) or progress.provider
         if provider == progress.provider and now < progress.retry_at:
@@ -208,7 +214,8 @@ class DnsChallenges:
         return progress.retry_at
 
     async def _store_problem(self, name: str, challenge: DnsChallenge, problem: str) -> None:
-        record, failing = records_of(self._store.view())[name], replace(challenge, problem=problem)
+        record = records_of(self._store.view())[name]
+        failing = replace(challenge, problem=problem)
         challenges = tuple(failing if other == challenge else other for other in record.challenges)
         await self._put(record, replace(record, challenges=challenges))
 

@@ -63,7 +63,8 @@ def main() -> None:
 
 
 def _run(call: ProviderCall) -> None:
-    provider, zone = call.provider, call.record.zone
+    provider = call.provider
+    zone = call.record.zone
     if refusal := explain_refusal(provider.name, zone or "DOMAIN"):  # even a login may write
         raise AcmeError(refusal)
     if call.action == "find":
@@ -140,7 +141,8 @@ class _NotDoneError(Exception):
 
 
 def _execute(client: Client, call: ProviderCall) -> None:
-    record, is_ddns = call.record, call.provider.name == "ddns"
+    record = call.record
+    is_ddns = call.provider.name == "ddns"
     with client as operations:  # logs in
         if is_ddns:
             _check_update_responses(operations.provider)
@@ -161,7 +163,8 @@ def _execute(client: Client, call: ProviderCall) -> None:
 
 def _needs_change(operations: Any, call: ProviderCall) -> bool:
     """The leader repeats calls, which not all providers bear.  Raises AcmeError."""
-    name, record = call.provider.name, call.record
+    name = call.provider.name
+    record = call.record
     if name not in NOT_REPEATABLE:
         return True
     # The providers quote values differently, and one returns a list of them.

@@ -38,7 +38,8 @@ def inspect(zone: str, name: str, resolvers: Sequence[str]) -> NameFacts:
     """As `DnsZones.inspect`."""
     servers = _find_servers(zone, resolvers)
     aliases = _ask_all(servers, name, "CNAME")
-    server, parent = next(iter(aliases)), name.partition(".")[2]
+    server = next(iter(aliases))
+    parent = name.partition(".")[2]
 
     def ask(name: str, kind: str) -> list[str]:
         return _ask_all({server: servers[server]}, name, kind)[server]

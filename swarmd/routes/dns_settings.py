@@ -58,9 +58,11 @@ def read_dns_settings(view: View, crypto: Crypto, labels: Mapping[str, str]) -> 
     domains: dict[str, str] = routes.option(labels, routes.ACME_DNS)
     secret = routes.option(labels, routes.ACME_DNS_SECRET)
     try:
-        accounts, problem = _read_accounts(view, crypto, secret, domains), ""
+        accounts = _read_accounts(view, crypto, secret, domains)
+        problem = ""
     except InvalidArgumentError as error:
-        accounts, problem = {}, str(error)
+        accounts = {}
+        problem = str(error)
     return DnsSettings(
         providers={domain: accounts.get(name) for domain, name in domains.items()},
         resolvers=routes.option(labels, routes.ACME_DNS_RESOLVER) or (),
@@ -92,7 +94,8 @@ def _read_accounts(
         raise InvalidArgumentError(
             "--acme-dns needs credentials: name their secret with --acme-dns-secret"
         )
-    variables, accounts = _parse_variables(secret_text(view, crypto, "", secret), secret), {}
+    variables = _parse_variables(secret_text(view, crypto, "", secret), secret)
+    accounts = {}
     for name in names:
         prefix = f"LEXICON_{name.upper()}_"
         if not (own := {key: text for key, text in variables.items() if key.startswith(prefix)}):

@@ -21,9 +21,11 @@ _DURATIONS = (30 * SECOND, 60 * SECOND, 90 * SECOND)
 #: For this long after its return, less evidence ejects a task again.
 _PROBATION = 120 * SECOND
 #: (least errors, readings with errors, standard deviations from its peers)
-_FIRST_EVIDENCE, _PROBATION_EVIDENCE = (5, 3, 3.5), (2, 1, 2.0)
+_FIRST_EVIDENCE = (5, 3, 3.5)
+_PROBATION_EVIDENCE = (2, 1, 2.0)
 #: The least share of errors, and how many times its peers' share that must be.
-_MIN_SHARE, _MIN_FACTOR = 0.1, 10
+_MIN_SHARE = 0.1
+_MIN_FACTOR = 10
 #: With a cookie, all errors of one user meet one task, whose other users would lose their sessions.
 _MIN_STICKY_SHARE = 0.9
 
@@ -106,7 +108,8 @@ class Ejections:
         last: Ejection | None,
         timeout_s: int,
     ) -> Ejection | None:
-        now, steps = self._windows.read_at, self._windows.list_steps(service_id)
+        now = self._windows.read_at
+        steps = self._windows.list_steps(service_id)
         min_errors, min_readings, deviations = _PROBATION_EVIDENCE if last else _FIRST_EVIDENCE
         since = max(now - RECENT, last.ends_at if last else 0)
         own, times = _count_failures(steps, task_id, since, timeout_s)
@@ -169,7 +172,8 @@ def _is_outlier(own: Tally, others: Tally, deviations: float) -> bool:
     """The z-test of two proportions, for a difference that is large too."""
     if not others.successes:
         return False
-    own_share, other_share = own.errors / own.requests, others.errors / others.requests
+    own_share = own.errors / own.requests
+    other_share = others.errors / others.requests
     pooled = (own.errors + others.errors) / (own.requests + others.requests)
     variance = pooled * (1 - pooled) * (1 / own.requests + 1 / others.requests)
     is_certain = (own_share - other_share) ** 2 >= deviations**2 * variance

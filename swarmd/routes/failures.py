@@ -18,7 +18,8 @@ from swarmd.store.view import View
 from swarmd.wire.packed import pack
 from swarmd.wire.times import rfc3339
 
-DEFAULT_TAIL, MAX_TAIL = 50, 1000
+DEFAULT_TAIL = 50
+MAX_TAIL = 1000
 #: A request may have begun this much earlier than it seems: calls and cut answers take their time.
 _TOLERANCE_MS = 30_000
 #: Who has ended a request, and how.
@@ -71,7 +72,8 @@ async def gather_failures(
 
     `host` selects among the names that a wildcard serves; empty for all.
     """
-    node_ids, service_ids = proxy_nodes(view), {service_id for service_id, _ in keys}
+    node_ids = proxy_nodes(view)
+    service_ids = {service_id for service_id, _ in keys}
     query = pack((list(keys), host, tail))
     answers = await calls.ask(view, node_ids, methods.FAILED_REQUESTS, query, list[FailedRequest])
     nodes = [
@@ -107,12 +109,11 @@ def _describe_missing(node: Node) -> str:
 
 
 def _build_row(view: View, node: Node, failure: FailedRequest) -> FailureRow:
-    request, service, task = (
-        failure.request,
-        view.service(failure.service_id),
-        view.task(failure.task_id),
-    )
-    name, (ended_by, reason) = service.name if service else "", _ENDINGS[request.ending]
+    request = failure.request
+    service = view.service(failure.service_id)
+    task = view.task(failure.task_id)
+    name = service.name if service else ""
+    (ended_by, reason) = _ENDINGS[request.ending]
     return FailureRow(
         time=rfc3339(request.time_ms * 1_000_000),
         node=node.hostname or node.id,

@@ -46,7 +46,8 @@ from swarmd.wire.packed import pack
 _GATHER_S: Seconds = 0.1
 _DAY = 86_400 * 10**9
 #: Certificates of the swarm's CA are valid for 90 days, and all are renewed after 60.
-_LIFE, _RENEWAL = 90 * _DAY, 60 * _DAY
+_LIFE = 90 * _DAY
+_RENEWAL = 60 * _DAY
 #: The name in the default certificate, which must not tell a scanner the swarm's hosts.
 _DEFAULT_HOST = "default.invalid"
 _KINDS = frozenset((Kind.SERVICE, Kind.SPEC, Kind.SECRET, Kind.CLUSTER, Kind.NODE))
@@ -67,8 +68,11 @@ class RouteFeed:
     def __init__(
         self, store: Store, crypto: Crypto, on_table: Callable[[], None] = lambda: None
     ) -> None:
-        self._store, self._crypto, self._on_table = store, crypto, on_table
-        self._changed, self._building = Broadcast(), asyncio.Lock()
+        self._store = store
+        self._crypto = crypto
+        self._on_table = on_table
+        self._changed = Broadcast()
+        self._building = asyncio.Lock()
         self._is_stale = True
         #: the nodes that get the table, and its routes
         self.node_ids: frozenset[NodeID] = frozenset()
@@ -138,7 +142,8 @@ class RouteFeed:
         """Bring the table up to date.  Raises SwarmError."""
         async with self._building:
             if self._store.now() >= self._renew_at:
-                self._issued, self._renew_at = {}, self._store.now() + _RENEWAL
+                self._issued = {}
+                self._renew_at = self._store.now() + _RENEWAL
             elif not self._is_stale:
                 return
             self._is_stale = False
@@ -150,7 +155,8 @@ class RouteFeed:
 
     async def _build(self) -> None:
         view = self._store.view()
-        nodes, found = proxy_nodes(view), all_routes(view, self._crypto)
+        nodes = proxy_nodes(view)
+        found = all_routes(view, self._crypto)
         served = tuple(entry.route for entry in found.entries if entry.is_served)
         hosts = dict.fromkeys(route.host for route in served)
         ca = await self._ca() if hosts else None
@@ -200,7 +206,8 @@ class RouteFeed:
 
     async def _issue(self, host: str, ca: RouteCA) -> SiteCertificate:
         if host not in self._issued:
-            now, root = self._store.now(), (ca.certificate, ca.key)
+            now = self._store.now()
+            root = (ca.certificate, ca.key)
             self._issued[host] = self._crypto.issue_site(host, root, now, now + _LIFE)
             await asyncio.sleep(0)  # there may be thousands
         return SiteCertificate(host=host, pem=self._issued[host])

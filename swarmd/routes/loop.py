@@ -47,9 +47,11 @@ log = logging.getLogger(__name__)
 #: How often it checks that the proxy runs, and whether a port has become free.
 LOOK_S: Seconds = 1.0
 #: The pause after a failed start, and after a failed call to the leader.
-RETRY_S, AGAIN_S = 5.0, 0.5
+RETRY_S = 5.0
+AGAIN_S = 0.5
 #: So many hangs within so many minutes are a problem, although each was mended.
-_MAX_HANGS, _HANG_MINUTES = 3, 10
+_MAX_HANGS = 3
+_HANG_MINUTES = 10
 #: A task waits so long for the proxy to give up its port, and looks so often.
 _RELEASE_S: Seconds = 15.0
 _RELEASE_POLL_S: Seconds = 0.1
@@ -59,8 +61,12 @@ class ProxyLoop:
     """One node's proxy."""
 
     def __init__(self, proxy: Proxy, kernel: Kernel, links: ConnectionPool) -> None:
-        self._proxy, self._kernel, self._links = proxy, kernel, links
-        self._bell, self._poll_bell, self._settled = Bell(), Bell(), Settled()
+        self._proxy = proxy
+        self._kernel = kernel
+        self._links = links
+        self._bell = Bell()
+        self._poll_bell = Bell()
+        self._settled = Settled()
         #: for `_follow_tasks`, which must leave the other rings to the next round
         self._tasks_bell = Bell()
         self._leader = ""
@@ -118,12 +124,15 @@ class ProxyLoop:
     def follow(self, plane: DataPlane) -> None:
         """Take the newest data plane, without the backends that no longer serve."""
         before, after = changed_services(self._plane or DataPlane(), plane)
-        gone, come, versions = _servers_in(before), _servers_in(after), _versions_in(after)
+        gone = _servers_in(before)
+        come = _servers_in(after)
+        versions = _versions_in(after)
         self.traffic.note_tasks(after)
         if self._table.trusted and self._plane and has_new_sources(self._plane, plane):
             self._tasks_bell.ring()
             self._bell.ring()
-        is_first, self._plane = self._plane is None, plane
+        is_first = self._plane is None
+        self._plane = plane
         is_same = gone == come and _versions_in(before) == versions
         if is_same and not (is_first and self._proxy.may_run()):
             return
@@ -380,17 +389,22 @@ class ProxyLoop:
             await self._bell.wait(None if self._is_idle else LOOK_S)
 
     async def _round(self, number: int) -> None:
-        servers, published = self._servers, self._published
+        servers = self._servers
+        published = self._published
         if not servers or (published and not published.table.routes):
             if not self._is_idle:
                 await self._proxy.stop()
-                self._problem, self._taken, self._refused = "", {}, {}
+                self._problem = ""
+                self._taken = {}
+                self._refused = {}
                 self._borrowed = {}
-            self._is_idle, self._serving = True, None
+            self._is_idle = True
+            self._serving = None
             self._settled.end(number)
             return
         self._is_idle = False
-        self._serving, self._has_looked = await self._proxy.serving(), True
+        self._serving = await self._proxy.serving()
+        self._has_looked = True
         await self._update_trusted()
         has_room = await self._proxy.set_servers(self.traffic.remove_ejected(servers))
         self._settled.end(number)
@@ -408,11 +422,13 @@ class ProxyLoop:
         if (wanted != self._serving or not has_room or self._wants_restart) and wanted.ports:
             if self._failed and self._failed[0] == wanted and now < self._failed[1]:
                 return
-            self._failed, self._wants_restart = (wanted, now + RETRY_S), False
+            self._failed = (wanted, now + RETRY_S)
+            self._wants_restart = False
             await self._start_while_following(published.table, wanted)
         if self._serving:
             self._program_warnings = await self._proxy.list_warnings()
-        self._problem, self._failed = "", None
+        self._problem = ""
+        self._failed = None
 
     def _find_source_address(self) -> str:
         """The node's address in the ingress network.  From loopback, no request leaves the host."""

@@ -23,7 +23,8 @@ from swarmd.routes.windows import Cause, Summary, pop_report
 from swarmd.wire.packed import pack, unpack
 
 #: That a node keeps of one route, and of all.  A route is sure of an equal share.
-MAX_FAILURES_PER_ROUTE, _MAX_FAILURES = 200, 10_000
+MAX_FAILURES_PER_ROUTE = 200
+_MAX_FAILURES = 10_000
 #: Of a route's failures, so that a client over its rate does not push out the others.
 _MAX_RATE_LIMITED = 10
 #: Without a word from the leader for this long, ejected tasks get requests again.
@@ -61,7 +62,8 @@ class TrafficMeter:
     """It reads the proxy only when somebody asks.  Its coroutines raise OSError."""
 
     def __init__(self, proxy: Proxy, get_routes: Callable[[], Sequence[ProxyRoute]]) -> None:
-        self._proxy, self._get_routes = proxy, get_routes
+        self._proxy = proxy
+        self._get_routes = get_routes
         self._reading = asyncio.Lock()
         self._shared = SharedReading(self._try_to_read)
         #: by address, the task that had it last: requests may end after their task has left
@@ -165,7 +167,8 @@ class TrafficMeter:
 
 def summarize(traffic: Traffic, task_ids: Mapping[str, str]) -> Summary:
     """What the leader needs of a reading.  `task_ids` is by address."""
-    summary, times = Summary(), [0] * (len(ANSWER_TIMES_MS) + 1)
+    summary = Summary()
+    times = [0] * (len(ANSWER_TIMES_MS) + 1)
     for address, tally in traffic.tasks.items():
         if task_id := task_ids.get(address):
             summary.tasks[task_id] = tally

@@ -31,9 +31,12 @@ class TrafficMonitor:
     """Runs during one leadership term, from its first route on."""
 
     def __init__(self, store: Store, feed: RouteFeed, calls: ProxyCalls | None) -> None:
-        self._store, self._feed, self._calls = store, feed, calls
+        self._store = store
+        self._feed = feed
+        self._calls = calls
         self.windows = Windows()
-        self.outages, self.ejections = Outages(self.windows), Ejections(self.windows)
+        self.outages = Outages(self.windows)
+        self.ejections = Ejections(self.windows)
         #: notified after each reading
         self.updated = Broadcast()
         #: when each node last reported requests
@@ -53,8 +56,10 @@ class TrafficMonitor:
             if self.is_needed:  # after the last route has gone, no node asks for the table
                 with suppress(SwarmError):
                     await self._feed.refresh()
-            began, ejected = clock(), self.ejections.list_ejected()
-            view, node_ids = self._store.view(), self._choose_nodes()
+            began = clock()
+            ejected = self.ejections.list_ejected()
+            view = self._store.view()
+            node_ids = self._choose_nodes()
             self._judge(
                 await self._calls.ask(view, node_ids, methods.TRAFFIC, pack(ejected), Report)
             )
@@ -72,7 +77,9 @@ class TrafficMonitor:
         return {*self._active_at, *queue[:_IDLE_NODES_PER_READING]} & self._feed.node_ids
 
     def _judge(self, reports: Mapping[NodeID, Report]) -> None:
-        view, now, served = self._store.view(), self._store.now(), self._feed.served
+        view = self._store.view()
+        now = self._store.now()
+        served = self._feed.served
         self._active_at |= {node_id: now for node_id, report in reports.items() if report}
         summaries = [
             (key, _drop_unknown_tasks(view, key[0], summary))
@@ -118,7 +125,8 @@ def _group_tasks(view: View, service_id: str) -> dict[str, int]:
     """A version on trial keeps its requests, or its verdict would lack the evidence."""
     if (service := view.service(service_id)) is None:
         return {}
-    canaries, status = canary_shares(view, service), service.update_status
+    canaries = canary_shares(view, service)
+    status = service.update_status
     is_updating = status is not None and status.state.is_under_way
     return {
         task.id: task.spec_version if is_updating else 0

@@ -64,8 +64,12 @@ class Ordering:
     def __init__(
         self, store: Store, ports: Ports, publish: Callable[[], None], on_need: Callable[[], None]
     ) -> None:
-        self._store, self._publish, self._on_need = store, publish, on_need
-        self._acme, self._crypto, self._random = ports.acme, ports.crypto, ports.random
+        self._store = store
+        self._publish = publish
+        self._on_need = on_need
+        self._acme = ports.acme
+        self._crypto = ports.crypto
+        self._random = ports.random
         self._bell = Bell()
         #: true once there is work, which `on_need` announces; most swarms never have any
         self.is_needed = False
@@ -111,17 +115,21 @@ class Ordering:
     async def _round(self) -> Timestamp:
         """Returns when there is work again."""
         await self._store.write(Write(request_id=RequestID(""), principal="", decide=nothing))
-        view, now = self._store.view(), self._store.now()
+        view = self._store.view()
+        now = self._store.now()
         wish, _ = certificates.wish_of(view, self._crypto)
         served = certificates.hosts_of(all_routes(view, self._crypto))
         self._hosts = certificates.names_to_order(served, wish)
         for old, new in certificates.tidied(view, served, wish, now):
             await self._put(old, new)
         if wish != self._wish:
-            self._wish, self._checks, self._hints = wish, {}, {}
+            self._wish = wish
+            self._checks = {}
+            self._hints = {}
         hosts = [host for host in self._hosts if wish and wish.covers(host)]
         account = await self._account(wish) if wish and hosts else None
-        records, now = records_of(self._store.view()), self._store.now()
+        records = records_of(self._store.view())
+        now = self._store.now()
         self._publish()  # with the challenges of all that are due by `now`
         if wish is None or account is None:
             return now + HOUR
@@ -146,7 +154,8 @@ class Ordering:
         return await self._challenges.remove_unused(wanted, wish.dns if wish else DnsSettings())
 
     def _next_attempt_at(self, host: str, records: certificates.Records, wish: Wish) -> Timestamp:
-        record, checked = records.get(host), self._checks.get(host, (0, 0))[0]
+        record = records.get(host)
+        checked = self._checks.get(host, (0, 0))[0]
         due_at = certificates.due_at(record, wish)
         return max(due_at, certificates.paused_until(record, wish), checked)
 
@@ -157,7 +166,8 @@ class Ordering:
                 await self._put(found, found := replace(found, email=wish.account.email, url=""))
             return found
         key, thumbprint = await self._acme.new_key()
-        directory, email = wish.account.directory, wish.account.email
+        directory = wish.account.directory
+        email = wish.account.email
         new = Certificate(host=ACCOUNT, directory=directory, email=email, thumbprint=thumbprint)
         if wish.account.binding:
             new = replace(new, binding_id=wish.account.binding[0])
@@ -228,7 +238,8 @@ class Ordering:
 
     async def _record_outcome(self, errors: Mapping[str, AcmeError], wish: Wish) -> None:
         """Failures of one moment count once for the account, and nothing shortens its pause."""
-        now, account = self._store.now(), self._record(ACCOUNT)
+        now = self._store.now()
+        account = self._record(ACCOUNT)
         worst = max(errors.values(), key=lambda error: (error.is_down, error.wait_s), default=None)
         new = (
             certificates.account_failed(account, wish, worst, now)
@@ -243,11 +254,13 @@ class Ordering:
 
     async def _begin(self, host: str, wish: Wish) -> Account:
         """Store an order for the host, unless it has one, and prepare its proof.  Returns its account."""
-        own, record = self._record(ACCOUNT), self._record(host)
+        own = self._record(ACCOUNT)
+        record = self._record(host)
         if not own.url:
             url = await self._acme.register(self._credentials(wish, own))
             await self._put(own, own := replace(own, url=url))
-        account, keys = self._credentials(wish, own), opened(self._crypto, record)
+        account = self._credentials(wish, own)
+        keys = opened(self._crypto, record)
         if not (record.url and record.thumbprint == own.thumbprint):
             if wish.uses_dns(host):  # an order that cannot be proved uses up the limit of all hosts
                 await self._challenges.locate(host, wish.dns)
@@ -296,7 +309,8 @@ class Ordering:
     async def _finish(self, host: str, account: Account, by_dns: bool) -> None:
         if by_dns:
             await asyncio.sleep(_ANYCAST_LAG_S)
-        own, record = self._record(ACCOUNT), self._record(host)
+        own = self._record(ACCOUNT)
+        record = self._record(host)
         keys = opened(self._crypto, record)
         chain, issuer = await self._acme.finish(account, host, keys.key, record.url, by_dns)
         now = self._store.now()
@@ -326,7 +340,8 @@ class Ordering:
         self, records: Sequence[Certificate], wish: Wish, own: Certificate
     ) -> Timestamp:
         """Returns when to ask again.  A hint is stored only if it matters before then."""
-        now, account = self._store.now(), self._credentials(wish, own)
+        now = self._store.now()
+        account = self._credentials(wish, own)
         self._hints = {
             certificate.id: self._hints.get(certificate.id, now) for certificate in records
         }

@@ -64,9 +64,12 @@ class Outages:
 
     def update(self, timeouts: Mapping[RouteKey, int]) -> None:
         """Judge these routes after a reading, and forget all others.  Time-outs are in seconds."""
-        before, self.current, now = self.current, {}, self._windows.read_at
+        before = self.current
+        self.current = {}
+        now = self._windows.read_at
         for key, timeout_s in timeouts.items():
-            steps, known = self._windows.list_steps(key[0], address=key[1]), before.get(key)
+            steps = self._windows.list_steps(key[0], address=key[1])
+            known = before.get(key)
             outage = _find_errors(steps, now, known)
             if outage is None or now - outage.failed_at > _MAX_GAP:
                 outage = _find_stall(steps, timeout_s) or outage
@@ -157,10 +160,15 @@ def _apply_thresholds(steps: Sequence[Step], culprits: Collection[int]) -> Outag
         errors = summary.total.errors - _count_errors_of(culprits, summary)
         series.append((time, Tally(requests=errors + summary.total.successes, errors=errors)))
     run = _find_last_run(series, _has_many_errors)
-    outage, errors, requests, readings = None, 0, 0, 0
+    outage = None
+    errors = 0
+    requests = 0
+    readings = 0
     for time, tally in reversed(run):
-        errors, requests = errors + tally.errors, requests + tally.requests
-        readings, duration = readings + _has_many_errors(tally), run[-1][0] - time
+        errors = errors + tally.errors
+        requests = requests + tally.requests
+        readings = readings + _has_many_errors(tally)
+        duration = run[-1][0] - time
         is_bad = _has_many_errors(tally) and any(
             duration >= min_duration and readings >= min_readings and errors >= share * requests
             for min_duration, min_readings, share in _THRESHOLDS

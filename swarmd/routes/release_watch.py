@@ -25,13 +25,17 @@ from swarmd.routes.verdict import FAR_FACTOR, FAR_MARGIN, WARM_UP, is_far_worse,
 from swarmd.routes.windows import OTHER_CLIENTS, Step, sum_steps
 
 #: With fewer requests in this period before its update, a service has no traffic.
-BASELINE_PERIOD, MIN_BASELINE_REQUESTS = 60 * SECOND, 8
+BASELINE_PERIOD = 60 * SECOND
+MIN_BASELINE_REQUESTS = 8
 #: How many requests show what a version does now, and how many hint at it.
-_SAMPLE, _HINT = 10, 3
+_SAMPLE = 10
+_HINT = 3
 #: How long an update waits for a sample.  It waits less if the traffic has ceased.
-_MAX_WAIT, _MIN_IDLE = 21 * SECOND, 6 * SECOND
+_MAX_WAIT = 21 * SECOND
+_MIN_IDLE = 6 * SECOND
 #: How long doubts hold one update up in all, and how long one outlasts the traffic.
-_MAX_DOUBT, _DOUBT_IDLE = 120 * SECOND, 30 * SECOND
+_MAX_DOUBT = 120 * SECOND
+_DOUBT_IDLE = 30 * SECOND
 #: For this long a version that has failed must answer well.
 _RECOVERY = 30 * SECOND
 _MAX_STEPS = 200
@@ -148,7 +152,8 @@ class ReleaseWatch:
     def _find_fault(self, reading: Reading) -> str:
         """What the readings since the doubt began prove; empty if they prove nothing yet."""
         steps = [step for step in self._steps if step.time > self._doubted_at]
-        (new, old), lasted = _sum(steps), self._time - self._doubted_at
+        (new, old) = _sum(steps)
+        lasted = self._time - self._doubted_at
         if not new.requests:
             is_hung = new.started >= _SAMPLE and lasted >= _MAX_DOUBT
             return f"its new tasks answered none of {new.started} requests" if is_hung else ""
@@ -158,11 +163,13 @@ class ReleaseWatch:
         if not (reading.has_old_tasks and old.requests >= _SAMPLE):
             if self._has_answered or not _looks_worse(new, old):
                 return ""
-            old, when = self._get_baseline(), "before the update"
+            old = self._get_baseline()
+            when = "before the update"
         if not old.requests and new.requests >= _SAMPLE and is_mostly_failing(new):
             return f"its new tasks failed {new.errors} of {new.requests} requests"
         if is_far_worse(to_figures(new), to_figures(old)):
-            fault, before = f"failed {new.errors} of {new.requests} requests", old.errors
+            fault = f"failed {new.errors} of {new.requests} requests"
+            before = old.errors
         elif (
             not (reading.is_scanned or new.may_be_login)
             and self._has_lost_answers(new, lasted)

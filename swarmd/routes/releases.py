@@ -80,12 +80,15 @@ def list_old_readings(view: View, service: Service, windows: Windows) -> Iterato
 def read_release(view: View, service: Service, windows: Windows, since: Timestamp) -> Reading:
     """What both versions did in the readings after `since`."""
     new, old = _split(view, service, windows.sum_by_task(service.id, since))
-    clean, versions, now = Cleanliness(view, service), view.specs_of(service.id), windows.read_at
+    clean = Cleanliness(view, service)
+    versions = view.specs_of(service.id)
+    now = windows.read_at
     ready = [
         task for task in view.tasks_of(service.id).values() if task.is_wanted and task.is_ready
     ]
     good = last_good(view, service)
-    labels, steps = view.spec(service).labels, windows.list_steps(service.id)
+    labels = view.spec(service).labels
+    steps = windows.list_steps(service.id)
     is_clients_fault = is_one_clients_fault(windows, service.id, now - _CLIENT_PERIOD)
     total = sum((summary.total for _, summary in steps), Tally())
     return Reading(
@@ -108,7 +111,8 @@ def may_ask_for_login(view: View, service: Service, windows: Windows) -> bool:
 def _is_scanned(view: View, service: Service, steps: Sequence[Step]) -> bool:
     clean = Cleanliness(view, service)
     new_ids = {task.id for task in view.tasks_of(service.id).values() if clean.is_clean(task)}
-    served, rejected = [], []
+    served = []
+    rejected = []
     for step in steps:
         tallies = step[1].tasks.items()
         if any(tally.successes for task_id, tally in tallies if task_id not in new_ids):
@@ -124,7 +128,8 @@ def _get_start(windows: Windows) -> Timestamp:
 
 def _split(view: View, service: Service, tallies: Mapping[str, Tally]) -> tuple[Tally, Tally]:
     """Those of the current version's tasks, and of versions that have worked."""
-    clean, versions = Cleanliness(view, service), view.specs_of(service.id)
+    clean = Cleanliness(view, service)
+    versions = view.specs_of(service.id)
     good = last_good(view, service)
     new = old = Tally()
     for task in view.tasks_of(service.id).values():

@@ -52,7 +52,8 @@ async def collect(
     view: View, own: Identity, peers: ConnectionPool, here: Callable[[], Awaitable[ProxyReport]]
 ) -> dict[NodeID, ProxyReport]:
     """The reports of the nodes that answer routes, as far as they reply."""
-    found, wanted = {}, proxy_nodes(view)
+    found = {}
+    wanted = proxy_nodes(view)
 
     async def ask(node: Node) -> None:
         if node.id == own.node_id and node.id in wanted:
@@ -94,7 +95,8 @@ class Certified(msgspec.Struct, frozen=True):
 
 def certified(view: View, crypto: Crypto, found: Routes, now: Timestamp) -> dict[str, Certified]:
     """By served host."""
-    records, (wish, fault) = records_of(view), wish_of(view, crypto)
+    records = records_of(view)
+    (wish, fault) = wish_of(view, crypto)
 
     def of(host: str) -> Certified:
         if own := found.certificates.get(host):
@@ -125,8 +127,10 @@ def row(
     view: View, entry: Entry, hosts: Mapping[str, Certified], reports: Mapping[NodeID, ProxyReport]
 ) -> Row:
     """A route with its tasks, its certificate and the sums of the nodes' counters."""
-    route, told = entry.route, reports.values() if entry.is_served else ()
-    certificate, address = hosts[route.host] if entry.is_served else Certified(), route.key[1]
+    route = entry.route
+    told = reports.values() if entry.is_served else ()
+    certificate = hosts[route.host] if entry.is_served else Certified()
+    address = route.key[1]
     counts = [report.counts.get(address, (0, 0)) for report in told]
     refusals = (report.refusals.get(key) for report in told for key in (address, route.host))
     problem = entry.problem or next(filter(None, refusals), certificate.problem)

@@ -23,7 +23,8 @@ def left_out(stacks: Mapping[str, Mapping[_Key, int]], free: int = TABLE_BYTES) 
             if size > share:
                 yield host
             else:
-                share, free = share - size, free - size
+                share = share - size
+                free = free - size
 
 
 def reserved(stacks: Mapping[str, Iterable[str]], out: Collection[str]) -> tuple[str, ...]:

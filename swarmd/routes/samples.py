@@ -49,7 +49,8 @@ async def read_samples(
     services: Collection[str],
 ) -> Readings:
     """From the nodes that answer routes, as far as they reply."""
-    found, wanted = {}, proxy_nodes(view)
+    found = {}
+    wanted = proxy_nodes(view)
 
     async def ask(node: Node) -> None:
         if node.id == own().node_id and node.id in wanted:
@@ -72,7 +73,9 @@ class ProxyCalls:
         peers: ConnectionPool,
         here: Mapping[str, Callable[[None, bytes], Awaitable[bytes]]],
     ) -> None:
-        self._own, self._peers, self._here = own, peers, here
+        self._own = own
+        self._peers = peers
+        self._here = here
 
     async def ask(
         self,

@@ -16,7 +16,8 @@ class SharedReading(Generic[_Result]):
     """Runs one reading at a time.  If it fails or is cancelled, the next caller begins another."""
 
     def __init__(self, read: Callable[[], Awaitable[_Result]]) -> None:
-        self._read, self._turn = read, asyncio.Lock()
+        self._read = read
+        self._turn = asyncio.Lock()
         #: how many readings have begun
         self._count = 0
         #: the number and the result of the last one that succeeded
@@ -25,7 +26,8 @@ class SharedReading(Generic[_Result]):
 
     async def read(self) -> _Result:
         """The result of a reading that began after this call, so it lacks no earlier request."""
-        begun, clock = self._count, asyncio.get_running_loop().time
+        begun = self._count
+        clock = asyncio.get_running_loop().time
         async with self._turn:
             if self._last is None or self._last[0] <= begun:
                 if (pause_s := self._next_at - clock()) > 0:

@@ -16,10 +16,14 @@ Users = tuple[tuple[str, str], ...]
 #: Version 0.3.0 gave a start 30 seconds.  All that it could load fits, even on a core twice as fast.
 _TOTAL_US = 60_000_000
 _SLOW_PASSWORDS_US = 10_000_000
-_HOST_US, _ROUTE_US, _SLOT_US = 3500, 400, 100
+_HOST_US = 3500
+_ROUTE_US = 400
+_SLOT_US = 100
 #: Each slot that speaks TLS has a context of its own.
 _TLS_FACTOR = 9
-_GUARD_US, _HEADER_US, _IDENTITY_CHAR_US = 300, 5, 2
+_GUARD_US = 300
+_HEADER_US = 5
+_IDENTITY_CHAR_US = 2
 
 
 def find_excess(
@@ -28,7 +32,8 @@ def find_excess(
     """The hosts, and each (stack, users), beyond the budget.  Takes (stack, route), oldest first."""
     costs: defaultdict[str, Counter[str | tuple[str, Users]]] = defaultdict(Counter)
     for stack, route in routes:
-        items, user_list = costs[stack], (stack, route.users)
+        items = costs[stack]
+        user_list = (stack, route.users)
         items.setdefault(route.host, _HOST_US)
         items[route.host] += _estimate_route_us(route)
         if route.users and user_list not in items:

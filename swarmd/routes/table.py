@@ -114,7 +114,8 @@ def all_routes(view: View, crypto: Crypto) -> Routes:
         stack = _stack(spec)
         defined = middlewares.get(stack, {})
         for entry, certificate in own:
-            host, address = entry.route.host, entry.route.key[1]
+            host = entry.route.host
+            address = entry.route.key[1]
             # Writes refuse both, but a restore of a stack or an old label can bring them.
             problem = _explain_foreign_host(entry, spec, stacks[host], specs)
             if problem or owners.setdefault(address, entry) != entry:
@@ -179,7 +180,8 @@ def _separate_cookies(entries: Iterable[Entry]) -> Iterator[Entry]:
     """A cookie covers its host.  If two services there name the same, the newer one's gets a suffix."""
     owners: dict[tuple[str, str], str] = {}
     for entry in entries:
-        route, own_id = entry.route, entry.route.service_id
+        route = entry.route
+        own_id = entry.route.service_id
         if route.cookie and owners.setdefault((route.host, route.cookie), own_id) != own_id:
             yield replace(entry, route=replace(route, cookie=f"{route.cookie}-{own_id}"))
         else:
@@ -225,7 +227,8 @@ def _fit_to_limits(view: View, found: Routes) -> Routes:
     ordered = {record.host: len(record.sealed) for record in view.certificates().values()}
     sizes: defaultdict[str, Counter[str]] = defaultdict(Counter)
     for entry in (entry for entry in checked if entry.is_served):
-        hosts, host = sizes[entry.stack], entry.route.host
+        hosts = sizes[entry.stack]
+        host = entry.route.host
         if host not in hosts:
             own = found.certificates.get(host)
             issued = max(ordered.get(host, 0), ordered.get(wildcard_for(host), 0), _ISSUED_BYTES)
@@ -310,7 +313,10 @@ def _of_service(
     view: View, crypto: Crypto, service: Service, middlewares: Defined
 ) -> Iterator[tuple[Entry, OwnCertificate | None]]:
     spec = view.spec(service)
-    stack, problem, fault, certificate = _stack(spec), "", "", None
+    stack = _stack(spec)
+    problem = ""
+    fault = ""
+    certificate = None
     try:
         certificate = _certificate(view, crypto, spec, stack)
     except InvalidArgumentError as error:
@@ -318,7 +324,8 @@ def _of_service(
     try:
         common = _options(view, crypto, service, stack)
     except InvalidArgumentError as error:
-        common, fault = ProxyRoute(service_id=service.id, host="", port=0), str(error)
+        common = ProxyRoute(service_id=service.id, host="", port=0)
+        fault = str(error)
     found: list[tuple[ProxyRoute, Router | None, str]] = [
         (_own_route(common, route, routes.preview_of(spec.labels)), None, "")
         for route in routes_of(spec)
@@ -349,7 +356,8 @@ def _of_service(
             problem=problem,
             router=router,
         )
-        entry, host = _close(entry, fault or why) if fault or why else entry, route.host
+        entry = _close(entry, fault or why) if fault or why else entry
+        host = route.host
         if certificate and not any(host_matches(name, host) for name in certificate.facts.names):
             other = f"the certificate in {certificate.secrets} is not for {host}: add that name"
             yield replace(entry, problem=entry.problem or other), None
@@ -389,8 +397,11 @@ def _certificate(
 def _options(view: View, crypto: Crypto, service: Service, stack: str) -> ProxyRoute:
     """What the service's routes have in common.  Raises InvalidArgumentError."""
     spec = view.spec(service)
-    labels, policy, auth = spec.labels, policy_of(spec), option(spec.labels, routes.AUTH)
-    rate, auth_address = option(labels, routes.RATE), option(labels, routes.FORWARD_AUTH)
+    labels = spec.labels
+    policy = policy_of(spec)
+    auth = option(spec.labels, routes.AUTH)
+    rate = option(labels, routes.RATE)
+    auth_address = option(labels, routes.FORWARD_AUTH)
     identity = option(labels, routes.FORWARD_AUTH_HEADERS) or IDENTITY_HEADERS
     return ProxyRoute(
         service_id=service.id,

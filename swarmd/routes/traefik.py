@@ -37,7 +37,8 @@ class Shadow(NamedTuple):
 
     def takes(self, path: str, own: Router | None) -> str:
         """Why a route of this host, whose router is `own`, is closed; empty if it is not."""
-        name, other = f"Traefik's router {self.router.name:.80}", self.router
+        name = f"Traefik's router {self.router.name:.80}"
+        other = self.router
         if not covers(self.path, path):
             return ""
         if self.problem:

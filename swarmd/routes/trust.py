@@ -55,7 +55,8 @@ def _subtract_all(
     local: frozenset[str],
 ) -> tuple[str, ...]:
     """The tasks of any stack send from `shared`.  Cached, because a node asks each second."""
-    shared_holes, container_holes = set(_parse_networks(shared)), set(_parse_networks(containers))
+    shared_holes = set(_parse_networks(shared))
+    container_holes = set(_parse_networks(containers))
     local_addresses = set(_parse_networks(local))
     trusted: list[_Network] = []
     for network in map(ip_network, named):
@@ -74,7 +75,9 @@ def _parse_networks(texts: Iterable[str]) -> Iterator[_Network]:
 
 
 def _subtract(network: _Network, holes: Iterable[_Network]) -> Iterator[_Network]:
-    address_type, first, last = type(network[0]), int(network[0]), int(network[-1])
+    address_type = type(network[0])
+    first = int(network[0])
+    last = int(network[-1])
     overlapping = (hole for hole in holes if hole.overlaps(network))
     spans = sorted((int(hole[0]), int(hole[-1])) for hole in overlapping)
     for start, end in (*spans, (last + 1, last)):

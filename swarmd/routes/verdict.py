@@ -24,14 +24,18 @@ FEW_REQUESTS = 20
 #: Fewer errors or slow answers are always put down to chance.
 _MIN_BAD = 5
 #: In standard deviations.  An early look needs more, because there are many of them.
-_DOUBT, _EARLY_DOUBT = 2.0, 4.0
+_DOUBT = 2.0
+_EARLY_DOUBT = 4.0
 #: The canaries may have this multiple of the old tasks' proportion, and these margins on top.
-_FACTOR, _ERROR_MARGIN, _SLOW_MARGIN = 1.1, 0.01, 0.1
+_FACTOR = 1.1
+_ERROR_MARGIN = 0.01
+_SLOW_MARGIN = 0.1
 #: What chance may hide beyond a margin.  `LEAST_REQUESTS` without an error are enough for it.
 _UNCERTAINTY = 0.04
 _MOST = 0.9
 #: The same for an ordinary update, whose user has asked for no close comparison.
-FAR_FACTOR, FAR_MARGIN = 2.0, 0.05
+FAR_FACTOR = 2.0
+FAR_MARGIN = 0.05
 #: Of 4xx: a service whose clients got many before is not judged by them.
 _REJECTED_MARGIN = 0.2
 
@@ -119,7 +123,8 @@ def _is_as_good(new: tuple[int, int], old: tuple[int, int], margin: float) -> bo
     """Each side is (bad ones, all)."""
     if not (new[0] and old[1]):
         return True
-    new_rate, old_rate = new[0] / new[1], old[0] / old[1]
+    new_rate = new[0] / new[1]
+    old_rate = old[0] / old[1]
     excess = new_rate - _FACTOR * old_rate - margin
     chance = math.hypot(
         _bound(*new, _DOUBT) - new_rate, _FACTOR * (old_rate - _bound(*old, -_DOUBT))

@@ -16,11 +16,16 @@ from swarmd.ports.traffic import Count, Ending, Tally, Text
 from swarmd.wire.packed import pack
 
 #: Each reading has a step of its own for `RECENT`.  Then a minute's steps are merged.
-RECENT, _MERGED_STEP, RETENTION = 120 * SECOND, 60 * SECOND, 600 * SECOND
+RECENT = 120 * SECOND
+_MERGED_STEP = 60 * SECOND
+RETENTION = 600 * SECOND
 #: Of one summary.
-_MAX_TASKS, _MAX_CLIENTS, _MAX_CAUSES = 2048, 4, 8
+_MAX_TASKS = 2048
+_MAX_CLIENTS = 4
+_MAX_CAUSES = 8
 #: Of one report.  The leader refuses a larger one, which would stall it.
-MAX_REPORT_BYTES, _MAX_REPORT_ROUTES = 1 << 20, 4096
+MAX_REPORT_BYTES = 1 << 20
+_MAX_REPORT_ROUTES = 4096
 #: The most that msgpack puts before the items of a list.
 _LIST_HEADER_BYTES = 5
 #: Stands for all clients that have no entry of their own.
@@ -77,7 +82,8 @@ Report = Annotated[list[tuple[RouteKey, Summary]], msgspec.Meta(max_length=_MAX_
 
 def pop_report(summaries: dict[RouteKey, Summary]) -> Report:
     """Remove as many as fit into a report.  The others come first in the next one."""
-    report, size = [], _LIST_HEADER_BYTES
+    report = []
+    size = _LIST_HEADER_BYTES
     for key in list(summaries)[:_MAX_REPORT_ROUTES]:
         size += len(pack((key, summaries[key])))
         if size > MAX_REPORT_BYTES:
@@ -133,7 +139,8 @@ class Windows:
         return sum_steps(self.list_steps(service_id, since)).tasks
 
     def _compact(self, now: Timestamp) -> None:
-        before, self._steps = self._steps, {}
+        before = self._steps
+        self._steps = {}
         for service_id, routes in before.items():
             for address, steps in routes.items():
                 if kept := _merge_old_steps(steps, now):

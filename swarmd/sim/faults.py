@@ -134,7 +134,9 @@ class Faults:
         """Datagrams are lost, doubled, late."""
         fabric = self._world.fabric
         self._world.disturb()
-        fabric.loss, fabric.double, fabric.late = 0.15, 0.05, 0.2
+        fabric.loss = 0.15
+        fabric.double = 0.05
+        fabric.late = 0.2
         await asyncio.sleep(5)
         fabric.loss = fabric.double = fabric.late = 0.0
         self._world.disturb()

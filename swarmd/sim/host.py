@@ -19,7 +19,9 @@ class Host:
     """One machine."""
 
     def __init__(self, name: str, address: str, clock: SimClock) -> None:
-        self.name, self.address, self.clock = name, address, clock
+        self.name = name
+        self.address = address
+        self.clock = clock
         self.disk = DiskState()
         self.memory = MemoryState()
         self.proxy = ProxyState()

@@ -17,7 +17,8 @@ from typing import Any, TypeVar
 T = TypeVar("T")
 
 #: Knuth's multiplicative hash, in 60 bits.
-_SPREAD, _WORD = 0x9E3779B97F4A7C15, (1 << 60) - 1
+_SPREAD = 0x9E3779B97F4A7C15
+_WORD = (1 << 60) - 1
 
 
 class DeadlockError(RuntimeError):
@@ -141,7 +142,8 @@ class SimLoop(asyncio.SelectorEventLoop):
         self.steps += len(ready)
         # asyncio fires a timer up to its clock's resolution early.  The time has to follow, or code
         # that sleeps again for the rest of a rounding error never reaches its deadline.
-        timers, resolution = self._scheduled, self._clock_resolution  # type: ignore[attr-defined]  # of BaseEventLoop
+        timers = self._scheduled  # type: ignore[attr-defined]  # of BaseEventLoop
+        resolution = self._clock_resolution  # type: ignore[attr-defined]  # of BaseEventLoop
         if timers and self.now < timers[0].when() < self.now + resolution:
             self.now = timers[0].when()
         super()._run_once()  # type: ignore[misc]  # the turn of BaseEventLoop

@@ -24,7 +24,8 @@ def run_each(one: Run, seeds: Sequence[int], jobs: int, mix: Mix) -> bool:
     If interrupted, prints the failures so far and the command that continues the run.
     """
     failed: list[Outcome] = []
-    done, began = 0, time.perf_counter()
+    done = 0
+    began = time.perf_counter()
     told = began
     try:
         for outcome in _outcomes(partial(_survive, one, mix), seeds, jobs):

@@ -36,11 +36,13 @@ from swarmd.sim.world import World
 from swarmd.wire.swarm import InitRequest, JoinRequest
 
 #: Virtual seconds of faults, and the time limit for converging afterwards.
-SAFETY_S, LIVENESS_S = 45.0, 120.0
+SAFETY_S = 45.0
+LIVENESS_S = 120.0
 #: Virtual seconds in which daemons without a swarm are up.
 START_S = 5.0
 #: Part of the requests that are about nodes: in the usual workload, and in the others.
-OPERATIONS, FEWER_OPERATIONS = 0.3, 0.08
+OPERATIONS = 0.3
+FEWER_OPERATIONS = 0.08
 #: How many faults may overlap.
 FAULTS = 2
 #: Snapshots are taken often enough to matter.
@@ -82,7 +84,8 @@ class _Run:
     """The phases of a run."""
 
     def __init__(self, world: World, mix: Mix) -> None:
-        self._world, self._mix = world, mix
+        self._world = world
+        self._mix = mix
         self._client = Client(world)
         self._wishes = Wishes()
         self._workload: Application | Canaries | Fleet | Followers | Previews | Tenant | Workload
@@ -91,17 +94,22 @@ class _Run:
             | None
         ) = None
         if mix.application:
-            self._workload, checks = Application(world, self._client), ApplicationChecks
+            self._workload = Application(world, self._client)
+            checks = ApplicationChecks
         elif mix.fleet:
-            self._workload, checks = Fleet(world, self._client), FleetChecks
+            self._workload = Fleet(world, self._client)
+            checks = FleetChecks
         elif mix.canaries:
-            self._workload, checks = Canaries(world, self._client, mix.routes), CanaryChecks
+            self._workload = Canaries(world, self._client, mix.routes)
+            checks = CanaryChecks
         elif mix.followers:
-            self._workload, checks = Followers(world, self._client), FollowerChecks
+            self._workload = Followers(world, self._client)
+            checks = FollowerChecks
         elif mix.previews:
             self._workload = Previews(world, self._client)
         elif mix.tenant:
-            self._workload, checks = Tenant(world, self._client, mix.logins), TenantChecks
+            self._workload = Tenant(world, self._client, mix.logins)
+            checks = TenantChecks
         else:
             self._workload = Workload(world, self._client, self._wishes, has_routes=mix.routes)
         self._operator = Operator(world, self._client, self._wishes)

@@ -23,7 +23,9 @@ class Story:
     """Follows one run; `about` is the name of a service or host, or the beginning of an id."""
 
     def __init__(self, world: World, about: str, tell: Callable[[str], None]) -> None:
-        self._world, self._about, self._tell = world, about, tell
+        self._world = world
+        self._about = about
+        self._tell = tell
         #: service → its name, those that are gone too
         self._names: dict[str, str] = {}
         world.on_newer.append(self._newer)
@@ -39,7 +41,8 @@ class Story:
             self._names[service.id] = service.name
         records = _all(view) if touched is None else dict.fromkeys((t.kind, t.id) for t in touched)
         for kind, identity in records:
-            old, new = _record(before, kind, identity), _record(view, kind, identity)
+            old = _record(before, kind, identity)
+            new = _record(view, kind, identity)
             if old != new and self._is_about(old or new):
                 text = f"{kind} {identity} is gone" if new is None else _described(view, new)
                 self._say(f"{view.index:5}: {text}{self._owner(new)}")
@@ -97,7 +100,8 @@ def _record(view: View | None, kind: Kind, identity: str) -> Task | Service | No
 def _described(view: View, record: Task | Service | Node) -> str:
     match record:
         case Task():
-            node, status = view.node(record.node_id), record.status
+            node = view.node(record.node_id)
+            status = record.status
             place = node.hostname if node else record.node_id or "no node"
             words = f"{status.message} {status.err}".strip()
             return (

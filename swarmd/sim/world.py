@@ -55,7 +55,8 @@ class Machine:
     """A host, its engine, and the daemon that runs on it at the moment."""
 
     def __init__(self, host: Host, engine: EngineState) -> None:
-        self.host, self.engine = host, engine
+        self.host = host
+        self.engine = engine
         self.daemon: Daemon | None = None
         #: virtual time since which the daemon has run undisturbed
         self.undisturbed_since = 0.0
@@ -90,7 +91,8 @@ class World:
     """The whole simulation: machines, network and trace."""
 
     def __init__(self, loop: SimLoop, seed: int, count: int) -> None:
-        self.loop, self.seed = loop, seed
+        self.loop = loop
+        self.seed = seed
         self.chance = Random(f"world {seed}")
         self.trace = Trace(loop.time)
         #: oldest first
@@ -99,7 +101,8 @@ class World:
         self.servers = Servers()
         self.signers = SimSigners()
         self.acme = SimAcme(lambda: [machine.host for machine in self.machines], self.violate)
-        self.prometheus, self.notifier = SimPrometheus(), SimNotifier()
+        self.prometheus = SimPrometheus()
+        self.notifier = SimNotifier()
         self.fabric = Fabric(loop, Random(f"net {seed}"), self.trace)
         self.registry = Registry()
         self.follower: Follower | None = None
@@ -144,7 +147,8 @@ class World:
 
     def start(self, machine: Machine) -> None:
         """Start a daemon on a host that has power."""
-        daemon, process = self.begin(machine), machine.host.process
+        daemon = self.begin(machine)
+        process = machine.host.process
         assert process is not None
         process.spawn(self.live_out(machine, process, self._run(machine, daemon)))
         self.on_life(machine)
@@ -225,7 +229,8 @@ class World:
 
     def kill(self, machine: Machine, *, power: bool = False) -> None:
         """Kill -9 of the daemon, or a power failure of its host."""
-        host, process = machine.host, machine.host.process
+        host = machine.host
+        process = machine.host.process
         if process is None:
             return
         self.trace("kill", host.name, power)
@@ -241,7 +246,8 @@ class World:
         process.kill()
         host.kernel.resolvers.clear()
         self.fabric.killed(process)
-        host.process, machine.daemon = None, None
+        host.process = None
+        machine.daemon = None
         if power:
             host.disk.crash(self.chance)
 

@@ -30,7 +30,8 @@ def note_head(view: View, branch: FollowedBranch, head: str) -> FollowedBranch:
 
 def _find_fingerprint(view: View, branch: FollowedBranch) -> str:
     """That of the last commit, if nothing but changes by hand has come after it."""
-    commit, deployments = branch.commit, list_deployments(view, branch.stack)
+    commit = branch.commit
+    deployments = list_deployments(view, branch.stack)
     if commit is None or commit.state is not CommitState.DEPLOYED:
         return ""
     is_last = not deployments or deployments[-1].number <= max(

@@ -16,10 +16,12 @@ from swarmd.store.view import View
 
 def compared(view: View, stack: str, first: int, second: int) -> Iterator[Difference]:
     """What changes from revision `first` to `second`.  Revision 0 is the empty stack."""
-    before, after = content_at(view, stack, first), content_at(view, stack, second)
+    before = content_at(view, stack, first)
+    after = content_at(view, stack, second)
     names = _with_former_objects(view, stack)
     for key in sorted({*before, *after}, key=lambda key: (KINDS.index(key[0]), key[1])):
-        old, new = before.get(key), after.get(key)
+        old = before.get(key)
+        new = after.get(key)
         if old is new:
             continue
         changes = field_changes(key[0], _fields(names, old), _fields(names, new))

@@ -24,7 +24,8 @@ from swarmd.store.view import View
 KINDS = (Kind.NETWORK, Kind.SECRET, Kind.CONFIG, Kind.SERVICE)
 
 #: The actions of a revision that only removes objects, and of one that the leader took back.
-REMOVE, AUTOMATIC_ROLLBACK = "remove", "automatic rollback"
+REMOVE = "remove"
+AUTOMATIC_ROLLBACK = "automatic rollback"
 #: How the action of a rollback by hand begins.
 ROLLBACK = "rollback"
 

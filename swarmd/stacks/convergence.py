@@ -35,13 +35,15 @@ class Convergence(msgspec.Struct, frozen=True, kw_only=True, rename=docker_name)
 def judge_convergence(view: View, service: Service, now: Timestamp, since: int = 0) -> Convergence:
     """Judge the service's current version.  `since` is the one that the caller saw last."""
     is_superseded = _is_superseded(view, service, since)
-    status, is_rolled_back = service.update_status, False
+    status = service.update_status
+    is_rolled_back = False
     if status and status.state.is_rollback:
         is_rolled_back = not (status.state.is_under_way or status.state.is_paused)
     if is_rolled_back:
         service = msgspec.structs.replace(service, update_status=None)
     progress = Judge(view, now).of(service)
-    state, text = _decide(view, service, progress), progress.cause or progress.text
+    state = _decide(view, service, progress)
+    text = progress.cause or progress.text
     if state is State.FAILED and given_up_task(view, service):
         text += ", and its restart policy allows no other"
     return Convergence(
@@ -69,7 +71,8 @@ def _decide(view: View, service: Service, progress: Progress) -> State:
         return State.FAILED
     if status and status.state.is_under_way:
         return State.WORKING  # after a failure, its failure action is still to come
-    tasks, slots = current_tasks(view, service), view.scaled_spec(service).slots
+    tasks = current_tasks(view, service)
+    slots = view.scaled_spec(service).slots
     wanted = [task for task in tasks if task.is_expected]
     if progress.has_failed:
         is_blocked = not progress.task_id and not all(task.is_running for task in wanted)

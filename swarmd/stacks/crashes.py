@@ -16,7 +16,8 @@ from swarmd.store.view import View
 
 _MINUTE = 60 * SECOND
 #: So many tasks of a slot in a row that each ended within that time are a crash loop.
-_LOOP, _MAX_LIFETIME = 3, 10 * _MINUTE
+_LOOP = 3
+_MAX_LIFETIME = 10 * _MINUTE
 #: So are attempts for this long.  With a short history of tasks, nothing else tells of them.
 _MAX_RETRY_TIME = 30 * SECOND
 

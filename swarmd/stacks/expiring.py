@@ -79,7 +79,9 @@ def _list_growing_stacks(view: View, changes: Sequence[Change]) -> Iterator[str]
 
 def note_mounts(expiry: Expiry, specs: Iterable[ServiceSpec]) -> Expiry:
     """Return the record with what these specs, of any stack, show about the stack's data."""
-    prefix, shared, has_outside_data = f"{expiry.id}_", set(expiry.shared), expiry.has_outside_data
+    prefix = f"{expiry.id}_"
+    shared = set(expiry.shared)
+    has_outside_data = expiry.has_outside_data
     for spec in specs:
         is_member = spec.labels.get(NAMESPACE_LABEL) == expiry.id
         if not is_member and any(name.startswith(prefix) for name in options_of(spec).shared):

@@ -29,7 +29,8 @@ def find_files(view: View, stack: str) -> tuple[StackFile, ...]:
 
 def refresh_files(view: View, stack: str, files: Sequence[StackFile]) -> list[Change]:
     """A deployment that changes nothing makes no revision, so the newest gets a project's files."""
-    files, kept = limit_files(view, files), revisions(view, stack)
+    files = limit_files(view, files)
+    kept = revisions(view, stack)
     if not (kept and files and files[0].inputs) or files == find_files(view, stack):
         return []
     if any(isinstance(change, PutStackRevision) for change in catch_up(view, stack)):

@@ -41,7 +41,8 @@ def find_unhealthy_update(view: View, service: Service, now: Timestamp) -> Failu
 
 
 def _can_roll_back(view: View, service: Service) -> bool:
-    current, good = view.current(service), last_good(view, service)
+    current = view.current(service)
+    good = last_good(view, service)
     if good is None or not current.is_untried or current.spec.runs_to_completion:
         return False
     if not value(current.spec.labels, AUTO_ROLLBACK):

@@ -247,7 +247,8 @@ def _add_settings(view: View, spec: ServiceSpec, protection: Protection) -> Serv
 def _describe(
     view: View, own: ServiceSpec | None, sent: ServiceSpec, spec: ServiceSpec
 ) -> Iterator[str]:
-    name, stack = spec.name, spec.labels[NAMESPACE_LABEL]
+    name = spec.name
+    stack = spec.labels[NAMESPACE_LABEL]
     if not is_protected(spec.labels):
         return
     if not is_sticky(spec.labels):

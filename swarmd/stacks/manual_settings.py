@@ -52,7 +52,8 @@ def list_manual_settings(view: View, service: Service) -> list[str]:
 
 def find_kept_settings(view: View, service: Service, sent: ServiceSpec) -> dict[str, str]:
     """The labels to add to the spec of a deployment's files.  Guards go with the last route."""
-    stored, has_routes = view.spec(service).labels, bool(routes.routes_of(sent))
+    stored = view.spec(service).labels
+    has_routes = bool(routes.routes_of(sent))
     return {
         label: stored[label]
         for label in list_manual_settings(view, service)

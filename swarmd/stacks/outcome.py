@@ -68,11 +68,13 @@ def list_superseded(view: View, stack: str, number: int) -> list[str]:
     }
     if not later:
         return []
-    content, names = content_at(view, stack, number), set()
+    content = content_at(view, stack, number)
+    names = set()
     for written in view.stack_objects(stack).values():
         sent = content.get((written.kind, written.name))
         if written.number in later and sent and sent.service:
-            service, new = view.service(sent.object_id), written.service
+            service = view.service(sent.object_id)
+            new = written.service
             is_older = new and new.version < sent.service.version
             is_aborted = is_older and service and service.was_rolled_back
             if not (is_aborted or (new and is_same_work(new.spec, sent.service.spec))):

@@ -30,7 +30,8 @@ class PartialRollback:
     """
 
     def __init__(self, view: View, after: View, stack: str, now: Timestamp) -> None:
-        self._new, self._old = _find_specs(view, stack), _find_specs(after, stack)
+        self._new = _find_specs(view, stack)
+        self._old = _find_specs(after, stack)
         self.changed = {
             name for name in (*self._new, *self._old) if self._new.get(name) != self._old.get(name)
         }
@@ -49,7 +50,8 @@ class PartialRollback:
             kept = found
 
     def _has_run_new_job(self, view: View, name: str) -> bool:
-        service, old = view.service_named(name), self._old.get(name)
+        service = view.service_named(name)
+        old = self._old.get(name)
         if service is None:
             return False
         tasks = view.tasks_of(service.id).values()
@@ -70,7 +72,8 @@ class PartialRollback:
 
     def _is_bound(self, name: str, kept: str) -> bool:
         """Whether taking `name` back is unsafe while `kept` stays."""
-        old, staying = self._old.get(name), self._new[kept]
+        old = self._old.get(name)
+        staying = self._new[kept]
         awaited = set(awaited_names(staying.spec))
         if old is None:
             return name.lower() in awaited
@@ -89,7 +92,8 @@ class PartialRollback:
         """Whether its change may belong to that of a kept service, as a new password would."""
         if name not in self._new or name not in self._old:
             return name in self._new
-        spec, progress = self._new[name].spec, self._progress[name]
+        spec = self._new[name].spec
+        progress = self._progress[name]
         others = [self._new[other].spec for other in kept if other in self._new]
         if any(name.lower() in awaited_names(other) for other in others):
             return True
@@ -100,7 +104,8 @@ class PartialRollback:
         )
 
     def _changes_image(self, name: str) -> bool:
-        old, new = self._old.get(name), self._new.get(name)
+        old = self._old.get(name)
+        new = self._new.get(name)
         return not (old and new and is_same_image(old, new))
 
     def _list_programs(self, name: str) -> set[str]:
@@ -116,7 +121,8 @@ def _find_specs(view: View, stack: str) -> dict[str, StoredSpec]:
 
 def _disagree_on_data(first: StoredSpec, second: StoredSpec) -> bool:
     """Whether they want one folder in different versions, or one volume at different homes."""
-    ours, theirs = _find_folder_versions(first), _find_folder_versions(second)
+    ours = _find_folder_versions(first)
+    theirs = _find_folder_versions(second)
     if any(ours[name] != theirs[name] for name in ours.keys() & theirs.keys()):
         return True
     homes = {stored.spec.labels.get(SHARED_HOME) for stored in (first, second)}

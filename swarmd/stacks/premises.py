@@ -9,7 +9,9 @@ from swarmd.model.settings import is_one_off
 from swarmd.stacks.sources import find_source
 from swarmd.store.view import View
 
-_SOURCE, _SERVICE, _VOLUME = "source", "service ", "volume "
+_SOURCE = "source"
+_SERVICE = "service "
+_VOLUME = "volume "
 
 
 def list_premises(view: View, stack: str) -> dict[str, str]:
@@ -28,7 +30,8 @@ def list_premises(view: View, stack: str) -> dict[str, str]:
 def describe_changes(planned: Mapping[str, str], present: Mapping[str, str]) -> Iterator[str]:
     """Yield a clause for each premise that no longer holds."""
     for name in sorted({*planned, *present}):
-        old, new = planned.get(name, ""), present.get(name, "")
+        old = planned.get(name, "")
+        new = present.get(name, "")
         if old == new:
             continue
         if name == _SOURCE:

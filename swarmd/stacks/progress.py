@@ -100,7 +100,8 @@ class Judge:
     def __init__(
         self, view: View, now: Timestamp, timeout: int = 0, excused: Container[ServiceID] = ()
     ) -> None:
-        self.view, self.now = view, now
+        self.view = view
+        self.now = now
         #: nanoseconds that the client is willing to wait; 0 if it has not said
         self.timeout = timeout
         #: services whose crash loops say nothing about the release, and only get a warning
@@ -120,7 +121,9 @@ class _Release:
     """One look at one service; lives for one call."""
 
     def __init__(self, judge: Judge, service: Service) -> None:
-        self._judge, self._view, self._service = judge, judge.view, service
+        self._judge = judge
+        self._view = judge.view
+        self._service = service
         self._spec = self._view.scaled_spec(service)
         self._patience = progress_deadline(self._spec.labels) or PATIENCE
         if is_compose(self._spec) and awaited_names(self._spec):
@@ -177,7 +180,8 @@ class _Release:
         return self.told(State.WORKING, "starting") if self._service.order else self._judge_tasks()
 
     def _judge_tasks(self) -> Progress:
-        service, status = self._service, self._service.update_status
+        service = self._service
+        status = self._service.update_status
         if is_scheduled(self._spec.labels) or (
             service.job and is_before_its_first_run(self._view, service)
         ):
@@ -226,7 +230,8 @@ class _Release:
 
     def _done(self) -> str:
         """What to say of a service that has arrived; empty if it has not."""
-        status, slots = self._service.update_status, self._slots()
+        status = self._service.update_status
+        slots = self._slots()
         is_untried = self._view.current(self._service).is_untried
         if self._ready() < slots or (status and status.state.is_under_way):
             return ""
@@ -268,7 +273,8 @@ class _Release:
         if status.state.is_paused:
             word = "rollback" if status.state.is_rollback else "update"
             return self.told(State.FAILED, _joined(f"{word} paused", self._running()), failure)
-        image, counts = short_image(self._spec.image), f"{self._ready()}/{self._slots()}"
+        image = short_image(self._spec.image)
+        counts = f"{self._ready()}/{self._slots()}"
         text = f"back to {image}, {counts} {'completed' if self._spec.runs_to_completion else 'running'}"
         is_back = self._ready() >= self._slots()
         if is_back or self._failure():
@@ -336,7 +342,8 @@ class _Release:
 
     def _blocked(self) -> Failure | None:
         """A dependency has failed, or nothing has moved for a long time."""
-        view, obstacle = self._view, self._obstacle()
+        view = self._view
+        obstacle = self._obstacle()
         if not obstacle or is_saving(view, self._spec):
             return None
         others = list(filter(None, map(view.service_named, awaited_names(self._spec))))
@@ -393,7 +400,9 @@ class _Release:
         return f"{text}; {status.trial.text}" if status and status.trial else text
 
     def _activity(self) -> str:
-        status, ready, slots = self._service.update_status, self._ready(), self._slots()
+        status = self._service.update_status
+        ready = self._ready()
+        slots = self._slots()
         if status and status.is_pulling:
             return f"{self._describe_fetch()} {short_image(self._spec.image)}"
         is_moving = any(_is_in_transit(self._view, t) for t in self._all if not t.is_wanted)
@@ -415,13 +424,15 @@ class _Release:
         if slow := next((task for task in starting if START_DEADLINE in task.status.err), None):
             return f"{text}; a task is {slow.status.err}"
         if loop := max(self._loops.values(), key=lambda slot: slot.recovery_time, default=None):
-            end, seconds = ending(loop.last) if loop.last else "ended", loop.recovery_time // SECOND
+            end = ending(loop.last) if loop.last else "ended"
+            seconds = loop.recovery_time // SECOND
             return f"{text}; a task {end}, and the next must run for {seconds} s"
         return f"{text}; a task {ending(retried)}" if retried else text
 
     def _has_begun(self) -> bool:
         """Whether the update has made a task that no dependency holds back."""
-        status, view = self._service.update_status, self._view
+        status = self._service.update_status
+        view = self._view
         if self._completed or any(task.node_id for task in self._wanted):
             return True
         is_waiting = status and waits(view, view.current(self._service), status.started_at)

@@ -62,7 +62,8 @@ KEPT = 20
 #: Principals named in one revision.
 _PRINCIPALS = 5
 #: Warnings kept with one revision, and the length of each.
-_WARNINGS, _WARNING_CHARS = 20, 500
+_WARNINGS = 20
+_WARNING_CHARS = 500
 
 
 class Author(NamedTuple):
@@ -103,7 +104,8 @@ def recorded(
     is_undo = any(isinstance(change, PutOperation) and change.record.is_undo for change in changes)
     stacks: dict[str, dict[Key, str]] = {stack: {} for stack, _ in touched if is_undo}
     for stack, key in dict.fromkeys(touched):
-        old, new = live(view, key), live(after, key)
+        old = live(view, key)
+        new = live(after, key)
         if new != old and not all(found.is_one_off for found in (old, new) if found):
             stacks.setdefault(stack, {})[key] = new.id if new and new.stack == stack else ""
         if author.atomic and _goes_on(view, stack, author):
@@ -257,7 +259,8 @@ def catch_up(view: View, stack: str) -> list[Change]:
     kept = revisions(view, stack)
     if not kept:
         return _adopted(view, stack)
-    last, changed_at = kept[-1], kept[-1].changed_at
+    last = kept[-1]
+    changed_at = kept[-1].changed_at
     changes: list[Change] = []
     undone: dict[Key, str] = {}
     for key, member in content_at(view, stack, last.number).items():

@@ -49,7 +49,8 @@ def list_undone_images(view: View, stack: str) -> list[str]:
     undo = find_data(view, stack).undo
     if undo is None or undo.state is not UndoState.DONE:
         return []
-    undone, others = set[str](), set[str]()
+    undone = set[str]()
+    others = set[str]()
     for member in view.stack_objects(stack).values():
         if member.service and member.number > undo.revision:
             (undone if member.number <= undo.former else others).update(_name_image(member.service))
@@ -80,11 +81,14 @@ def track_data(
     view: View, changes: Sequence[Change], now: Timestamp, stack: str, action: str
 ) -> list[Change]:
     """What follows a write that has its revisions.  Raises ConflictError during an undo."""
-    after, old = forked(view, changes, now), find_data(view, stack)
+    after = forked(view, changes, now)
+    old = find_data(view, stack)
     if stack not in after.stacks():
         return []
     is_rollback = action.startswith((ROLLBACK, AUTOMATIC_ROLLBACK))
-    data, more, undo = old, [], old.undo
+    data = old
+    more = []
+    undo = old.undo
     if undo and undo.holds_stack:
         if not list_members(after, stack) or (is_rollback and undo.state is UndoState.STUCK):
             data = replace(data, undo=None)
@@ -119,7 +123,8 @@ def _find_undo(
     operations = (change.record for change in changes if isinstance(change, PutOperation))
     if not (restores := [op for op in operations if op.is_undo and not op.has_ended]):
         return None
-    newest, last = revisions(after, stack)[-1], find_data(view, stack).undo
+    newest = revisions(after, stack)[-1]
+    last = find_data(view, stack).undo
     undo = Undo(
         revision=restores[0].revision,
         former=newest.number - 1 if newest.created_at == now else newest.number,

@@ -14,7 +14,8 @@ def list_stopping_services(view: View, stack: str) -> list[str]:
     """The names of the stack's services that have such containers, removed services included."""
     names = set()
     for service_id, tasks in view.services_with_tasks().items():
-        service, first = view.service(service_id), next(iter(tasks.values()), None)
+        service = view.service(service_id)
+        first = next(iter(tasks.values()), None)
         spec = view.spec(service) if service else view.spec_of(first) if first else None
         if spec and spec.labels.get(NAMESPACE_LABEL) == stack:
             placed = [task for task in tasks.values() if may_run(view, task)]
@@ -38,6 +39,7 @@ def _has_abandoned_task(view: View, service: Service, placed: Sequence[Task]) ->
     """Whether a canary or start-first task was taken back, and the leader has yet to stop it."""
     if service.update_status is not None:
         return False
-    wanted, cleanliness = [task for task in placed if task.is_wanted], Cleanliness(view, service)
+    wanted = [task for task in placed if task.is_wanted]
+    cleanliness = Cleanliness(view, service)
     current = {key_of(task) for task in wanted if cleanliness.is_clean(task)}
     return any(key_of(task) in current and not cleanliness.is_clean(task) for task in wanted)

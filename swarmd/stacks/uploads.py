@@ -35,7 +35,8 @@ def find_mounted(content: Content) -> set[Key]:
 
 def find_unneeded(view: View, revision: StackRevision) -> Iterator[Key]:
     """Those that neither a kept spec uses, nor a revision to which this one may be taken back."""
-    stack, previous = revision.stack, revision.number - 1
+    stack = revision.stack
+    previous = revision.number - 1
     needed: set[Key] = set()
     for number in {previous, revision.atomic.to if revision.atomic else previous}:
         needed |= find_mounted(content_at(view, stack, number))

@@ -32,7 +32,8 @@ class CopyOnWrite(View):
         self._own: set[tuple[int, object]] = set()
 
     def _mark_shared(self) -> None:
-        self._unshared, self._own = set(), set()
+        self._unshared = set()
+        self._own = set()
 
     def _unshare(self, *names: str) -> None:
         """Copy those of the named tables that are shared, so that they can be changed."""

@@ -75,7 +75,8 @@ def apply(tables: Tables, index: Version, entry: Entry) -> list[Touched]:
     if entry.request_id:
         tables.remember(entry.request_id, index)
     is_recorded = start_recording(tables, entry)
-    all_touched, resets = [], count_time_resets(tables.cluster)
+    all_touched = []
+    resets = count_time_resets(tables.cluster)
     for change in entry.changes:
         old = replaced_record(tables, change) if is_recorded else None
         touched = change_one(tables, index, entry.time, change)
@@ -163,7 +164,8 @@ def _describe_touched(
     is_deleted: bool = False,
 ) -> Touched:
     """Describe a changed object for watchers; of a deleted one, `record` is its last state."""
-    service_id, node_id = ServiceID(""), NodeID("")
+    service_id = ServiceID("")
+    node_id = NodeID("")
     match record:
         case Task() | StoredSpec():
             service_id = record.service_id
@@ -228,7 +230,8 @@ def _records_as_puts(view: View) -> Iterator[Put]:
 
 def verify_snapshot(slices: Iterable[bytes]) -> Iterator[None]:
     """Decode a snapshot without keeping its records, and yield after each slice.  Raises WireError."""
-    tables, parts = Tables(), iter(slices)
+    tables = Tables()
+    parts = iter(slices)
     if decode_head(next(parts, b"")).has_history:
         tables.object_history.restored(parts)
         tables.task_history.restored(parts)
@@ -239,7 +242,8 @@ def verify_snapshot(slices: Iterable[bytes]) -> Iterator[None]:
 
 def restore(slices: Iterable[bytes]) -> Tables:
     """Rebuild the tables from a snapshot's slices.  Raises WireError if they are malformed."""
-    tables, parts = Tables(), iter(slices)
+    tables = Tables()
+    parts = iter(slices)
     head = decode_head(next(parts, b""))
     if head.has_history:
         tables.object_history = tables.object_history.restored(parts)
@@ -248,7 +252,8 @@ def restore(slices: Iterable[bytes]) -> Tables:
         for put in decode_slice(part):
             # Do not stamp it: versions and times are part of the record.
             ROW_OF_PUT[type(put)].write(tables, put.record)
-    tables.index, tables.time = head.index, head.time
+    tables.index = head.index
+    tables.time = head.time
     for request_id, index in head.results:
         tables.remember(request_id, index)
     return tables

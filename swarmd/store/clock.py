@@ -31,7 +31,9 @@ class ClusterTime:
 
     def set(self, time: Timestamp, monotonic: Seconds) -> None:
         """Step to `time`, also backwards."""
-        self._time, self._since, self._offset = time, monotonic, 0
+        self._time = time
+        self._since = monotonic
+        self._offset = 0
 
     def now(self, monotonic: Seconds) -> Timestamp:
         """Return cluster time.  If it is ahead it runs slower for a while, but never backwards."""
@@ -47,7 +49,9 @@ class ClusterTime:
     def slew(self, wall: Timestamp, monotonic: Seconds) -> Timestamp:
         """Start moving the leader's time towards its wall clock; return the signed offset."""
         now = self.now(monotonic)
-        self._time, self._since, self._offset = now, monotonic, wall - now
+        self._time = now
+        self._since = monotonic
+        self._offset = wall - now
         return self._offset
 
 

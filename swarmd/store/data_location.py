@@ -181,7 +181,8 @@ def _find_target(view: View, spec: ServiceSpec, slot: int, home: Node | None) ->
 
     A home stays if it may have data without a record, such as a bound folder.
     """
-    volumes, label = list_home_volumes(view, spec, slot, home), make_home_label(spec, slot)
+    volumes = list_home_volumes(view, spec, slot, home)
+    label = make_home_label(spec, slot)
     elsewhere = _list_elsewhere(view, volumes, label, home)
     nodes = {node.id: node for node in elsewhere.values()}
     if len(nodes) != 1:

@@ -117,7 +117,8 @@ class History(msgspec.Struct, frozen=True, gc=False):
         """
         if not _is_node_status(event) or self._should_close_chunk(event.time):
             return False
-        used, term = 0, event.subject.id.encode()
+        used = 0
+        term = event.subject.id.encode()
         for data in self._tail_events():
             if term in data:
                 earlier = _event_decoder.decode(data)
@@ -142,13 +143,15 @@ class History(msgspec.Struct, frozen=True, gc=False):
         tail = self._tail_events()
         if not tail:
             return self.closed
-        first, last = _event_decoder.decode(tail[-1]), _event_decoder.decode(tail[0])
+        first = _event_decoder.decode(tail[-1])
+        last = _event_decoder.decode(tail[0])
         data = zlib.compress(_encode(list(map(msgspec.Raw, tail))), 1)
         return (*self.closed, Chunk(first.time, last.time, first.number, self.tail_size, data))
 
     def _tail_events(self) -> list[bytes]:
         """Return the encoded events of the open chunk, newest first."""
-        events, link = [], self.tail
+        events = []
+        link = self.tail
         while link is not None:
             data, link = link
             events.append(data)
@@ -156,10 +159,13 @@ class History(msgspec.Struct, frozen=True, gc=False):
 
     def _rotate(self, now: Timestamp) -> "History":
         """Return the log with its tail closed, and without the chunks beyond its limits."""
-        chunks, since = self.chunks(), self.complete_since
+        chunks = self.chunks()
+        since = self.complete_since
         size = sum(chunk.size for chunk in chunks)
         while chunks and (size > self.max_bytes or now - chunks[0].last_time > MAX_AGE):
-            size, since, chunks = size - chunks[0].size, chunks[0].last_time, chunks[1:]
+            size = size - chunks[0].size
+            since = chunks[0].last_time
+            chunks = chunks[1:]
         return History(self.max_bytes, self.count, since, chunks)
 
     def shift_times(self, reset: TimeReset) -> "History":
@@ -206,13 +212,16 @@ def _shift_chunk(chunk: Chunk, reset: TimeReset) -> Chunk:
         (number, reset.shift(decode(time)), *rest)
         for number, time, *rest in decode(zlib.decompress(chunk.data), type=list[list[msgspec.Raw]])
     ]
-    first, last, data = reset.shift(chunk.first_time), reset.shift(chunk.last_time), _encode(events)
+    first = reset.shift(chunk.first_time)
+    last = reset.shift(chunk.last_time)
+    data = _encode(events)
     return Chunk(first, last, chunk.first_number, len(data), zlib.compress(data, 1))
 
 
 def _is_node_status(event: Event) -> bool:
     """Whether a node's name or status changed, and nothing that an operator sets."""
-    before, after = event.before, event.after
+    before = event.before
+    after = event.after
     return (
         isinstance(before, NodeSummary)
         and isinstance(after, NodeSummary)

@@ -49,7 +49,8 @@ def find_mirror_copy(view: View, slot: Slot) -> Backup | None:
     mirror = view.mirrors().get(home_label(*slot))
     if mirror is None or mirror.copy is None or find_mirror_node(view, mirror) is None:
         return None
-    at, names = mirror.copy.at, mirror.copy.volumes
+    at = mirror.copy.at
+    names = mirror.copy.volumes
     return Backup(id="", mode=Mode.LIVE, slot=slot[1], at=at, filled=names, is_snapshot=True)
 
 
@@ -173,7 +174,8 @@ def record_loss(
     may_return = is_removed and view.service_named(slot[0]) is None
     if level_of(view.cluster) < LOSSES_LEVEL or not (may_return or keeps_data(view, slot)):
         return end_loss(view, label)
-    earlier, binding = view.losses().get(label), node.home_changes.get(label)
+    earlier = view.losses().get(label)
+    binding = node.home_changes.get(label)
     loss = Loss(
         service=slot[0],
         slot=slot[1],
@@ -204,7 +206,8 @@ def record_new_home(view: View, node: Node, label: str, *, is_named: bool = Fals
 
     A user who names a node may have put the data there.  Still, nothing replaces a backup unasked.
     """
-    loss, location = view.losses().get(label), whereabouts(view, label)
+    loss = view.losses().get(label)
+    location = whereabouts(view, label)
     if loss and is_named and node is find_returned_host(view, loss):
         return [PutLoss(record=replace(loss, node_id=node.id))]
     if loss is None or location.homes:

@@ -49,7 +49,8 @@ def list_old_mounts(view: View, task: Task, node: Node) -> list[str]:
     """The old copies that the task would write to on the node, by its own version of the spec."""
     if not node.old_copies:
         return []
-    spec, placed = view.spec_of(task), replace(task, node_id=node.id)
+    spec = view.spec_of(task)
+    placed = replace(task, node_id=node.id)
     names = {volume_name(source, placed, spec, node) for source in _list_sources(spec)}
     return sorted(name for name in names if name in node.old_copies)
 
@@ -73,7 +74,8 @@ def _list_sources(spec: ServiceSpec) -> list[str]:
 
 def _expand_sources(view: View, spec: ServiceSpec, slot: int, node: Node) -> Iterator[str]:
     """Yield the volumes that the service writes to at the slot's home.  A shared one has all replicas."""
-    service, slots = view.service_named(spec.name), {slot}
+    service = view.service_named(spec.name)
+    slots = {slot}
     service_id = service.id if service else ServiceID("")
     if spec.labels.get(SHARED_HOME):
         tasks = view.tasks_of(service_id).values()

@@ -150,7 +150,8 @@ def request_home(view: View, label: str, node: Node) -> Iterator[Change]:
 
 def _has_moved_on(view: View, record: VolumeRecord, label: str, claimant: Node) -> bool:
     """Whether the current copy is no longer that of the slot which the node claims."""
-    current, loss = find_current_node(view, record), view.losses().get(label)
+    current = find_current_node(view, record)
+    loss = view.losses().get(label)
     if current is None or label in current.homes:
         return False
     is_last_home = loss is not None and loss.node_id == current.id

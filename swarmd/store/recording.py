@@ -93,7 +93,8 @@ def record_event(tables: Tables, entry: Entry, change: Change, kind: Kind, old: 
     if summarize is None:
         _record_on_owner(tables, entry, change, kind)
         return
-    reason, is_task = reason_of(change), kind is Kind.TASK
+    reason = reason_of(change)
+    is_task = kind is Kind.TASK
     if reason and reason.cause.is_access:
         _record_access(tables, entry, kind, old, reason)
         return
@@ -155,10 +156,13 @@ def _record_access(tables: Tables, entry: Entry, kind: Kind, record: Any, given:
 
     Access to a task is filed under its service, because restarts soon evict the events of tasks.
     """
-    subject, summary = subject_of(tables, kind, record), SUMMARIES[kind](tables, record)
-    number, reason = _next_event_number(tables), Reason(given.cause, given.subject or subject.name)
+    subject = subject_of(tables, kind, record)
+    summary = SUMMARIES[kind](tables, record)
+    number = _next_event_number(tables)
+    reason = Reason(given.cause, given.subject or subject.name)
     if kind is Kind.TASK:
-        name, node_id = subject.name.rpartition(".")[0], subject.node_id
+        name = subject.name.rpartition(".")[0]
+        node_id = subject.node_id
         subject = Subject(Kind.SERVICE, record.service_id, name, "", node_id, subject.hostname)
     event = Event(number, tables.time, entry.principal, subject, summary, summary, reason)
     tables.object_history = tables.object_history.appended(event)
@@ -171,7 +175,8 @@ def _record_operation(tables: Tables, entry: Entry, operation: Operation) -> Non
     if operation.phase is Phase.DONE and not operation.node_id:
         return  # no node has done it: a renamed service inherits the record of its last backup
     assert tables.cluster is not None
-    node, service = tables.node(operation.node_id), tables.service_named(operation.service)
+    node = tables.node(operation.node_id)
+    service = tables.service_named(operation.service)
     location = (operation.node_id, node.hostname[:_MAX_HOSTNAME_CHARS] if node else "")
     subject = Subject(Kind.CLUSTER, tables.cluster.id, tables.cluster.spec.name, "", *location)
     if operation.service:
@@ -181,7 +186,8 @@ def _record_operation(tables: Tables, entry: Entry, operation: Operation) -> Non
     shows_backup = operation.action is not Action.BACKUP or operation.phase is Phase.DONE
     backup = operation.backup.id if operation.backup and shows_backup else ""
     summary = OperationSummary(operation.title, operation.phase, operation.problem, backup)
-    number, reason = _next_event_number(tables), Reason(Cause.VOLUME, operation.subject)
+    number = _next_event_number(tables)
+    reason = Reason(Cause.VOLUME, operation.subject)
     event = Event(number, tables.time, entry.principal, subject, summary, summary, reason)
     is_scheduled = operation.action in _SCHEDULED_ACTIONS and not operation.is_requested
     is_routine = is_scheduled and operation.phase is Phase.DONE
@@ -194,10 +200,8 @@ def _record_operation(tables: Tables, entry: Entry, operation: Operation) -> Non
 def _record_certificate(tables: Tables, entry: Entry, change: PutCertificate) -> None:
     """Record a certificate's change as an event of its service, if it has a reason."""
     if change.reason and (service := tables.service(change.service_id)):
-        subject, summary = (
-            subject_of(tables, Kind.SERVICE, service),
-            CertificateSummary(change.record.host),
-        )
+        subject = subject_of(tables, Kind.SERVICE, service)
+        summary = CertificateSummary(change.record.host)
         number = _next_event_number(tables)
         event = Event(
             number, tables.time, entry.principal, subject, summary, summary, change.reason
@@ -235,14 +239,16 @@ def _summarize_service(view: View, service: Service) -> Summary | None:
     stored = view.stored_spec(service.id, service.spec_version)
     if stored is None:
         return None
-    status, run = service.update_status, service.job.iteration if service.job else None
+    status = service.update_status
+    run = service.job.iteration if service.job else None
     if status is None:
         return ServiceSummary(stored.spec, run=run, scaling=service.scaling)
     return ServiceSummary(stored.spec, status.shown_state, status.message, run, service.scaling)
 
 
 def _summarize_node(_view: View, node: Node) -> Summary:
-    status, hostname = node.status, node.hostname[:_MAX_HOSTNAME_CHARS]
+    status = node.status
+    hostname = node.hostname[:_MAX_HOSTNAME_CHARS]
     return NodeSummary(node.spec, hostname, status.state, status.message, status.engine_reachable)
 
 

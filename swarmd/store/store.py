@@ -123,7 +123,8 @@ class Store:
         self._queue: asyncio.Queue[tuple[Write, asyncio.Future[Version]]] = asyncio.Queue(
             QUEUE_WRITES
         )
-        self._batching, self._batch_due = Batching(BATCH_WRITES), Bell()
+        self._batching = Batching(BATCH_WRITES)
+        self._batch_due = Bell()
         self._timeouts = Timeouts(WRITE_TIMEOUT_S)
         #: clients and nodes that wait for a write; the control loop is not counted
         self._writers = 0
@@ -192,7 +193,8 @@ class Store:
         Raises StateError for a batch that this version cannot read: skipping it would make this
         member diverge from the others.
         """
-        own_batch, resets = self._proposed.pop(command, None), self.resets
+        own_batch = self._proposed.pop(command, None)
+        resets = self.resets
         batch = own_batch or _decode_or_stop(lambda: decode(command))
         self._view = None
         self.last_batch = batch
@@ -211,7 +213,8 @@ class Store:
 
     def install(self, index: int, chunks: Iterable[bytes]) -> None:
         """Replace everything by a snapshot.  Raises StateError if this version cannot read it."""
-        resets, self._tables = self.resets, _decode_or_stop(lambda: restore(chunks))
+        resets = self.resets
+        self._tables = _decode_or_stop(lambda: restore(chunks))
         assert self._tables.index <= index, (self._tables.index, index)
         self._view = None
         self.time.applied(self._tables.time, self._clock.monotonic())
@@ -229,7 +232,8 @@ class Store:
         if is_proposer and cluster:
             time = self.now() + cluster.time_resets[-1].step
         else:
-            time, self.time.is_synchronized = self._clock.wall(), False
+            time = self._clock.wall()
+            self.time.is_synchronized = False
         self.time.set(max(time, self._tables.time), self._clock.monotonic())
         self._refuse_queued()  # queued writes may carry times from before the reset
 
@@ -467,7 +471,9 @@ def _split_into_commands(decided: list[Decided]) -> list[tuple[list[Decided], by
         entry = b"" if decision.entry is None else _encode_checked(decision.entry)
         if encoded and size + len(entry) > PROPOSAL_BYTES:
             parts.append((part, _build_command(part, encoded)))
-            part, encoded, size = [], [], ARRAY_HEAD_BYTES
+            part = []
+            encoded = []
+            size = ARRAY_HEAD_BYTES
         part.append(decision)
         if entry:
             encoded.append(entry)

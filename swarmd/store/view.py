@@ -76,7 +76,7 @@ class Contact(NamedTuple):
 class View:
     """An immutable view of the cluster at one index of the log."""
 
-    def __init__(self) -> None:  # noqa: PLR0915 - one statement for each table
+    def __init__(self) -> None:
         #: index and cluster time of the last entry applied
         self.index = Version(0)
         self.time: Timestamp = 0

@@ -110,7 +110,8 @@ def list_kept_mounts(spec: ServiceSpec) -> tuple[KeptMount, ...]:
     """
     mounts = []
     for mount in list_data_mounts(spec):
-        options, source = mount.volume_options or VolumeOptions(), mount.source
+        options = mount.volume_options or VolumeOptions()
+        source = mount.source
         driver = options.driver_config
         is_plain = driver is None or (driver.name in ("", "local") and not driver.options)
         is_lasting = source and ".Task.ID" not in source and ".Task.Name" not in source
@@ -226,8 +227,10 @@ def _is_in_use(view: View, record: VolumeRecord) -> bool:
 
 def find_sticky_slot(view: View, label: str) -> tuple[ServiceSpec, int] | None:
     """The spec and number of the slot that has this home label, if its service exists."""
-    service, number = view.service_named(home_service(label)), label.rpartition(".")[2]
+    service = view.service_named(home_service(label))
+    number = label.rpartition(".")[2]
     if service is None or not (number.isdecimal() and len(number) < 10):
         return None
-    spec, slot = view.spec(service), int(number)
+    spec = view.spec(service)
+    slot = int(number)
     return (spec, slot) if is_sticky(spec.labels) and make_home_label(spec, slot) == label else None

@@ -47,9 +47,12 @@ class Sampler:
         read_answers: Callable[[], Awaitable[Mapping[str, Tally]]] | None = None,
         get_oom_kills: Callable[[], Mapping[ServiceID, int]] = dict,
     ) -> None:
-        self._ports, self._connections, self._counts = ports, connections, counts
+        self._ports = ports
+        self._connections = connections
+        self._counts = counts
         self._requests = requests
-        self._read_answers, self._get_oom_kills = read_answers, get_oom_kills
+        self._read_answers = read_answers
+        self._get_oom_kills = get_oom_kills
         self.recorder = Recorder()
         self._running: Sequence[LocalContainer] = ()
         self._disk = DiskSpace()
@@ -96,7 +99,8 @@ class Sampler:
             for container in self._running
             if container.container_id in readings
         }
-        at, host = self._ports.clock.monotonic(), meters.host()
+        at = self._ports.clock.monotonic()
+        host = meters.host()
         self.recorder.record(
             Sample(
                 at=at,
@@ -120,7 +124,8 @@ class Sampler:
                 info = info or await self._ports.engine.info()
                 self._disk = await measure_engine_disk(self._ports.meters, info)
             except (EngineError, OSError):
-                info, self._disk = None, DiskSpace()
+                info = None
+                self._disk = DiskSpace()
             await asyncio.sleep(SAMPLE_S)
 
     async def answer(self, _peer: Peer, payload: bytes) -> bytes:
@@ -142,7 +147,9 @@ class Collector:
     def __init__(
         self, identity: Callable[[], Identity], peers: ConnectionPool, own: Sampler
     ) -> None:
-        self._identity, self._peers, self._own = identity, peers, own
+        self._identity = identity
+        self._peers = peers
+        self._own = own
         self._current: Mapping[NodeID, Current] = {}
         self._fresh_until: Seconds = float("-inf")
         self._collecting = asyncio.Lock()
@@ -160,12 +167,14 @@ class Collector:
                     found[node_id] = msgspec.structs.replace(one, services=known)
 
                 await self._collect(view, b"", Current, keep)
-                self._current, self._fresh_until = found, now() + SAMPLE_S / 2
+                self._current = found
+                self._fresh_until = now() + SAMPLE_S / 2
         return self._current
 
     async def series(self, view: View, service_id: ServiceID) -> tuple[Series, set[NodeID]]:
         """A service's load summed over nodes, and the nodes that answered."""
-        total, answered = Series(), set()
+        total = Series()
+        answered = set()
 
         def add(node_id: NodeID, series: Series) -> None:
             nonlocal total

@@ -90,14 +90,16 @@ class Recorder:
 
     def record(self, sample: Sample) -> None:
         """Take the next sample."""
-        before, self.sample = self.sample, sample
+        before = self.sample
+        self.sample = sample
         if before is None or sample.at <= before.at:
             return
         self.current = _between(before, sample)
         if steps := int(sample.at // STEP_S - before.at // STEP_S):
             for track in self._tracks.values():
                 track.advance(steps)
-        loads, counts = self.current.services, _count_growth(before, sample)
+        loads = self.current.services
+        counts = _count_growth(before, sample)
         active = dict.fromkeys((*loads, *counts))
         for service_id in active:
             self._tracks[service_id] = self._tracks.pop(service_id, _Track())

@@ -54,10 +54,8 @@ def note_silence(
 
 def track_pool(view: View, record: Failover, home: Node, now: Timestamp) -> Failover:
     """Return the record with the time since which the slot's pool has taken no write, or without."""
-    mirror, delay = (
-        view.mirrors().get(record.id),
-        home.description and home.description.pool_failure,
-    )
+    mirror = view.mirrors().get(record.id)
+    delay = home.description and home.description.pool_failure
     is_pooled = mirror and mirror.copy and mirror.source == home.id
     if not (delay and is_pooled) or level_of(view.cluster) < RENEWALS_LEVEL:
         return replace(record, pool_failed_at=0)

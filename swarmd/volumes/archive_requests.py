@@ -70,7 +70,8 @@ def select_volume(view: View, reference: str, wanted: str, node: Node) -> SlotVo
     local = slot_volumes(view, owner, slot, node, writable_only=False, skip_binds=True)
     by_name = {volume.name: volume for volume in local}
     if service := view.service_named(split_slot(reference)[0]):
-        spec, slot = view.spec(service), split_slot(reference)[1] or slot
+        spec = view.spec(service)
+        slot = split_slot(reference)[1] or slot
         mounts = {
             posixpath.normpath(mount.target): expanded(mount.source, spec, service, slot, node)
             for mount, _ in volume_mounts(spec)
@@ -112,7 +113,8 @@ def select_node(view: View, operation: Operation, constraints: Sequence[str]) ->
 
 def _place_undeployed(view: View, operation: Operation, constraints: Sequence[str]) -> Node | None:
     """Choose a node by scheduling a placeholder.  Nodes with other data of the stack come first."""
-    service_id, version = ServiceID(id_from("stand-in", operation.run)), Version(1)
+    service_id = ServiceID(id_from("stand-in", operation.run))
+    version = Version(1)
     placement = Placement(constraints=tuple(constraints))
     spec = ServiceSpec(
         name=service_id,
@@ -121,10 +123,8 @@ def _place_undeployed(view: View, operation: Operation, constraints: Sequence[st
         mode=ServiceMode(replicated=Replicated(replicas=1)),
     )
     check_placement(spec)
-    service, draft = (
-        Service(id=service_id, name=service_id, spec_version=version),
-        Draft(view, view.time),
-    )
+    service = Service(id=service_id, name=service_id, spec_version=version)
+    draft = Draft(view, view.time)
     draft.add(
         [PutSpec(record=untried(view, service_id, version, spec)), PutService(record=service)]
     )
@@ -139,7 +139,8 @@ def _place_undeployed(view: View, operation: Operation, constraints: Sequence[st
 def _find_home(view: View, operation: Operation) -> Node | None:
     """Return the slot's home, or None if it has no data.  Raises PreconditionError if uncertain."""
     label = home_label(operation.service, operation.slot)
-    location, loss = whereabouts(view, label), view.losses().get(label)
+    location = whereabouts(view, label)
+    loss = view.losses().get(label)
     if len(location.homes) > 1 or location.is_in_doubt:
         raise PreconditionError(
             f"it is not certain which node has the data of {operation.subject}: see "
@@ -152,7 +153,8 @@ def _find_home(view: View, operation: Operation) -> Node | None:
 
 def reads_old_copy(view: View, operation: Operation) -> bool:
     """Whether the operation exports a copy that a move, fail-over or mirror left off the home."""
-    node, name = view.node(operation.node_id), operation.volumes[0].name
+    node = view.node(operation.node_id)
+    name = operation.volumes[0].name
     is_old = bool(KEPT_SUFFIX.search(name) or (node and name in node.old_copies))
     is_home = node is not None and home_label(operation.service, operation.slot) in node.homes
     return operation.action is Action.EXPORT and is_old and not is_home
@@ -160,10 +162,12 @@ def reads_old_copy(view: View, operation: Operation) -> bool:
 
 def check_node(view: View, operation: Operation) -> Node | None:
     """Raise PreconditionError unless the operation's node can begin.  Returns the slot's home."""
-    node, home = view.node(operation.node_id), _find_home(view, operation)
+    node = view.node(operation.node_id)
+    home = _find_home(view, operation)
     if node is None:
         raise PreconditionError("its node was removed from the swarm")
-    subject, name = operation.subject, name_of(node)
+    subject = operation.subject
+    name = name_of(node)
     if home and home.id != node.id and not reads_old_copy(view, operation):
         raise PreconditionError(
             f"{subject} has its home on {name_of(home)}, not on {name}: try again without --node"

@@ -33,7 +33,8 @@ class Catalog:
     """Creates, lists and empties backup repositories.  Every method raises SwarmError."""
 
     def __init__(self, ports: Ports) -> None:
-        self._archive, self._crypto = ports.archive, ports.crypto
+        self._archive = ports.archive
+        self._crypto = ports.crypto
         #: Each restic takes about 100 MiB to check a password.
         self._restic_limit = asyncio.Semaphore(2)
 

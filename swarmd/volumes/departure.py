@@ -77,7 +77,8 @@ def plan_evacuation(
     view: View, node: Node, run: str, now: Timestamp
 ) -> tuple[Departure, list[Change]]:
     """Move the running slots of a host that is about to stop, where their mirrors make that quick."""
-    moves, changes = list[str](), list[Change]()
+    moves = list[str]()
+    changes = list[Change]()
     for _, mirror in sorted(view.mirrors().items()):
         if mirror.source != node.id:
             continue
@@ -194,7 +195,8 @@ def _describe_refusal(view: View, node: Node, slots: Sequence[Slot]) -> str:
 
 def _describe_stay(view: View, slot: Slot, problem: str, now: Timestamp) -> str:
     """What becomes of a slot that does not move; `problem` is why it could not."""
-    service, name = view.service_named(slot[0]), _format_slot(slot)
+    service = view.service_named(slot[0])
+    name = _format_slot(slot)
     cause = f"{name} cannot move ({problem}), so its data" if problem else f"the data of {name}"
     if service and move_after(view.spec(service).labels):
         return (

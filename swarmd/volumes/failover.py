@@ -202,7 +202,8 @@ def _plan_live_home(
         if prediction.lacks_nodes and record.node_id == home.id and _has_just_lost_node(view, now):
             return tracked, Step()
         return replace(tracked, node_id=home.id, lease=None), Step()
-    copy, limit = prediction.backup, failover_max_loss(view.spec(service).labels) or 0
+    copy = prediction.backup
+    limit = failover_max_loss(view.spec(service).labels) or 0
     tracked = replace(tracked, is_for_mirror=copy.is_mirror)
     if record.pool_failed_at:
         step = _plan_evacuation(view, service, record, home, now)
@@ -333,7 +334,8 @@ def _forecast_copy(
     view: View, service: Service, home: Node, copy: Backup, now: Timestamp
 ) -> Forecast:
     """Predict the fail-over from one backup or mirror copy."""
-    is_down, slot = home.status.state is NodeState.DOWN, copy.slot
+    is_down = home.status.state is NodeState.DOWN
+    slot = copy.slot
     record = view.failovers().get(home_label(service.name, slot))
     age = find_last_write(record, home, copy, now) - copy.at
     if obstacle := next(_check_data(view, service, slot, copy, age), ""):
@@ -359,7 +361,8 @@ def _forecast_delay(
     view: View, service: Service, record: Failover, home: Node, copy: Backup
 ) -> Forecast:
     """Predict when the slot leaves a home that is down."""
-    slot, lease = record.slot, _compute_lease(view, service, record.slot, copy)
+    slot = record.slot
+    lease = _compute_lease(view, service, record.slot, copy)
     if enforced := record.find_enforced_lease(home):
         has_lost_mirror = record.is_for_mirror and not copy.is_mirror
         if not (has_lost_mirror and lease.kill_after > enforced.kill_after):
@@ -488,7 +491,8 @@ def _has_vacated(view: View, service: Service, slot: int, home: Node) -> bool:
 
 def record_lost_writes(view: View, restore: Operation) -> Iterator[Change]:
     """Yield the change that records the writes which a restore leaves on a dead home."""
-    slot, source = (restore.service, restore.slot), view.node(restore.source)
+    slot = (restore.service, restore.slot)
+    source = view.node(restore.source)
     if not (restore.backup and source) or level_of(view.cluster) < FAILOVER_LEVEL:
         return
     is_down = source.status.state is NodeState.DOWN

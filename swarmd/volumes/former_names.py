@@ -29,7 +29,8 @@ _MAX_FORMER_NAMES = 8
 
 def find_former_names(view: View, service: str, slot: int) -> Mapping[str, str]:
     """The slot's `Backup.former_names`, without those whose repository now serves other data."""
-    owner, backup = view.service_named(service), find_last_backup(view, (service, slot))
+    owner = view.service_named(service)
+    backup = find_last_backup(view, (service, slot))
     if owner is None or backup is None:
         return {}
     return {
@@ -103,7 +104,8 @@ def _transfer_loss(view: View, former: Operation, owner: Service) -> Iterator[Ch
 
     A slot that has lost its node must wait for its restore under its new name too.
     """
-    label, service = home_label(owner.name, 1), view.service_named(former.service)
+    label = home_label(owner.name, 1)
+    service = view.service_named(former.service)
     loss = view.losses().get(home_label(former.service, 1))
     if loss and loss.awaits_restore and not homes_of(view, label):
         yield PutLoss(record=replace(loss, service=owner.name))
@@ -119,7 +121,8 @@ def _has_other_data(view: View, name: str, owner: Service) -> bool:
     """Whether the name is in use for more than the owner's home, whose node must not read that."""
     volumes = _list_home_volumes(view, owner)
     if service := view.service_named(name):
-        labels, own_labels = view.spec(service).labels, view.spec(owner).labels
+        labels = view.spec(service).labels
+        own_labels = view.spec(owner).labels
         if labels.get(NAMESPACE_LABEL) != own_labels.get(NAMESPACE_LABEL):
             return True
         if labels.get(SHARED_HOME) == owner.name:

@@ -27,7 +27,9 @@ class LocalVolumes:
     """Checks, creates and switches this node's volumes.  Methods raise SwarmError or OSError."""
 
     def __init__(self, ports: Ports) -> None:
-        self._engine, self._files, self._meters = ports.engine, ports.volume_files, ports.meters
+        self._engine = ports.engine
+        self._files = ports.volume_files
+        self._meters = ports.meters
         self._ports = ports
 
     async def _index_volumes(self) -> Mapping[str, Volume]:
@@ -38,7 +40,8 @@ class LocalVolumes:
 
         Only containers whose names begin with a prefix in `may_run` may be running with them.
         """
-        existing, volumes = await self._index_volumes(), []
+        existing = await self._index_volumes()
+        volumes = []
         for name in (volume.name for volume in operation.volumes):
             volume = existing.get(name)
             if volume is not None:
@@ -129,7 +132,8 @@ class LocalVolumes:
 
     async def check_replaceable(self, operation: Operation) -> None:
         """Raise if an import would replace files without --replace, or could not keep them."""
-        existing, name = await self._index_volumes(), operation.volumes[0].name
+        existing = await self._index_volumes()
+        name = operation.volumes[0].name
         if operation.adds_to_store:
             return
         if name not in existing or not await self._files.has_files(existing[name].path):
@@ -158,7 +162,8 @@ class LocalVolumes:
 
         It may be repeated after a crash: a new volume without its directory is switched already.
         """
-        incoming, existing = await self.incoming(operation), await self._index_volumes()
+        incoming = await self.incoming(operation)
+        existing = await self._index_volumes()
         if operation.adds_to_store:
             store = await self._engine.create_volume(operation.volumes[0].name, {})
             _check_usable(store, ("",))

@@ -69,7 +69,9 @@ class Operations:
         self._advance_saves = advance_saves
         #: an undo is open, which also waits for tasks
         self._is_undoing = False
-        self._store, self._crypto, self._contact = store, crypto, contact
+        self._store = store
+        self._crypto = crypto
+        self._contact = contact
         self._bell = Bell()
         #: when the schedules are checked next
         self._due_at: Timestamp = 0
@@ -195,7 +197,8 @@ class Operations:
 
     async def report_round(self, peer: Peer, payload: bytes) -> bytes:
         """Commit a mirror's `Round`, and answer with an `Order` that lists its images."""
-        report, arrived_at = unpack(payload, Round), self._store.now()
+        report = unpack(payload, Round)
+        arrived_at = self._store.now()
         await self._commit(lambda view, _: accept_round(view, peer.node_id, report, arrived_at))
         return pack(make_mirror_order(self._store.glance(), self._crypto, peer.node_id, report.id))
 
@@ -208,7 +211,8 @@ class Operations:
 
     async def report_stamps(self, peer: Peer, payload: bytes) -> bytes:
         """Commit what a node's `StampReport` changes, and return an empty response."""
-        report, node_id = unpack(payload, StampReport), NodeID(peer.node_id)
+        report = unpack(payload, StampReport)
+        node_id = NodeID(peer.node_id)
 
         def decide(view: View, now: Timestamp) -> Sequence[Change]:
             forgotten = accept_removals(view, node_id, report.removed)
@@ -225,7 +229,8 @@ class Operations:
 
     async def renew_leases(self, node_id: NodeID, payload: bytes) -> bytes:
         """Commit a node's `LeaseRenewal`, and answer with the extension.  Raises SwarmError."""
-        request, extension = unpack(payload, LeaseRenewal), 0
+        request = unpack(payload, LeaseRenewal)
+        extension = 0
 
         def decide(view: View, now: Timestamp) -> Sequence[Change]:
             nonlocal extension
@@ -244,7 +249,8 @@ class Operations:
         return await self._see_off(plan_evacuation, peer, payload)
 
     async def _see_off(self, plan: _PlanDeparture, peer: Peer, payload: bytes) -> bytes:
-        departure, run = Departure(), payload.decode("ascii", "replace")
+        departure = Departure()
+        run = payload.decode("ascii", "replace")
 
         def decide(view: View, now: Timestamp) -> Sequence[Change]:
             nonlocal departure
@@ -262,7 +268,8 @@ def _concerns_copies(view: View, change: Touched) -> bool:
     if change.kind is Kind.STACK:
         return find_data(view, stack_in(change.id)) != NO_DATA
     if change.kind is Kind.MIRROR:
-        mirror, failover = view.mirrors().get(change.id), view.failovers().get(change.id)
+        mirror = view.mirrors().get(change.id)
+        failover = view.failovers().get(change.id)
         lacks_lease = failover and not (failover.lease and failover.is_for_mirror)
         return bool(
             lacks_lease

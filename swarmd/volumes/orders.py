@@ -46,7 +46,8 @@ from swarmd.volumes.repository import SNAPSHOT_ID, find_twin_time, location_of, 
 from swarmd.volumes.requests import describe_outdated_node
 from swarmd.volumes.slots import list_dumped_volumes
 
-_MAX_PROBLEM_CHARS, _MAX_NAME_CHARS = 600, 255
+_MAX_PROBLEM_CHARS = 600
+_MAX_NAME_CHARS = 255
 _MAX_WARNINGS = 5
 _MAX_BYTES = 1 << 62
 #: A node before 0.5 knows no prune that only checks.  This policy leaves it nothing to delete.
@@ -63,7 +64,8 @@ def _find_pending(view: View, node_id: str, report: Report) -> Operation | None:
 
 def order_for(view: View, crypto: Crypto, node_id: str, report: Report) -> Order:
     """Build the order of the phase that a report names.  Raises SwarmError."""
-    operation, node = _find_pending(view, node_id, report), view.node(node_id)
+    operation = _find_pending(view, node_id, report)
+    node = view.node(node_id)
     if operation is None or node is None or not (operation.service or node.role is Role.MANAGER):
         raise NotPermittedError("this node has no such work")
     if operation.phase is Phase.SWITCHING or operation.has_archive:
@@ -82,7 +84,8 @@ def order_for(view: View, crypto: Crypto, node_id: str, report: Report) -> Order
     labels = view.spec(service).labels if service else {}
     command = BACKUP_COMMAND if operation.action is Action.BACKUP else RESTORE_COMMAND
     last = find_last_backup(view, (operation.service, operation.slot))
-    keep, stack = value(labels, BACKUP_KEEP), labels.get(NAMESPACE_LABEL, "")
+    keep = value(labels, BACKUP_KEEP)
+    stack = labels.get(NAMESPACE_LABEL, "")
     if find_data(view, stack).complete and node.feature_level >= SAVES_LEVEL:
         keep = {**keep, "within": KEPT_DAYS + 1}
     # An older manager would record no recovery, and then take marked backups for a twin's.
@@ -136,14 +139,16 @@ def _list_former_repositories(
 
 
 def _list_pulls(view: View, crypto: Crypto, stored: StoredSpec) -> tuple[Pull, ...]:
-    image, service = stored.spec.image, view.services()[stored.service_id]
+    image = stored.spec.image
+    service = view.services()[stored.service_id]
     auth = header(crypto, login_of(view, image), login_for(view, service, registry_of(image)))
     return tuple(make_pre_pull(stored, reference, auth) for reference in references(stored))
 
 
 def accepted(view: View, node_id: str, report: Report, now: Timestamp) -> Sequence[Change]:
     """Return the changes that record a report; none if its phase is over."""
-    operation, node = _find_pending(view, node_id, report), view.node(node_id)
+    operation = _find_pending(view, node_id, report)
+    node = view.node(node_id)
     if operation is None or node is None:
         return ()
     changes = _record_report(view, operation, node, report, now)

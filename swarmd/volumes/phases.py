@@ -77,7 +77,8 @@ from swarmd.volumes.stamps.switches import accept_saved, record_switch, with_sta
 #: The longest that one phase keeps a slot stopped.
 HOLD_LIMIT = HOUR
 #: The longest phase of a scheduled operation, and the longest start of a scratch service.
-_PHASE_TIMEOUT, _START_TIMEOUT = 24 * HOUR, HOUR // 4
+_PHASE_TIMEOUT = 24 * HOUR
+_START_TIMEOUT = HOUR // 4
 #: The longest that a dump's command, which may hang, keeps the operations of other services waiting.
 _MAX_COMMAND_WAIT = HOUR // 60
 #: Longer than the leader takes to notice a silent host.  A later silence may be a reboot that mends it.
@@ -330,7 +331,8 @@ def _check_slot(view: View, operation: Operation) -> None:
 
 def _with_scratch_task(view: View, operation: Operation, now: Timestamp) -> Operation:
     """The operation with the container of its scratch service, once that is healthy."""
-    service_id, problem = scratch.scratch_id(operation), ""
+    service_id = scratch.scratch_id(operation)
+    problem = ""
     if view.service(service_id) is None:
         raise PreconditionError(f"its service {operation.scratch_name} was removed")
     for task in view.tasks_of(service_id).values():
@@ -417,7 +419,8 @@ def _stop_home_tasks(
     view: View, operation: Operation, service: Service, now: Timestamp
 ) -> Iterator[Change]:
     """Stop the tasks at the slot's home, and create the next ones, which wait for the operation's end."""
-    node, slots = view.nodes()[operation.node_id], slots_at_home(view, service, operation.slot)
+    node = view.nodes()[operation.node_id]
+    slots = slots_at_home(view, service, operation.slot)
     is_running = any(_filter_placed(tasks_in(view, member, slot)) for member, slot in slots)
     is_needed = is_running or operation.source != node.id
     if is_needed and (problem := refusal(view, service, operation.slot, node)):
@@ -439,7 +442,8 @@ def _stop_slot(
     view: View, operation: Operation, service: Service, slot: int, now: Timestamp
 ) -> Iterator[Change]:
     wanted = [task for task in tasks_in(view, service, slot) if task.is_wanted]
-    placed, reason = _filter_placed(wanted), Reason(Cause.OPERATION, operation.title)
+    placed = _filter_placed(wanted)
+    reason = Reason(Cause.OPERATION, operation.title)
     is_restored = operation.action is Action.RESTORE and service.name == operation.service
     for task in placed:
         yield PatchTask(id=task.id, desired_state=TaskState.SHUTDOWN, reason=reason)
@@ -485,7 +489,8 @@ def _describe_one_off(view: View, services: Sequence[Service]) -> str:
 
 def _rehome(view: View, operation: Operation, now: Timestamp) -> Iterator[Change]:
     """Make the operation's node the slot's only home, and mark the volumes that it leaves behind."""
-    source, reason = view.node(operation.source), Reason(Cause.OPERATION, operation.title)
+    source = view.node(operation.source)
+    reason = Reason(Cause.OPERATION, operation.title)
     target = view.nodes()[operation.node_id]
     names = [volume.name for volume in operation.volumes]
     if operation.source == target.id:

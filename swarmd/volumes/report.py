@@ -62,8 +62,11 @@ class VolumeReports:
         list_slots: Callable[[], Awaitable[Sequence[str]]] | None = None,
     ) -> None:
         self._list_slots = list_slots
-        self._engine, self._identity, self._peers = engine, identity, peers
-        self._files, self._remove = files, remove or engine.remove_volume
+        self._engine = engine
+        self._identity = identity
+        self._peers = peers
+        self._files = files
+        self._remove = remove or engine.remove_volume
         #: Older engines refuse a second measurement at the same time.
         self._measuring = asyncio.Lock()
 
@@ -81,7 +84,8 @@ class VolumeReports:
 
     async def collect_snapshot_slots(self, view: View) -> dict[NodeID, Sequence[str]]:
         """The slots with snapshots in the pool of each node that answers.  An older one names none."""
-        identity, found = self._identity(), dict[NodeID, Sequence[str]]()
+        identity = self._identity()
+        found = dict[NodeID, Sequence[str]]()
 
         async def ask(node: Node) -> None:
             if not node.pool or node.feature_level < DISK_LEVEL:
@@ -137,10 +141,8 @@ class VolumeReports:
             return await self._inspect_local_folder(name, query)
         if node.feature_level < FOLDERS_LEVEL:
             raise UnavailableError(f"the swarmd of {node.hostname} is too old: upgrade it")
-        link, payload = (
-            await self._peers.to_node(node, identity.advertise_address),
-            pack((name, query)),
-        )
+        link = await self._peers.to_node(node, identity.advertise_address)
+        payload = pack((name, query))
         answer = await link.call(methods.INSPECT_FOLDER, payload, timeout_s=_FOLDER_TIMEOUT_S)
         return unpack(answer, dict[str, Entry]) if query.paths else unpack(answer, FolderState)
 

@@ -31,7 +31,8 @@ WITH_FILES_TAG = "with-files"
 #: The tag of a live backup that has read a snapshot of its volumes.
 SNAPSHOT_TAG = "snapshot"
 #: Tags of a dump's second snapshot: the id of its dump, and each of its volumes.
-_DUMP_TAG, _VOLUME_TAG = "dump=", "volume="
+_DUMP_TAG = "dump="
+_VOLUME_TAG = "volume="
 #: The `host` of the snapshots of the swarm's state.
 _STATE_HOST = "swarm"
 SNAPSHOT_ID = re.compile("[0-9a-f]{64}")

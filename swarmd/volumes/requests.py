@@ -163,7 +163,8 @@ def _request_archive(view: View, request: Request, run: str, now: Timestamp) -> 
         name, slot = archive_requests.parse_undeployed(reference, unmounted)
     else:
         service, slot = find_slot(view, reference)
-        name, unmounted = service.name, "" if reference == request.slot else request.slot
+        name = service.name
+        unmounted = "" if reference == request.slot else request.slot
     operation = msgspec.structs.replace(
         queued(view, request.action, name, slot, run, now),
         is_requested=True,
@@ -349,7 +350,8 @@ def backup_mode(view: View, service: Service) -> Mode:
 
 def _find_home(view: View, operation: Operation, service: Service) -> Node | None:
     """Return the slot's home, or raise if it is unusable.  Only a restore may have none."""
-    homes, subject = homes_of(view, service.name, operation.slot), operation.subject
+    homes = homes_of(view, service.name, operation.slot)
+    subject = operation.subject
     if len(homes) > 1:
         names = " and ".join(map(name_of, homes))
         raise PreconditionError(f"{subject} has its home on {names}: remove all labels but one")
@@ -372,7 +374,8 @@ def _find_home(view: View, operation: Operation, service: Service) -> Node | Non
 
 def _check_lost(view: View, restore: Operation, service: Service, home: Node) -> None:
     """Raise if the home that the restore takes for lost is back, or still serves traffic."""
-    name, subject = name_of(home), restore.subject
+    name = name_of(home)
+    subject = restore.subject
     if not is_lost(view, home, restore.service, restore.slot):
         raise PreconditionError(f"{name} is back with the data of {subject}")
     if find_confirmed_fence(view, home_label(restore.service, restore.slot), home):
@@ -386,7 +389,8 @@ def _check_lost(view: View, restore: Operation, service: Service, home: Node) ->
 
 def _choose_node(view: View, operation: Operation, service: Service, home: Node | None) -> Node:
     """Choose the node that does the work."""
-    subject, is_move = operation.subject, operation.action is Action.MOVE
+    subject = operation.subject
+    is_move = operation.action is Action.MOVE
     node = view.node(operation.node_id)
     if operation.node_id and node is None:
         raise PreconditionError("its node was removed from the swarm")
@@ -408,7 +412,9 @@ def _choose_node(view: View, operation: Operation, service: Service, home: Node 
 
 def volumes_for(view: View, operation: Operation, service: Service) -> tuple[SlotVolume, ...]:
     """The volumes that an operation with its nodes works on.  Raises PreconditionError."""
-    action, slot, labels = operation.action, operation.slot, view.spec(service).labels
+    action = operation.action
+    slot = operation.slot
+    labels = view.spec(service).labels
     is_dump = operation.reads_dump
     if action is Action.TRIAL and operation.backup is None:
         raise PreconditionError(f"{operation.subject} has no backup yet")

@@ -53,7 +53,10 @@ log = logging.getLogger(__name__)
 
 #: The first that can leave attributes out of a restore.
 _OLDEST = (0, 18, 0)
-_INCOMPLETE, _MISSING, _LOCKED, _WRONG_PASSWORD = 3, 10, 11, 12
+_INCOMPLETE = 3
+_MISSING = 10
+_LOCKED = 11
+_WRONG_PASSWORD = 12
 #: restic itself tries an unreachable repository for a quarter of an hour.
 OPEN_S: Seconds = 30.0
 _LIST_S: Seconds = 120.0
@@ -180,7 +183,8 @@ class Restic:
         tags: Sequence[str],
     ) -> Snapshot:
         """See `Archive`."""
-        summary, errors = _Message(), _ReadErrors(maxlen=programs.error_lines().maxlen)
+        summary = _Message()
+        errors = _ReadErrors(maxlen=programs.error_lines().maxlen)
 
         def on_line(line: bytes) -> None:
             nonlocal summary
@@ -190,7 +194,8 @@ class Restic:
 
         words = ["--json", f"--host={host}", "--group-by=host"]
         words += (f"--tag={tag}" for tag in tags)
-        named, volumes = f"--stdin-filename={_DUMP}", content if isinstance(content, tuple) else ()
+        named = f"--stdin-filename={_DUMP}"
+        volumes = content if isinstance(content, tuple) else ()
         if volumes:
             words += ["--", *(str(Path(*Path(path).parts[-2:])) for path in volumes)]
         elif isinstance(content, Command):

@@ -67,9 +67,13 @@ class Runner:
         list_tasks: ListTasks = tuple,
         image_holder: ImageHolder | None = None,
     ) -> None:
-        self._pre_pull, self._artifacts, self._list_tasks = pre_pull, artifacts, list_tasks
-        self._ports, self._node_id = ports, node_id
-        self._ask_leader, self._export = ask_leader, export
+        self._pre_pull = pre_pull
+        self._artifacts = artifacts
+        self._list_tasks = list_tasks
+        self._ports = ports
+        self._node_id = node_id
+        self._ask_leader = ask_leader
+        self._export = export
         #: None before the first session
         self._operations: Sequence[Operation] | None = None
         self.transfers = Transfers(ports, peers, lambda: self._operations or ())
@@ -82,7 +86,8 @@ class Runner:
             methods.SNAPSHOT: (methods.COPY_VOLUME, self.mirrors.serve),
             methods.ARCHIVE: (methods.COPY_ARCHIVE, self.transfers.archives.serve),
         }
-        self._bell, self._cleanup_bell = Bell(), Bell()
+        self._bell = Bell()
+        self._cleanup_bell = Bell()
         #: the operations whose first phase this process has completed
         self._prepared: set[str] = set()
 
@@ -125,7 +130,8 @@ class Runner:
 
     async def _clean_up(self) -> None:
         """Remove the new volumes of operations that have ended, also of an earlier process."""
-        local, is_done = LocalVolumes(self._ports), True
+        local = LocalVolumes(self._ports)
+        is_done = True
         while True:
             await self._cleanup_bell.wait(None if is_done else _LOCAL_RETRY_INTERVAL_S)
             if self._operations is not None:

@@ -114,7 +114,8 @@ def create_copy(
 
 
 def _build_mounts(view: View, operation: Operation, service: Service) -> Iterator[Mount]:
-    spec, node = view.spec(service), view.nodes()[operation.node_id]
+    spec = view.spec(service)
+    node = view.nodes()[operation.node_id]
     for mount in spec.mounts:
         source = expanded(mount.source, spec, service, operation.slot, node)
         if mount.type == "volume" and any(volume.name == source for volume in operation.volumes):

@@ -316,9 +316,11 @@ def assume_moved(view: View, targets: Mapping[str, str]) -> View:
     """Fork the view, with each slot's home and tasks on its target node.  Raises SwarmError."""
     if not targets:
         return view
-    fork, running = Tables.of(view), TaskStatus(state=TaskState.RUNNING)
+    fork = Tables.of(view)
+    running = TaskStatus(state=TaskState.RUNNING)
     for reference, target in targets.items():
-        (service, slot), node = find_slot(view, reference), find_node(fork, target)
+        (service, slot) = find_slot(view, reference)
+        node = find_node(fork, target)
         for record in forecast_switch(fork, home_label(service.name, slot), node.id):
             fork.put_volume(record)
         _set_home(fork, service, slot, node)

@@ -163,10 +163,8 @@ def _lacks_successor(
     view: View, node: Node, name: str, stamps: Mapping[tuple[NodeID, str], bytes | None]
 ) -> bool:
     """Whether an old copy's volume has a record, but no node has just shown a copy with its data."""
-    record, own = (
-        find_record_on(view, name, node.id),
-        parse_stamp(name, stamps.get((node.id, name))),
-    )
+    record = find_record_on(view, name, node.id)
+    own = parse_stamp(name, stamps.get((node.id, name)))
     if record and (copy := record.find_copy(node.id)) and copy.has_own_writes:
         return True
     if record and own.stamp and own.stamp.role is CopyRole.CURRENT:
@@ -178,7 +176,8 @@ def _lacks_successor(
 def _was_seen(
     view: View, record: VolumeRecord, stamps: Mapping[tuple[NodeID, str], bytes | None]
 ) -> bool:
-    node, key = find_current_node(view, record), (record.node_id, record.name)
+    node = find_current_node(view, record)
+    key = (record.node_id, record.name)
     if node is None or key not in stamps or has_open_loss(view, record):
         return False
     if not can_stamp(view, node) or record.condition is Condition.UNCHECKED:

@@ -158,7 +158,8 @@ def _identify(view: View, node: Node | None) -> str | msgspec.UnsetType:
 
 def shown(view: View, operation: Operation) -> ShownOperation:
     """Convert an operation to its API form."""
-    source, node = view.node(operation.source), view.node(operation.node_id)
+    source = view.node(operation.source)
+    node = view.node(operation.node_id)
     return ShownOperation(
         id=operation.run,
         action=operation.action,
@@ -188,7 +189,9 @@ def shown(view: View, operation: Operation) -> ShownOperation:
 
 def status_text(operation: Operation) -> str:
     """Describe the progress, as in `copying while the task runs (1.2GiB of 2GiB)`."""
-    phase, done, total = operation.phase, operation.done_bytes, operation.total_bytes
+    phase = operation.phase
+    done = operation.done_bytes
+    total = operation.total_bytes
     if operation.problem:
         return f"{'failed' if phase is Phase.FAILED else 'waiting'}: {operation.problem}"
     text = _ACTION_TEXTS.get((operation.action, phase)) or _PHASE_TEXTS.get(phase) or phase.value

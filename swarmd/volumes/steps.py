@@ -75,9 +75,14 @@ class Step:
         artifacts: ArtifactBackups | None = None,
     ) -> None:
         self._artifacts = None if operation.service else artifacts
-        self._operation, self._transfers, self._export = operation, transfers, export
-        self._archive, self._files, self._clock = ports.archive, ports.volume_files, ports.clock
-        self._ports, self._local = ports, LocalVolumes(ports)
+        self._operation = operation
+        self._transfers = transfers
+        self._export = export
+        self._archive = ports.archive
+        self._files = ports.volume_files
+        self._clock = ports.clock
+        self._ports = ports
+        self._local = LocalVolumes(ports)
         self.report = Report(id=operation.id, run=operation.run, phase=operation.phase)
 
     def update(self, **fields: object) -> None:
@@ -92,7 +97,8 @@ class Step:
     async def run(self, order: Order) -> None:
         """Do this node's work for the operation's current phase.  Raises SwarmError or OSError."""
         self._operation = await omit_new_volumes(self._ports, self._operation)
-        operation, repository = self._operation, order.repository
+        operation = self._operation
+        repository = order.repository
         if operation.phase is Phase.SWITCHING:
             self.update(kept=await self._local.switch(operation))
         elif operation.stays_on_node:
@@ -115,7 +121,8 @@ class Step:
             await self._restore(order)
 
     async def _save_or_restore_locally(self) -> None:
-        operation, progress = self._operation, self._track_progress()
+        operation = self._operation
+        progress = self._track_progress()
         if operation.action is Action.SNAPSHOT:
             await save_in_pool(self._ports, operation, progress)
             return
@@ -133,7 +140,8 @@ class Step:
 
     async def _move(self, address: str) -> None:
         """Copy the slot's volumes from its home at `address` into new volumes."""
-        move, is_final = self._operation, self._operation.phase is Phase.OFFLINE
+        move = self._operation
+        is_final = self._operation.phase is Phase.OFFLINE
         if is_final:
             paths = [volume.path for volume in await self._local.incoming(move)]
         else:
@@ -149,7 +157,8 @@ class Step:
 
     async def _move_in_place(self) -> None:
         """Copy the volumes into the pool of their home, or out of it."""
-        move, is_final = self._operation, self._operation.phase is Phase.OFFLINE
+        move = self._operation
+        is_final = self._operation.phase is Phase.OFFLINE
         volumes = await self._local.own(move, may_run=None if is_final else move.task_prefixes)
         if is_final:
             paths = [volume.path for volume in await self._local.incoming(move)]
@@ -180,7 +189,8 @@ class Step:
         await self._local.check_replaceable(operation)  # a task may have written meanwhile
 
     async def _export_archive(self) -> None:
-        operation, is_live = self._operation, self._operation.mode is Mode.LIVE
+        operation = self._operation
+        is_live = self._operation.mode is Mode.LIVE
         may_run = ("",) if is_live else None if operation.holds_slot else operation.task_prefixes
         (volume,) = await self._local.own(operation, may_run=may_run)
         # No task stops before the client is there.
@@ -267,7 +277,8 @@ class Step:
     ) -> int:
         """Save these volumes beside the dump.  Returns their size in bytes."""
         size = sum([await self._files.size(path) for path in paths.values()])
-        host, tags = make_files_host(dump.host), make_files_tags(dump.id, list(paths), size)
+        host = make_files_host(dump.host)
+        tags = make_files_tags(dump.id, list(paths), size)
         tags += _list_marks(order)
         await self._archive.save(
             repository, tuple(paths.values()), self._track_progress(), host=host, tags=tags
@@ -357,7 +368,8 @@ class Step:
 
     async def _find_backup(self, order: Order) -> tuple[Repository, Backup, Snapshot | None]:
         """Return the repository, the backup to restore, and the snapshot of its volumes if any."""
-        operation, wanted = self._operation, self._operation.backup
+        operation = self._operation
+        wanted = self._operation.backup
         assert wanted is not None
         async with contextlib.aclosing(self._read_repositories(order)) as repositories:
             async for repository, snapshots, backups in repositories:
@@ -412,7 +424,8 @@ class Step:
         self, repository: Repository, snapshot: Snapshot, paths: Sequence[str], order: Order
     ) -> None:
         """Restore the volumes that the backup has.  One that was added since must not prevent that."""
-        operation, missing = self._operation, []
+        operation = self._operation
+        missing = []
         for volume, path in zip(operation.volumes, paths, strict=True):
             try:
                 await self._restore_volume(repository, snapshot.id, volume.name, path)
@@ -468,7 +481,9 @@ class Step:
         repository, backup, files = await self._find_backup(order)
         await self._archive.load(repository, backup.id, self._make_dump_command(order))
         incoming = await self._local.incoming(operation, may_run=(f"{operation.scratch_name}.",))
-        loaded, missing, saved = [], [], list_saved_volumes(files)
+        loaded = []
+        missing = []
+        saved = list_saved_volumes(files)
         for volume, new in zip(operation.volumes, incoming, strict=True):
             if await self._files.is_marked(new.path):
                 continue

@@ -50,8 +50,11 @@ class Transfers:
     def __init__(
         self, ports: Ports, peers: ConnectionPool, operations: Callable[[], Sequence[Operation]]
     ) -> None:
-        self._files, self._clock, self._local = ports.volume_files, ports.clock, LocalVolumes(ports)
-        self._peers, self._operations = peers, operations
+        self._files = ports.volume_files
+        self._clock = ports.clock
+        self._local = LocalVolumes(ports)
+        self._peers = peers
+        self._operations = operations
         self.archives = ArchiveConnections(operations)
         #: by run, each with the time at which it ends
         self._offers: dict[str, tuple[Operation, float]] = {}
@@ -69,9 +72,11 @@ class Transfers:
                     await asyncio.sleep(_POLL_INTERVAL_S)
             answer, path = await self._prepare_answer(move, request)
         except TimeoutError:
-            answer, path = Answer(error="the leader has not told it of this move"), ""
+            answer = Answer(error="the leader has not told it of this move")
+            path = ""
         except (SwarmError, OSError) as error:
-            answer, path = Answer(error=str(error)), ""
+            answer = Answer(error=str(error))
+            path = ""
         connection.send(pack(answer))
         if path:
             await self._files.send(path, connection)

@@ -82,7 +82,8 @@ def _name_copy(trial: Operation, origin: str) -> str:
 
 def _is_server(view: View, service: Service) -> bool:
     """A migration that has done its work is not repeated."""
-    spec, tasks = view.spec(service), view.tasks_of(service.id).values()
+    spec = view.spec(service)
+    tasks = view.tasks_of(service.id).values()
     last = max(tasks, key=lambda task: task.created_at, default=None)
     has_completed = last is not None and last.state is TaskState.COMPLETE
     is_lasting = service.job is None and not is_one_off(spec.labels)
@@ -115,7 +116,8 @@ def check(view: View, trial: Operation) -> None:
 
 def start(view: View, trial: Operation, owner: Service) -> Iterator[Change]:
     """Yield the changes that create the trial's network and services."""
-    name, labels = f"trial-{trial.run[-12:]}", {OPERATION_LABEL: trial.run}
+    name = f"trial-{trial.run[-12:]}"
+    labels = {OPERATION_LABEL: trial.run}
     network = NetworkSpec(name=name, labels=labels, internal=True)
     yield PutNetwork(record=Network(id=_make_network_id(trial.run), spec=network))
     selected = _select(view, trial, owner)
@@ -129,7 +131,8 @@ def start(view: View, trial: Operation, owner: Service) -> Iterator[Change]:
 def _isolate(
     view: View, trial: Operation, service: Service, selected: Mapping[str, Service]
 ) -> ServiceSpec:
-    origin, spec = view.spec(service), scratch.build_spec(view, trial, service)
+    origin = view.spec(service)
+    spec = scratch.build_spec(view, trial, service)
     container = spec.task_template.container_spec or ContainerSpec()
     task = new_task(view, service, view.time, slot=trial.slot)
     container = replace(
@@ -192,13 +195,17 @@ def judge(view: View, trial: Operation, owner: Service, now: Timestamp) -> Verdi
 
     One without data may need what a trial withholds, so its failure is only a warning.
     """
-    copies, members = _list_copies(view, trial), {trial.service, *trial.sharers}
+    copies = _list_copies(view, trial)
+    members = {trial.service, *trial.sharers}
     prefix = f"{view.spec(owner).labels.get(NAMESPACE_LABEL)}_"
     if members.isdisjoint(copies):
         raise PreconditionError("none of its services is a server that could be started")
-    waiting, warnings, started_at = list[str](), [], trial.since
+    waiting = list[str]()
+    warnings = []
+    started_at = trial.since
     for name in sorted(copies, key=lambda name: (name not in members, name)):
-        short, tasks = name.removeprefix(prefix), view.tasks_of(copies[name].id).values()
+        short = name.removeprefix(prefix)
+        tasks = view.tasks_of(copies[name].id).values()
         ready = next((task for task in tasks if task.is_wanted and task.is_ready), None)
         if ready and now - ready.running_at >= _STEADY_TIME:
             if name in members:
@@ -230,7 +237,8 @@ def _describe_withheld(view: View, name: str, copies: Mapping[str, Service]) -> 
     """A clause on the services and mounts without which a good copy may fail."""
     if (origin := view.service_named(name)) is None:
         return ""
-    spec, kept = view.spec(origin), {mount.target for mount in view.spec(copies[name]).mounts}
+    spec = view.spec(origin)
+    kept = {mount.target for mount in view.spec(copies[name]).mounts}
     lacking = [other for other in dependencies(spec) if other not in copies]
     lacking += [mount.target for mount in spec.mounts if mount.target not in kept]
     return f", which had to do without {', '.join(lacking)}," if lacking else ""

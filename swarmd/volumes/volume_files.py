@@ -61,7 +61,8 @@ _ROUNDING_S = 3
 #: A large file is patched where it differs.  In a file with hard links, that would change the others.
 _FIND_PATCHABLE = ("find", ".", "-type", "f", "-links", "1", "-size", "+4M", "-print0")
 _DAMAGE = (errno.EIO, errno.EUCLEAN, errno.EBADMSG, errno.EISDIR)
-_MARK, _STAMP = "swarmd-known", "swarmd-stamp"
+_MARK = "swarmd-known"
+_STAMP = "swarmd-stamp"
 
 
 class HostVolumeFiles:
@@ -175,7 +176,8 @@ class HostVolumeFiles:
                 "before Linux 5.10, the files of a running container cannot be copied safely: "
                 "stop the containers, and try again"
             )
-        began, done = time.time_ns(), 0
+        began = time.time_ns()
+        done = 0
         old_kernel = OldKernel.REFUSE if is_live else OldKernel.RUN
         run = functools.partial(
             programs.run,

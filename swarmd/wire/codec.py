@@ -184,7 +184,8 @@ def at_path(value: Any, path: str) -> list[tuple[dict[str, Any], str]]:
     found: list[tuple[dict[str, Any], str]] = []
     for step in path.lower().split("."):
         name = step.removesuffix("[]")
-        found, below = [], []
+        found = []
+        below = []
         for holder in holders:
             # Values of a wrong type are left for the record's decoder to refuse.
             if not isinstance(holder, dict):

@@ -358,7 +358,8 @@ def _expand_commands(
             for word in words
         )
 
-    replace, check = msgspec.structs.replace, container.healthcheck
+    replace = msgspec.structs.replace
+    check = container.healthcheck
     return replace(
         container,
         command=expand("the entrypoint", container.command),

@@ -235,7 +235,8 @@ def _in_task(subnets: Iterable[IPAMConfig]) -> list[dict[str, str]]:
 
 def attached(network: Network) -> msgspec.Raw:
     """The network inside a task's `NetworksAttachments`."""
-    spec, meta = network.spec, network.meta
+    spec = network.spec
+    meta = network.meta
     document = {
         "ID": network.id,
         "Version": {"Index": meta.version},

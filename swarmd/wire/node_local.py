@@ -78,7 +78,8 @@ def local_request(network: NodeLocal, configuration: Configuration | None = None
 
     What the configuration says is copied: an engine gives no labels to a network that names one.
     """
-    spec, given = network.spec, configuration or Configuration()
+    spec = network.spec
+    given = configuration or Configuration()
     subnets = tuple(
         _Subnet(config.subnet, config.ip_range, config.gateway) for config in spec.ipam_configs
     )

@@ -73,7 +73,8 @@ def _bytes(text: str) -> bytes:
 
 def _illegal_at(text: str) -> int:
     """Behind the padding, at the first character that is none of base64, or at the last group."""
-    padded, wrong = _PADDED.match(text), _NO_BASE64.search(text)
+    padded = _PADDED.match(text)
+    wrong = _NO_BASE64.search(text)
     if padded is not None:
         return padded.end()
     return len(text) - len(text) % 4 if wrong is None else wrong.start()
@@ -81,7 +82,8 @@ def _illegal_at(text: str) -> int:
 
 def encode(payload: Payload) -> bytes:
     """Encode a secret or config for `inspect`; a secret's data is left out."""
-    meta, spec = payload.meta, payload.spec
+    meta = payload.meta
+    spec = payload.spec
     data = {"Data": payload.data} if isinstance(payload, Config) else {}
     templating = {"Templating": to_docker(spec.templating)} if spec.templating else {}
     generator = {"Generator": spec.generator} if spec.generator else {}

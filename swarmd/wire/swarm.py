@@ -113,7 +113,8 @@ def decode_init(body: bytes) -> tuple[InitRequest, SpecChange]:
 
     Raises msgspec.DecodeError, BadRequestError.
     """
-    value, change = parse(body), SpecChange({})
+    value = parse(body)
+    change = SpecChange({})
     if isinstance(value, dict):
         change = _change(_value_at(value, "Spec"))
         value = {key: part for key, part in value.items() if key.lower() != "spec"}

@@ -86,7 +86,8 @@ class Expander:
 
     def __init__(self, fields: Struct, limits: Limits = OF_SPEC) -> None:
         self.fields = fields
-        self._limits, self._budget = limits, Budget(limits)
+        self._limits = limits
+        self._budget = Budget(limits)
 
     def expand(self, text: str, secrets: Mapping[str, bytes] | None = None) -> str:
         """A text with its templates replaced.  Only that of a variable has `secrets`, by targets.
@@ -110,7 +111,8 @@ class Expander:
         else:
             return _as_variable(expanded) if references.is_sensitive else expanded
         if self._budget.is_exceeded:
-            steps, characters = self._limits.steps, self._limits.characters
+            steps = self._limits.steps
+            characters = self._limits.characters
             problem = (
                 f"the templates take more than {steps} steps or {characters} characters together: "
                 "use fewer or shorter ones"

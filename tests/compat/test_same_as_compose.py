@@ -186,7 +186,8 @@ def test_every_key_means_the_same(tmp_path: Path, monkeypatch: pytest.MonkeyPatc
         )
         Path(name).write_text(f"{TOPS[index]}services:\n{''.join(services)}")
     Path("printed.json").write_text(printed(OWN))
-    ours, theirs = requests(Asked()), requests(Asked(files=["printed.json"]))
+    ours = requests(Asked())
+    theirs = requests(Asked(files=["printed.json"]))
     assert len(ours) == len(KEYS) + 1
     different = {
         name: (ours[name], theirs[name])
@@ -236,6 +237,7 @@ def test_the_same_files_variables_and_name_are_found(
         *(f"--project-name={name}" for name in filter(None, [asked.name])),
         *(f"--project-directory={name}" for name in filter(None, [asked.directory])),
     ]
-    theirs, project = json.loads(printed(variables, *flags)), find(asked, variables, pytest.fail)
+    theirs = json.loads(printed(variables, *flags))
+    project = find(asked, variables, pytest.fail)
     assert project.name == theirs["name"]
     assert project.load()[0].model["services"]["a"]["labels"] == theirs["services"]["a"]["labels"]

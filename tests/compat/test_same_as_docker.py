@@ -140,7 +140,8 @@ def both() -> Iterator[Both]:
     ],
 )  # fmt: skip
 def test_a_command_prints_and_exits_as_dockers_does(both: Both, args: str) -> None:
-    swarmd, docker = both.swarmd(args), both.docker(args)
+    swarmd = both.swarmd(args)
+    docker = both.docker(args)
     assert (swarmd.code, swarmd.out) == (docker.code, docker.out)
     # What swarmd advises comes after Docker's words.
     assert swarmd.err.startswith(docker.err.rstrip("\n"))
@@ -234,7 +235,8 @@ def test_a_stack_is_the_one_that_docker_deploys(both: Both, tmp_path: Path) -> N
         f"  db: {{image: busybox, command: {command}, networks: [back], deploy: {{mode: global}}}}\n"
         "networks: {back: {}}\n"
     )
-    specs, outs = [], []
+    specs = []
+    outs = []
     for run in (both.docker, both.swarmd):
         ran = run(f"stack deploy --detach=false --resolve-image never -c {file} pile")
         assert ran.code == 0, ran.err

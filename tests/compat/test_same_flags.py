@@ -226,7 +226,8 @@ def _settle(twin: Twin) -> None:
 def test_what_is_shown_is_shown_alike_by_both_command_lines(stocked: Twins, args: str) -> None:
     ours, docker = stocked.each(lambda twin: twin.docker(args))
     assert ours == docker
-    swarmd, docker = stocked.ours.swarmd(args), stocked.docker.docker_28(args)
+    swarmd = stocked.ours.swarmd(args)
+    docker = stocked.docker.docker_28(args)
     assert Ran(swarmd.code, swarmd.out, swarmd.err.strip()) == Ran(
         docker.code, docker.out, docker.err.strip()
     )
@@ -244,7 +245,8 @@ def test_a_story_has_the_same_results_with_our_command_line(stocked: Twins, stor
     """Errors may say more than Docker's, so only output and exit status are compared."""
     for args in _STORIES[story]:
         if args not in _OURS_APART and not args.startswith("info "):
-            ours, docker = stocked.ours.swarmd(args), stocked.docker.docker_28(args)
+            ours = stocked.ours.swarmd(args)
+            docker = stocked.docker.docker_28(args)
             assert (ours.code, ours.out) == (docker.code, docker.out), args
 
 

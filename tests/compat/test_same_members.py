@@ -8,7 +8,8 @@ pytestmark = pytest.mark.real
 
 _SLEEP = "busybox sleep 100000"
 #: Docker's refusal to remove a network, and what swarmd adds to it.
-_IN_USE, _ADVICE = "is in use by task <id>", ": stop or disconnect container one on node <host>"
+_IN_USE = "is in use by task <id>"
+_ADVICE = ": stop or disconnect container one on node <host>"
 #: In this order; what a command prints, says and ends with is the same.
 _STORY = (
     "network create -d overlay --attachable open",

@@ -126,7 +126,8 @@ def test_labels_are_updated_alike(stocked: Twins, noun: str) -> None:
     def story(twin: Twin) -> list[object]:
         path = f"/{noun}s/free"
         found = twin.ask("GET", path)[1]
-        version, spec = found["Version"]["Index"], found["Spec"]
+        version = found["Version"]["Index"]
+        spec = found["Spec"]
         kept = twin.ask("POST", f"{path}/update?version={version}", {**spec, "Labels": {"n": "m"}})
         shown = twin.plain(json.dumps(twin.ask("GET", path)[1]["Spec"], sort_keys=True))
         return [

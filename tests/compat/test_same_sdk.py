@@ -90,7 +90,8 @@ class _Story:
 
 
 def _tell(story: _Story) -> None:
-    client, step = story.client, story.step
+    client = story.client
+    step = story.step
     step("swarm", lambda: sorted(client.swarm.attrs))
     step("unlock key", client.swarm.get_unlock_key)
     step("no such node", lambda: client.nodes.get("nope"))
@@ -134,7 +135,8 @@ def _tell_of_payloads(story: _Story, noun: Any) -> None:
 
 
 def _tell_of_a_service(story: _Story) -> None:
-    client, step = story.client, story.step
+    client = story.client
+    step = story.step
     step("create", lambda: story.service().name)
     step("create again", lambda: story.service(endpoint_spec=None))
     step("bad name", lambda: story.service(name="bad name", endpoint_spec=None))

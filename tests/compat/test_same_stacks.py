@@ -53,7 +53,8 @@ def _remove(twin: Twin) -> None:
 def test_a_file_becomes_the_same_services(twins: Twins, name: str) -> None:
     twins.both("network create -d overlay elsewhere")
     try:
-        outs, specs = [], []
+        outs = []
+        specs = []
         for twin, run in _ways(twins):
             ran = run(f"{_DEPLOY} -c {_COMPOSE / name} st")
             assert ran.code == 0, ran.err

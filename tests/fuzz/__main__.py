@@ -23,7 +23,8 @@ ROUND = settings(
 def main(minutes: float, names: tuple[str, ...]) -> None:
     """Feed bytes to decoders; the first failure is shown with the smallest input that causes it."""
     chosen = [one for one in DECODERS if not names or one.name in names]
-    end, inputs = time.perf_counter() + 60 * minutes, 0
+    end = time.perf_counter() + 60 * minutes
+    inputs = 0
     while time.perf_counter() < end:
         for decoder in chosen:
             inputs += _round(decoder)

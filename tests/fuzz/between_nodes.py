@@ -129,7 +129,8 @@ def _changes() -> tuple[Any, ...]:
 def _image() -> bytes:
     tables = Tables()
     store.apply(tables, 7, records.entry(*_changes(), request_id="r"))
-    first, last = (b"\0a", 6, 2), (b"\0b", 7, 2)
+    first = (b"\0a", 6, 2)
+    last = (b"\0b", 7, 2)
     head = snapshot.Head(snapshot.FORMAT, first, last, Configuration(("1",), ("2",)))
     return snapshot.join([snapshot.encode_head(head), *store.snapshot(tables.view())])
 

@@ -78,7 +78,8 @@ def json(samples: Sequence[bytes]) -> st.SearchStrategy[bytes]:
     @st.composite
     def changed(draw: st.DrawFn) -> bytes:
         at = draw(st.integers(0, len(samples) - 1))
-        path, new = draw(st.sampled_from(parts[at])), draw(values() | _EXTREMES)
+        path = draw(st.sampled_from(parts[at]))
+        new = draw(values() | _EXTREMES)
         return msgspec.json.encode(_with(msgspec.json.decode(samples[at]), path, new))
 
     return damaged(samples) | changed() | whole

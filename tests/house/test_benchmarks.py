@@ -39,7 +39,8 @@ def test_a_second_run_repeats_only_what_has_failed(tmp_path, monkeypatch, flag, 
 
 def fake_machine(monkeypatch, tmp_path, loads: list[float]) -> None:
     """Four cores, of which the next of `loads` are busy in each second."""
-    stat, idle = tmp_path / "stat", [5000]
+    stat = tmp_path / "stat"
+    idle = [5000]
 
     def sleep(seconds: float) -> None:
         idle.append(round(100 * seconds * (4 - loads.pop(0))))

@@ -60,7 +60,8 @@ def test_an_old_name_leads_to_the_same_object_as_the_new_one() -> None:
         before, after = (import_module(f"swarmd.{one}") for one in (was, now))
         names = {old_name: new_name} if old_name else {n: n for n in dir(before) if n[0] != "_"}
         for one, other in names.items():
-            value, has_row = getattr(before, one), not old_name and f"{was}:{one}" in OLD_NAMES
+            value = getattr(before, one)
+            has_row = not old_name and f"{was}:{one}" in OLD_NAMES
             if not (has_row or f"{was}:{one}" in ADAPTED or isinstance(value, ModuleType)):
                 assert value is vars(after)[other], old
 

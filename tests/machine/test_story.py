@@ -176,7 +176,8 @@ def test_it_runs_tasks_behind_the_mesh(swarm: RealSwarm, machine: Machine) -> No
 
 
 def test_an_upgrade_stops_no_task(swarm: RealSwarm, machine: Machine) -> None:
-    before, task = containers(machine), task_on(swarm, HERE, "web")
+    before = containers(machine)
+    task = task_on(swarm, HERE, "web")
     daemon = ("systemctl", "show", "--value", "--property=MainPID", "swarmd")
     old = machine.run(*daemon)
     with losing_nothing(swarm, machine.ip):

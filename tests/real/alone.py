@@ -28,7 +28,8 @@ class Alone:
 
     def __init__(self, lab: Lab, docker: Path, folder: Path) -> None:
         self.swarm = RealSwarm(lab, docker, folder, nodes=1)
-        self.lab, self.host = lab, self.swarm.host(1)
+        self.lab = lab
+        self.host = self.swarm.host(1)
         self.daemon = self.swarm.daemons[1]
         #: as the daemon is told
         self.state_dir = lab.host_folder(self.host) / "swarmd"

@@ -68,7 +68,9 @@ class Blog:
     """Remembers all that was published, so that any later step can check it."""
 
     def __init__(self, swarm: RealSwarm, folder: Path, registry: str) -> None:
-        self.swarm, self._folder, self.registry = swarm, folder, registry
+        self.swarm = swarm
+        self._folder = folder
+        self.registry = registry
         self.project = folder / "blog"
         #: where the site's name leads
         self.address = swarm.ip(1)
@@ -76,7 +78,8 @@ class Blog:
         self.posts: list[Post] = []
         #: the headings of the sections whose commands have run
         self.followed: list[str] = []
-        self._scheme, self._password = "http", secrets.token_hex(16)
+        self._scheme = "http"
+        self._password = secrets.token_hex(16)
 
     # -- its operator
 
@@ -157,7 +160,8 @@ class Blog:
 
     def publish(self, title: str) -> None:
         """Add a post and an upload, in the session that began at the installation."""
-        session, text = ["--cookie", str(self._folder / "cookies")], secrets.token_hex(1000)
+        session = ["--cookie", str(self._folder / "cookies")]
+        text = secrets.token_hex(1000)
         nonce = self.request("/wp-admin/admin-ajax.php?action=rest-nonce", *session)
         session += ["--header", f"X-WP-Nonce: {nonce}"]
         file = f"file={text};filename=upload.txt"

@@ -20,7 +20,8 @@ from tools.lab import cgroups, stores
 from tools.lab.busybox import busybox_tar
 from tools.lab.waits import stretch
 
-ADDRESS, NEIGHBOUR = "192.0.2.11", "192.0.2.12"
+ADDRESS = "192.0.2.11"
+NEIGHBOUR = "192.0.2.12"
 _PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 _ENABLED = ("containerd.service", "docker.service")
 _LONGEST_S = 90.0
@@ -212,7 +213,8 @@ class Booted(Host):
 
     def plug(self, switch: int, address: str) -> None:
         """A cable to the bridge `lan` in the network namespace of process `switch`, until it fails."""
-        enter, port = ("nsenter", "--net", "--target", str(switch)), f"p{self.init()}"
+        enter = ("nsenter", "--net", "--target", str(switch))
+        port = f"p{self.init()}"
         self.run("ip", "link", "del", "up0")
         cable = f"ip link add {port} master lan up type veth peer name up0 netns {self.init()}"
         subprocess.run([*enter, *cable.split()], check=True)

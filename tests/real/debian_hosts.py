@@ -110,7 +110,8 @@ class DebianHost(Host):
         self.name = name
         self.address = (ADDRESSES | SPARE_ADDRESSES)[name]
         self.root = self._folder / "root"
-        self._enter, self._inner_root = _enter(router), folder / "root"
+        self._enter = _enter(router)
+        self._inner_root = folder / "root"
         self._boot_arguments = (str(folder), self._cgroup, name, str(image / "apt"), str(given))
         self._has_power = threading.Event()
         self._power_supply: threading.Thread | None = None
@@ -233,7 +234,8 @@ class Site:
     def __init__(
         self, hosts: list[DebianHost], laptop: DebianHost, given: Path, office: int
     ) -> None:
-        self.hosts, self.laptop = hosts, laptop
+        self.hosts = hosts
+        self.laptop = laptop
         self.logins = [f"ops@{host.name}" for host in hosts]
         #: what is put here, all of them see in /given
         self.given = given
@@ -333,7 +335,9 @@ def boot_site(
     Fails if their journals tell of trouble, unless that is with the `expected` unit.
     With `has_spares`, h4 to h6 are among the hosts too.
     """
-    image, given, disk = (IMAGES / suite).resolve(), folder / "given", folder / "disk"
+    image = (IMAGES / suite).resolve()
+    given = folder / "given"
+    disk = folder / "disk"
     if not (image / "built").exists():
         pytest.fail(f"no files for hosts in {image}: run `make .hosts/{suite}/built`")
     given.mkdir()

@@ -12,7 +12,12 @@ from swarmd.linux.networking.netlink import CREATE, NESTED, message, nft_socket,
 #: Of every entry, for `conntrack -D --mark`.
 MARK = 77
 #: linux/netfilter/nfnetlink_conntrack.h and nf_conntrack_common.h
-_NEW, _ORIGINAL, _REPLY, _STATUS, _TIMEOUT, _MARK = 0x100, 1, 2, 3, 7, 8
+_NEW = 0x100
+_ORIGINAL = 1
+_REPLY = 2
+_STATUS = 3
+_TIMEOUT = 7
+_MARK = 8
 _ANSWERED_ASSURED_CONFIRMED = 0b1110
 
 
@@ -25,7 +30,8 @@ def _direction(kind, source, destination):
 
 
 def _entry(number):
-    client, server = b"\xc6\x12" + number.to_bytes(4), b"\xc6\x13\0\1\0\x09"
+    client = b"\xc6\x12" + number.to_bytes(4)
+    server = b"\xc6\x13\0\1\0\x09"
     body = bytes((socket.AF_INET, 0, 0, 0))
     body += _direction(_ORIGINAL, client, server) + _direction(_REPLY, server, client)
     for kind, value in ((_STATUS, _ANSWERED_ASSURED_CONFIRMED), (_TIMEOUT, 120), (_MARK, MARK)):

@@ -14,7 +14,8 @@ import time
 
 #: Enough to reach each of three replicas twice.
 _PER_ADDRESS = 6
-_PAUSE_S, _TCP_S = 0.05, 10.0
+_PAUSE_S = 0.05
+_TCP_S = 10.0
 
 
 def _echo(connection):

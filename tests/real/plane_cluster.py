@@ -33,7 +33,8 @@ from tools.lab.waits import stretch
 ROOT = Path(__file__).parents[2]
 SERVICE = ServiceID("webservice")
 #: Published TCP port, and the UDP port that the same tasks answer on.
-PORT, UDP_PORT = 8080, 8053
+PORT = 8080
+UDP_PORT = 8053
 LONGEST_S = 60.0
 
 #: Answers who it is and whom it sees.
@@ -93,7 +94,9 @@ except OSError as error:
 else:
     print("connected")
 """
-REFUSED, SILENT, CONNECTED = "ConnectionRefusedError", "TimeoutError", "connected"
+REFUSED = "ConnectionRefusedError"
+SILENT = "TimeoutError"
+CONNECTED = "connected"
 
 
 class Seen(NamedTuple):

@@ -62,7 +62,8 @@ class PlaneNode:
     """The loops of one node."""
 
     def __init__(self, engine: DockerEngine) -> None:
-        self.engine, self.kernel = engine, LinuxKernel()
+        self.engine = engine
+        self.kernel = LinuxKernel()
         self.mesh = MeshLoop(self.kernel)
         self.overlay = OverlayLoop(
             engine, self.kernel, on_made=self.mesh.resync, guarded=self.mesh.guarded
@@ -95,7 +96,9 @@ class PlaneNode:
 
     async def serve(self, path: str) -> None:
         """Until it has left."""
-        leaving, stopped, gone = asyncio.Event(), asyncio.Event(), asyncio.Event()
+        leaving = asyncio.Event()
+        stopped = asyncio.Event()
+        gone = asyncio.Event()
 
         async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
             order = msgspec.msgpack.decode(await reader.read(), type=Order)

@@ -5,7 +5,8 @@ from collections.abc import Iterator
 
 from tools.lab.waits import stretch
 
-_SHORTEST_S, _LONGEST_S = 0.1, 1.0
+_SHORTEST_S = 0.1
+_LONGEST_S = 1.0
 
 
 def attempts(longest_s: float) -> Iterator[None]:

@@ -29,7 +29,8 @@ TARGETS = (
     *(f"swarmd/stacks/{path}" for path in ("site/branch", "site/revisions", "wiki/revisions")),
 )
 #: The hosts that are the first and the last home of `db` and of `files`.
-OLD_HOME, NEW_HOME = 2, 3
+OLD_HOME = 2
+NEW_HOME = 3
 GIT_URL = "git://127.0.0.1/site"
 _COMMAND_S = 300
 _PROJECT = """
@@ -56,7 +57,9 @@ class DataSwarm:
     """The swarm, and its user, whose command has the version of the manager."""
 
     def __init__(self, swarm: RealSwarm, folder: Path, image: str) -> None:
-        self.swarm, self.folder, self.image = swarm, folder, image
+        self.swarm = swarm
+        self.folder = folder
+        self.image = image
 
     def run(self, line: str, *argv: str, stdin: str = "", status: int = 0) -> str:
         daemon = self.swarm.daemons[1]

@@ -68,7 +68,8 @@ def take_snapshot(swarm: RealSwarm) -> None:
 
 def use_stack(swarm: RealSwarm, code: Path) -> list[str]:
     """Use those features that the version has.  Returns the API paths that show the result."""
-    targets, level = [*_TARGETS], level_of(code)
+    targets = [*_TARGETS]
+    level = level_of(code)
     swarm.form(managers=1)
     if level >= LOCK_LEVEL:
         swarm.docker(1, "swarm", "update", "--autolock")

@@ -13,7 +13,8 @@ from pathlib import Path
 from tests.real.swarm import RealSwarm
 from tools.lab.shell import sh
 
-USER, PASSWORD = "alice", "secret"
+USER = "alice"
+PASSWORD = "secret"
 #: as `htpasswd -B` writes it
 _HTPASSWD = f"{USER}:$2b$05$skZ5FujheTL96Kma4ueYt.uBaNAHUFR7tIMR/N8yfYJPqBBr8Pp8m\n"
 ADDRESS = "127.0.0.1:5000"
@@ -30,7 +31,9 @@ def registry(swarm: RealSwarm, folder: Path) -> Iterator[str]:
 def outside_registry(swarm: RealSwarm, folder: Path) -> Iterator[str]:
     """Its address on the host outside.  All engines trust its certificate, `folder/ca.crt`."""
     outside = swarm.numbers[-1] + 1
-    address, certificate, key = f"{swarm.ip(outside)}:5000", folder / "ca.crt", folder / "key.pem"
+    address = f"{swarm.ip(outside)}:5000"
+    certificate = folder / "ca.crt"
+    key = folder / "key.pem"
     sh(
         *("openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=registry"),
         *("-addext", f"subjectAltName=IP:{swarm.ip(outside)}"),
@@ -38,7 +41,8 @@ def outside_registry(swarm: RealSwarm, folder: Path) -> Iterator[str]:
     )
     with contextlib.ExitStack() as stack:
         for number in swarm.numbers:
-            host, trusted = swarm.host(number), f"etc/docker/certs.d/{address}"
+            host = swarm.host(number)
+            trusted = f"etc/docker/certs.d/{address}"
             swarm.lab.run(host, ["install", "-D", str(certificate), f"/{trusted}/ca.crt"])
             # From outside, because the host may be off by then.
             stack.callback(shutil.rmtree, swarm.lab.host_folder(host) / trusted)

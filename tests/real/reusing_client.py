@@ -18,7 +18,8 @@ from collections import deque
 _PORTS = range(20_000, 22_000)
 #: Connections that are open at once.
 _OPEN = 50
-_PAUSE_S, _TCP_S = 0.001, 10.0
+_PAUSE_S = 0.001
+_TCP_S = 10.0
 
 
 def _stays(connection):
@@ -30,7 +31,11 @@ def _stays(connection):
 
 
 def main(port, address):
-    is_over, waiting, done, lost, asked = threading.Event(), deque(), [], [], 0
+    is_over = threading.Event()
+    waiting = deque()
+    done = []
+    lost = []
+    asked = 0
     signal.signal(signal.SIGTERM, lambda *_: is_over.set())
     print("asking", flush=True)
     for own in itertools.cycle(_PORTS):

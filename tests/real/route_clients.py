@@ -16,7 +16,9 @@ from collections.abc import Callable
 
 CA, HOST, *NODES = sys.argv[1:]
 GOING_AWAY = b"\x88\x02\x03\xe9"
-done, answered, lost = threading.Event(), Counter[str](), list[str]()
+done = threading.Event()
+answered = Counter[str]()
+lost = list[str]()
 
 
 def connect(node: str, host: str) -> ssl.SSLSocket:

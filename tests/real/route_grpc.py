@@ -69,7 +69,8 @@ def ask(ca: str, address: str, host: str) -> dict[str, list[object]]:
             return [answer.decode(), *ending(call)]
 
         def stream(method: str, request: bytes) -> list[object]:
-            call, messages = channel.unary_stream(f"/Shop/{method}")(request, _CALL_S), []
+            call = channel.unary_stream(f"/Shop/{method}")(request, _CALL_S)
+            messages = []
             with contextlib.suppress(grpc.RpcError):  # `ending` tells it
                 for message in call:
                     messages.append(message.decode())

@@ -23,7 +23,8 @@ from pathlib import Path
 
 _WEBSOCKET = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11"
 _GOING_AWAY = b"\x88\x02\x03\xe9"
-stop, talking = threading.Event(), set[threading.Thread]()
+stop = threading.Event()
+talking = set[threading.Thread]()
 dropped: list[str] = []
 
 

@@ -40,7 +40,8 @@ class Client:
     """curl on the host outside."""
 
     def __init__(self, swarm: RealSwarm, ca: Path) -> None:
-        self.swarm, self.ca = swarm, ca
+        self.swarm = swarm
+        self.ca = ca
 
     def ask(self, url: str, *options: str, node: int = 1) -> tuple[int, str]:
         argv = ["curl", "-q", "-s", "--noproxy", "*", "-m30", "--cacert", str(self.ca), *options]
@@ -115,7 +116,8 @@ class Seen(msgspec.Struct):
 @contextmanager
 def asking(client: Client) -> Iterator[Seen]:
     """Clients ask `shop_site` on every node meanwhile; then the result is filled in."""
-    swarm, seen = client.swarm, Seen()
+    swarm = client.swarm
+    seen = Seen()
     argv = [sys.executable, "-S", str(_HERE / "route_clients.py"), str(client.ca), "shop.test"]
     command = swarm.lab.command(swarm.host(OUTSIDE), [*argv, *map(swarm.ip, swarm.numbers)])
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as clients:
@@ -123,4 +125,5 @@ def asking(client: Client) -> Iterator[Seen]:
         assert clients.stdout.readline() == b"asking\n"
         yield seen
         result = json.loads(clients.communicate(timeout=stretch(60))[0])
-    seen.answered, seen.lost = result["answered"], result["lost"]
+    seen.answered = result["answered"]
+    seen.lost = result["lost"]

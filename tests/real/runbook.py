@@ -33,7 +33,8 @@ class Runbook:
     """Types commands of the page; files of `/root` are in `folder`."""
 
     def __init__(self, swarm: RealSwarm, folder: Path) -> None:
-        self._swarm, self._folder = swarm, folder
+        self._swarm = swarm
+        self._folder = folder
 
     def follow(self, heading: str, words: Mapping[str, str] | None = None) -> str:
         """Run a section's commands, with `words` in the place of others; what they printed."""
@@ -43,7 +44,8 @@ class Runbook:
 
     def run(self, number: int, command: str, words: Mapping[str, str]) -> str:
         """One command."""
-        swarm, host = self._swarm, self._swarm.host(number)
+        swarm = self._swarm
+        host = self._swarm.host(number)
         for word, instead in words.items():
             command = command.replace(word, instead)
         command = command.replace("/root/", f"{self._folder}/")

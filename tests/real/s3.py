@@ -47,7 +47,8 @@ def serve_bucket(swarm: RealSwarm, folder: Path, keys: Keys) -> Iterator[str]:
     if not RCLONE.exists():
         pytest.fail("no rclone to serve S3: install micromamba, and run `make .rclone/bin/rclone`")
     outside = swarm.numbers[-1] + 1
-    host, address = swarm.host(outside), f"{swarm.ip(outside)}:9000"
+    host = swarm.host(outside)
+    address = f"{swarm.ip(outside)}:9000"
     (folder / "buckets" / "backups").mkdir(parents=True, exist_ok=True)
     flags = (f"--addr={address}", f"--auth-key={keys.key_id},{keys.secret}", "--config=/dev/null")
     argv = [str(RCLONE), "serve", "s3", *flags, str(folder / "buckets")]

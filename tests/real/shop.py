@@ -69,7 +69,8 @@ class Shop:
     """The stack `shop`, deployed from a copy of the example in `folder`.  It dumps each minute."""
 
     def __init__(self, swarm: RealSwarm, folder: Path, registry: str) -> None:
-        self.swarm, self.registry = swarm, registry
+        self.swarm = swarm
+        self.registry = registry
         self.load = Load(street_of(swarm))
         #: stack.yml, settings.toml and db_password, for a test to edit
         self.files = Path(shutil.copytree(EXAMPLE, folder / "shop"))

@@ -50,7 +50,8 @@ def check_ledger(shop: Shop, failovers: int) -> None:
     found = re.findall(r"lacks its writes from (\S+Z) to \S+Z.*?until\s+(\S+Z)", status, re.DOTALL)
     spans = [[datetime.fromisoformat(text).timestamp() for text in span] for span in found]
     assert len(spans) == failovers, status
-    lost, offset = set(shop.lost()), time.time() - time.perf_counter()  # noqa: TID251
+    lost = set(shop.lost())
+    offset = time.time() - time.perf_counter()  # noqa: TID251
     assert len(lost) < len([seen for seen in shop.load.seen() if seen.order])
     for seen in (seen for seen in shop.load.seen() if seen.row in lost):
         assert any(

@@ -17,14 +17,17 @@ from tests.real.polling import attempts
 from tests.real.swarm import RealSwarm
 from tools.lab.linux import CLONE_NEWNET, setns
 
-PORT, SITE = 8088, "shop.localhost"
+PORT = 8088
+SITE = "shop.localhost"
 #: Five orders a second, each on a new connection.
 _PAUSE_S = 0.2
 #: A slow shop gets fewer: about so many at once, which is half of its workers.
-_CONCURRENT_ORDERS, _LONGEST_PAUSE_S = 3, 2.0
+_CONCURRENT_ORDERS = 3
+_LONGEST_PAUSE_S = 2.0
 #: The pace follows the mean time of this many confirmed orders, the latest ones.
 _RECENT_ORDERS = 5
-_PATIENCE_S, _LONGEST_S = 10.0, 120.0
+_PATIENCE_S = 10.0
+_LONGEST_S = 120.0
 
 
 class Seen(NamedTuple):
@@ -220,6 +223,7 @@ class Load:
         try:
             status, body = ask(address, method, item, trust, path)
         except (OSError, http.client.HTTPException) as error:
-            status, body = 0, {"error": repr(error)}
+            status = 0
+            body = {"error": repr(error)}
         told = {key: body[key] for key in ("version", "banner", "error") if key in body}
         return sent._replace(ended=time.perf_counter(), status=status, order=body.get("id"), **told)

@@ -97,12 +97,14 @@ def busybox_tar() -> bytes:
     with tarfile.open(fileobj=out, mode="w") as tar:
         for folder in ("bin", "etc", "tmp", "root"):
             info = tarfile.TarInfo(folder)
-            info.type, info.mode = tarfile.DIRTYPE, 0o755
+            info.type = tarfile.DIRTYPE
+            info.mode = 0o755
             tar.addfile(info)
         tar.add(Path(busybox).resolve(), "bin/busybox")
         for applet in sorted(set(applets.stdout.split()) - {"busybox"}):
             info = tarfile.TarInfo(f"bin/{applet}")
-            info.type, info.linkname = tarfile.SYMTYPE, "busybox"
+            info.type = tarfile.SYMTYPE
+            info.linkname = "busybox"
             tar.addfile(info)
         users = b"root:x:0:0:root:/root:/bin/sh\n"
         info = tarfile.TarInfo("etc/passwd")

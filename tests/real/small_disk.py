@@ -10,7 +10,8 @@ class SmallDisk:
     """Of one host; `size` as `mount` takes it."""
 
     def __init__(self, lab: Lab, host: str, size: str) -> None:
-        self._lab, self._host = lab, host
+        self._lab = lab
+        self._host = host
         folder = lab.host_folder(host) / "swarmd"
         self._ballast = folder / ".ballast"
         folder.mkdir(mode=0o700)
@@ -32,7 +33,8 @@ class SmallEngineDisk:
     """The same for an engine's images and volumes.  Stop the engine to mount or unmount it."""
 
     def __init__(self, lab: Lab, host: str) -> None:
-        self._lab, self._host = lab, host
+        self._lab = lab
+        self._host = host
         self._root = str(lab.host_folder(host) / "docker")
         self._disk = f"{self._root}-disk"
 

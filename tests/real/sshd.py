@@ -54,7 +54,8 @@ def sshd(swarm: RealSwarm, number: int, folder: Path, users: Mapping[str, str]) 
     }
     # A remote docker command runs another one here.
     settings["SetEnv"] = "PATH=/run/bin:/usr/bin:/bin"
-    host, etc = swarm.host(number), f"{folder}/passwd.before"
+    host = swarm.host(number)
+    etc = f"{folder}/passwd.before"
     prepare = f"mkdir -p /run/sshd; install -m 644 {folder}/user.pub /run/authorized; cp /etc/passwd {etc}"
     prepare += f"; install -D {swarm.docker_command(number)[0]} /run/bin/docker"
     swarm.lab.run(host, ["sh", "-ec", f"{prepare}; cat {folder}/passwd >>/etc/passwd"])

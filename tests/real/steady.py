@@ -17,7 +17,9 @@ from tests.real.swarm import BRIEFLY, SLEEP, RealSwarm
 from tools.lab.waits import stretch
 
 PORT = 8080
-NETWORK, SERVICE, WITNESS = "shop", "web", "witness"
+NETWORK = "shop"
+SERVICE = "web"
+WITNESS = "witness"
 _INSIDE = 80
 _HERE = Path(__file__).parent
 _PYTHON = Path(sys.executable).resolve()

@@ -54,7 +54,8 @@ class Way:
                 forget()
                 continue
             now = time.perf_counter()
-            self.gap_s, answered = max(self.gap_s, now - answered), now
+            self.gap_s = max(self.gap_s, now - answered)
+            answered = now
         self.gap_s = max(self.gap_s, time.perf_counter() - answered)
 
 
@@ -65,10 +66,12 @@ class Stream:
     """A TCP client."""
 
     def __init__(self, address: str, port: int, *, is_kept: bool) -> None:
-        self._place, self._is_kept = (address, port), is_kept
+        self._place = (address, port)
+        self._is_kept = is_kept
         self._connection: socket.socket | None = None
         #: answers over this connection, and the last of them
-        self._count, self._answer = 0, b""
+        self._count = 0
+        self._answer = b""
 
     def ask(self) -> None:
         """Raises OSError, also if the connection ends without an answer."""
@@ -83,7 +86,8 @@ class Stream:
             if not part:
                 raise ConnectionError(f"closed after {answer!r}")
             answer += part
-        self._count, self._answer = self._count + 1, answer
+        self._count = self._count + 1
+        self._answer = answer
         if not self._is_kept or b"close" in answer:
             self.forget()
 
@@ -102,7 +106,8 @@ class Datagrams:
     """A UDP client."""
 
     def __init__(self, address: str, port: int, *, is_kept: bool) -> None:
-        self._place, self._is_kept = (address, port), is_kept
+        self._place = (address, port)
+        self._is_kept = is_kept
         self._count = 0
         self._answer = b""
         self._socket = self._opened()
@@ -137,7 +142,8 @@ class Datagrams:
 def main(port: int, addresses: list[str]) -> None:
     """Returns after SIGTERM."""
     signal.signal(signal.SIGTERM, lambda *_: _IS_OVER.set())
-    ways, threads = [], []
+    ways = []
+    threads = []
     for address in addresses:
         for kind in (Stream, Datagrams):
             for is_kept in (False, True):

@@ -50,7 +50,8 @@ class RealSwarm:
 
     def __init__(self, lab: Lab, docker: Path, folder: Path, *, nodes: int = NODES) -> None:
         self.lab = lab
-        self._docker, self._folder = docker, folder
+        self._docker = docker
+        self._folder = folder
         self.numbers = range(1, nodes + 1)
         self.daemons = {number: HostSwarmd(lab, self.host(number)) for number in self.numbers}
 

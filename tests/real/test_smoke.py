@@ -30,7 +30,8 @@ def test_a_project_is_routed_and_updated_and_outlives_the_leaders_host(
 ) -> None:
     hosts.reset()
     hosts.form(managers=3)
-    client, file = Client(hosts, tmp_path / "ca.pem"), tmp_path / "compose.yaml"
+    client = Client(hosts, tmp_path / "ca.pem")
+    file = tmp_path / "compose.yaml"
     file.write_text(COMPOSE)
     (tmp_path / "www").mkdir()
 

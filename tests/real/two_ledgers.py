@@ -28,7 +28,9 @@ class Client:
     """Writes five rows a second through one connection, and opens another only after a failure."""
 
     def __init__(self, address: str, port: int) -> None:
-        self._target, self.confirmed, self.is_done = (address, port), {}, threading.Event()
+        self._target = (address, port)
+        self.confirmed = {}
+        self.is_done = threading.Event()
 
     def run(self) -> None:
         rows = map(str, itertools.count())
@@ -50,7 +52,8 @@ class Trial:
     """The slots begin on h2, and the clients come through h3."""
 
     def __init__(self, site) -> None:
-        self.site, (self.leader, self.home, self.entrance) = site, site.hosts
+        self.site = site
+        (self.leader, self.home, self.entrance) = site.hosts
         self.clients = {name: Client(self.entrance.address, port) for name, port in PORTS.items()}
 
     def await_protection(self) -> None:
@@ -89,7 +92,8 @@ class Trial:
 
     def check_survives(self, title: str, fault, afterwards_s: float) -> None:
         self.await_protection()
-        before, began = self.list_containers(), time.perf_counter()
+        before = self.list_containers()
+        began = time.perf_counter()
         fault()
         time.sleep(afterwards_s)
         outages = self.measure_outages(title, began)
@@ -112,7 +116,8 @@ class Trial:
 
     def check_fails_over(self, title: str, fault) -> None:
         self.await_protection()
-        client, began = self.clients["guarded"], time.perf_counter()
+        client = self.clients["guarded"]
+        began = time.perf_counter()
         fault()
         self.site.laptop.eventually(
             "status names the pool", lambda: "its pool" in self.site.try_swarmd("status")[1], 60

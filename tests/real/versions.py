@@ -20,7 +20,9 @@ LATEST = FIXTURES / "a5a71a0e"
 #: Every recorded version: one for each feature level that was released.
 RECORDED = sorted(folder for folder in FIXTURES.iterdir() if folder.is_dir())
 #: The package `swarmd`; the state directories of the hosts `manager` and `worker`; what the API said.
-SOURCE, STATE, SAID = "swarmd.tar.xz", "state.tar.xz", "said.json"
+SOURCE = "swarmd.tar.xz"
+STATE = "state.tar.xz"
+SAID = "said.json"
 #: The subfolder with the recording of `tests.real.record_stack`.
 WITH_STACK = "stack"
 #: The subfolder with the recording of `tests.real.record_data`.

@@ -54,7 +54,8 @@ def _wait(connection, result):
 def keep(targets):
     is_over = threading.Event()
     signal.signal(signal.SIGTERM, lambda *_: is_over.set())
-    results, idle = {target: {"failed_at": None} for target in targets}, {}
+    results = {target: {"failed_at": None} for target in targets}
+    idle = {}
     for target in targets:
         host, _, port = target.rpartition(":")
         waiting, idle[target] = (socket.create_connection((host, int(port)), 5) for _ in range(2))

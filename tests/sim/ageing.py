@@ -26,7 +26,8 @@ from tests.unit.daemon.swarm import Swarm
 
 _RELEASES_A_DAY = 5
 #: What a disk has, and what each built image takes of it.
-DISK_BYTES, IMAGE_BYTES = 40 * 10**9, 300 * 10**6
+DISK_BYTES = 40 * 10**9
+IMAGE_BYTES = 300 * 10**6
 _LAYER_BYTES = 20_000
 #: Raft's heartbeats would take most of the CPU time.
 _SLOW_RAFT = replace(RAFT, heartbeat_s=1.0, election_min_s=5.0, election_max_s=10.0, turn_s=0.3)
@@ -39,8 +40,11 @@ class Site:
     """The stack `shop` has a routed web app, a mirrored database with backups, and a job."""
 
     def __init__(self, user: Terminal, folder: Path, other_bytes: int) -> None:
-        self.user, self.world, self._folder = user, user.swarm.world, folder
-        self._other_bytes, self._client = other_bytes, Client(self.world)
+        self.user = user
+        self.world = user.swarm.world
+        self._folder = folder
+        self._other_bytes = other_bytes
+        self._client = Client(self.world)
         self._run = user.swarm.loop.run_until_complete
         #: how many releases, previews, runs of the job and backups there were
         self.done = Counter[str]()
@@ -115,7 +119,9 @@ class Site:
 
     def count_all(self, skipped: tuple[str, ...] = ()) -> Counter[str]:
         """The items in the daemons' collections by their attribute, and what the hosts have."""
-        counts, seen, machines = Counter[str](), {}, self.world.machines
+        counts = Counter[str]()
+        seen = {}
+        machines = self.world.machines
         counts["backups"] = sum(map(len, self.world.storage.snapshots.values()))
         for host in machines:
             for name, file in host.host.disk.files.items():
@@ -164,7 +170,8 @@ def open_site(folder: Path, other_bytes: int) -> Iterator[Site]:
         for snapshot in [one for one in listed if one.host == host][: -sum(keep.values())]:
             listed.remove(snapshot)
 
-    swarm, save_before = Swarm(1), SimArchive.save
+    swarm = Swarm(1)
+    save_before = SimArchive.save
     run = swarm.loop.run_until_complete
     with contextlib.ExitStack() as stack:
         stack.callback(swarm.end)

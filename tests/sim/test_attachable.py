@@ -32,7 +32,8 @@ class Containers:
     """What a user has started, and what every node should know of it."""
 
     def __init__(self, swarm: Swarm, network: Network) -> None:
-        self.network, self.wire = network, Wire(swarm.world.machines)
+        self.network = network
+        self.wire = Wire(swarm.world.machines)
         #: name → host, container id, address, resolver
         self.running: dict[str, tuple[Machine, str, str, str]] = {}
         self.removed: dict[str, str] = {}
@@ -130,7 +131,8 @@ async def attachable_network(swarm: Swarm, *, managers: int = 1) -> Network:
 
 
 async def story(swarm: Swarm, fault: str, chance: Random) -> None:
-    world, victim = swarm.world, swarm.third
+    world = swarm.world
+    victim = swarm.third
     containers = Containers(swarm, await attachable_network(swarm))
     for number, machine in enumerate(world.machines * 2):
         await containers.run(machine, f"c{number}")

@@ -56,7 +56,8 @@ def test_the_last_decision_outlasts_the_metric_and_the_leader() -> None:
 
 
 def test_a_slow_metric_delays_no_other_service() -> None:
-    swarm, asked = Swarm(), []
+    swarm = Swarm()
+    asked = []
 
     async def query(_url: str, expression: str) -> float:
         asked.append(expression)
@@ -78,7 +79,9 @@ def test_a_slow_metric_delays_no_other_service() -> None:
         swarm.end()
 
 
-WINDOW_S, LOW, HIGH = 30, 2, 12
+WINDOW_S = 30
+LOW = 2
+HIGH = 12
 
 
 def random_load(seed: int) -> list[float]:
@@ -91,7 +94,8 @@ def random_load(seed: int) -> list[float]:
 
 def slots_under(loads: list[float], seed: int) -> list[int]:
     """The wanted slots after each second of the load.  The leader dies halfway."""
-    swarm, counts = Swarm(seed), []
+    swarm = Swarm(seed)
+    counts = []
     limits = {"min": LOW, "max": HIGH, "scale-down-window": f"{WINDOW_S}s"}
     labels = SPEC["Labels"] | {f"swarmd.{name}": str(value) for name, value in limits.items()}
 

@@ -28,7 +28,8 @@ class Shop:
     """The operator, the repository and the Follower port.  A commit consists of an image."""
 
     def __init__(self) -> None:
-        self.images, self.jobs = {}, []
+        self.images = {}
+        self.jobs = []
         #: why the follower fails: at once, or between its write and its report
         self.outage = self.death = ""
 
@@ -105,7 +106,8 @@ class Shop:
 @pytest.fixture
 def shop(request: pytest.FixtureRequest):
     """A stack that runs its first commit.  With a seed, the swarm has three managers."""
-    shop, seed = Shop(), getattr(request, "param", 0)
+    shop = Shop()
+    seed = getattr(request, "param", 0)
     swarm = Swarm(seed)
     swarm.world.follower = shop
     try:
@@ -187,7 +189,8 @@ def test_a_follower_that_keeps_dying_is_not_restarted_for_ever(shop: Shop) -> No
 
 @pytest.mark.parametrize("shop", range(1, 4), indirect=True)
 def test_a_new_leader_finishes_each_commit(shop: Shop) -> None:
-    chance, loop = random.Random(shop.world.seed), shop.user.swarm.loop
+    chance = random.Random(shop.world.seed)
+    loop = shop.user.swarm.loop
     for image, state in (("app:2", "deployed"), ("broken:3", "failed")):
         commit = shop.push(image, chance.uniform(0, 8))
         loop.call_soon(partial(shop.world.kill, shop.leader, power=True))

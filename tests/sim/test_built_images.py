@@ -89,7 +89,8 @@ def swarm() -> Iterator[Hosts]:
 
 
 def test_three_nodes_keep_an_image_and_get_only_the_layers_that_they_lack(swarm: Hosts) -> None:
-    first, second = swarm.ship(BASE, b"1"), swarm.ship(BASE, b"2")
+    first = swarm.ship(BASE, b"1")
+    second = swarm.ship(BASE, b"2")
     assert len(swarm.having(first)) == len(swarm.having(second)) == 3
     assert swarm.ship(BASE, b"2") == second
     for machine in swarm.having(second):
@@ -118,7 +119,8 @@ def test_a_small_change_is_passed_on_without_an_export_for_a_while(
         """The exports since the last call, once the image runs on these machines."""
         for machine in machines:
             assert swarm.run(f"shop_{machine.name}{image[-8:]}", image, machine).is_running
-        found, exports[:] = len(exports), []
+        found = len(exports)
+        exports[:] = []
         return found
 
     first = swarm.ship(BASE, b"1")
@@ -135,14 +137,16 @@ def test_a_small_change_is_passed_on_without_an_export_for_a_while(
 
 
 def test_the_oldest_archives_make_room_for_a_new_one() -> None:
-    kept, half = arrivals.Arrivals(), bytes(arrivals.MOST_BYTES // 2)
+    kept = arrivals.Arrivals()
+    half = bytes(arrivals.MOST_BYTES // 2)
     for image in "abc":
         kept.add(image, 1, half)
     assert [b"".join(kept.chunks(image, 1) or ()) for image in "abc"] == [b"", half, half]
 
 
 def test_large_archives_have_room_of_their_own() -> None:
-    kept, large = arrivals.Arrivals(), bytes(arrivals.MOST_BYTES + 1)
+    kept = arrivals.Arrivals()
+    large = bytes(arrivals.MOST_BYTES + 1)
     for image, archive in {"a": b"small", "b": large, "c": large, "d": b"small"}.items():
         kept.add(image, 1, archive, len(large))
     assert [kept.chunks(image, 1) is not None for image in "abcd"] == [True, False, True, True]
@@ -181,7 +185,8 @@ def test_a_node_before_0_5_gets_a_plain_archive(
 @pytest.fixture
 def slow_copies(monkeypatch: pytest.MonkeyPatch) -> list[int]:
     """Each copy takes 100 s.  For each that has begun, the number of layers that its receiver had."""
-    begun, send = [], copies.Copies.send_layers
+    begun = []
+    send = copies.Copies.send_layers
 
     async def send_late(self: copies.Copies, peer: Peer, payload: bytes) -> AsyncIterator[bytes]:
         begun.append(len(unpack(payload, copies.Wanted).chains))
@@ -256,7 +261,8 @@ def test_an_image_stays_as_long_as_a_revision_names_it(
 ) -> None:
     monkeypatch.setattr(built, "GRACE_S", 100)
     monkeypatch.setattr(built, "PERIOD_S", 20)
-    used, unused = swarm.ship(BASE, b"1"), swarm.ship(BASE, b"2")
+    used = swarm.ship(BASE, b"1")
+    unused = swarm.ship(BASE, b"2")
     swarm.run("shop_a", used, swarm.first)
     swarm.do(asyncio.sleep(10))  # the removal is another revision
     swarm.do(Client(swarm.world).write("service_remove", "DELETE", "shop_a"))
@@ -269,8 +275,10 @@ def test_an_image_stays_as_long_as_a_revision_names_it(
 
 def test_a_caller_ships_only_its_own_content_under_the_names_of_its_stack(swarm: Hosts) -> None:
     theirs = swarm.ship(BASE, stack="bank")
-    config, limited = swarm.first.engine.built[theirs][0], caller("deploy", "shop", "build")
-    own, whole = theirs.replace("/bank/", "/shop/"), gzip.compress(archive_of(config, BASE))
+    config = swarm.first.engine.built[theirs][0]
+    limited = caller("deploy", "shop", "build")
+    own = theirs.replace("/bank/", "/shop/")
+    whole = gzip.compress(archive_of(config, BASE))
     with pytest.raises(NotFoundError, match="limited to shop"):
         swarm.upload("bank", theirs, whole, caller=limited)
     with pytest.raises(NotPermittedError, match="needs the grant build"):
@@ -299,7 +307,8 @@ def test_a_caller_learns_where_its_own_images_are_and_nothing_of_others(swarm: H
         handler = swarm.first.daemon.images.handlers()[route]
         return json.loads(swarm.do(answer(swarm.first, handler(request))).body)
 
-    own, theirs = swarm.ship(b"own"), swarm.ship(b"theirs", stack="bank")
+    own = swarm.ship(b"own")
+    theirs = swarm.ship(b"theirs", stack="bank")
     assert ask("stack_layers", "shop", "")["Chains"] == [digest_of(b"own")]
     assert ask("stack_image_nodes", "shop", own)["Nodes"] == [one.name for one in swarm.having(own)]
     assert ask("stack_image_nodes", "shop", theirs.replace("/bank/", "/shop/")) == {"Nodes": []}
@@ -322,7 +331,8 @@ def test_a_node_that_cannot_take_its_copy_is_named_and_gets_it_later(swarm: Host
     async def only_the_first_has_room(images: built.BuiltImages) -> int:
         return 1 << 30 if images is own.built else 0
 
-    own, warnings = swarm.first.daemon.node.images, []
+    own = swarm.first.daemon.node.images
+    warnings = []
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(built.BuiltImages, "_measure_room", only_the_first_has_room)
         image = swarm.ship(BASE)

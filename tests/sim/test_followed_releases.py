@@ -27,7 +27,9 @@ class Blog:
     """A migration and two servers of one image.  `fates` makes those of a digest misbehave."""
 
     def __init__(self, site, monkeypatch):
-        self.site, self.fates, self.acts = site, {}, []
+        self.site = site
+        self.fates = {}
+        self.acts = []
         monkeypatch.setattr(engine_state, "fate_of", self._find_fate)
         for machine in site.world.machines:
             monkeypatch.setattr(machine.engine, "on_act", self._watch(machine.engine.on_act))

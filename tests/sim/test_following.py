@@ -109,7 +109,8 @@ def test_a_new_leader_updates_once_the_backup_is_done(site):
     site.add_managers()
     site.set_up_backups()
     site.create(f"{DATA} --constraint node.hostname==h3")
-    new, view = site.registry.push(TAG), site.swarm.second.daemon.view
+    new = site.registry.push(TAG)
+    view = site.swarm.second.daemon.view
     site.user.wait_until(lambda: "web.1/backup" in view().open_operations())
     site.lose_leader()
     site.user.wait_until(lambda: site.digest() == new)

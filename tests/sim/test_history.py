@@ -71,9 +71,11 @@ def test_no_order_explains_what_a_cluster_may_not_tell(history: list[Asked], whe
 
 def test_a_long_history_of_many_clients_is_judged_at_once() -> None:
     """Five at a time, and every tenth never hears what became of its request."""
-    history, mark = [], ABSENT
+    history = []
+    mark = ABSENT
     for number in range(1, 400):
-        now, after = float(number), f"{number}"
+        now = float(number)
+        after = f"{number}"
         if number % 10 == 0:
             history.append(change(now, NEVER, mark, f"lost {number}"))
         history += [change(now, now + 0.9, mark, after), read(now - 4, now + 0.5, after)]

@@ -112,7 +112,8 @@ def test_a_missing_id_has_one_remedy_and_names_an_absent_manager_once(swarm: Swa
 def test_a_worker_without_a_task_gets_no_copy(swarm: Swarm) -> None:
     swarm.third.engine.images.add(PINNED)
     assert first_task(swarm, "a", PINNED).is_running
-    peers, address = swarm.second.daemon.node.peers, f"{swarm.third.host.address}:2377"
+    peers = swarm.second.daemon.node.peers
+    address = f"{swarm.third.host.address}:2377"
 
     async def ask() -> None:
         offer = pack(Offer(image=PINNED, node_id=swarm.second.node_id))
@@ -136,7 +137,8 @@ def test_a_reported_digest_does_not_select_a_copy(swarm: Swarm) -> None:
 
 @pytest.mark.parametrize(("used", "is_kept"), [(PINNED.replace("@", ":1@"), True), ("app", False)])
 def test_pruning_knows_a_copy_by_its_digest(swarm: Swarm, used: str, is_kept: bool) -> None:
-    task, machine = first_task(swarm, "a", used, prune_at="1%"), swarm.second
+    task = first_task(swarm, "a", used, prune_at="1%")
+    machine = swarm.second
     machine.engine.images.add("copy")
     pull = Pull(image=PINNED, version=(task.service_id, task.spec_version), prune_at=1)
     swarm.loop.run_until_complete(
@@ -162,10 +164,12 @@ def test_an_unneeded_image_stays_until_the_disk_fills(
 
 
 def test_a_pre_pull_from_a_follower_runs_one_forecast(monkeypatch: pytest.MonkeyPatch) -> None:
-    forecasts, run = [], pre_pull.Forecast.run
+    forecasts = []
+    run = pre_pull.Forecast.run
     monkeypatch.setattr(pre_pull.Forecast, "run", lambda one: forecasts.append(one) or run(one))
     swarm = Swarm()
-    client, container = Client(swarm.world), {"Image": "app:1"}
+    client = Client(swarm.world)
+    container = {"Image": "app:1"}
     spec = {
         "Name": "app",
         "Labels": {"swarmd.share-image": "yes", "swarmd.pre-pull": "5m"},
@@ -181,7 +185,8 @@ def test_a_pre_pull_from_a_follower_runs_one_forecast(monkeypatch: pytest.Monkey
         for machine in swarm.world.machines:
             machine.engine.pulling = "refuses"
         swarm.second.engine.images.add("app:2")
-        container["Image"], version = "app:2", await client.version("service_inspect", "app")
+        container["Image"] = "app:2"
+        version = await client.version("service_inspect", "app")
         body = json.dumps(spec).encode()
         await client.write("service_update", "POST", "app", body, version=version)
         await asyncio.sleep(3)

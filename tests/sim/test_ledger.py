@@ -18,9 +18,11 @@ from swarmd.sim.checks.ledger import (
 )
 
 TITLE = "the proxy of h1 hangs"
-PROXY, DISK = Fault(0, 100, pattern="proxy"), Fault(0, 100, pattern="disk")
+PROXY = Fault(0, 100, pattern="proxy")
+DISK = Fault(0, 100, pattern="disk")
 URGENT = Fault(0, 100, pattern="proxy", needs_person=True)
-OUTAGE, IN_TIME = range(100), range(60, 100)
+OUTAGE = range(100)
+IN_TIME = range(60, 100)
 
 
 def make_ledger(failed=(), listed=(), sent=None, cleared=None, asked=range(300), **periods):

@@ -20,7 +20,8 @@ class Operator:
     """Changes the swarm, remembers every key that was shown, and unlocks what asks for one."""
 
     def __init__(self, swarm: Swarm, seed: int) -> None:
-        self.swarm, self.random = swarm, random.Random(seed)
+        self.swarm = swarm
+        self.random = random.Random(seed)
         self.keys: set[str] = set()
 
     async def change(self) -> None:
@@ -105,7 +106,8 @@ def _why(swarm: Swarm) -> list[str]:
             continue
         if machine is swarm.world.machines[3]:
             continue
-        cluster, own = None, daemon.node.identity
+        cluster = None
+        own = daemon.node.identity
         with contextlib.suppress(SwarmError):
             cluster = daemon.view().cluster
         if cluster is None:

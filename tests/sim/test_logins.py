@@ -131,7 +131,8 @@ def test_a_fail_over_pulls_with_a_renewed_token_though_the_program_is_down(swarm
     assert running(swarm, "a").node_id != swarm.first.node_id
     assert ask(swarm, "login_list")[0]["Problem"] == "docker-credential-cloud ended with 1"
 
-    registry.has_broken_programs, registry.passwords[HOST] = False, "third"
+    registry.has_broken_programs = False
+    registry.passwords[HOST] = "third"
     wait(swarm, PERIOD_S + 5)
     assert create(swarm, "b")
     assert [text.removeprefix(f"the login for {HOST} ") for text in news(swarm)[1:]] == [

@@ -22,7 +22,8 @@ DEATHS = (-0.3, 0.001, 0.004, 0.012, 0.5)
 @pytest.mark.parametrize("death", DEATHS)
 def test_a_schedule_runs_exactly_once(death: float) -> None:
     swarm = Swarm()
-    world, acts = swarm.world, []
+    world = swarm.world
+    acts = []
     world.on_act = lambda _machine, what, _container: acts.append(what)
     clock = swarm.first.host.clock
     offset = (50 - clock.wall() / SECOND) % 60

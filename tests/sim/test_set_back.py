@@ -79,7 +79,8 @@ def test_a_manager_that_was_set_back_to_before_it_began_the_swarm_anew_does_so_a
 
     async def story() -> None:
         await swarm.found()
-        world, first = swarm.world, swarm.first
+        world = swarm.world
+        first = swarm.first
         for machine in (swarm.second, swarm.third):
             await swarm.join(machine, Role.WORKER)
         snapshot = copy.deepcopy(first.host.disk)

@@ -62,7 +62,8 @@ def changes(differences: list[dict[str, Any]]) -> dict[str, object]:
 def test_what_a_plan_says_is_what_happens(seed: int, tmp_path: Path) -> None:
     chance = Random(f"plans {seed}")
     with simulated(seed, tmp_path) as shop:
-        stack, data = random_stack(chance), random_data(chance)
+        stack = random_stack(chance)
+        data = random_data(chance)
         for step in range(4):
             before = tasks(shop)
             ran = shop(f"stack plan --json {shop.write(stack, **data)}")
@@ -84,7 +85,8 @@ def test_what_a_plan_says_is_what_happens(seed: int, tmp_path: Path) -> None:
             if step < 2:
                 stack[chance.choice(sorted(stack))] = {**random_service(chance), "user": f"u{step}"}
             else:
-                stack, data = random_stack(chance), random_data(chance)
+                stack = random_stack(chance)
+                data = random_data(chance)
 
 
 @pytest.mark.parametrize("seed", SEEDS)

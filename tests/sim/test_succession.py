@@ -66,7 +66,8 @@ async def watch(swarm: Swarm, leaders: dict[int, str]) -> None:
 
 @pytest.mark.parametrize("seed", range(6))
 def test_a_set_of_managers_heals_itself(seed: int) -> None:
-    swarm, chance = Swarm(seed, hosts=5), Random(f"succession {seed}")
+    swarm = Swarm(seed, hosts=5)
+    chance = Random(f"succession {seed}")
 
     async def story() -> None:
         await prepare(swarm)

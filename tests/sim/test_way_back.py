@@ -39,7 +39,8 @@ def unwell(swarm: Swarm) -> str:
 
 async def lose(swarm: Swarm, chance: Random) -> None:
     """Off, killed, or alive behind a broken network: the survivor cannot tell."""
-    world, others = swarm.world, (swarm.second, swarm.third)
+    world = swarm.world
+    others = (swarm.second, swarm.third)
     if chance.random() < 0.4:
         swarm.cut_off(swarm.first)
         return
@@ -57,7 +58,8 @@ async def come_back(swarm: Swarm, chance: Random) -> None:
 
 async def force(swarm: Swarm, chance: Random) -> bool:
     """Until it is done; the daemon may crash on the way.  False if the swarm was not lost."""
-    first, world = swarm.first, swarm.world
+    first = swarm.first
+    world = swarm.world
     crash_at = world.loop.now + chance.uniform(0, 15) if chance.random() < 0.5 else None
     while True:
         assert first.daemon is not None
@@ -83,7 +85,8 @@ async def force(swarm: Swarm, chance: Random) -> bool:
 
 def run(seed: int) -> str:
     """What is wrong in the end."""
-    swarm, chance = Swarm(seed, hosts=5), Random(f"way back {seed}")
+    swarm = Swarm(seed, hosts=5)
+    chance = Random(f"way back {seed}")
 
     async def story() -> str:
         await swarm.found()

@@ -36,8 +36,10 @@ class Layer(NamedTuple):
         out = io.BytesIO()
         with tarfile.open(fileobj=out, mode="w") as tar:
             for path, text in files.items():
-                entry, data = tarfile.TarInfo(path.lstrip("/")), text.encode()
-                entry.mode, entry.size = 0o755 if text.startswith("#!") else 0o644, len(data)
+                entry = tarfile.TarInfo(path.lstrip("/"))
+                data = text.encode()
+                entry.mode = 0o755 if text.startswith("#!") else 0o644
+                entry.size = len(data)
                 tar.addfile(entry, io.BytesIO(data))
         return cls.of_tar(out.getvalue())
 

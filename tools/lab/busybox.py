@@ -21,7 +21,8 @@ _FOLDERS = {
 _USERS = "root:x:0:0:root:/root:/bin/sh\nnobody:x:65534:65534:nobody:/:/bin/false\n"
 _GROUPS = "root:x:0:\nnogroup:x:65534:\n"
 #: A program that needs libraries names its loader (`/lib64/ld-linux-x86-64.so.2`) after its headers.
-_LOADER, _HEADERS_BYTES = b"/ld-", 4096
+_LOADER = b"/ld-"
+_HEADERS_BYTES = 4096
 
 
 @functools.cache
@@ -36,12 +37,14 @@ def busybox_tar() -> bytes:
     with tarfile.open(fileobj=out, mode="w") as tar:
         for folder, mode in _FOLDERS.items():
             entry = tarfile.TarInfo(folder)
-            entry.type, entry.mode = tarfile.DIRTYPE, mode
+            entry.type = tarfile.DIRTYPE
+            entry.mode = mode
             tar.addfile(entry)
         _add(tar, "bin/busybox", data, 0o755)
         for applet in applets:
             entry = tarfile.TarInfo(f"bin/{applet}")
-            entry.type, entry.linkname = tarfile.SYMTYPE, "busybox"
+            entry.type = tarfile.SYMTYPE
+            entry.linkname = "busybox"
             tar.addfile(entry)
         _add(tar, "etc/passwd", _USERS.encode(), 0o644)
         _add(tar, "etc/group", _GROUPS.encode(), 0o644)
@@ -50,5 +53,6 @@ def busybox_tar() -> bytes:
 
 def _add(tar: tarfile.TarFile, name: str, data: bytes, mode: int) -> None:
     entry = tarfile.TarInfo(name)
-    entry.mode, entry.size = mode, len(data)
+    entry.mode = mode
+    entry.size = len(data)
     tar.addfile(entry, io.BytesIO(data))

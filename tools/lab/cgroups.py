@@ -6,7 +6,8 @@ import time
 from pathlib import Path
 
 _ROOT = Path("/sys/fs/cgroup")
-_TRIES, _PAUSE_S = 20, 0.05
+_TRIES = 20
+_PAUSE_S = 0.05
 
 
 def of_host(host: str) -> str:

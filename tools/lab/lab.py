@@ -303,7 +303,8 @@ class Lab:
 
     def _plain_command(self, host: str, argv: Sequence[str]) -> list[str]:
         """Like `command`, but it passes no signals on, and starts ten times as fast."""
-        init, here = self.init_pid(host), Path.cwd()
+        init = self.init_pid(host)
+        here = Path.cwd()
         if init is None or not Path(f"/proc/{init}/root{here}").is_dir():
             return self.command(host, argv)
         return [

@@ -27,8 +27,11 @@ class Machine:
     """Takes the name and the address of `host`; commands come from `client`."""
 
     def __init__(self, lab: Lab, files: Path, host: str, client: str) -> None:
-        self.name, self.ip = host, lab.ip(host)
-        self._lab, self._files, self._client = lab, files, client
+        self.name = host
+        self.ip = lab.ip(host)
+        self._lab = lab
+        self._files = files
+        self._client = client
         self._console = lab.host_folder(host) / "console"
         self._process: subprocess.Popen[bytes] | None = None
         self.has_kvm = self._boots_with_kvm()

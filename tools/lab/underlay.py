@@ -65,7 +65,8 @@ class Underlay:
         sh("ip", "netns", "add", host)
         packed = ipaddress.IPv4Address(ip).packed
         mac = "02:77:" + ":".join(f"{byte:02x}" for byte in packed)
-        cable, size = f"p{host}", f"mtu {self._mtu}"
+        cable = f"p{host}"
+        size = f"mtu {self._mtu}"
         ip_batch(
             [
                 f"link add {cable} {size} type veth peer name eth0 {size} netns {host}",

@@ -14,7 +14,8 @@ class Downloads:
     """Runs downloads in the background, because one may outlast the timeout of a task's start."""
 
     def __init__(self, restore: RestoreFolder, group: asyncio.TaskGroup) -> None:
-        self._restore, self._group = restore, group
+        self._restore = restore
+        self._group = group
         self._running: dict[tuple[str, str], asyncio.Task[str]] = {}
 
     async def fetch(self, volume: str, version: str) -> str:

@@ -79,7 +79,9 @@ class LocalFolders:
     def __init__(
         self, engine: Engine, files: VolumeFiles, downloads: Downloads | None = None
     ) -> None:
-        self._engine, self._files, self._downloads = engine, files, downloads
+        self._engine = engine
+        self._files = files
+        self._downloads = downloads
         #: volume → the version applied last, while tasks of another version may still run
         self._applied: dict[str, str] = {}
         self._locks = defaultdict[str, asyncio.Lock](asyncio.Lock)

@@ -48,7 +48,8 @@ replace = msgspec.structs.replace
 
 #: This exceeds the number of revisions that a stack keeps.
 MAX_VERSIONS = 25
-_RECORD, _VERSIONS = "record", "versions"
+_RECORD = "record"
+_VERSIONS = "versions"
 _MAX_RECORD_BYTES = 64 << 20
 _CONTENT_NAME = re.compile("[0-9a-f]{64}")
 
@@ -161,7 +162,8 @@ def add_to_store(incoming: Tree, store: Tree) -> None:
             raise PreconditionError("only `swarmd up` fills this volume: name the folder's own")
     for name in names:
         incoming.move(name, store)
-    record, known = _load(store, _RECORD, _Record) or _Record(), _load(store, _VERSIONS, list[str])
+    record = _load(store, _RECORD, _Record) or _Record()
+    known = _load(store, _VERSIONS, list[str])
     versions = [*(version for version in known or () if version not in new), *new]
     needed = {*versions[-MAX_VERSIONS:], record.state.version, record.previous}
     _save(store, _VERSIONS, [version for version in versions if version in needed])
@@ -185,7 +187,8 @@ def apply_version(version_id: str, volume: Tree, store: Tree) -> str:
 
     Raises PreconditionError or OSError.
     """
-    is_new, record = volume.is_new(), _load_record(volume, store)
+    is_new = volume.is_new()
+    record = _load_record(volume, store)
     if version_id == UNKNOWN_VERSION or (record.state.version == version_id and not record.journal):
         return ""
     version = load_version(store, version_id)
@@ -215,7 +218,8 @@ def _merge_into(
     volume: Tree, store: Tree, record: _Record, version_id: str, version: FolderVersion
 ) -> Collection[str]:
     """Merge a version into the volume, and return the paths that could not be changed."""
-    state, is_next = record.state, record.state.version == version.parent
+    state = record.state
+    is_next = record.state.version == version.parent
     kept, forced = (version.kept, version.forced) if is_next else ((), ())
     declined = state.find_declined(version.entries).difference(forced)
     if is_next:
@@ -249,7 +253,9 @@ def _merge_into(
 
 def _stage(volume: Tree, store: Tree, changes: Changes, existing: Entries) -> Changes:
     """Stage the new contents, and store the old ones.  Returns the changes that have both."""
-    stored, saved, ready = set(store.list_names()), set[str](), {}
+    stored = set(store.list_names())
+    saved = set[str]()
+    ready = {}
     for path, new in changes.items():
         old = existing.get(path)
         if not has_same_content(old, new):
@@ -288,9 +294,12 @@ def _write(volume: Tree, changes: Changes, existing: Entries) -> set[str]:
 
     Another task may be running, so each path is checked again first.
     """
-    expected, paths, done = dict(existing), sort_paths(changes), set[str]()
+    expected = dict(existing)
+    paths = sort_paths(changes)
+    done = set[str]()
     for path in reversed(paths):
-        old, new = existing.get(path), changes[path]
+        old = existing.get(path)
+        new = changes[path]
         if old and path != ROOT and (new is None or new.kind is not old.kind):
             actual = volume.inspect(path)
             if (
@@ -301,7 +310,8 @@ def _write(volume: Tree, changes: Changes, existing: Entries) -> set[str]:
                 volume.remove(path)
                 del expected[path]
     for path in paths:
-        old, new = expected.get(path), changes[path]
+        old = expected.get(path)
+        new = changes[path]
         if path == ROOT or (
             (old is None or (new and new.kind is old.kind))
             and has_same_content(volume.inspect(path), old)

@@ -17,7 +17,8 @@ def is_routine(old: ServiceSpec, new: ServiceSpec) -> bool:
 
 def _normalize(spec: ServiceSpec) -> object:
     spec = in_one_order(with_ids(with_defaults(spec), dict.fromkeys(payload_ids(spec), "")))
-    template, endpoint = spec.task_template, spec.endpoint_spec or EndpointSpec()
+    template = spec.task_template
+    endpoint = spec.endpoint_spec or EndpointSpec()
     # A client's spec has only what the client knows of a network.
     networks = tuple(
         replace(network, node_local=None, is_encrypted=False) for network in template.networks

@@ -161,7 +161,8 @@ def service_needs(view: View, rights: Rights, spec: ServiceSpec) -> Iterator[Nee
     yield from _references(view, rights, spec)
     yield from _routes(view, rights, spec)
     for index, config in enumerate(spec.task_template.networks):
-        field, network = f"TaskTemplate.Networks[{index}]", view.network(config.target)
+        field = f"TaskTemplate.Networks[{index}]"
+        network = view.network(config.target)
         if config.target != "none" and not (network and rights.owns(stack_of(network.spec))):
             is_gone = network is None and config.target not in PREDEFINED_NETWORKS
             yield Need(field, f"network={network.spec.name if network else config.target}", is_gone)
@@ -223,7 +224,8 @@ def _has_extra_swap(resources: ResourceRequirements) -> bool:
 
 def _image(spec: ServiceSpec) -> Iterator[Need]:
     """A task runs the image that its engine has, if none can be pulled."""
-    image, field = spec.image, f"{_CONTAINER}.Image"
+    image = spec.image
+    field = f"{_CONTAINER}.Image"
     if image.startswith(BUILT) and not image.startswith(built_prefix(stack_of(spec))):
         yield Need(f"{field} (it was built for another stack)", "")
     if is_alias(image):
@@ -260,7 +262,8 @@ def route_secret_needs(view: View, rights: Rights, spec: ServiceSpec) -> Iterato
 
 
 def _options(spec: ServiceSpec) -> Iterator[Need]:
-    found, field = options.options_of(spec), f"{_CONTAINER}.Labels."
+    found = options.options_of(spec)
+    field = f"{_CONTAINER}.Labels."
     if found.privileged:
         yield Need(field + options.PRIVILEGED, "privileged")
     for label, hooks in (
@@ -432,7 +435,8 @@ def _node_label_needs(view: View, rights: Rights, spec: ServiceSpec) -> Iterator
     """The label of a home or of an old copy leads to another stack's data, as NEAR does."""
     texts = (*spec.constraints, *spread_keys(spec), spec.labels.get(settings.PREFER, ""))
     for label in _NODE_LABEL.findall(" ".join(texts)):
-        service, volume = settings.home_service(label), label.removeprefix(OLD_COPY)
+        service = settings.home_service(label)
+        volume = label.removeprefix(OLD_COPY)
         if service and not _is_own_service(view, rights, spec, service):
             yield Need(f"placement by {label}", f"service={service}")
         elif volume != label and not _is_own(view, rights, spec, volume):
@@ -443,7 +447,8 @@ def name_needs(view: View, rights: Rights, spec: ServiceSpec) -> Iterator[Need]:
     """What the aliases and the hostname of a stored spec need."""
     hostname = (spec.task_template.container_spec or ContainerSpec()).hostname
     for index, config in enumerate(spec.task_template.networks):
-        field, network = f"TaskTemplate.Networks[{index}]", view.network(config.target)
+        field = f"TaskTemplate.Networks[{index}]"
+        network = view.network(config.target)
         if network is None:
             continue
         is_own = rights.owns(stack_of(network.spec))

@@ -92,24 +92,32 @@ class CallerContainers:
         crypto: Crypto,
     ) -> None:
         self._crypto = crypto
-        self._records, self._elsewhere, self._front, self._trace = records, elsewhere, front, trace
+        self._records = records
+        self._elsewhere = elsewhere
+        self._front = front
+        self._trace = trace
         #: caller and exec id → the node, oldest first
         self._commands: dict[tuple[Caller, str], NodeID] = {}
 
     async def destination(self, route: str, request: Request) -> Destination:
         """Where the request goes.  Raises EngineError with status 404 for what the caller cannot see."""
         assert request.caller is not None
-        row, reference, task = BY_NAME[route], request.params["id"], None
+        row = BY_NAME[route]
+        reference = request.params["id"]
+        task = None
         if row.scope is Scope.CONTAINER:
             task = self._task(request.caller, reference)
             assert task.status.container is not None
-            node_id, name = task.node_id, quote(task.status.container.container_id, safe="")
+            node_id = task.node_id
+            name = quote(task.status.container.container_id, safe="")
         elif row.scope is Scope.EXEC:
             if (request.caller, reference) not in self._commands:
                 raise EngineError(HTTPStatus.NOT_FOUND, f"No such exec instance: {reference}")
-            node_id, name = self._commands[request.caller, reference], quote(reference, "")
+            node_id = self._commands[request.caller, reference]
+            name = quote(reference, "")
         elif is_image(reference):
-            node_id, name = None, quote(reference, safe="/:@")
+            node_id = None
+            name = quote(reference, safe="/:@")
         else:
             raise BadRequestError(f"invalid reference format: {reference}")
         upstream = await self._elsewhere.api_of(node_id)
@@ -123,7 +131,8 @@ class CallerContainers:
         For a port of a task on this node, they are None and the container's name.  That name is
         known before the task has started, and its id is not.
         """
-        view, task_id = self._records.view(), request.params["id"]
+        view = self._records.view()
+        task_id = request.params["id"]
         task = view.task(task_id)
         if not (task and task.node_id and sees_task(view, request.rights, task)):
             raise NotFoundError("task", task_id)
@@ -173,7 +182,8 @@ class CallerContainers:
             return None
         if not is_image(image):
             return None
-        login, own = usable_login(view, request.rights, image), request.header("x-registry-auth")
+        login = usable_login(view, request.rights, image)
+        own = request.header("x-registry-auth")
         stored = "" if login or own else find_project_auth(view, request.rights, image)
         if not (login or stored):
             return None

@@ -21,7 +21,8 @@ class Credentials:
     def find(self, cluster: Cluster | None, digest: str, now: Timestamp) -> tuple[Token, Caller]:
         """A valid token and its caller.  Raises NotAuthenticatedError."""
         if cluster is not self._cluster:
-            self._cluster, self._by_digest = cluster, _indexed(cluster)
+            self._cluster = cluster
+            self._by_digest = _indexed(cluster)
         found = self._by_digest.get(digest)
         if found is None:
             raise NotAuthenticatedError(_UNKNOWN)

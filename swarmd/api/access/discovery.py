@@ -106,7 +106,9 @@ class Discovery:
     def __init__(
         self, front: RequestRouter, swarm: Swarm, upstream: Upstream, networks: Handler
     ) -> None:
-        self._front, self._swarm, self._upstream = front, swarm, upstream
+        self._front = front
+        self._swarm = swarm
+        self._upstream = upstream
         #: lists the cluster's networks, or raises
         self._networks = networks
         #: by the id of the node that asks

@@ -52,13 +52,17 @@ class Gate:
 
     def __init__(self, records: Records, front: RequestRouter, forwarded: Collection[str]) -> None:
         """The leader answers the routes in `forwarded`, and verifies their callers itself."""
-        self._records, self._front, self._forwarded = records, front, forwarded
-        self._credentials, self._attempts = Credentials(), Attempts()
+        self._records = records
+        self._front = front
+        self._forwarded = forwarded
+        self._credentials = Credentials()
+        self._attempts = Attempts()
         self.unnoted: set[str] = set()
 
     def remote(self, authorization: str, certificate: bytes | None, host: str) -> Caller | Response:
         """The caller with this header or else this certificate, or the refusal."""
-        cluster, now = self._records.view().cluster, self._records.now()
+        cluster = self._records.view().cluster
+        now = self._records.now()
         if authorization:
             scheme, _, text = authorization.partition(" ")
             digest = digest_of(text) if scheme.lower() == "bearer" else ""

@@ -12,7 +12,8 @@ from swarmd.errors import BadRequestError
 from swarmd.lib.sites import is_host
 from swarmd.model.containers.capabilities import capabilities
 
-BUILD, MANAGERS = "build", "managers"
+BUILD = "build"
+MANAGERS = "managers"
 _PLAIN = (BUILD, "discover", "gpus", MANAGERS, "network-options", "privileged", "unconfined")
 #: A final `*` in their values stands for any text.
 _NAMED = (
@@ -72,7 +73,8 @@ def covers(grants: Iterable[str], needed: str) -> bool:
 
 
 def _covers(grant: str, needed: str) -> bool:
-    (kind, _, granted), (needed_kind, _, value) = grant.partition("="), needed.partition("=")
+    (kind, _, granted) = grant.partition("=")
+    (needed_kind, _, value) = needed.partition("=")
     if kind != needed_kind:
         return False
     if kind == "port":

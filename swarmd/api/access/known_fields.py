@@ -79,7 +79,8 @@ def unknown_fields(value: object, path: str = "") -> Iterator[str]:
         for name, encoded in zip(
             value.__struct_fields__, value.__struct_encode_fields__, strict=True
         ):
-            part, below = getattr(value, name), f"{path}.{encoded}".removeprefix(".")
+            part = getattr(value, name)
+            below = f"{path}.{encoded}".removeprefix(".")
             if name in known:
                 yield from unknown_fields(part, below)
             elif without_empty(msgspec.to_builtins(part)):

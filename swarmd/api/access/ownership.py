@@ -136,7 +136,8 @@ def visible_id(view: View, rights: Rights, scope: Scope, reference: str) -> str:
     except (NotFoundError, AmbiguousError):
         if not rights.stacks:
             raise
-        identity, is_seen = "", False
+        identity = ""
+        is_seen = False
     if not is_seen:
         hint = f"you are limited to {', '.join(rights.stacks)}" if scope is Scope.STACK else ""
         raise NotFoundError(scope.value, reference, hint=hint)

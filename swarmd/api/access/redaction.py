@@ -239,7 +239,8 @@ def _events(decoder: "msgspec.json.Decoder[Any]", lines: bytes) -> bytes:
     shown = []
     for line in filter(bytes.strip, lines.split(b"\n")):
         event = _read(decoder, line)
-        kind, action = event.get("Type"), event.get("Action") or ""
+        kind = event.get("Type")
+        action = event.get("Action") or ""
         if kind == TASK:  # swarmd's own, which have no labels
             shown.append(line + b"\n")
         elif kind in _EVENT_TYPES and not action.startswith("exec"):

@@ -15,7 +15,8 @@ def check_role(name: str, request: Request) -> None:
     caller = request.caller
     if caller is None or caller.rights.is_root:
         return
-    route, rights = BY_NAME.get(name), caller.rights
+    route = BY_NAME.get(name)
+    rights = caller.rights
     needed = route.role if route else UserRole.ADMINISTER
     if not rights.role.includes(needed):
         raise NotPermittedError(

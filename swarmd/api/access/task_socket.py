@@ -58,7 +58,8 @@ class TaskSocket:
         self._answer = answer
         #: only for the engine's API versions
         self._upstream = upstream
-        self._requests, self._connects = Pacer(), Pacer()
+        self._requests = Pacer()
+        self._connects = Pacer()
 
     async def run(self, listener: socket.socket) -> None:
         """Serve until cancelled."""
@@ -86,7 +87,8 @@ class TaskSocket:
     async def _serve_connection(
         self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
     ) -> None:
-        method, is_chunked = "GET", False
+        method = "GET"
+        is_chunked = False
         with contextlib.ExitStack() as stack:
             try:
                 method, target, is_chunked = await _request_line(reader)
@@ -167,6 +169,7 @@ async def _stream(
 async def _until_hang_up(reader: asyncio.StreamReader, work: Coroutine[None, None, None]) -> None:
     """Do `work`, unless the client hangs up or sends more."""
     async with asyncio.TaskGroup() as group:
-        working, waiting = group.create_task(work), group.create_task(reader.read(1))
+        working = group.create_task(work)
+        waiting = group.create_task(reader.read(1))
         working.add_done_callback(lambda _: waiting.cancel())
         waiting.add_done_callback(lambda _: working.cancel())

@@ -62,7 +62,8 @@ from swarmd.volumes.lookups import homes_of
 from swarmd.volumes.scratch import scratch_id
 
 #: A longer refusal names each grant once.  The command line makes its advice of those lines.
-_MAX_FIELDS, _MAX_GRANTS = 12, 200
+_MAX_FIELDS = 12
+_MAX_GRANTS = 200
 #: What a limited caller may bring a stack to.  All stacks share the ports, subnets and memory.
 MOST_OBJECTS = {Kind.SERVICE: 500, Kind.NETWORK: 50, Kind.SECRET: 200, Kind.CONFIG: 200}
 MOST_CHOSEN_PORTS = 100
@@ -113,7 +114,8 @@ def check_constraints(
 
 def as_written(view: View, spec: ServiceSpec, caller: Caller) -> ServiceSpec:
     """The spec that a caller's request stores: within its grants, unless it only scales or restarts."""
-    rights, service = caller.rights, view.service_named(spec.name)
+    rights = caller.rights
+    service = view.service_named(spec.name)
     if rights.role is not UserRole.DEPLOY or (service and is_routine(view.spec(service), spec)):
         return spec
     spec = admission.with_safe_binds(spec, rights)
@@ -124,7 +126,8 @@ def lock_out_warnings(view: View, old: ServiceSpec, new: ServiceSpec) -> list[st
     """For an administrator whose update drops the constraint that the stack's deployers need."""
     if not placement.is_confined(old) or placement.is_confined(new) or view.cluster is None:
         return []
-    users, tokens = view.cluster.users, view.cluster.tokens
+    users = view.cluster.users
+    tokens = view.cluster.tokens
     everybody = [*((u.name, u.rights) for u in users), *((t.name, t.rights) for t in tokens)]
     names = [
         name
@@ -164,8 +167,11 @@ class _Check:
     def __init__(
         self, before: View, after: View, caller: Caller, *, checks_deployed: bool = True
     ) -> None:
-        self._before, self._after, self._checks_deployed = before, after, checks_deployed
-        self._name, self._rights = caller.name, caller.rights
+        self._before = before
+        self._after = after
+        self._checks_deployed = checks_deployed
+        self._name = caller.name
+        self._rights = caller.rights
         #: the stacks for which the caller was found to have all grants
         self._open: set[str] = set()
 
@@ -226,7 +232,8 @@ class _Check:
 
     def _spec(self, stored: StoredSpec) -> None:
         """A version that is written: a new one, or a known one with other replicas."""
-        spec, service = stored.spec, self._before.service(stored.service_id)
+        spec = stored.spec
+        service = self._before.service(stored.service_id)
         if service is not None:
             known = self._before.stored_spec(service.id, stored.version)
             old = known.spec if known else self._before.spec(service)
@@ -234,7 +241,8 @@ class _Check:
                 return
             self._deploys(Kind.SERVICE, old)
         self._deploys(Kind.SERVICE, spec)
-        view, rights = self._after, self._rights
+        view = self._after
+        rights = self._rights
         needs = [
             *self._new_object(Kind.SERVICE, spec),
             *admission.service_needs(view, rights, spec),
@@ -309,7 +317,8 @@ class _Check:
             return
         if not self._rights.sees(stack_of(earlier.spec)):
             self._refuse_stack(Kind.SERVICE, earlier.spec)
-        view, rights = self._after, self._rights
+        view = self._after
+        rights = self._rights
         has = {need.grant for need in admission.service_needs(view, rights, current)} - {""}
         needs = [
             n for n in admission.service_needs(view, rights, earlier.spec) if n.grant not in has
@@ -322,7 +331,8 @@ class _Check:
         """What the specs need that the stack runs now, or that a failed update would return to."""
         view = self._before
         for service in view.services_in(stack):
-            tasks, good = view.tasks_of(service.id).values(), last_good(view, service)
+            tasks = view.tasks_of(service.id).values()
+            good = last_good(view, service)
             versions = {service.spec_version, *(t.spec_version for t in tasks if not t.is_terminal)}
             versions.update(stored.version for stored in list_failed_releases(view, service))
             for version in sorted(versions | ({good.version} if good else set())):
@@ -375,7 +385,8 @@ class _Check:
 
     def _payload(self, kind: Kind, payload: Payload) -> None:
         """New data reaches the tasks of all services that use it, and may be a program."""
-        spec, view = payload.spec, self._after
+        spec = payload.spec
+        view = self._after
         if old := live(self._before, (kind, spec.name)):
             self._deploys(kind, old.spec)
             self._check_removal(kind, old.spec)
@@ -407,7 +418,9 @@ class _Check:
 
     def _check_removal(self, kind: Kind, spec: Spec) -> None:
         """Without the secret `shop_tls`, the routes of `shop` would get anybody's secret `tls`."""
-        before, after, needs_of = self._before, self._after, admission.route_secret_needs
+        before = self._before
+        after = self._after
+        needs_of = admission.route_secret_needs
         if kind is not Kind.SECRET:
             return
         for service in after.services_in(stack_of(spec)):
@@ -484,9 +497,13 @@ class _Check:
     def _loss(self, record: SlotRecord | VolumeRecord) -> None:
         """Whoever gives data up must be able to deploy its services, in the stack that owns it."""
         if isinstance(record, VolumeRecord):
-            subject, owner, names = record.name, record.stack, [*map(home_service, record.homes)]
+            subject = record.name
+            owner = record.stack
+            names = [*map(home_service, record.homes)]
         else:
-            subject, owner, names = record.subject, "", [record.service]
+            subject = record.subject
+            owner = ""
+            names = [record.service]
         specs = map(self._before.spec, filter(None, map(self._before.service_named, names)))
         if not (owned := [spec for spec in specs if owner in ("", stack_of(spec))]):
             self._refuse(f"give up the data of {subject}", UserRole.ADMINISTER)

@@ -85,7 +85,8 @@ class EventLog:
     def follow(self, store: Followed) -> None:
         """Take events from this store from now on, instead of the previous one."""
         self._stop()
-        self._store, self._tasks = store, None
+        self._store = store
+        self._tasks = None
         self._track_tasks()
         began = store.now()
         self._facts = dict(_all_facts(store.glance()))
@@ -126,7 +127,8 @@ class EventLog:
 
     def _note(self, view: View, kind: Kind, identity: str, *, is_news: bool) -> None:
         """Compare one object with what was known of it; tell the difference if it is news."""
-        before, after = self._facts.get((kind, identity)), _FACTS[kind](view, identity)
+        before = self._facts.get((kind, identity))
+        after = _FACTS[kind](view, identity)
         if after is None:
             self._facts.pop((kind, identity), None)
             is_news = is_news and not (before and _has_successor(view, kind, before))

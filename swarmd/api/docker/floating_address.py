@@ -21,7 +21,8 @@ async def check_floating_address(
     view: View, labels: Mapping[str, str], get_calls: Callable[[], ProxyCalls] | None
 ) -> None:
     """Raises PreconditionError.  A node that does not answer makes its checks when it is back."""
-    nodes, before = view.nodes(), view.cluster.spec.labels if view.cluster else {}
+    nodes = view.nodes()
+    before = view.cluster.spec.labels if view.cluster else {}
     plan = plan_floating(labels, nodes.values())
     if plan is None or plan.address == before.get(FLOATING_ADDRESS):
         return

@@ -113,7 +113,8 @@ async def task_logs(call: Call) -> Response:
 
 async def any_logs(call: Call) -> Response:
     """Stream the logs of a service, slot, task or stack, up to `until`; always in frames."""
-    asked, query = read_options(call.request), call.request.query
+    asked = read_options(call.request)
+    query = call.request.query
     if (end := read_until(call.request)) is not None:
         follows = asked.options.follow and end > await call.time()
         options = msgspec.structs.replace(asked.options, follow=follows)
@@ -213,7 +214,9 @@ class _Reading:
     def __init__(
         self, call: Call, asked: Asked, source: _Source, reasons: Iterable[str] = ()
     ) -> None:
-        self._call, self._cluster, self._asked = call, call.cluster, asked
+        self._call = call
+        self._cluster = call.cluster
+        self._asked = asked
 
         def select(view: View) -> Iterable[Task]:
             return (task for task in source.select(view) if sees_task(view, call.rights, task))
@@ -260,7 +263,8 @@ class _Reading:
 
     async def _is_late(self) -> bool:
         """Whether a follower's `until` has passed."""
-        until, follows = self._asked.until, self._asked.options.follow
+        until = self._asked.until
+        follows = self._asked.options.follow
         return follows and until is not None and await self._call.time() > until + _LATE
 
     def _encode_message(self, message: LogMessage, *, is_tty: bool) -> bytes:

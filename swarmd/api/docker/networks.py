@@ -96,7 +96,8 @@ class ForwardedNetworks:
     """`api.proxy.networks.ClusterNetworks`, by way of the leader."""
 
     def __init__(self, forwarder: Forwarder, here: Callable[[], Sequence[PlaneNetwork]]) -> None:
-        self._forwarder, self._here = forwarder, here
+        self._forwarder = forwarder
+        self._here = here
 
     async def list(self, request: Request) -> Sequence[bytes]:
         """As `ClusterNetworks.list`; a worker knows those in which it has tasks."""

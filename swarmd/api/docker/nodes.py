@@ -30,7 +30,8 @@ async def list_(call: Call) -> Response:
 
 
 def _matching(call: Call, filters: Filters) -> Iterator[bytes | None]:
-    managers, root = call.cluster.manager_statuses(), _root(call)
+    managers = call.cluster.manager_statuses()
+    root = _root(call)
     view = call.view
     for node in (seen_node(view, call.rights, node) for node in view.nodes().values()):
         yield encode(node, managers.get(node.id), root) if node_matches(node, filters) else None

@@ -32,7 +32,8 @@ class Payloads:
     """The handlers of one kind: of secrets, or of configs."""
 
     def __init__(self, kind: Kind, crypto: Crypto) -> None:
-        self._kind, self._crypto = kind, crypto
+        self._kind = kind
+        self._crypto = crypto
 
     def handlers(self) -> Mapping[str, CallHandler]:
         """The handlers by route name."""

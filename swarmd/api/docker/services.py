@@ -229,7 +229,8 @@ async def list_(call: Call) -> Response:
 
 
 def _matching(call: Call, filters: Filters, *, with_status: bool) -> Iterator[bytes | None]:
-    view, rights = call.view, call.rights
+    view = call.view
+    rights = call.rights
 
     def is_wanted(service: Service) -> bool:
         spec = view.spec(service)
@@ -250,7 +251,8 @@ def _listed(view: View, service: Service) -> ShownService:
         sources += [view.networks().get(vip.network_id) for vip in service.virtual_ips]
     last = _last_listed(service)
     if last.shown is None or last.sources != sources:
-        last.sources, last.shown = sources, _shown(view, service)
+        last.sources = sources
+        last.shown = _shown(view, service)
     return last.shown
 
 
@@ -389,7 +391,8 @@ async def roll_back(call: Call) -> Response:
 
 async def progress(call: Call) -> Response:
     """Whether a service has converged."""
-    now, view = await call.time(), call.view
+    now = await call.time()
+    view = call.view
     check_level(view, DEPLOYMENTS_LEVEL, "the progress of deployments")
     since = call.request.query.get("since", "0")
     if not re.fullmatch("[0-9]{1,19}", since):
@@ -538,7 +541,8 @@ def _serving(view: View, service: Service) -> ServiceCounts:
         running += task.is_running
         node = view.node(task.node_id)
         wanted += node is not None and node.may_serve
-    slots, share = view.scaled_spec(service).slots, canary_share(view, service)
+    slots = view.scaled_spec(service).slots
+    share = canary_share(view, service)
     return ServiceCounts(
         running_tasks=running,
         desired_tasks=wanted if slots is None else slots,

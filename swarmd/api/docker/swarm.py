@@ -65,7 +65,8 @@ _PORTS = range(1024, 49152)
 _MAX_SUBNET_SIZE = 29
 #: How long a leave waits for a demotion that this manager knows of, and for one that it may have
 #: missed: the leader can remove a follower from Raft before that has applied its demotion.
-_DEMOTION_TIMEOUT_S, _MISSED_DEMOTION_TIMEOUT_S = 15.0, 3.0
+_DEMOTION_TIMEOUT_S = 15.0
+_MISSED_DEMOTION_TIMEOUT_S = 3.0
 _POLL_INTERVAL_S = 0.1
 
 #: Returns what becomes of this node's data if it leaves.  Given the id of a forced leave instead of
@@ -77,7 +78,8 @@ class SwarmHandlers:
     """Handlers for swarm init, join, unlock and leave."""
 
     def __init__(self, cluster: Cluster, update: Handler, depart: Depart | None = None) -> None:
-        self._cluster, self._depart = cluster, depart
+        self._cluster = cluster
+        self._depart = depart
         #: answers `POST /swarm/update`
         self._update = update
 

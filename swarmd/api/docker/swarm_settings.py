@@ -25,7 +25,8 @@ class Settings:
     """Handlers that run on the leader."""
 
     def __init__(self, crypto: Crypto, get_calls: Callable[[], ProxyCalls] | None = None) -> None:
-        self._crypto, self._get_calls = crypto, get_calls
+        self._crypto = crypto
+        self._get_calls = get_calls
 
     def handlers(self) -> Mapping[str, CallHandler]:
         """The handlers by route name."""
@@ -47,7 +48,8 @@ class Settings:
 
     async def update(self, call: Call) -> Response:
         """Update the settings.  Rotate join tokens, unlock key or root certificate on request."""
-        request, token = call.request, call.cluster.token
+        request = call.request
+        token = call.cluster.token
         version = read_object_version(request, "swarm")
         change = read_json(request, decode_update, SpecChange({}))
         secrets = {
@@ -71,7 +73,8 @@ class Settings:
 
     async def show_unlock_key(self, call: Call) -> Response:
         """Respond with the unlock key, which is empty if autolock is off."""
-        lock, cluster = call.cluster.standing().lock, call.view.cluster
+        lock = call.cluster.standing().lock
+        cluster = call.view.cluster
         # After a restart without a majority the store is older than the key that unlocked it.
         if not lock.key or (cluster is not None and cluster.lock.number >= lock.number):
             lock = _cluster(call).lock

@@ -35,7 +35,8 @@ class TaskEvents:
         return [event for key in dict.fromkeys(task_ids) for event in self._compare(view, key)]
 
     def _compare(self, view: View, task_id: str) -> Iterator[Event]:
-        before, task = self._known.pop(task_id, None), view.task(task_id)
+        before = self._known.pop(task_id, None)
+        task = view.task(task_id)
         if task is None:
             if before:
                 yield _make_event(view, "remove", before, {})
@@ -44,7 +45,8 @@ class TaskEvents:
         if before is None:
             yield _make_event(view, "create", after, {})
             return
-        old, new = _describe_state(before[0]), _describe_state(task)
+        old = _describe_state(before[0])
+        new = _describe_state(task)
         changes = {
             f"{key}.{age}": values[key]
             for key in new
@@ -65,7 +67,8 @@ def _describe_state(task: Task) -> dict[str, str]:
 
 def _make_event(view: View, action: str, known: _Known, changes: dict[str, str]) -> Event:
     task, spec = known
-    node, container = view.node(task.node_id), task.status.container
+    node = view.node(task.node_id)
+    container = task.status.container
     attributes = {
         "name": task_name(task, spec.name),
         "service.id": task.service_id,

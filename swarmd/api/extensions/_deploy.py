@@ -51,11 +51,13 @@ async def deploy(planning: Planning, call: Call) -> Response:
     """Respond with the revision that the requests have made."""
     stack = call.request.params["id"]
     body = read_deployment(call.request)
-    files, warnings = body.files, []
+    files = body.files
+    warnings = []
     try:
         check_files(files)
     except BadRequestError as error:
-        files, warnings = (), [f"The files were not saved with the revision: {error}"]
+        files = ()
+        warnings = [f"The files were not saved with the revision: {error}"]
     if (index := call.view.answered(call.request_id)) is not None:  # a retry
         call.index = index
         return written(call, warnings)

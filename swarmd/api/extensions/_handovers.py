@@ -91,7 +91,8 @@ class HandoverHandlers:
     """The handlers."""
 
     def __init__(self, crypto: Crypto, get_calls: Callable[[], TakeOverCalls] | None) -> None:
-        self._crypto, self._get_calls = crypto, get_calls
+        self._crypto = crypto
+        self._get_calls = get_calls
 
     def handlers(self) -> Mapping[str, CallHandler]:
         """The handlers by route name."""
@@ -138,7 +139,8 @@ class HandoverHandlers:
         return await self._get_calls().collect_sites(call.view, call.request.params["id"])
 
     async def _show_plan(self, call: Call) -> Response:
-        sites, view = await self._collect_sites(call), call.view
+        sites = await self._collect_sites(call)
+        view = call.view
         plan, record = _plan_hand_back(call, view, sites, view.time)
         host = name_of(view.nodes()[record.node_id])
         answer = {"Host": host, "Lines": list(plan.describe()), "Questions": plan.questions}
@@ -237,7 +239,8 @@ def _pack_deployment(call: Call, record: Handover, body: bytes) -> bytes:
 
 
 async def _inspect(call: Call) -> Response:
-    view, stack = call.view, call.request.params["id"]
+    view = call.view
+    stack = call.request.params["id"]
     if (record := view.handovers().get(stack)) is None:
         raise NotFoundError("handover", stack)
     revision = summarize_deployment(call, name_request(record))

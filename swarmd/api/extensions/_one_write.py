@@ -43,7 +43,8 @@ async def combine_requests(
 
     Each write must concern the call's stack, unless the name of its route is `exempt`.
     """
-    stack, paths = call.request.params["id"], set[str]()
+    stack = call.request.params["id"]
+    paths = set[str]()
     writes: list[Decide] = []
     for number, asked in enumerate(requests):
         # The first write to an object checks its version, which the later ones cannot know.

@@ -68,7 +68,9 @@ class ProtectionHandlers:
         ask: Callable[[Node, HostRequest], Awaitable[HostFacts]],
         collect: Callable[[], Awaitable[Mapping[NodeID, Sequence[Volume]]]] | None = None,
     ) -> None:
-        self._ports, self._view, self._ask = ports, view, ask
+        self._ports = ports
+        self._view = view
+        self._ask = ask
         self._collect = collect
 
     def handlers(self) -> Mapping[str, Handler]:
@@ -299,7 +301,8 @@ async def _inspect(call: Call) -> Response:
 
 async def _update(call: Call) -> Response:
     """Without policies, this ends the protection."""
-    stack, settings = call.request.params["id"], _read(call.request, Settings)
+    stack = call.request.params["id"]
+    settings = _read(call.request, Settings)
     call.author = call.author._replace(message="protect" if settings.policies else "protect --off")
     await call.write(set_protection(stack, settings))
     return await _inspect(call)

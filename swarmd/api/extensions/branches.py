@@ -31,7 +31,8 @@ from swarmd.store.entry import Change, PutCluster
 from swarmd.store.view import View
 
 #: Every change of the cluster's record writes all of them.
-_MAX_BRANCHES, _MAX_SPEC_BYTES = 50, 2048
+_MAX_BRANCHES = 50
+_MAX_SPEC_BYTES = 2048
 #: A server's URL without a password, or ssh's `USER@HOST:PATH`.
 _URL = r"((https?|git)://|ssh://(\w[\w.-]*@)?)[\w\[][\w.:\]-]*/[^\s?#]*|\w[\w.-]*@\w[\w.-]*:[^\s#]+"
 
@@ -44,7 +45,8 @@ class _Body(msgspec.Struct, frozen=True, rename="pascal", forbid_unknown_fields=
 async def inspect(call: Call) -> Response:
     """The branch, its newest commit, and its token's name and grants."""
     token, branch = _find(call.view, call.request.params["id"])
-    commit, kept = branch.commit, revisions(call.view, branch.stack)
+    commit = branch.commit
+    kept = revisions(call.view, branch.stack)
     made = (revision for revision in kept if commit and revision.number == commit.revision)
     warnings = next((revision.warnings for revision in made), ())
     return respond.json(

@@ -67,7 +67,8 @@ class Doctor:
     ) -> None:
         """`list_problems` answers `GET /swarmd/problems`, on the leader."""
         self._list_problems = list_problems
-        self._examination, self._crypto = examination, crypto
+        self._examination = examination
+        self._crypto = crypto
 
     def handlers(self) -> Mapping[str, Handler]:
         """The handlers by route name."""
@@ -84,7 +85,8 @@ class Doctor:
         nodes = swarm_findings.told_apart(nodes)
         if is_local or not standing.is_manager or standing.state == "error":
             return respond.json(report_without_records(nodes, standing))
-        view, now = self._examination.view(), self._examination.now()
+        view = self._examination.view()
+        now = self._examination.now()
         plain = without_route(view, nodes)
         if self._list_problems is None or any(node.is_leaderless for node in nodes):
             return respond.json(report(nodes, self._read_records(view, now), plain))

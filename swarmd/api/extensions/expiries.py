@@ -40,7 +40,8 @@ class ExpiryHandlers:
         from swarmd.api.writes.ttl import list_data_nodes, set_ttl  # noqa: PLC0415 - rarely needed
 
         ttl = read_json(call.request, msgspec.json.Decoder(_Body).decode, _Body()).ttl
-        stack, before = call.request.params["id"], call.view
+        stack = call.request.params["id"]
+        before = call.view
         known = before.expiries().get(stack)
         has_new_nodes = known is None or before.nodes().keys() - set(known.clean_nodes)
         needs_inventory = (ttl != 0 and has_new_nodes) or _hastens_expiry(before, stack, ttl)

@@ -40,16 +40,14 @@ async def service(call: Call) -> Response:
     explanation = explain(view, found, now)
     if found.job is not None:
         explanation = with_next_run(explanation, view.spec(found).labels, now)
-    data, routes = (
-        (
-            *describe_full_pools(view, found),
-            *describe_mirrors(view, found, now),
-            *describe_failovers(view, found, now),
-            *_describe_lost_data(view, found, now),
-            *data_lines(view, found.name, now),
-        ),
-        addresses(view, found),
+    data = (
+        *describe_full_pools(view, found),
+        *describe_mirrors(view, found, now),
+        *describe_failovers(view, found, now),
+        *_describe_lost_data(view, found, now),
+        *data_lines(view, found.name, now),
     )
+    routes = addresses(view, found)
     return respond.json(msgspec.structs.replace(explanation, data=data, routes=routes))
 
 

@@ -43,9 +43,11 @@ from swarmd.wire.times import rfc3339
 DEFAULT_LIMIT = 100
 MAX_LIMIT = 1_000
 #: The newest runs of a job that are listed, and the events of tasks that are read for that.
-MAX_RUNS, _RUN_EVENTS = 50, 5_000
+MAX_RUNS = 50
+_RUN_EVENTS = 5_000
 #: The events of each kind that are read for a timeline, and how far back its deployments go.
-_MAX_TIMELINE_EVENTS, _DEPLOYMENTS_PERIOD = 2_000, 24 * HOUR
+_MAX_TIMELINE_EVENTS = 2_000
+_DEPLOYMENTS_PERIOD = 24 * HOUR
 #: Events and objects described between two turns of the loop.
 _EVENTS_PER_TURN = 25
 _OBJECTS_PER_TURN = 2_000
@@ -120,7 +122,8 @@ async def job_runs(call: Call) -> Response:
 
 async def _show_timeline(call: Call) -> Response:
     """Respond with a service's last deployments, and the tasks that ran between its stored ones."""
-    now, view = await call.time(), _recording(call.view)
+    now = await call.time()
+    view = _recording(call.view)
     service = find_service(view, call.request.params["id"])
 
     def is_own(event: Event) -> bool:
@@ -156,7 +159,9 @@ async def _show_timeline(call: Call) -> Response:
 
 async def state(call: Call) -> Response:
     """Respond with the objects that existed at the time `at`."""
-    view, at, query = _recording(call.view), read_time(call.request, "at"), _query(call.request)
+    view = _recording(call.view)
+    at = read_time(call.request, "at")
+    query = _query(call.request)
     if at is None:
         raise BadRequestError("name a time with the parameter at")
     start = view.object_history.complete_since or view.time
@@ -232,7 +237,8 @@ def _details(
 
 async def record_exec(call: Call) -> Response:
     """Record that the caller runs a command in a task (204)."""
-    reference, reason = call.request.params["id"], Reason(Cause.EXEC)
+    reference = call.request.params["id"]
+    reason = Reason(Cause.EXEC)
     return await _record(
         call, lambda view: PatchTask(id=find_task(view, reference).id, reason=reason)
     )
@@ -240,7 +246,8 @@ async def record_exec(call: Call) -> Response:
 
 async def record_backup(call: Call) -> Response:
     """Record that the caller takes a backup on a node (204)."""
-    reference, reason = call.request.params["id"], Reason(Cause.BACKUP)
+    reference = call.request.params["id"]
+    reason = Reason(Cause.BACKUP)
     return await _record(
         call, lambda view: PutNode(record=find_node(view, reference), reason=reason)
     )
@@ -249,7 +256,8 @@ async def record_backup(call: Call) -> Response:
 async def record_refusal(call: Call) -> Response:
     """Record that a node has refused the caller; the body says what (204)."""
     text = " ".join(call.request.body.decode(errors="replace").split())[:_REFUSAL_CHARS]
-    reference, reason = call.request.params["id"], Reason(Cause.REFUSAL, text)
+    reference = call.request.params["id"]
+    reason = Reason(Cause.REFUSAL, text)
     return await _record(
         call, lambda view: PutNode(record=find_node(view, reference), reason=reason)
     )

@@ -34,7 +34,10 @@ class RouteHandlers:
         get_calls: Callable[[], ProxyCalls] | None = None,
     ) -> None:
         self._get_calls = get_calls
-        self._view, self._now, self._reports, self._crypto = view, now, reports, crypto
+        self._view = view
+        self._now = now
+        self._reports = reports
+        self._crypto = crypto
 
     def handlers(self) -> Mapping[str, Handler]:
         """The handlers by route name."""
@@ -66,7 +69,9 @@ class RouteHandlers:
 
     async def logs(self, request: Request) -> Response:
         """Respond with the last `tail` failed requests to `host`, to `service`, or to any route."""
-        view, host, name = self._view(), request.query.get("host", ""), request.query.get("service")
+        view = self._view()
+        host = request.query.get("host", "")
+        name = request.query.get("service")
         tail = min(read_number(request, "tail") or DEFAULT_TAIL, MAX_TAIL)
         keys = [
             entry.route.key

@@ -45,7 +45,8 @@ class ImageHandlers:
     """The handlers.  `view` raises NotManagerError on other nodes."""
 
     def __init__(self, view: Callable[[], View], images: Callable[[], Images]) -> None:
-        self._view, self._images = view, images
+        self._view = view
+        self._images = images
 
     def handlers(self) -> Mapping[str, Handler]:
         """The handlers by route name."""
@@ -64,7 +65,8 @@ class ImageHandlers:
         return built_prefix(stack)
 
     def _name(self, route: str, request: Request) -> str:
-        prefix, name = self._prefix(route, request), request.query.get("name", "")
+        prefix = self._prefix(route, request)
+        name = request.query.get("name", "")
         parts = built_parts(name)
         if parts is None or parts.prefix != prefix:
             raise BadRequestError(f"name the image {prefix}SERVICE:ARCHITECTURE-DIGEST")
@@ -81,12 +83,14 @@ class ImageHandlers:
 
     async def pull(self, request: Request) -> Response:
         """Pull an image on the nodes of a service, and respond with what each has then."""
-        view, images = self._view(), self._images()
+        view = self._view()
+        images = self._images()
         stack = scoped(view, "stack_pull", request).params["id"]
         asked = _read_pull(view, request)
         service = next((s for s in view.services_in(stack) if s.name == asked.service), None)
         check_constraints(view, f"{stack}_", asked.constraints, request.caller)
-        nodes, stored = _select_permitted_nodes(view, request.rights, service, asked), ""
+        nodes = _select_permitted_nodes(view, request.rights, service, asked)
+        stored = ""
         if service and (request.rights.is_root or has_repository(view, service, asked.image)):
             stored = login_for(view, service, registry_of(asked.image))
         auth = images.make_auth(
@@ -114,7 +118,8 @@ class ImageHandlers:
 
         `only` selects one of the two steps, so that a client can deploy during the second.
         """
-        name, only = self._name("stack_image", request), request.query.get("only", "")
+        name = self._name("stack_image", request)
+        only = request.query.get("only", "")
         _check_grant(request)
         if only not in ("", "load", "copy"):
             raise BadRequestError('invalid only: write "load" or "copy", or leave it out')
@@ -147,7 +152,8 @@ async def _ask_backups(is_backed_up: Callable[[str], Awaitable[bool]], image: st
 def _read_pull(view: View, request: Request) -> PullRequest:
     """A caller may pull what it may deploy."""
     asked = read_json(request, msgspec.json.Decoder(PullRequest).decode, PullRequest())
-    image, rights = asked.image, request.rights
+    image = asked.image
+    rights = request.rights
     has_version = ":" in image.rpartition("/")[2]  # else an engine pulls all tags
     if not (is_image(image) and has_version) or image.startswith(BUILT) or may_be_id(image):
         raise BadRequestError("name an image of a registry, with its tag or digest")

@@ -29,7 +29,8 @@ class LeadershipHandler:
     """Handles a leadership transfer on the manager that received the request."""
 
     def __init__(self, cluster: Cluster, forwarder: Forwarder) -> None:
-        self._cluster, self._forwarder = cluster, forwarder
+        self._cluster = cluster
+        self._forwarder = forwarder
 
     def handlers(self) -> Mapping[str, Handler]:
         """The handlers by route name."""
@@ -44,13 +45,16 @@ class LeadershipHandler:
 
 async def _transfer(call: Call) -> Response:
     """On the leader."""
-    cluster, query, view = call.cluster, call.request.query, call.view
+    cluster = call.cluster
+    query = call.request.query
+    view = call.view
     leader = _leader(cluster)
     if query["to"]:
         to = find_node(view, query["to"]).id
         is_done = to == leader
     else:
-        to, is_done = None, query["from"] not in ("", leader)
+        to = None
+        is_done = query["from"] not in ("", leader)
     if is_done and leader is not None:
         return _answer(view, leader)
     if to is not None:
@@ -75,7 +79,8 @@ async def await_managers(cluster: Cluster, is_lacking: Callable[[Managers], bool
 
 def _check(view: View, managers: Managers, to: NodeID) -> None:
     """Raises BadRequestError, ConflictError for one that cannot lead."""
-    name, status = _name(view, to), managers.get(to)
+    name = _name(view, to)
+    status = managers.get(to)
     if status is None:
         raise BadRequestError(f"{name} cannot lead: it is not a manager. Promote it first")
     if not status.is_reachable:

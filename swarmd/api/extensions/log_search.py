@@ -46,7 +46,8 @@ _MOST = 2**63 - 1
 
 async def search_logs(call: Call) -> Response:
     """Stream the matching lines in frames, and then what is missing."""
-    request, view = call.request, call.view
+    request = call.request
+    view = call.view
     asked = msgspec.structs.replace(read_options(request), until=read_until(request))
     options = asked.options
     if options.follow:
@@ -148,7 +149,8 @@ async def _pieces(
         yield wire.warning_frame(NODE_IS_GONE)
     for service in sorted(gathering.unreadable):
         yield wire.warning_frame(f"the log driver of {service} cannot be read")
-    problems, silent = gathering.problems, gathering.silent
+    problems = gathering.problems
+    silent = gathering.silent
     if query.pattern:
         problems = [*silent.values(), *problems]
     elif silent:

@@ -36,7 +36,8 @@ from swarmd.wire.times import rfc3339
 
 #: Each pull looks through all of them.
 MAX_LOGINS = 100
-_USER_CHARS, _PASSWORD_CHARS = 255, 16_000
+_USER_CHARS = 255
+_PASSWORD_CHARS = 16_000
 #: Less than the time of a request.
 _VERIFY_S: Seconds = 17.0
 
@@ -65,7 +66,8 @@ class Logins:
         _check_form(body)
         _check(call.view, scope, body.program)
         account = await _verified(call.cluster.registries, scope, body)
-        identity, key = id_from(Kind.LOGIN, call.request_id), call.cluster.token(KEY_BYTES)
+        identity = id_from(Kind.LOGIN, call.request_id)
+        key = call.cluster.token(KEY_BYTES)
         login = Login(id=identity, scope=scope, program=body.program, key=key)
         login = sealed(self._crypto, login, account)
         how = f"by docker-credential-{body.program}" if body.program else f"as {body.username}"
@@ -117,7 +119,8 @@ def _check(view: View, scope: str, program: str) -> None:
 
 
 async def _verified(registries: Registries, scope: str, body: _Body) -> Account:
-    server, waited_for = server_of(scope), f"docker-credential-{body.program}"
+    server = server_of(scope)
+    waited_for = f"docker-credential-{body.program}"
     account = Account(serveraddress=server, username=body.username, password=body.password)
     try:
         async with asyncio.timeout(_VERIFY_S):

@@ -59,7 +59,8 @@ def of_crashes(counts: Mapping[str, int], standing: Standing) -> Iterator[Metric
 
 def of_sample(sample: Sample, names: Mapping[ServiceID, str]) -> Iterator[Metric]:
     """The counters of a node and its tasks.  `names` has the services with published ports."""
-    host, disk = sample.host, sample.disk
+    host = sample.host
+    disk = sample.disk
     yield _single("host_cpu_seconds_total", "CPU time that the host used.", host.cpu_ns / 1e9)
     yield _single("host_memory_bytes", "Memory that the host uses.", host.memory_bytes)
     if disk.total_bytes:
@@ -154,7 +155,8 @@ def of_lasting_problems(view: View, problems: Iterable[Problem]) -> Iterator[Met
     """What receivers are told of, for the alerts.  Keys and titles may name tokens, so none is a label."""
     counts = Counter[tuple[str, ...]]()
     for problem in problems:
-        service, node = view.service(problem.service_id), view.node(problem.node_id)
+        service = view.service(problem.service_id)
+        node = view.node(problem.node_id)
         names = service.name if service else "", node.hostname if node else ""
         counts[problem.topic, problem.severity, problem.stack, *names, problem.node_id] += 1
     text = "Problems that have outlasted their grace time."

@@ -70,7 +70,9 @@ class NodeLogs:
     def __init__(
         self, config: DaemonConfig, records: Records, socket_of: Callable[[NodeID], Awaitable[str]]
     ) -> None:
-        self._config, self._records, self._socket_of = config, records, socket_of
+        self._config = config
+        self._records = records
+        self._socket_of = socket_of
         #: not the disk's own thread, in which Raft's writes would wait
         self._thread = CallThread("log reader", skips_cancelled=True)
 

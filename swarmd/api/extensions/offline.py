@@ -25,7 +25,8 @@ class _FrozenCluster:
     """The part of `Cluster` that the offline handlers use.  Its time is that of the backup."""
 
     def __init__(self, view: View, token: Callable[[int], bytes]) -> None:
-        self._view, self.token = view, token
+        self._view = view
+        self.token = token
 
     def view(self) -> View:
         """The backup's state."""

@@ -80,7 +80,8 @@ from swarmd.volumes.status import list_unsaved_services, problems, shown, shown_
 
 async def list_operations(call: Call) -> Response:
     """Respond with each slot's latest operations, the homes, and what is wrong with the backups."""
-    now, view = await call.time(), call.view
+    now = await call.time()
+    view = call.view
     is_seen = partial(sees_named, view, call.rights, Kind.SERVICE)
     if call.request.flag("protection"):
         protections = []
@@ -275,10 +276,12 @@ async def create(call: Call) -> Response:
             raise BadRequestError("After is only for a dry run: name a Node instead")
         await call.write(decide)
         return respond.json({"ID": run})
-    now, view = await call.time(), assume_moved(call.view, request.after)
+    now = await call.time()
+    view = assume_moved(call.view, request.after)
     operation = _requested(view, request, run, now)
     call.permitted(view, [PutOperation(record=operation)], now)
-    plan, warnings = _as_planned(view, operation), _warnings(view, operation)
+    plan = _as_planned(view, operation)
+    warnings = _warnings(view, operation)
     return respond.json(
         {"Operation": shown(view, plan), "NodeID": plan.node_id, "Warnings": warnings}
     )

@@ -93,7 +93,8 @@ class _PlannedCall(Call):
 
     async def write(self, decide: Decide) -> None:
         """Into the fork."""
-        view, now = self.view, self._forecast.now
+        view = self.view
+        now = self._forecast.now
         changes = self.permitted(view, decide(view, now), now)
         check_refusals(view, changes, now)
         check_fits(changes)
@@ -126,7 +127,8 @@ class Planning:
         before = call.view
         forecast = Forecast(before, now)
         is_whole = not call.request.flag("answers")
-        answers, size = [], 0
+        answers = []
+        size = 0
         for number, asked in enumerate(body.requests):
             answers.append(await self._answer(call, forecast, planned_id(body.seed, number), asked))
             size += len(answers[-1].body or b"")
@@ -259,7 +261,8 @@ async def _run(before: View, forecast: Forecast) -> tuple[Sequence[Difference], 
         forecast.change(*shorter)
     for _ in forecast.run():
         await asyncio.sleep(0)
-    found, compared = [], 0
+    found = []
+    compared = 0
     for difference in differences(before, asked, forecast.view(), forecast.least):
         compared += 1
         if difference is not None:

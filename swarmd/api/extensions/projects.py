@@ -17,8 +17,10 @@ from swarmd.stacks.sources import find_branch, find_source, is_project, map_fold
 
 async def inspect_project(call: Call) -> Response:
     """Respond with the stack's dialect, its source, its settings by hand, and a plan's premises."""
-    view, stack = call.view, call.request.params["id"]
-    services, branch = view.services_in(stack), find_branch(view, stack)
+    view = call.view
+    stack = call.request.params["id"]
+    services = view.services_in(stack)
+    branch = find_branch(view, stack)
     manual = {service.name: list_manual_settings(view, service) for service in services}
     handover = report_handover(view, stack)
     if handover and not call.rights.is_root:  # errors may name anybody's containers

@@ -71,7 +71,8 @@ async def update(call: Call) -> Response:
 
 
 def _shown(view: View, rights: Rights, stack: str) -> Mapping[str, object]:
-    quota, services = quota_of(view, stack) or Quota(), list_scope_services(view, stack)
+    quota = quota_of(view, stack) or Quota()
+    services = list_scope_services(view, stack)
     seen = (spec for spec in map(view.spec, services) if rights.sees(stack_of(spec)))
     return {
         "Stack": stack,

@@ -31,9 +31,14 @@ from swarmd.store.view import View
 from swarmd.wire.times import rfc3339
 
 MAX_RECEIVERS = 20
-_ADDRESS_CHARS, _PREFIX_CHARS, _STACK_CHARS, _STACKS, _LOG_LINES = 4096, 60, 255, 100, 50
+_ADDRESS_CHARS = 4096
+_PREFIX_CHARS = 60
+_STACK_CHARS = 255
+_STACKS = 100
+_LOG_LINES = 50
 _NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]{0,62}")
-_FASTEST, _SLOWEST = 10 * SECOND, 24 * HOUR
+_FASTEST = 10 * SECOND
+_SLOWEST = 24 * HOUR
 _LONGEST_MUTE = 30 * 24 * HOUR
 #: Less than the time of a request.
 _ANSWER_S: Seconds = 17.0
@@ -87,13 +92,15 @@ class Receivers:
             why = str(error) or "the leader could not check it in time"
             raise BadRequestError(f"the address is not stored: {why}") from error
         settings = {k: v for k, v in msgspec.structs.asdict(body).items() if k != "address"}
-        identity, key = id_from(Kind.RECEIVER, call.request_id), call.cluster.token(KEY_BYTES)
+        identity = id_from(Kind.RECEIVER, call.request_id)
+        key = call.cluster.token(KEY_BYTES)
         receiver = Receiver(id=identity, key=key, service=service, **settings)
         receiver = sealed(self._crypto, receiver, body.address)
 
         def decide(view: View, _now: Timestamp) -> Sequence[Change]:
             _check_room(view, body.name)
-            old, new = _named(view, body.name), receiver
+            old = _named(view, body.name)
+            new = receiver
             if old and not new.heartbeat:
                 new = replace(new, muted_until=old.muted_until)
                 if _may_know(new, old):

@@ -27,6 +27,7 @@ async def reveal_secret(crypto: Crypto, call: Call) -> Response:
 
 async def record_reveal(call: Call, secret_name: str) -> None:
     """Write into the history that the caller gets the data of this secret."""
-    node_id, reason = call.cluster.standing().node_id, Reason(Cause.REVEAL, secret_name)
+    node_id = call.cluster.standing().node_id
+    reason = Reason(Cause.REVEAL, secret_name)
     call.request_id = RequestID("")  # a repeated id would be answered without a record
     await call.write(lambda view, _now: [PutNode(record=find_node(view, node_id), reason=reason)])

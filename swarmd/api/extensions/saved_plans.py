@@ -65,7 +65,8 @@ class SavedPlans:
     """The handlers that save and apply plans."""
 
     def __init__(self, planning: Planning, crypto: Crypto) -> None:
-        self._planning, self._crypto = planning, crypto
+        self._planning = planning
+        self._crypto = crypto
 
     def handlers(self) -> Mapping[str, CallHandler]:
         """The handlers by route name."""
@@ -73,12 +74,14 @@ class SavedPlans:
 
     async def _save(self, call: Call) -> Response:
         """Respond with the forecast of the requests, and save them if they change anything."""
-        stack, version = call.request.params["id"], call.request.version
+        stack = call.request.params["id"]
+        version = call.request.version
         body = read_json(call.request, _decode, _Body())
         check_files(body.files)
         if not body.seed:
             raise BadRequestError("a saved plan needs a Seed: send a random text")
-        now, view = await call.time(), call.view
+        now = await call.time()
+        view = call.view
         check_level(view, STACKS_LEVEL, "saved plans")
         author = None if call.rights.is_root else call.request.caller
         changes = (await self._as_one_write(call, body, version, author))(view, now)
@@ -110,7 +113,8 @@ class SavedPlans:
 
     async def _apply(self, call: Call) -> Response:
         """Carry out a plan and delete it, unless something that it depends on has changed."""
-        now, view = await call.time(), call.view
+        now = await call.time()
+        view = call.view
         if (index := view.answered(call.request_id)) is not None:  # a retry
             call.index = index
             return written(call)
@@ -179,7 +183,8 @@ def _stored(view: View, plan: SavedPlan) -> Sequence[Change]:
 
 
 def _find(view: View, now: Timestamp, request: Request) -> SavedPlan:
-    stack, identity = request.params["id"], request.query.get("plan", "")
+    stack = request.params["id"]
+    identity = request.query.get("plan", "")
     plan = view.plans().get(identity)
     if plan is None or plan.expires_at <= now or not plan.key:
         raise NotFoundError(Kind.PLAN, identity)

@@ -126,7 +126,8 @@ async def inspect(call: Call) -> Response:
 
 async def diff(call: Call) -> Response:
     """The differences between two revisions; by default, what the newest one changed."""
-    stack, query = call.request.params["id"], call.request.query
+    stack = call.request.params["id"]
+    query = call.request.query
     view = _current(call.view, stack)
     second = _named(view, stack, query.get("to", "")).number
     given = query.get("from") or str(second - 1)
@@ -137,13 +138,16 @@ async def diff(call: Call) -> Response:
 
 async def plan_rollback(call: Call) -> Response:
     """What a rollback would do, or its refusal.  Nothing is written."""
-    now, view = await call.time(), call.view
+    now = await call.time()
+    view = call.view
     target, decision = _rollback(call, view, now)
-    changes, data = call.permitted(view, decision.decide(), now), {}
+    changes = call.permitted(view, decision.decide(), now)
+    data = {}
     warnings = decision.warnings
     if isinstance(decision, UndoDecision):
         warnings = [*decision.hints, *warnings]
-        changes, data = decision.lasting, {"Data": decision.restored}
+        changes = decision.lasting
+        data = {"Data": decision.restored}
     found, is_exact = await forecast_of(view, now, changes)
     return respond.json(
         {
@@ -177,11 +181,13 @@ async def rollback(call: Call) -> Response:
 
 
 def _rollback(call: Call, view: View, now: Timestamp) -> tuple[StackRevision, RollbackDecision]:
-    stack, given = call.request.params["id"], call.request.query.get("to", "")
+    stack = call.request.params["id"]
+    given = call.request.query.get("to", "")
     view = _current(view, stack)
     decision = RollbackDecision
     if call.request.flag("with-data"):
-        decision, given = UndoDecision, given or str(find_save(view, stack).revision)
+        decision = UndoDecision
+        given = given or str(find_save(view, stack).revision)
     target = _named(view, stack, given) if given else _previous(view, stack)
     keeps_secrets = call.request.flag("keep-secrets")
     return target, decision(view, now, target, call.request_id, keeps_secrets=keeps_secrets)
@@ -240,8 +246,10 @@ async def report(call: Call) -> Response:
         revision = _made_by(view, call.request.params["id"], call.author.deployment)
         if revision is None:
             return ()
-        files, warnings = limit_files(view, told.files), limit_warnings(view, told.warnings)
-        revision, atomic = replace(revision, files=files, warnings=warnings), revision.atomic
+        files = limit_files(view, told.files)
+        warnings = limit_warnings(view, told.warnings)
+        atomic = revision.atomic
+        revision = replace(revision, files=files, warnings=warnings)
         is_sending = atomic is not None and atomic.state is AtomicState.SENDING
         if told.error and (atomic is None or is_sending):
             return [
@@ -286,9 +294,11 @@ async def progress(call: Call) -> Response:
     """How far each service of a stack is, and `revision`: by default the one that is watched."""
     if after := call.request.query.get("after"):
         await _await_change(call, after)
-    now, view = await call.time(), call.view
+    now = await call.time()
+    view = call.view
     check_level(view, DEPLOYMENTS_LEVEL, "the progress of deployments")
-    stack, number = call.request.params["id"], call.request.query.get("revision", "")
+    stack = call.request.params["id"]
+    number = call.request.query.get("revision", "")
     is_named = number and stack in view.stacks()
     revision = _named(view, stack, number) if is_named else open_deployment(view, stack)
     timeout = call.request.query.get("timeout", "0")

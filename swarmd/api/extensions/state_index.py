@@ -37,7 +37,8 @@ async def index(call: Call) -> Response:
 
 async def _changes(call: Call, since: int) -> dict[str, object]:
     """The managers, and the nodes and tasks written after an index.  The ids reveal removals."""
-    view, managers = call.view, call.cluster.manager_statuses()
+    view = call.view
+    managers = call.cluster.manager_statuses()
     root = view.cluster.root_certificate if view.cluster else ""
     encoder = TaskEncoder(view.networks())
     nodes = (

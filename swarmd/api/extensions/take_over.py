@@ -27,7 +27,8 @@ class TakeOverHandlers:
     """The handlers.  Both callables raise NotManagerError on other nodes."""
 
     def __init__(self, view: Callable[[], View], calls: Callable[[], TakeOverCalls]) -> None:
-        self._view, self._calls = view, calls
+        self._view = view
+        self._calls = calls
 
     def handlers(self) -> Mapping[str, Handler]:
         """The handlers by route name."""
@@ -47,7 +48,8 @@ class TakeOverHandlers:
 
     async def send_order(self, request: Request) -> Response:
         """Pass an order to the node in `node`, and respond with its status."""
-        view, stack = self._view(), request.params["id"]
+        view = self._view()
+        stack = request.params["id"]
         order = read_json(request, msgspec.json.Decoder(Order).decode, Order())
         check_order(view, stack, order)
         node = find_node(view, request.query.get("node", ""))

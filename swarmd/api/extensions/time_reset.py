@@ -39,7 +39,8 @@ class TimeResets:
         check_level(call.view, CLOCKS_LEVEL, "a reset of the swarm's time")
         before = call.view.cluster
         assert before is not None
-        offset, now = await call.cluster.measure_clock_offset(), await call.time()
+        offset = await call.cluster.measure_clock_offset()
+        now = await call.time()
         step = offset if abs(offset) > FAR_OFF_NS else 0
         if step and call.request.method == "POST":
             await self._write(call, before, step, await _find_right_until(call.view, now, step))
@@ -90,7 +91,8 @@ async def _find_right_until(view: View, now: Timestamp, step: int) -> Timestamp:
         down = (node for node in view.nodes().values() if node.status.state is NodeState.DOWN)
         leased = [node.status.since for node in down if leases_on(view, node)]
         return max(0, min([now - HOUR, *leased]) - 1)
-    times, later = {time async for time in _pace(list_event_times(view))}, now
+    times = {time async for time in _pace(list_event_times(view))}
+    later = now
     async for time in _pace(merge_with_history(view, times)):
         if time < later + step:
             return time

@@ -51,7 +51,8 @@ class _Change(msgspec.Struct, frozen=True, rename="pascal", forbid_unknown_field
 
 async def list_(call: Call) -> Response:
     """All tokens by name, without their digests."""
-    now, cluster = await call.time(), call.view.cluster
+    now = await call.time()
+    cluster = call.view.cluster
     assert cluster is not None
     users = {user.name: user.rights for user in cluster.users}
     return respond.json(
@@ -80,7 +81,8 @@ async def create(call: Call) -> Response:
     """Add a token (201).  The response has the root certificate that its client is to trust."""
     body = read_json(call.request, msgspec.json.Decoder(_Body).decode, _Body())
     check_name("token", body.name)
-    digest, rights = _digest(body), _own_rights(body)
+    digest = _digest(body)
+    rights = _own_rights(body)
     if not SECOND <= body.lifetime <= LONGEST_LIFE:
         raise BadRequestError("a token is valid for at least a second, and at most 3650 days")
 

@@ -41,7 +41,8 @@ class UsageHandlers:
     """The handlers.  Both callables raise NotManagerError on other nodes."""
 
     def __init__(self, view: Callable[[], View], collecting: Callable[[], Collecting]) -> None:
-        self._view, self._collecting = view, collecting
+        self._view = view
+        self._collecting = collecting
 
     def handlers(self) -> Mapping[str, Handler]:
         """The handlers by route name."""

@@ -21,7 +21,8 @@ from swarmd.store.view import View
 
 #: Every change of the cluster's record writes all of them.
 MAX_USERS = 500
-_MOST_PARTS, _MOST_GRANT_CHARS = 100, 4096
+_MOST_PARTS = 100
+_MOST_GRANT_CHARS = 4096
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.@-]{0,63}")
 _HASH = re.compile(r"scrypt\$[0-9a-f]{32}\$[0-9a-f]{64}")
 

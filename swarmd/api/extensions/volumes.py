@@ -68,7 +68,10 @@ class VolumeHandlers:
         catalog: Catalog,
         now: Callable[[], Timestamp] | None = None,
     ) -> None:
-        self._view, self._reports, self._catalog, self._now = view, reports, catalog, now
+        self._view = view
+        self._reports = reports
+        self._catalog = catalog
+        self._now = now
 
     def handlers(self) -> Mapping[str, Handler]:
         """The handlers by route name."""
@@ -162,7 +165,8 @@ class VolumeHandlers:
 
     async def remove(self, request: Request) -> Response:
         """Remove a volume of the node in `node` (204), unless a service names it there."""
-        view, name = self._view(), request.params["id"]
+        view = self._view()
+        name = request.params["id"]
         node = find_unique_node(view, request.query.get("node", ""))
         (found,) = node_volumes(view, {node.id: [Volume(name=name, driver="local")]})
         if found.state in (State.IN_USE, State.IDLE):
@@ -174,14 +178,16 @@ class VolumeHandlers:
 
     async def name_anonymous(self, request: Request) -> Response:
         """Move the files of a task's anonymous volume into one of its stack, and respond with its name."""
-        view, task_id = self._view(), request.params["id"]
+        view = self._view()
+        task_id = request.params["id"]
         task = view.task(task_id)
         if not (task and task.node_id and sees_task(view, request.rights, task)):
             raise NotFoundError("task", task_id)
         if request.caller and not request.rights.is_root:
             check_exec(view, task, request.caller)
         asked = read_json(request, msgspec.json.Decoder(_Naming).decode, _Naming())
-        spec, node = view.spec_of(task), find_node(view, task.node_id)
+        spec = view.spec_of(task)
+        node = find_node(view, task.node_id)
         stack = stack_of(spec) or spec.name  # as `swarmd protect` names the stack of a lone service
         is_own = asked.name.startswith(f"{stack}_{UNNAMED}") and VOLUME_NAME.fullmatch(asked.name)
         if not (is_own and sees_volume(view, request.rights, asked.name)):
@@ -196,7 +202,8 @@ class VolumeHandlers:
 
     async def inspect_folder(self, request: Request) -> Response:
         """Respond with what the node in `node` has in the volume of a project's folder."""
-        view, name = self._view(), request.params["id"]
+        view = self._view()
+        name = request.params["id"]
         query = read_json(request, msgspec.json.Decoder(FolderQuery).decode, FolderQuery())
         if not (is_folder_volume(name) and sees_volume(view, request.rights, name)):
             raise NotFoundError("data directory", name)
@@ -234,7 +241,8 @@ class VolumeHandlers:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(_CATCH_UP_TIMEOUT_S):
                 await archives.poll(lambda: find() is not None)
-        view, operation = self._view(), find()
+        view = self._view()
+        operation = find()
         if operation is None:
             raise NotFoundError(action, run)
         check_changes(view, [PutOperation(record=operation)], view.time, request.caller)
@@ -247,7 +255,8 @@ class VolumeHandlers:
 
         Those of a twin are listed only with `all`, so that no client takes one for the latest.
         """
-        view, reference = self._view(), request.query.get("of", "")
+        view = self._view()
+        reference = request.query.get("of", "")
         check_slot(view, request.rights, reference)
         service, found = await self._catalog.backups(view, reference)
         assert view.cluster is not None

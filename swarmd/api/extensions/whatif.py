@@ -35,7 +35,8 @@ from swarmd.volumes.recovery import Method, forecast_recovery
 _MAX_REPLICAS = 100_000
 _MAX_ADDED = 1_000
 #: A response to `any-down` ends after so many hosts or seconds, long before its request times out.
-_PAGE_HOSTS, _PAGE_S = 100, 2.0
+_PAGE_HOSTS = 100
+_PAGE_S = 2.0
 
 
 class Forecasting:
@@ -80,7 +81,8 @@ class Forecasting:
 
 async def _fail_each(settled: Forecast, after: str, now: Timestamp) -> dict[str, object]:
     """A page of the hosts' failures, in the order of the nodes' ids."""
-    loop, nodes = asyncio.get_running_loop(), settled.view().nodes()
+    loop = asyncio.get_running_loop()
+    nodes = settled.view().nodes()
     end = loop.time() + _PAGE_S
     hosts: list[HostFailure] = []
     for node_id in sorted(node_id for node_id in nodes if node_id > after):

@@ -34,7 +34,9 @@ class MergedContainers:
     def __init__(
         self, upstream: Upstream, networks: KnownNetworks, get_view: Callable[[], View] = View
     ) -> None:
-        self._upstream, self._networks, self._get_view = upstream, networks, get_view
+        self._upstream = upstream
+        self._networks = networks
+        self._get_view = get_view
 
     def handlers(self) -> Mapping[str, Handler]:
         """The handlers by route name."""

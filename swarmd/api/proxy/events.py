@@ -69,7 +69,9 @@ class MergedEvents:
         networks: KnownNetworks,
         wall: Callable[[], Timestamp],
     ) -> None:
-        self._upstream, self._events, self._networks = upstream, events, networks
+        self._upstream = upstream
+        self._events = events
+        self._networks = networks
         #: the time of day
         self._wall = wall
 

@@ -48,7 +48,8 @@ async def forward_port(request: web.BaseRequest, engine: Upstream, name: str) ->
     answer = await engine.ask("GET", f"/containers/{quote(name, safe='')}/json")
     if answer.status != HTTPStatus.OK:
         raise NotFoundError("container", name)
-    container, failures = answered(answer, _Container), []
+    container = answered(answer, _Container)
+    failures = []
     own = [endpoint.address for endpoint in (container.network_settings.networks or {}).values()]
     for address in filter(None, ("127.0.0.1", *own, "::1")):
         target = ProbeRequest(

@@ -126,7 +126,8 @@ async def splice(request: web.BaseRequest, body: bytes, socket_path: str, path: 
         raise EngineError.unreachable(socket_path, error) from error
     try:
         front = _Front(request.protocol, client)
-        front.peer, back.peer = back, front
+        front.peer = back
+        back.peer = front
         engine.write(_head(request, path, len(body)) + body + _read_ahead(request))
         client.set_protocol(front)
         client.resume_reading()
@@ -146,8 +147,10 @@ async def splice_socket(request: web.BaseRequest, connected: socket.socket) -> S
         connected.close()
         raise ConnectionResetError("the client is gone")
     # The server may speak first, so its way to the client is ready before it is read.
-    front, back = _Front(request.protocol, client), _Side()
-    front.peer, back.peer = back, front
+    front = _Front(request.protocol, client)
+    back = _Side()
+    front.peer = back
+    back.peer = front
     client.pause_reading()
     client.write(_UPGRADED)
     server, _ = await asyncio.get_running_loop().create_connection(lambda: back, sock=connected)
@@ -177,5 +180,6 @@ def _head(request: web.BaseRequest, path: str, body_bytes: int) -> bytes:
 def _read_ahead(request: web.BaseRequest) -> bytes:
     """What the client has sent after its request: aiohttp keeps it and has no way to ask for it."""
     protocol = request.protocol
-    tail, protocol._message_tail = protocol._message_tail, b""  # noqa: SLF001 (see above)
+    tail = protocol._message_tail  # noqa: SLF001 (see above)
+    protocol._message_tail = b""  # noqa: SLF001 (see above)
     return tail

@@ -109,7 +109,8 @@ class Attaching:
 
     def __init__(self, upstream: Upstream, node: Callable[[], PlainNode | None]) -> None:
         #: None while this machine is in no swarm; raises LockedError on a locked manager
-        self._upstream, self._node = upstream, node
+        self._upstream = upstream
+        self._node = node
 
     def handlers(self) -> Mapping[str, Handler]:
         """The handlers by route name."""
@@ -200,7 +201,8 @@ class Attaching:
     async def _connected(
         self, request: Request, node: PlainNode, container: _Inspected, wishes: ConnectWishes
     ) -> Response:
-        name, address = request.params["id"], wished_address(wishes.end)
+        name = request.params["id"]
+        address = wished_address(wishes.end)
         try:
             attached = await node.attach(name, container_id=container.id, address=address)
         except NotFoundError as error:
@@ -259,7 +261,8 @@ class Attaching:
         ]
         if len(here) != 1:
             return await self._upstream.forward(request)
-        first, joined = engine_name(here[0]), container.networks
+        first = engine_name(here[0])
+        joined = container.networks
         bridge = next((name for name in joined if without_segment(name) == first), first)
         target = f"/networks/{bridge}/disconnect"
         answer = await self._upstream.forward(request, target=target)

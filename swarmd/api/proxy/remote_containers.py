@@ -82,7 +82,9 @@ class RemoteContainers:
     def __init__(
         self, here: Upstream, swarm: Swarm, socket_of: Callable[[NodeID], Awaitable[str]]
     ) -> None:
-        self._here, self._swarm, self._socket_of = here, swarm, socket_of
+        self._here = here
+        self._swarm = swarm
+        self._socket_of = socket_of
         self._nodes: dict[NodeID, Upstream] = {}
         self._opening = asyncio.Lock()
         #: whole ids of containers of this host, there or gone
@@ -128,7 +130,8 @@ class RemoteContainers:
             return Target(path=path)
         command_at = found.node_id if asked[0] == "exec" else None
         task = find_container(view, reference) if command_at and found.is_task else None
-        upstream, task_id = await self.api_of(found.node_id), task.id if task else ""
+        upstream = await self.api_of(found.node_id)
+        task_id = task.id if task else ""
         return Target(path=path, upstream=upstream, command_at=command_at, task_id=task_id)
 
     async def api_of(self, node_id: NodeID | None) -> Upstream:

@@ -42,7 +42,8 @@ class SecretGuard:
     """Checks the copies out of this node's containers."""
 
     def __init__(self, engine: Upstream, root: str, has_secrets: Callable[[TaskID], bool]) -> None:
-        self._engine, self._has_secrets = engine, has_secrets
+        self._engine = engine
+        self._has_secrets = has_secrets
         #: has a folder with the secrets and configs of each task, named by the task's id
         self._root = root
 
@@ -56,7 +57,8 @@ class SecretGuard:
         container = answered(_accepted(answer), _Container)
         paths = _Paths(self._engine, container.id)
         for mount in filter(self._is_secret, container.mounts or ()):
-            asked, secret = await paths.resolved(path), await paths.resolved(mount.destination)
+            asked = await paths.resolved(path)
+            secret = await paths.resolved(mount.destination)
             if posixpath.commonpath((asked, secret)) == asked:
                 raise EngineError(
                     HTTPStatus.FORBIDDEN,
@@ -76,19 +78,22 @@ class _Paths:
     """Resolves paths in one container as its engine does: first `..`, then the links."""
 
     def __init__(self, engine: Upstream, container_id: str) -> None:
-        self._engine, self._container_id = engine, container_id
+        self._engine = engine
+        self._container_id = container_id
         self._known: dict[str, str | None] = {}
 
     async def resolved(self, path: str) -> str:
         """The path without links.  What follows a missing directory stays as it is."""
-        found, exists = "/", True
+        found = "/"
+        exists = True
         for name in filter(None, posixpath.normpath(f"/{path}").split("/")):
             found = posixpath.join(found, name)
             if exists:
                 if found not in self._known:
                     self._known[found] = await self._followed(found)
                 target = self._known[found]
-                found, exists = target or found, target is not None
+                found = target or found
+                exists = target is not None
         return found
 
     async def _followed(self, path: str) -> str | None:

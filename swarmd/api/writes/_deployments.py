@@ -26,7 +26,9 @@ class ServiceDeployment:
     """One such update.  `sent` is the spec that the files describe."""
 
     def __init__(self, view: View, service: Service, sent: ServiceSpec) -> None:
-        self.sent, self._cluster, self._stored = sent, view.cluster, view.spec(service)
+        self.sent = sent
+        self._cluster = view.cluster
+        self._stored = view.spec(service)
         self._kept = find_kept_settings(view, service, with_traefik(sent, view.cluster))
         manual = list_manual_settings(view, service)
         self._dropped = [label for label in manual if label not in {**sent.labels, **self._kept}]
@@ -61,7 +63,8 @@ class ServiceDeployment:
 
     def list_risks(self) -> list[str]:
         """Those of the update's warnings for which an unattended deployment waits for a person."""
-        old, new = self._stored, with_traefik(self._spec, self._cluster)
+        old = self._stored
+        new = with_traefik(self._spec, self._cluster)
         return [
             *describe_lost_copies(old, new),
             *describe_openings(old, new),

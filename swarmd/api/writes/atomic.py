@@ -155,7 +155,8 @@ def _plan_rollback(
     known = {former.number: former for former in (nothing, *revisions(view, revision.stack))}
     if to not in known:
         raise ConflictError(f"revision {to} is no longer kept")
-    target, request_id = known[to], RequestID(id_from("undo", revision.stack, revision.deployment))
+    target = known[to]
+    request_id = RequestID(id_from("undo", revision.stack, revision.deployment))
 
     def plan(*, keeps_secrets: bool) -> _Rollback:
         decision = RollbackDecision(

@@ -42,7 +42,8 @@ def add_inherited_backups(
 def _list_new_sharers(view: View, changes: Sequence[Change]) -> Iterator[ServiceSpec]:
     """The specs of a stack that name another home than their services have had."""
     for stored in (change.record for change in changes if isinstance(change, PutSpec)):
-        service, owner = view.service(stored.service_id), stored.spec.labels.get(SHARED_HOME)
+        service = view.service(stored.service_id)
+        owner = stored.spec.labels.get(SHARED_HOME)
         is_new = service is None or view.spec(service).labels.get(SHARED_HOME) != owner
         if owner and is_new and stack_of(stored.spec):
             yield stored.spec

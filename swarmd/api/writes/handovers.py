@@ -119,7 +119,8 @@ def check_unshared(view: View, stack: str, volumes: Container[str]) -> None:
 
 
 def _check_at_rest(view: View, record: Handover, tasks: Sequence[Task]) -> None:
-    services, names = view.services_in(record.id), {item.volume for item in record.returns}
+    services = view.services_in(record.id)
+    names = {item.volume for item in record.returns}
     for operation in view.open_operations().values():
         is_own = view.service_named(operation.service) in services
         if operation.action in _SWITCHING and (

@@ -163,7 +163,8 @@ def remove(reference: str, *, force: bool) -> Decide:
             _check_mirrors(view, node)
         assert view.cluster is not None
         cluster = with_removed(view.cluster, node, now).with_expired_gossip_keys(now)
-        write, losses = Transaction(view, now), record_removal(view, node, now)
+        write = Transaction(view, now)
+        losses = record_removal(view, node, now)
         write.add([PutCluster(record=cluster), Delete(kind=Kind.NODE, id=node.id), *losses])
         write.add(forget_node(write.view, node))
         return write.changes

@@ -91,7 +91,8 @@ def update(kind: Kind, reference: str, version: int, wanted: Payload, crypto: Cr
 
     def decide(view: View, now: Timestamp) -> Sequence[Change]:
         newest = _newest_seen(view, find_payload(view, kind, reference), version, wanted)
-        templating, generator = wanted.spec.templating, wanted.spec.generator
+        templating = wanted.spec.templating
+        generator = wanted.spec.generator
         if not has_data(wanted):
             templating = templating or newest.spec.templating
             generator = generator or newest.spec.generator
@@ -127,7 +128,8 @@ def _check_stack(kind: Kind, present: PayloadSpec, wanted: PayloadSpec) -> None:
 
     Stack `shop` with `eu_key` and stack `shop_eu` with `key` mean the same name.
     """
-    stack, maker = wanted.labels.get(NAMESPACE_LABEL), present.labels.get(NAMESPACE_LABEL)
+    stack = wanted.labels.get(NAMESPACE_LABEL)
+    maker = present.labels.get(NAMESPACE_LABEL)
     if not stack or stack == maker:
         return
     made = f"belongs to stack {maker}" if maker else "was not made by a stack"

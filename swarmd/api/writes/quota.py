@@ -83,7 +83,8 @@ def _check_new_scope(view: View, scope: str) -> None:
 
 
 def _check_form(quota: Quota) -> None:
-    bounds, defaults = Amount.allowed_by(quota), Amount.default_of(quota)
+    bounds = Amount.allowed_by(quota)
+    defaults = Amount.default_of(quota)
     for resource, flag in _FLAGS.items():
         for amount in (bounds, defaults):
             if amount[resource] and amount[resource] < _LEAST[resource]:
@@ -103,10 +104,13 @@ def with_default_limits(view: View, spec: ServiceSpec) -> ServiceSpec:
 
     A default never cuts below the reservation.
     """
-    quota, service = quota_of(view, stack_of(spec)), view.service_named(spec.name)
+    quota = quota_of(view, stack_of(spec))
+    service = view.service_named(spec.name)
     if quota is None or (service and _asks_no_more(view.spec(service), spec)):
         return spec
-    limits, size, defaults = limits_of(spec), size_of(spec), Amount.default_of(quota)
+    limits = limits_of(spec)
+    size = size_of(spec)
+    defaults = Amount.default_of(quota)
     cpus, memory = (
         defaults[resource] and max(defaults[resource], size[resource])
         for resource in (CPUS, MEMORY)
@@ -165,11 +169,13 @@ def check_quotas(view: View, changes: Sequence[Change], now: Timestamp) -> None:
 
 
 def _check_limits(quota: Quota, before: View, spec: ServiceSpec) -> None:
-    old, stack = before.service_named(spec.name), find_quota_scope(before, stack_of(spec))
+    old = before.service_named(spec.name)
+    stack = find_quota_scope(before, stack_of(spec))
     if old and _asks_no_more(before.spec(old), spec):
         return
     for resource in unlimited(quota, spec):
-        (name, flag), key = _LIMITS[resource], _FLAGS[resource]
+        (name, flag) = _LIMITS[resource]
+        key = _FLAGS[resource]
         raise ConflictError(
             f"service {spec.name} has no {name} limit, and stack {stack} has a quota of "
             f"{Amount.allowed_by(quota).text(resource)}. Set deploy.resources.limits.{key} or {flag}, "
@@ -180,7 +186,8 @@ def _check_limits(quota: Quota, before: View, spec: ServiceSpec) -> None:
 
 def _check_room(quota: Quota, before: View, after: View, services: Sequence[Service]) -> None:
     stack = find_quota_scope(before, stack_of(after.spec(services[0])))
-    had, needs = booked(before, stack), booked(after, stack)
+    had = booked(before, stack)
+    needs = booked(after, stack)
     for resource in exceeded(quota, total([needs, had.times(-1)]), needs):
         shares = {service.name: booking(after, service) for service in services}
         name = max(shares, key=lambda stack: shares[stack][resource])

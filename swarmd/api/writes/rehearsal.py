@@ -70,7 +70,8 @@ def _service(body: Mapping[str, object]) -> Decide:
     spec = normalised(decode_spec(encoded, NEWEST_API))
     check_service(spec)
     check_templates(spec)
-    replace, template = msgspec.structs.replace, spec.task_template
+    replace = msgspec.structs.replace
+    template = spec.task_template
     assert template.container_spec is not None  # `check_service`
     container = template.container_spec
 

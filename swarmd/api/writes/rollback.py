@@ -88,7 +88,9 @@ class RollbackDecision:
         avoids_untried: bool = False,
         kept: Collection[str] = (),
     ) -> None:
-        self._target, self._request_id, self._keeps_secrets = target, request_id, keeps_secrets
+        self._target = target
+        self._request_id = request_id
+        self._keeps_secrets = keeps_secrets
         self._wanted = dict(content_at(view, target.stack, target.number))
         self.warnings: list[str] = []
         self._is_automatic = avoids_untried
@@ -105,7 +107,8 @@ class RollbackDecision:
             self._wanted.pop(key, None)
             self._extra.pop(key, None)
         self._write = Transaction(view, now)
-        self._before, self._view = view, self._write.view
+        self._before = view
+        self._view = self._write.view
         self._problems: list[str] = []
         self.retired_networks: list[str] = []
         self.images: list[str] = []
@@ -210,7 +213,8 @@ class RollbackDecision:
                 )
 
     def _restore_payload(self, kind: Kind, former: Payload) -> None:
-        view, name = self._view, former.spec.name
+        view = self._view
+        name = former.spec.name
         payload = view.secret(former.id) if kind is Kind.SECRET else former
         newest = find_newest(view, kind, name)
         if newest and newest.spec.generator and not former.spec.generator:
@@ -270,7 +274,8 @@ class RollbackDecision:
     def _spec(self, member: StackObject) -> ServiceSpec:
         """The former spec, with the ids that its networks, secrets and configs have now."""
         assert member.service is not None
-        spec, template = member.service.spec, member.service.spec.task_template
+        spec = member.service.spec
+        template = member.service.spec.task_template
         if (service := self._view.service_named(member.name)) and service.job:
             # `service run` raises this counter.  Setting it back would start another run.
             forced = self._view.spec(service).task_template.force_update
@@ -301,7 +306,9 @@ class RollbackDecision:
 
     def _payload_id(self, reference: PayloadReference) -> str:
         """The former revision if the stack owns it, and the newest if it is external."""
-        view, kind, name = self._view, Kind(reference.kind), reference.name
+        view = self._view
+        kind = Kind(reference.kind)
+        name = reference.name
         newest = find_newest(view, kind, name)
         if (kind, name) not in self._wanted or (kind is Kind.SECRET and self._keeps_secrets):
             if newest is None:
@@ -318,7 +325,8 @@ class RollbackDecision:
         return reference.id
 
     def _restore_services(self, specs: Sequence[tuple[StackObject, ServiceSpec]]) -> None:
-        view, pending = self._view, []
+        view = self._view
+        pending = []
         for member, spec in specs:
             service = view.service_named(member.name)
             if service is None or view.spec(service) != spec:
@@ -354,7 +362,9 @@ class RollbackDecision:
     def _restore_service(
         self, member: StackObject, spec: ServiceSpec, service: Service | None
     ) -> None:
-        view, now, registry = self._view, self._write.now, registry_of(spec.image)
+        view = self._view
+        now = self._write.now
+        registry = registry_of(spec.image)
         # Current credentials come first: the former ones may have been revoked.
         auth = member.registry_auth if member.registry in ("", registry) else ""
         if service is not None:

@@ -40,7 +40,8 @@ def check_traefik_guards(old: ServiceSpec | None, new: ServiceSpec) -> None:
 
 def check_guards_are_kept(view: View, old: ServiceSpec, new: ServiceSpec) -> None:
     """Raises InvalidArgumentError if a stack's files would remove a guard that they have not set."""
-    labels, middlewares = list_lost_guards(old, new), list_lost_middlewares(old, new)
+    labels = list_lost_guards(old, new)
+    middlewares = list_lost_middlewares(old, new)
     if not (labels or middlewares):
         return
     deployed = find_deployed_spec(view, old)

@@ -84,7 +84,8 @@ def _advance_save(
     view: View, stack: str, data: StackData, save: Save, now: Timestamp
 ) -> list[Change]:
     changes: list[Change] = []
-    saved, is_open = {(home.service, home.slot) for home in save.homes}, False
+    saved = {(home.service, home.slot) for home in save.homes}
+    is_open = False
     for service, slot, node in _list_homes(view, stack):
         if (service.name, slot) in saved:
             continue

@@ -52,7 +52,8 @@ def _resume(view: View, service: Service, now: Timestamp) -> list[Change]:
 
 
 def _promote(view: View, service: Service, now: Timestamp) -> list[Change]:
-    name, status = service.name, service.update_status
+    name = service.name
+    status = service.update_status
     if canary_share(view, service) is None:
         raise PreconditionError(
             f"service {name} has no canary. To start one: "

@@ -17,7 +17,8 @@ class Transaction:
     """Collects changes.  `view` shows the state after those collected so far."""
 
     def __init__(self, view: View, now: Timestamp) -> None:
-        self.view, self.now = Tables.of(view), now
+        self.view = Tables.of(view)
+        self.now = now
         self.changes: list[Change] = []
 
     def add(self, changes: Iterable[Change]) -> None:

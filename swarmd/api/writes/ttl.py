@@ -39,7 +39,8 @@ from swarmd.store.view import View
 _MAX_TTL_DAYS = 3650
 #: Each write of a spec is compared with all of them.
 _MAX_EXPIRIES = 1000
-_MIN_COUNT_INTERVAL, _MAX_COUNT_INTERVAL = 30 * SECOND, 600 * SECOND
+_MIN_COUNT_INTERVAL = 30 * SECOND
+_MAX_COUNT_INTERVAL = 600 * SECOND
 _COUNTS_PER_TTL = 20
 
 

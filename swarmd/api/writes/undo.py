@@ -118,7 +118,8 @@ class UndoDecision(RollbackDecision):
 
     def decide(self) -> Sequence[Change]:
         """The changes.  Raises SwarmError."""
-        view, stack = self._view, self._target.stack
+        view = self._view
+        stack = self._target.stack
         save = find_save(view, stack, self._target.number)
         for spec in map(view.spec_of, _list_live_tasks(view, stack)):
             if is_one_off(spec.labels):
@@ -142,7 +143,8 @@ class UndoDecision(RollbackDecision):
 
     def _restore(self, home: SavedHome) -> None:
         """Queue the home's restore, and describe that."""
-        view, run = self._view, id_from(self._request_id, home.service, home.slot)
+        view = self._view
+        run = id_from(self._request_id, home.service, home.slot)
         restore = queued(view, Action.RESTORE, home.service, home.slot, run, self._write.now)
         restore = replace(restore, is_requested=True, revision=self._target.number)
         self._check_home(home, restore)
@@ -204,7 +206,8 @@ class UndoDecision(RollbackDecision):
 
     def _list_hints(self, save: Save) -> Iterator[str]:
         stack = self._target.stack
-        data, numbers = find_data(self._before, stack), list_restorable(self._before, stack)
+        data = find_data(self._before, stack)
+        numbers = list_restorable(self._before, stack)
         undo = data.undo
         is_repeated = undo and undo.state is UndoState.DONE and undo.revision == save.revision
         if undo and is_repeated and undo.former in numbers:
@@ -237,8 +240,10 @@ class UndoDecision(RollbackDecision):
                 )
 
     def _describe_gaps(self, save: Save) -> Iterator[str]:
-        view, stack = self._view, self._target.stack
-        members, saved = list_members(view, stack), {(h.service, h.slot) for h in save.homes}
+        view = self._view
+        stack = self._target.stack
+        members = list_members(view, stack)
+        saved = {(h.service, h.slot) for h in save.homes}
         # An undo has set all homes aside while the stack was stopped.
         if self.restored[1:] and save.release:
             yield "the homes were not saved at one instant, so their data may not agree"
@@ -280,8 +285,10 @@ def _list_live_tasks(view: View, stack: str) -> Iterator[Task]:
 
 def advance_undo(view: View, stack: str, undo: Undo, now: Timestamp) -> Sequence[Change]:
     """Note the restores that have ended, and after the last one start the stack."""
-    write, data = Transaction(view, now), find_data(view, stack)
-    data, undo = _forget_lost_copies(view, data, undo), _note_restores(view, undo)
+    write = Transaction(view, now)
+    data = find_data(view, stack)
+    data = _forget_lost_copies(view, data, undo)
+    undo = _note_restores(view, undo)
     for restore in (view.operations()[key] for key in undo.restores if undo.problem):
         if restore.phase is not Phase.SWITCHING:
             write.add(failed(view, restore, "another home of its stack cannot be restored", now))
@@ -387,12 +394,14 @@ def _forget_later_versions(view: View, stack: str, now: Timestamp) -> Iterator[C
 
 def _roll_forward(write: Transaction, stack: str, undo: Undo) -> bool:
     """Give the stack the specs that it had before the undo, if that is possible."""
-    view, now = forked(write.view, (), write.now), write.now
+    view = forked(write.view, (), write.now)
+    now = write.now
     request_id = RequestID(id_from("redo", stack, undo.since))
     with contextlib.suppress(SwarmError):
         target = find_revision(view, stack, undo.former)
         decision = RollbackDecision(view, now, target, request_id, keeps_secrets=False)
-        changes, action = decision.decide(), f"{AUTOMATIC_ROLLBACK} to {target.number}"
+        changes = decision.decide()
+        action = f"{AUTOMATIC_ROLLBACK} to {target.number}"
         retired = tuple(decision.retired_networks)
         author = Author("swarmd", request_id, action, target.files, retired)
         write.add(recorded(view, changes, now, author))

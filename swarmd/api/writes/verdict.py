@@ -54,14 +54,16 @@ def weigh(
     status = service.update_status
     if status is None or not is_on_trial(view, service):
         return ()
-    shares, clean = canary_shares(view, service), Cleanliness(view, service)
+    shares = canary_shares(view, service)
+    clean = Cleanliness(view, service)
     tasks = [task for task in view.tasks_of(service.id).values() if task.is_wanted]
     canaries = [task for task in tasks if clean.is_clean(task)]
     before = status.trial or Trial(began_at=now)
     new = _added(before.new, canaries, grown)
     old = _added(before.old, [task for task in tasks if task.spec_version not in shares], grown)
     if level_of(view.cluster) < ANSWER_CHECK_LEVEL:
-        new, old = replace(new, client_errors=0), replace(old, client_errors=0)
+        new = replace(new, client_errors=0)
+        old = replace(old, client_errors=0)
     is_idle = before.is_overdue and new.requests == before.new.requests
     if is_idle and before.old.requests >= max(FEW_REQUESTS, new.requests):
         # A canary that nobody asks may wait for days, and must not cause writes meanwhile.
@@ -74,7 +76,8 @@ def weigh(
         trial = Trial(began_at=now, text=f"begun anew, in case they are warming up: {text}")
         return [with_status(service, replace(status, trial=trial))]
     if verdict is Verdict.PROMOTE and not any(task.is_ready for task in canaries):
-        verdict, text = Verdict.OPEN, "no canary is ready"
+        verdict = Verdict.OPEN
+        text = "no canary is ready"
     trial = replace(before, new=new, old=old, text=text, is_overdue=is_due)
     status = replace(status, trial=trial)
     if verdict is Verdict.PROMOTE:
@@ -96,7 +99,8 @@ def record_check(
     view: View, service: Service, check: AnswerCheck, now: Timestamp
 ) -> Sequence[Change]:
     """Store what the current version's answers have shown, and apply its failure action."""
-    current, status = view.current(service), service.update_status
+    current = view.current(service)
+    status = service.update_status
     changes: list[Change] = []
     if current.answers is None or current.answers.state is not check.state:
         failed_at = now if check.state is CheckState.FAILED else current.answers_failed_at

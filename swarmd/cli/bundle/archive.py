@@ -55,5 +55,7 @@ def _publish(new: Path, file: Path) -> None:
 def _add(archive: tarfile.TarFile, name: str, text: str) -> None:
     data = text.encode(errors="backslashreplace")
     member = tarfile.TarInfo(f"{_FOLDER}/{name}")
-    member.size, member.mode, member.mtime = len(data), 0o600, int(utc_now())
+    member.size = len(data)
+    member.mode = 0o600
+    member.mtime = int(utc_now())
     archive.addfile(member, io.BytesIO(data))

@@ -16,7 +16,8 @@ from swarmd.client.http import ApiError, Client, Json
 from swarmd.errors import SwarmError, UnavailableError
 from swarmd.lib.printable import one_line
 
-_EVENTS, _LOG_ENTRIES = 1000, 5000
+_EVENTS = 1000
+_LOG_ENTRIES = 5000
 #: So many nodes are asked at a time, and their logs are in memory.
 _AT_ONCE = 8
 _LEFT_OUT = """\
@@ -39,7 +40,9 @@ class _Report:
     """The parts so far."""
 
     def __init__(self, client: Client, add: Callable[[str, str], None]) -> None:
-        self._client, self._add, self._gist = client, add, Gist()
+        self._client = client
+        self._add = add
+        self._gist = Gist()
         self._files: list[str] = []
         #: what → the error, which may quote anything
         self.missing: dict[str, str] = {}

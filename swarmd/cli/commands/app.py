@@ -120,9 +120,11 @@ def export(session: Session, args: list[str], /, **flags: Any) -> None:
         app = apps.installed_app(record, _read_choices(flags), _choose_source(record, flags))
         app = apps.keep_settings(app, record, look_at(session.client, record.stack).services)
     if flags["installed"] or flags["swarm_secrets"]:
-        write, note = export_for_swarm, "Docker Compose cannot use its generated secrets."
+        write = export_for_swarm
+        note = "Docker Compose cannot use its generated secrets."
     else:
-        write, note = export_plain, "Keep its .env, if it has one. Docker Compose ignores routes."
+        write = export_plain
+        note = "Keep its .env, if it has one. Docker Compose ignores routes."
     write(app.project, app.record.stack, app.passwords, Path(args[1]))
     for warning in (*app.project.warnings, *app.project.original.notes):
         _ESCAPED.warn(str(warning))

@@ -97,7 +97,9 @@ def restore(session: Session, args: list[str], /, **flags: Any) -> None:
     from swarmd.wire.packed import unpack  # noqa: PLC0415
 
     session.pin_host()
-    location, at, nodes = flags["from_"], flags["at"], flags["nodes"]
+    location = flags["from_"]
+    at = flags["at"]
+    nodes = flags["nodes"]
     if bool(location) == bool(args) or (args and (at or nodes or flags["secret_file"])):
         raise InvalidArgumentError("name either a backup file, or a repository with --from")
     at = at and pin_time(at)
@@ -106,7 +108,8 @@ def restore(session: Session, args: list[str], /, **flags: Any) -> None:
         problems = rebuild.describe_unsaved(data, location, flags["secret_file"])
         at = rebuild.find_volume_time(location, flags["secret_file"], at)
     else:
-        data, problems = read_backup(Path(args[0]), flags["passphrase_file"]), []
+        data = read_backup(Path(args[0]), flags["passphrase_file"])
+        problems = []
     query = {
         name.replace("_", "-"): text
         for name, text in flags.items()

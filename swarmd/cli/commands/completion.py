@@ -71,7 +71,8 @@ def items(root: LazyGroup, words: list[str], incomplete: str) -> "Iterable[Compl
     before = ""
     if incomplete.startswith("-") and "=" in incomplete:
         flag, _, incomplete = incomplete.partition("=")
-        words, before = [*words, flag], f"{flag}="
+        words = [*words, flag]
+        before = f"{flag}="
     typed = read(root, words)
     if typed is None:
         return

@@ -24,7 +24,8 @@ def for_owner(
 ) -> None:
     """Serve on the loopback, with one-time links."""
     listener = bind(*listen)
-    address, port = _address(listener), listener.getsockname()[1]
+    address = _address(listener)
+    port = listener.getsockname()[1]
 
     async def serve() -> None:
         async with serving(host, listener, owner=_owner(), catalogue=catalogue) as access:
@@ -51,7 +52,8 @@ def for_users(
     host: str, listen: tuple[str, int], certificate: str, key: str, catalogue: str = ""
 ) -> None:
     """Serve over TLS, with passwords."""
-    tls, listener = tls_context(certificate, key), bind(*listen)
+    tls = tls_context(certificate, key)
+    listener = bind(*listen)
 
     async def serve() -> None:
         async with serving(host, listener, owner=None, tls=tls, catalogue=catalogue):

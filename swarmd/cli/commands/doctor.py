@@ -132,7 +132,8 @@ def _of_this_host(engine: str, reason: str) -> Json:
     from swarmd.config import DaemonConfig  # noqa: PLC0415
     from swarmd.health.doctor.checks import examine_this_host  # noqa: PLC0415
 
-    path, state_dir = engine.removeprefix("unix://"), DaemonConfig().state_dir
+    path = engine.removeprefix("unix://")
+    state_dir = DaemonConfig().state_dir
     found: Json = json.loads(json.dumps(report([asyncio.run(examine_this_host(path, state_dir))])))
     silent = {"Node": "", "Severity": "warning", "Text": f"{reason.partition('. ')[0]}."}
     found["Findings"].append({**silent, "Remedy": "systemctl enable --now swarmd"})

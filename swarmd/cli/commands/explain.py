@@ -16,7 +16,8 @@ from swarmd.lib.printable import one_line
 #: So many nodes that say the same are named.
 _NAMED = 8
 #: Rows of the table of nodes and filters, and nodes named in one row.
-_ROWS, _ROW_NAMES = 20, 3
+_ROWS = 20
+_ROW_NAMES = 3
 
 
 @command("explain", "SERVICE", count=(1, 1))
@@ -67,7 +68,9 @@ def task_lines(found: Json, now: float) -> Iterator[str]:
 
 def told(found: Json, now: float = 0) -> Iterator[str]:
     """A service's explanation as human-readable lines."""
-    name, wanted, running = found["Service"], found["Wanted"], found["Running"]
+    name = found["Service"]
+    wanted = found["Wanted"]
+    running = found["Running"]
     waiting = found["Waiting"]
     yield from _summary(found)
     if found.get("Cause"):
@@ -150,7 +153,9 @@ def _gap_table(nodes: list[Json]) -> Iterator[str]:
 
 
 def _counts(found: Json) -> Iterator[str]:
-    name, running, waiting = found["Service"], found["Running"], found["Waiting"]
+    name = found["Service"]
+    running = found["Running"]
+    waiting = found["Waiting"]
     rest = f"; {waiting} {'waits' if waiting == 1 else 'wait'} for a node" if waiting else ""
     if (completed := found.get("Completed")) is None:
         yield f"{name}: {running} of {found['Wanted']} tasks run{rest}."

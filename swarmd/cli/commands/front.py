@@ -86,7 +86,8 @@ def context(session: Session, args: list[str]) -> None:
         raise PreconditionError(
             "there is no docker command here: install docker.io or docker-ce-cli"
         )
-    host, user = session.client.host, _name_of_user()
+    host = session.client.host
+    user = _name_of_user()
     if host.startswith("https://"):
         raise PreconditionError(
             "a docker context cannot hold a token: ask for the archive of `swarmd user context`"

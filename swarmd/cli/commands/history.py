@@ -138,7 +138,9 @@ def _rows(event: Json) -> Iterator[Sequence[str]]:
         who = "the node"
     yield _local(event["Time"]), who, f"{event['Kind']} {event['Name']}", event["Text"] + why
     for field in event["Fields"]:
-        name, before, after = field["Field"], field["Before"], field["After"]
+        name = field["Field"]
+        before = field["Before"]
+        after = field["After"]
         if before is None:
             yield "", "", "", f"  + {name}: {after}"
         elif after is None:

@@ -114,9 +114,11 @@ def _default_engine(own_host: str) -> str:
             "TLS. Run this on a manager with DOCKER_HOST unset, or name an engine with --engine"
         )
     if not host:
-        host, why = ENGINE_HOST, ""
+        host = ENGINE_HOST
+        why = ""
     elif host in (own_host, API_HOST) or _is_swarmd(host):  # swarmd may not run yet
-        host, why = ENGINE_HOST, ", because DOCKER_HOST names swarmd"
+        host = ENGINE_HOST
+        why = ", because DOCKER_HOST names swarmd"
     else:
         why = ", which DOCKER_HOST names"
     click.echo(one_line(f"Reading the swarm from the engine at {host}{why}."), err=True)

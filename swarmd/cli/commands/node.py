@@ -313,7 +313,8 @@ def vacate(session: Session, args: list[str], *, engine: bool) -> None:
     if reason := found.get("Skipped"):
         click.echo(f"No task was stopped: {reason}.")
         return
-    asked, left = found["Stopped"] + found["Stopping"], found["Stopping"]
+    asked = found["Stopped"] + found["Stopping"]
+    left = found["Stopping"]
     if found.get("IsPending"):
         click.echo(f"Waiting for {left} of {asked} tasks, at most for their grace periods.")
     while found.get("IsPending"):

@@ -38,7 +38,9 @@ def logs(session: Session, args: list[str], *, follow: bool, since: str, tail: s
     """
     if not re.fullmatch("all|[0-9]{1,9}", tail):
         raise InvalidArgumentError(f"invalid --tail {tail}: use a whole number, or all")
-    client, node, count = session.client, args[0] if args else SELF, tail.lstrip("0")
+    client = session.client
+    node = args[0] if args else SELF
+    count = tail.lstrip("0")
     query = {"since": parse.moment("since", since)} if since else {}
     # With `--tail 0`, the newest entry tells where to go on.
     found = fetch(client, node, query if tail == "all" else {**query, "tail": count or "1"})

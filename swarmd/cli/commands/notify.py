@@ -123,7 +123,8 @@ def _gets(receiver: Json) -> str:
 
 
 def _state(receiver: Json) -> str:
-    until, waiting = receiver["MutedUntil"], receiver["Waiting"]
+    until = receiver["MutedUntil"]
+    waiting = receiver["Waiting"]
     parts = (
         until and f"muted for {human_duration(parse_time(until) - utc_now()).lower()}",
         waiting and f"{waiting} to send",

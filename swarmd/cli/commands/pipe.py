@@ -47,11 +47,13 @@ def pipe(session: Session, args: list[str], *, has_input: bool) -> None:
 
 
 def _run(engine: str, container: str, argv: list[str], *, has_input: bool) -> None:
-    client, parent = Client(f"unix://{engine}"), os.getppid()
+    client = Client(f"unix://{engine}")
+    parent = os.getppid()
     body = {"Cmd": argv, "AttachStdin": has_input, "AttachStdout": True, "AttachStderr": True}
     created = client.call("POST", path("containers", container, "exec"), body=body)
     exec_id = json.loads(created.read())["Id"]
-    fed, target = threading.Event(), path("exec", exec_id, "json")
+    fed = threading.Event()
+    target = path("exec", exec_id, "json")
     # An engine that restarts forgets the command.
     states = poll(lambda: client.get(target), interval_s=_POLL_S, max_outage_s=0)
 
@@ -82,8 +84,12 @@ def _copy(connection: socket.socket, pid: int, parent: int, *, is_dump: bool) ->
     The engine drops what is unread two seconds after a command's end.  So from then on, a slow
     restic does not slow the reading.
     """
-    frames, unwritten, printed, said = Frames(), bytearray(), 0, b""
-    output, is_open = sys.stdout.fileno(), True
+    frames = Frames()
+    unwritten = bytearray()
+    printed = 0
+    said = b""
+    output = sys.stdout.fileno()
+    is_open = True
     os.set_blocking(output, not is_dump)
     stalls = silences = 0
     while is_open or unwritten:

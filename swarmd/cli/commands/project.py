@@ -216,8 +216,11 @@ def _show_plan(
     printer: ProjectPrinter,
 ) -> tuple[ProjectPlan, Json | None]:
     """Plan and rehearse, so that the leader's warnings come first too.  A dry run has an outcome."""
-    request, warnings, outcome = _add_source(client, project, request, flags), list[str](), None
-    plan, title = None, f"Project {project.name}"
+    request = _add_source(client, project, request, flags)
+    warnings = list[str]()
+    outcome = None
+    plan = None
+    title = f"Project {project.name}"
     try:
         plan = plan_project(client, project, request, warnings.append)
         if is_for_run := flags.get("is_for_run", False):

@@ -19,7 +19,8 @@ def rebalance(session: Session, args: list[str], *, dry_run: bool, json: bool) -
     Without names, this applies to all replicated services.  Each new task runs before the old one
     stops.  Tasks with volumes or writable bind mounts stay where they are.
     """
-    client, query = session.client, {"services": ",".join(args)}
+    client = session.client
+    query = {"services": ",".join(args)}
     found = client.get(_PATH, query) if dry_run else client.post(_PATH, query=query)
     assert isinstance(found, dict)
     if json:

@@ -52,7 +52,8 @@ _TWIN_SILENCE = 7 * 24 * HOUR
 def saved_state(location: str, secret_file: str, at: str) -> bytes:
     """The swarm's state in a repository.  Raises SwarmError, or OSError."""
     location = LOCATION.parse("--from", location)
-    repository, restic = _find_repository(location, secret_file), Restic()
+    repository = _find_repository(location, secret_file)
+    restic = Restic()
     try:
         snapshots = asyncio.run(restic.snapshots(repository))
     except UnreadableSnapshotError as error:

@@ -64,7 +64,8 @@ def logout(session: Session, args: list[str]) -> None:
 @switch("--json", text="Print as JSON")
 def ls(session: Session, _args: list[str], *, json: bool) -> None:
     """List the logins of the swarm, without their passwords."""
-    logins, now = session.client.list(_LOGINS), utc_now()
+    logins = session.client.list(_LOGINS)
+    now = utc_now()
     rows = [
         (
             login["Registry"],

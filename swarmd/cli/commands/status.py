@@ -17,7 +17,8 @@ from swarmd.lib.golang import size_text
 from swarmd.lib.printable import one_line, quote_word
 from swarmd.model.node_names import choose_reference
 
-_INCIDENTS, _CHANGES = 8, 6
+_INCIDENTS = 8
+_CHANGES = 6
 _MAX_UNSAVED = _MAX_OLD_COPIES = 5
 _NO_QUORUM = "quorum"
 

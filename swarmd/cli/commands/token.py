@@ -63,7 +63,8 @@ def update(session: Session, args: list[str], /, **flags: Any) -> None:
 @switch("--json", text="Print as JSON")
 def ls(session: Session, _args: list[str], *, json: bool) -> None:
     """List the tokens and client certificates."""
-    tokens, now = session.client.list(TOKENS), utc_now()
+    tokens = session.client.list(TOKENS)
+    now = utc_now()
     rows = [
         (
             token["Name"],

@@ -24,7 +24,8 @@ _from_stdin = switch("--password-stdin", text="Take the password from stdin")
 @switch("--no-password", text="No login to the console, only certificates and tokens")
 def create(session: Session, args: list[str], /, **flags: Any) -> None:
     """Create a user of the API and the web console."""
-    body, query = {"Name": args[0], **rights.new_rights(flags)}, {}
+    body = {"Name": args[0], **rights.new_rights(flags)}
+    query = {}
     if flags["no_password"] and not flags["password_stdin"]:
         query = {"no-password": "1"}
     else:

@@ -72,7 +72,10 @@ def _archive(files: dict[str, str], now: datetime) -> bytes:
     packed = io.BytesIO()
     with tarfile.open(fileobj=packed, mode="w") as archive:
         for name, text in files.items():
-            entry, data = tarfile.TarInfo(name), text.encode()
-            entry.size, entry.mode, entry.mtime = len(data), 0o600, int(now.timestamp())
+            entry = tarfile.TarInfo(name)
+            data = text.encode()
+            entry.size = len(data)
+            entry.mode = 0o600
+            entry.mtime = int(now.timestamp())
             archive.addfile(entry, io.BytesIO(data))
     return packed.getvalue()

@@ -123,7 +123,8 @@ def told(moves: Sequence[Json]) -> Iterator[str]:
         yield "Every task would stay where it is."
         return
     for move in moves:
-        before, after = move["Before"], move["After"]
+        before = move["Before"]
+        after = move["After"]
         places = _places(before, after)
         count = f"{sum(before.values())} → {sum(after.values())} tasks"
         yield f"{move['Service']}: {count}{f' ({places})' if places else ''}"
@@ -140,5 +141,6 @@ def _places(before: Json, after: Json) -> str:
 
 
 def _change(name: str, before: Json, after: Json) -> str:
-    count, other = before.get(name, 0), after.get(name, 0)
+    count = before.get(name, 0)
+    other = after.get(name, 0)
     return f"{name} {count}" if count == other else f"{name} {count} → {other}"

@@ -170,7 +170,8 @@ def file_reference(text: str, kind: str) -> Json:
     fields = csv_fields(text)
     source = ""
     if len(fields) == 1 and "=" not in fields[0]:
-        source, fields = fields[0], []
+        source = fields[0]
+        fields = []
     for field in fields:
         key, value = pair(field)
         match key:

@@ -116,7 +116,8 @@ def csv_fields(text: str) -> list[str]:
         field = _CSV_FIELD.match(text, at)
         assert field is not None
         at = field.end() + 1
-        follows, is_quoted = text[at - 1 : at], field[1] is not None
+        follows = text[at - 1 : at]
+        is_quoted = field[1] is not None
         if follows == "\n":
             raise InvalidArgumentError("the value has a line break: write all fields on one line")
         if follows not in ("", ",") or (is_quoted and not field[2]):

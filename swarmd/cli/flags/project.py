@@ -54,7 +54,8 @@ def add_config_verb(group: click.Group) -> None:
         f"{group.help}\n\nWithout a command, print the merged files of the Compose project."
     )
     group.params += _CONFIG_OPTIONS
-    group.callback, group.invoke_without_command = _start_config, True
+    group.callback = _start_config
+    group.invoke_without_command = True
 
 
 @click.pass_context

@@ -74,7 +74,9 @@ def changed_rights(flags: Mapping[str, Any], present: Json) -> Json:
     """The fields that change.  Raises InvalidArgumentError."""
     body = {"Role": flags["role"]} if flags["role"] else {}
     for flag, field in _LISTS.items():
-        has, added, removed = present.get(field, []), flags[f"{flag}_add"], flags[f"{flag}_rm"]
+        has = present.get(field, [])
+        added = flags[f"{flag}_add"]
+        removed = flags[f"{flag}_rm"]
         if missing := [item for item in removed if item not in has]:
             raise InvalidArgumentError(
                 f"{present['Name']} has no {flag} {missing[0]}; it has {', '.join(has) or 'none'}"

@@ -151,8 +151,13 @@ def network_value(found: Json) -> object:
 
 # ---- the types
 
-_TEXT, _NUMBER, _TRUTH, _DURATION, _TIME = Plain(), Plain(0), Plain(zero=False), Duration(), Time()
-_TEXTS, _LABELS = Listed(_TEXT), Mapped()
+_TEXT = Plain()
+_NUMBER = Plain(0)
+_TRUTH = Plain(zero=False)
+_DURATION = Duration()
+_TIME = Time()
+_TEXTS = Listed(_TEXT)
+_LABELS = Mapped()
 _ANY = Untyped()
 
 _META: Mapping[str, GoType] = {

@@ -57,7 +57,8 @@ def _list_lines(host: Json) -> Iterator[Sequence[str]]:
 
 
 def _name(effect: Json) -> str:
-    service, slot = str(effect["Service"]), str(effect["Slot"])
+    service = str(effect["Service"])
+    slot = str(effect["Slot"])
     if slot and slot.rpartition(".")[0] != service:
         return f"{service} (with {slot})"
     if slot and effect["Tasks"] <= 1:

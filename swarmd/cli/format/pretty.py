@@ -23,9 +23,12 @@ _NANO = 1e9
 
 def pretty_node(node: Json) -> str:
     """A node as `inspect --pretty` prints it."""
-    tls_info, node = _tls_info(node.get("Description", {}).get("TLSInfo")), in_values(node)
-    description, status = node.get("Description", {}), node.get("Status", {})
-    engine, resources = description.get("Engine", {}), description.get("Resources", {})
+    tls_info = _tls_info(node.get("Description", {}).get("TLSInfo"))
+    node = in_values(node)
+    description = node.get("Description", {})
+    status = node.get("Status", {})
+    engine = description.get("Engine", {})
+    resources = description.get("Resources", {})
     manager = node.get("ManagerStatus") or {}
     memory = resources.get("MemoryBytes", 0)
     view: Json = {
@@ -117,7 +120,8 @@ def pretty_service(service: Json, network_name: Callable[[str], str]) -> str:
 def _update_status(status: Json | None) -> Json | None:
     if not status or not status.get("State"):
         return None
-    now, found = utc_now(), {"Message": "", **status}
+    now = utc_now()
+    found = {"Message": "", **status}
     for moment in ("StartedAt", "CompletedAt"):
         if status.get(moment):
             found[moment] = age(status[moment], now)

@@ -80,7 +80,8 @@ def progress(service: Json, tasks: Sequence[Json], nodes: Sequence[Json]) -> Pro
     `tasks` are those up to date with the service's spec; `nodes` all of the cluster.
     """
     status = service.get("UpdateStatus") or {}
-    state, message = status.get("State", ""), status.get("Message", "")
+    state = status.get("State", "")
+    message = status.get("Message", "")
     trial = (Line("canary", status["Trial"]),) if status.get("Trial") else ()
     if status.get("Awaits") == "verdict":
         return Progress((Line("update", message), *trial), is_done=False)
@@ -267,7 +268,8 @@ def _foremost(tasks: Sequence[Json], key: str) -> Mapping[int | str, Json]:
     """
     found: dict[int | str, Json] = {}
     for task in tasks:
-        place, rank = task.get(key, 0), _rank(task)
+        place = task.get(key, 0)
+        rank = _rank(task)
         if 0 not in rank and (place not in found or rank < _rank(found[place])):
             found[place] = task
     return found

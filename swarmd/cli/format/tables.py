@@ -57,7 +57,8 @@ def ellipsis(text: str, width: int) -> str:
     """`text` cut to `width` columns, the last of them a "…" if anything was cut."""
     if display_width(text) <= width:
         return text
-    kept, used = "", 0
+    kept = ""
+    used = 0
     for char in text:
         used += display_width(char)
         if used > width - 1:
@@ -87,7 +88,9 @@ def human_duration(seconds: float) -> str:
 
     Source: go-units HumanDuration, its irregular limits included.
     """
-    whole, minutes, hours = int(seconds), int(seconds / 60), int(seconds / 3600 + 0.5)
+    whole = int(seconds)
+    minutes = int(seconds / 60)
+    hours = int(seconds / 3600 + 0.5)
     steps = (
         (whole < 1, "Less than a second"),
         (whole == 1, "1 second"),

@@ -50,7 +50,8 @@ _RAW = {
 }
 _ERROR_WIDTH = 30
 #: So many different errors follow a table, each with so many names.
-_ERRORS, _NAMED = 10, 3
+_ERRORS = 10
+_NAMED = 3
 
 
 class Names:
@@ -173,7 +174,8 @@ def task_row(task: Json, now: float, *, is_truncating: bool) -> dict[str, str]:
     image = task.get("Spec", {}).get("ContainerSpec", {}).get("Image", "")
     ports = status.get("PortStatus", {}).get("Ports") or []
     if is_truncating:
-        error, image = ellipsis(error, _ERROR_WIDTH), image_name(image)
+        error = ellipsis(error, _ERROR_WIDTH)
+        image = image_name(image)
     return {
         "ID": short_id(task["ID"]) if is_truncating else task["ID"],
         "Image": image,

@@ -145,7 +145,9 @@ def _lines(before: str, after: str) -> Iterator[Line]:
 
 
 def _task(task: Json) -> str:
-    name, before, after = task["Task"], task["Before"], task["After"]
+    name = task["Task"]
+    before = task["Before"]
+    after = task["After"]
     if before == after:
         return one_line(f"{name} is replaced on {after}") if after else ""
     if before and after:

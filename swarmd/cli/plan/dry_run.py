@@ -14,7 +14,8 @@ def plannable(command: Command) -> Command:
     assert run is not None
 
     def either(session: Session, args: list[str], /, **flags: Any) -> object:
-        is_dry, is_json = flags.pop("dry_run"), flags.pop("json")
+        is_dry = flags.pop("dry_run")
+        is_json = flags.pop("json")
         if not is_dry:
             if is_json:
                 raise InvalidArgumentError("--json requires --dry-run")

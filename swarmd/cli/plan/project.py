@@ -23,7 +23,8 @@ class ProjectPrinter:
     """The output of one command.  No warning is printed twice."""
 
     def __init__(self, names: FileNames, *, is_verbose: bool) -> None:
-        self._names, self.is_verbose = names, is_verbose
+        self._names = names
+        self.is_verbose = is_verbose
         self._warned: set[str] = set()
         self.messages = Messages(self._print_progress, self.warn)
 

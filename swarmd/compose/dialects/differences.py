@@ -50,7 +50,8 @@ def _notes(loaded: Loaded, other: Loaded) -> Iterator[Note]:
     theirs: Mapping[str, Any] = other.written
     for section in SECTIONS:
         for name in sorted(ours[section].keys() & theirs[section].keys()):
-            entry, same = ours[section][name], theirs[section][name]
+            entry = ours[section][name]
+            same = theirs[section][name]
             is_merged = _is_merged(loaded, section, name)
             for key in sorted((entry.keys() | same.keys()) - _TOLD):
                 if why := _difference(key, entry.get(key), same.get(key), is_merged=is_merged):
@@ -75,7 +76,8 @@ def _is_merged(loaded: Loaded, section: str, name: str) -> bool:
 
 def _difference(key: str, ours: Any, theirs: Any, *, is_merged: bool) -> str:
     if key == "environment":
-        ours, theirs = ours or {}, theirs or {}
+        ours = ours or {}
+        theirs = theirs or {}
         names = [name for name in theirs if name in ours and ours[name] != theirs[name]]
         more = " and others" if len(names) > _MAX_NAMES else ""
         return _VARIABLES.format(", ".join(names[:_MAX_NAMES]) + more) if names else ""

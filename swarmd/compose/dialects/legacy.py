@@ -43,7 +43,8 @@ def translate_limits(one: Translation) -> None:
                 one.set_options(key, {label: str(value)})
             except InvalidArgumentError as error:
                 raise one.at(key).refusal(str(error)) from error
-    quota, period = one.service.get("cpu_quota", 0), one.service.get("cpu_period", _CPU_PERIOD)
+    quota = one.service.get("cpu_quota", 0)
+    period = one.service.get("cpu_period", _CPU_PERIOD)
     keys = [key for key in ("cpu_quota", "cpu_period") if key in one.service]
     if quota > 0 and not one.written("deploy.resources.limits.cpus"):
         resources = one.service.setdefault("deploy", {}).setdefault("resources", {})

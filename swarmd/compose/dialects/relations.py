@@ -219,11 +219,13 @@ def _partner(translation: Translation, key: str, services: Services) -> str:
 def _share_processes(translation: Translation, services: Services) -> None:
     with translation.leniently("pid"):
         if name := _partner(translation, "pid", services):
-            translation.service["pid_of"], translation.moved["pid"] = name, f"labels.{PID_OF}"
+            translation.service["pid_of"] = name
+            translation.moved["pid"] = f"labels.{PID_OF}"
     with translation.leniently("ipc"):
         if name := _partner(translation, "ipc", services):
             _check_shareable(services[name])
-            translation.service["ipc_of"], translation.moved["ipc"] = name, f"labels.{IPC_OF}"
+            translation.service["ipc_of"] = name
+            translation.moved["ipc"] = f"labels.{IPC_OF}"
 
 
 def _check_shareable(translation: Translation) -> None:

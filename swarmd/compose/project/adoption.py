@@ -93,7 +93,8 @@ def assume_adopted(swarm: Swarm, adoptions: Sequence[Adoption]) -> Swarm:
 def describe_adoption(stack: str, swarm: Swarm, adoption: Adoption) -> str:
     """A line of the plan."""
     old, name, is_set_aside = adoption
-    service, node = old.service.removeprefix(f"{stack}_"), swarm.names({old.node_id})
+    service = old.service.removeprefix(f"{stack}_")
+    node = swarm.names({old.node_id})
     what = f"the anonymous volume of {service} at {old.path} on {node}"
     if is_set_aside:
         return Risk(f"if its task is replaced, {what} is set aside as {name}-before-TIME")

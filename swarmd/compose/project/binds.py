@@ -108,7 +108,8 @@ def choose_binds(
 
     A take-over leaves what is written outside the project, because others may use that too.
     """
-    paths, tops = find_all_uses(loaded), read_bound_paths(loaded)
+    paths = find_all_uses(loaded)
+    tops = read_bound_paths(loaded)
     for path, uses in paths.items():
         name = name_path(loaded, uses)
         is_known = name in remembered or (name in taken_over and _is_written(uses))
@@ -199,7 +200,8 @@ def keep_binds(
     loaded = replace(loaded, model=copy.deepcopy(loaded.model))
     written = [name for name, found in of_compose.items() if found and found.is_writable]
     chosen = choose_binds(loaded, remembered, written if is_take_over else ())
-    warnings, mounts = [], []
+    warnings = []
+    mounts = []
     for path, uses in find_all_uses(loaded).items():
         if (name := name_path(loaded, uses)) not in chosen:
             _check_apart(Folder(path, name, covered=find_covered(uses)), chosen)

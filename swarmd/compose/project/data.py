@@ -273,8 +273,10 @@ def tied(specs: StackSpecs, found: Sequence[Group]) -> StackSpecs:
     for group in found:
         for name in services.keys() & group.services:
             spec = services[name]
-            template, labels = spec["TaskTemplate"], {STICKY: "yes", SHARED_HOME: group.owner}
-            placement, container = template["Placement"], template["ContainerSpec"]
+            template = spec["TaskTemplate"]
+            labels = {STICKY: "yes", SHARED_HOME: group.owner}
+            placement = template["Placement"]
+            container = template["ContainerSpec"]
             if wanted := list(dict.fromkeys([*placement.get("Constraints", ()), *group.pins])):
                 placement = {**placement, "Constraints": wanted}
             if "Mounts" in container:
@@ -311,7 +313,8 @@ def _list_volumes(spec: api.ServiceSpec) -> list[Volume]:
 
 def _stores(name: str, spec: api.ServiceSpec, swarm: Swarm) -> Iterator[_Store]:
     """Nothing of a service whose labels say where it runs."""
-    labels, mounts = spec["Labels"], spec["TaskTemplate"]["ContainerSpec"].get("Mounts", ())
+    labels = spec["Labels"]
+    mounts = spec["TaskTemplate"]["ContainerSpec"].get("Mounts", ())
     if labels.get(STICKY) == "no" or move_after(labels) or labels.get(SHARED_HOME):
         return
     for mount in mounts:
@@ -371,7 +374,9 @@ class _Placing:
         stores: Sequence[_Store],
         chosen: Collection[str],
     ) -> None:
-        self._specs, self._swarm, self._stores = specs, swarm, stores
+        self._specs = specs
+        self._swarm = swarm
+        self._stores = stores
         self._chosen = chosen
         self._members = {name: specs.services[name] for name in members if name in specs.services}
         self._owner = min(self._members, key=self._rank)
@@ -380,7 +385,8 @@ class _Placing:
         self._pins = [text for spec in self._members.values() for text in pins(spec).values()]
 
     def _rank(self, name: str) -> tuple[bool, ...]:
-        spec, deployed = self._members[name], self._swarm.services.get(name, {"Labels": {}})
+        spec = self._members[name]
+        deployed = self._swarm.services.get(name, {"Labels": {}})
         is_owner = deployed["Labels"].get(SHARED_HOME) == name
         was_owner = self._swarm.protection.get(name, {}).get(SHARED_HOME) == name
         return (

@@ -59,12 +59,17 @@ class FolderChooser:
         is_file: Callable[[str], bool],
         is_private: Callable[[str], bool] = lambda _path: False,
     ) -> None:
-        self._stack, self._swarm, self._look = stack, swarm, look
-        self._has_volume, self._is_file, self._is_private = has_volume, is_file, is_private
+        self._stack = stack
+        self._swarm = swarm
+        self._look = look
+        self._has_volume = has_volume
+        self._is_file = is_file
+        self._is_private = is_private
 
     def choose(self, loaded: Loaded) -> Iterator[Folder]:
         """The paths of the whole project that become volumes.  Raises ComposeError."""
-        paths, top = find_uses(loaded), posixpath.normpath(loaded.folder)
+        paths = find_uses(loaded)
+        top = posixpath.normpath(loaded.folder)
         for path, uses in paths.items():
             if not is_within(path, top):
                 continue
@@ -109,7 +114,8 @@ class FolderChooser:
         self, folder: Folder, files: Sequence[LocalFile], paths: Mapping[str, Sequence[Use]]
     ) -> bool:
         uses = paths[folder.path]
-        obstacle, is_upload = self._explain_obstacle(folder, uses), any(map(self._is_upload, uses))
+        obstacle = self._explain_obstacle(folder, uses)
+        is_upload = any(map(self._is_upload, uses))
         if any(folder.overlaps(path) or _exposes(path, paths, folder.path) for path in paths):
             obstacle = obstacle or "it overlaps another mounted path: mount only the outer one"
         explicit = next((use for use in uses if use.mount.get("read_only") is False), None)
@@ -154,14 +160,16 @@ class FolderChooser:
 
     def _is_upload(self, use: Use) -> bool:
         """Whether the service is deployed with an upload there, and so may run on any node."""
-        spec, target = self._find_deployed(use), posixpath.normpath(use.mount.get("target", ""))
+        spec = self._find_deployed(use)
+        target = posixpath.normpath(use.mount.get("target", ""))
         container = spec["TaskTemplate"]["ContainerSpec"] if spec else {}
         payloads = container.get("Configs", []) + container.get("Secrets", [])
         return any(is_within(found.get("File", {}).get("Name", ""), target) for found in payloads)
 
     def _are_apart(self, uses: Sequence[Use]) -> bool:
         """Whether the services' homes or constraints may not allow one node for all."""
-        homes, constraints = set[str](), set()
+        homes = set[str]()
+        constraints = set()
         for use in uses:
             labels = (self._find_deployed(use) or {}).get("Labels", {})
             homes |= self._swarm.homes(home_slot(labels, name_in(self._stack, use.name), 1)[0])
@@ -197,10 +205,8 @@ def _is_spread(service: model.Service) -> bool:
 def _explain_mobility(service: model.Service) -> str:
     """The key that keeps the service from having one home; empty if there is none."""
     deploy = service.get("deploy", {})
-    labels, configs = (
-        deploy.get("labels", {}),
-        (deploy.get("update_config"), deploy.get("rollback_config")),
-    )
+    labels = deploy.get("labels", {})
+    configs = (deploy.get("update_config"), deploy.get("rollback_config"))
     starts_first = any(config and config.get("order") == "start-first" for config in configs)
     reasons = {
         "deploy.mode": deploy.get("mode", "replicated") != "replicated",

@@ -53,7 +53,8 @@ def plan_names(
 ) -> Naming:
     """Decide by the paths that each service's image has `declared`.  Raises ComposeError."""
     services = specs.services
-    kept, warnings = {}, {}
+    kept = {}
+    warnings = {}
     for name, spec in services.items():
         paths = sorted(_find_unnamed(name, services, declared))
         if not paths or spec["Labels"].get(COMPOSE) != "yes":
@@ -162,7 +163,8 @@ def _explain_obstacle(name: str, services: Mapping[str, api.ServiceSpec]) -> str
         linked |= more
     # Partners are kept together only by a shared home.
     for other in sorted((linked - {name}) & services.keys()):
-        spec, own = services[other], services[name]
+        spec = services[other]
+        own = services[name]
         is_alike = spec["Mode"].keys() == own["Mode"].keys()
         if _explain_own_obstacle(spec) or has_replicas(spec) or has_replicas(own) or not is_alike:
             return f"it cannot be tied to one node with its partner {other}"

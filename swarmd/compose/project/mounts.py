@@ -200,7 +200,8 @@ def find_covered(uses: Sequence[Use]) -> frozenset[str]:
 
 def show_path(loaded: Loaded, path: str) -> str:
     """From the project's folder, or from `~` if that is shorter for a path outside."""
-    relative, home = posixpath.relpath(path, loaded.folder), loaded.environment.get("HOME")
+    relative = posixpath.relpath(path, loaded.folder)
+    home = loaded.environment.get("HOME")
     if relative.startswith("../") and home and home != "/" and is_within(path, home):
         from_home = posixpath.normpath(f"~/{posixpath.relpath(path, home)}")
         return min(relative, from_home, key=len)
@@ -232,7 +233,10 @@ class _Carrier:
         is_private: Callable[[str], bool],
     ) -> None:
         self._is_private = is_private
-        self._loaded, self._stack, self._look, self._has_volume = loaded, stack, look, has_volume
+        self._loaded = loaded
+        self._stack = stack
+        self._look = look
+        self._has_volume = has_volume
         self._folder = posixpath.normpath(loaded.folder)
         self._data: dict[str, bytes] = {}
         self._lines: list[str] = []
@@ -275,7 +279,8 @@ class _Carrier:
 
     def _carry(self, path: str, uses: Sequence[Use]) -> Folder | None:
         """Replace the mounts of one path.  Returns it if it became a volume."""
-        shown, is_inside = show_path(self._loaded, path), is_within(path, self._folder)
+        shown = show_path(self._loaded, path)
+        is_inside = is_within(path, self._folder)
         folder = Folder(path, shown, f"{self._stack}_{name_data_directory(self._folder, path)}")
         writer = next((use for use in uses if not use.mount.get("read_only")), None)
         at = (writer or uses[0]).at
@@ -362,7 +367,8 @@ class _Carrier:
             service["volumes"][index : index + 1] = [] if files and not files[0].name else [empty]
 
     def _add(self, service: model.Service, path: str, file: LocalFile, target: str) -> None:
-        kind, relative = _kind(file), posixpath.relpath(path, self._folder)
+        kind = _kind(file)
+        relative = posixpath.relpath(path, self._folder)
         room = max(_NAME_CHARS - len(f"{self._stack}_file..12345678"), 1)
         name = f"file.{_plain(posixpath.basename(path))[-room:]}.{_digest(relative)}"
         self._data[path] = file.data or _NOTHING
@@ -378,7 +384,8 @@ class _Carrier:
         service.setdefault(SECTIONS[kind], []).append(use)
 
     def _name_volume(self, name: str, use: Use) -> None:
-        deploy, target = use.service.get("deploy", {}), use.mount.get("target", "")
+        deploy = use.service.get("deploy", {})
+        target = use.mount.get("target", "")
         if deploy.get("replicas", 1) > 1 or deploy.get("mode", "replicated") != "replicated":
             why = f"each new task gets an empty volume at {target}: name it to keep its data"
             if deploy.get("labels", {}).get(COMPOSE) != "yes":  # else see `image_volumes`

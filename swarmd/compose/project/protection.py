@@ -15,7 +15,8 @@ def keep_protection(specs: StackSpecs, protection: Protection) -> StackSpecs:
     """Return the specs with the labels of the project's protection, if it has one."""
     if not protection:
         return specs
-    labels, services = add_protection(specs.services, protection), dict(specs.services)
+    labels = add_protection(specs.services, protection)
+    services = dict(specs.services)
     for name, spec in specs.services.items():
         services[name] = {**spec, "Labels": labels[name]}
     return replace(specs, services=services)

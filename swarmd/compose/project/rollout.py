@@ -19,7 +19,8 @@ from swarmd.model.deployment.rollout import (
 from swarmd.model.routing.routes import ROUTE
 from swarmd.model.settings import ONE_SHOT, PRE_PULL
 
-_PRE_PULL_TIMEOUT, _PORT_TIMEOUT = "30m", "1m"
+_PRE_PULL_TIMEOUT = "30m"
+_PORT_TIMEOUT = "1m"
 _PLAN_TEXTS = {
     PRE_PULL: "an update waits up to {} for the image",
     PORT_WAIT: "without a health check, a new task waits up to {} for its port",

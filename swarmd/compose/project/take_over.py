@@ -173,7 +173,8 @@ class Origin:
         services = loaded.model["services"]
         shared = {use.mount.source for use in self.list_uses(services)}
         for container in self.installation.containers:
-            name, service = container.name, container.service
+            name = container.name
+            service = container.service
             if container.is_one_off:
                 if container.is_running:
                     raise self.refuse(f"the one-off container {name} still runs: wait for its end")
@@ -301,7 +302,8 @@ class Origin:
             )
 
     def _advise(self, use: Use, spec: api.ServiceSpec) -> str:
-        service, count = use.container.service, len(self.list_replicas(use.container.service))
+        service = use.container.service
+        count = len(self.list_replicas(use.container.service))
         if spec["Mode"].get("Replicated", {}).get("Replicas", count) < use.slot:
             return f"add --scale {service}={count}"
         if use.mount.content == "other":
@@ -359,8 +361,10 @@ def _is_of_project(loaded: Loaded, mount: model.Mount) -> bool:
 
 
 def _make_copy(use: Use, new: api.Mount) -> Copy | None:
-    options, is_file = new.get("VolumeOptions", {}), use.mount.content == "file"
-    name, driver = expand_slot(new.get("Source", ""), use.slot), options.get("DriverConfig", {})
+    options = new.get("VolumeOptions", {})
+    is_file = use.mount.content == "file"
+    name = expand_slot(new.get("Source", ""), use.slot)
+    driver = options.get("DriverConfig", {})
     is_plain = driver.get("Name", "") in ("", "local") and not driver.get("Options")
     if new.get("Type") != "volume" or not name or "{{" in name or not is_plain:
         return None

@@ -28,7 +28,8 @@ from swarmd.model.storage.operation import INCOMING_INFIX, KEPT_SUFFIX
 
 #: Remembers `--node` for the next `up`.  It is no setting: only the command line reads it.
 _NODE_LABEL = "io.swarmd.project.node"
-_DEFAULT_START_DEADLINE, _DEFAULT_HEALTH_WAIT = "10m", "1m"
+_DEFAULT_START_DEADLINE = "10m"
+_DEFAULT_HEALTH_WAIT = "1m"
 _ADDRESS_KEYS: Final = ("ipv4_address", "ipv6_address")
 _DISCOVERY_LABEL = re.compile(r"traefik\.|caddy(_\d+)?(\.|$)")
 _UPGRADE = "upgrade swarmd on all managers, then run `swarmd up` again"

@@ -133,7 +133,8 @@ def plan_update(
     skipped = stale | untouchable
     wanted = {path: entry for path, entry in wanted.items() if path not in skipped}
     wanted |= {path: base[path] for path in skipped & base.keys()}
-    kept, forced = kept & affected - skipped, forced & differing - skipped
+    kept = kept & affected - skipped
+    forced = forced & differing - skipped
     for path in wanted.keys() & (kept | found.keys()) - base.keys():
         wanted[path] = replace(wanted[path], origin="")
     settled = {path: entry for path, entry in base.items() if path not in kept}

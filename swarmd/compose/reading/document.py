@@ -28,7 +28,8 @@ Path: TypeAlias = "tuple[str | int, ...]"
 
 _TAG = "tag:yaml.org,2002:"
 _KEYS = tuple(_TAG + kind for kind in ("str", "int", "float", "bool"))
-_RESET, _OVERRIDE = "!reset", "!override"
+_RESET = "!reset"
+_OVERRIDE = "!override"
 _MAX_DEPTH = 100
 #: Characters; a text is never nested deeper than it is long.
 _SAFE_LENGTH = 10_000
@@ -125,7 +126,8 @@ class Document:
         return ""
 
     def _walk(self, path: Path) -> tuple[int, int]:
-        node, line = self.root, self.root.start_mark.line + 1
+        node = self.root
+        line = self.root.start_mark.line + 1
         for depth, part in enumerate(path):
             child = self._child(node, part)
             if child is None:
@@ -316,7 +318,8 @@ def _refuse_excess(name: str, text: str, budget: Budget) -> None:
         depth += isinstance(event, yaml.CollectionStartEvent)
         depth -= isinstance(event, yaml.CollectionEndEvent)
         if depth > _MAX_DEPTH or count > 2 * budget.left:  # a value has a key too
-            mark, problem = event.start_mark, _EXCESSIVE if depth > _MAX_DEPTH else TOO_LARGE
+            mark = event.start_mark
+            problem = _EXCESSIVE if depth > _MAX_DEPTH else TOO_LARGE
             raise ComposeError(problem, file=name, line=mark.line + 1 if mark else 1)
 
 

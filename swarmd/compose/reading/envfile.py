@@ -162,13 +162,16 @@ def _assignments(
     text: str, name: str, read: Callable[[str, int], tuple[tuple[bool, str], int]]
 ) -> Iterator[tuple[int, str, tuple[bool, str] | None]]:
     """(line, name, (is literal, value) or None for a name alone)."""
-    at, line, counted = 0, 1, 0
+    at = 0
+    line = 1
+    counted = 0
     while True:
         skipped = _SKIPPED.match(text, at)
         at = skipped.end() if skipped else at
         if at >= len(text):
             return
-        line, counted = line + text.count("\n", counted, at), at
+        line = line + text.count("\n", counted, at)
+        counted = at
         start = _ASSIGNMENT.match(text, at)
         if start is None:
             raise _error(name, line, _NO_NAME)

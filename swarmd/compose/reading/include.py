@@ -136,7 +136,8 @@ def _override(included: _Draft, own: _Draft, documents: Sequence[Document]) -> N
             at.spend(1 + _copy_steps(included.file))
             included.file = dict(shapes.mapped(erased(included.file, _locate(path)), at))
     for kind, name in list(included.list_conflicts(own)):
-        entries, override = section(included.file, kind), section(section(own.file, kind), name)
+        entries = section(included.file, kind)
+        override = section(section(own.file, kind), name)
         entries[name] = merge_service(section(entries, name), override, is_compose=True)
         if "env_file" in override and name in own.readers:
             included.readers[name] = own.readers[name]

@@ -141,14 +141,16 @@ class _Template:
     def text(self, part: str, nesting: int, *, is_loose: bool) -> str:
         """A part of the string with its variables replaced."""
         pieces: list[str] = []
-        at, is_excused = 0, True
+        at = 0
+        is_excused = True
         while (dollar := part.find("$", at)) >= 0:
             found = self._variable(part, dollar, nesting, is_loose=is_loose and not self.is_compose)
             if found is None and not is_loose and part.startswith("${", dollar):
                 raise TemplateError(self.whole)
             if found is None and not (is_loose or self.is_compose):
                 self.dropped.append(dollar)
-                found, is_excused = ("", dollar + 1), False
+                found = ("", dollar + 1)
+                is_excused = False
             elif not part.startswith("$$", dollar):
                 is_excused = True
             piece, end = found or ("$", dollar + 1)

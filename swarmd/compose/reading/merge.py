@@ -40,7 +40,8 @@ def merge(files: Sequence[Section], *, is_compose: bool = False) -> dict[str, Js
 
 def erased(values: Json, path: Path) -> Json:
     """A file's values without the entry at `path`, which may be a `KEY=value` item of a list."""
-    name, rest = path[0], path[1:]
+    name = path[0]
+    rest = path[1:]
     if isinstance(values, dict):
         if name not in values:
             return values
@@ -58,7 +59,8 @@ def _entries(
     """Two sections, entry by entry, sorted by name."""
     found = {**base, **override}
     for name in base:
-        earlier, later = base[name], override.get(name)
+        earlier = base[name]
+        later = override.get(name)
         if isinstance(earlier, dict) and isinstance(later, dict):
             found[name] = merge_entry(earlier, later)
     return {name: found[name] for name in sorted(found)}
@@ -85,7 +87,8 @@ def _composed_value(base: Json, override: Json, path: tuple[str, ...]) -> Json:
     if override is None and path[0] != "environment":
         return base
     if path == ("depends_on",):
-        base, override = _as_mapping(base), _as_mapping(override)
+        base = _as_mapping(base)
+        override = _as_mapping(override)
     if isinstance(base, dict) and isinstance(override, dict):
         is_other = path == ("logging",) and _has_other_driver(base, override)
         return override if is_other else _composed(base, override, path)
@@ -124,7 +127,8 @@ def _value(base: Json, override: Json, path: tuple[str, ...]) -> Json:
     if path in _REPLACED or path[:-1] == ("ulimits",) or path[2:] == ("aliases",):
         return override
     if path == ("depends_on",) and type(base) is not type(override):
-        base, override = _as_mapping(base), _as_mapping(override)
+        base = _as_mapping(base)
+        override = _as_mapping(override)
     if isinstance(base, dict) and isinstance(override, dict):
         if path == ("logging",) and _has_other_driver(base, override):
             return override

@@ -107,7 +107,8 @@ class _Mender:
     def _block_line(self, number: int, line: str, indent: str) -> str:
         assert self._block is not None
         self._block.indent = self._block.indent or len(indent)
-        structure, text = indent[: self._block.indent], line[self._block.indent :]
+        structure = indent[: self._block.indent]
+        text = line[self._block.indent :]
         if _ODD & set(structure):
             # The spaces behind it went the same way.
             text = line[len(structure) : len(indent)].translate(_TO_SPACES) + line[len(indent) :]

@@ -112,9 +112,12 @@ class Reader:
 
     def _base(self, extends: Json, at: Place, above: Sequence[_Base]) -> dict[str, Json]:
         """The service that the one at a place extends."""
-        entry, where = shapes.mapped(extends, at), at / "extends"
-        name, file = str(entry["service"]), entry.get("file")
-        reader, document = self, at.document
+        entry = shapes.mapped(extends, at)
+        where = at / "extends"
+        name = str(entry["service"])
+        file = entry.get("file")
+        reader = self
+        document = at.document
         if file is not None:
             reader, document = self._open_extended(str(file), name, where)
         above = (*above, (at.document.name, at.service))
@@ -153,7 +156,8 @@ class Reader:
         Docker's stacks do that in each file.  Compose does it after merging, so there the paths
         are from the first file's folder.
         """
-        found, own = dict(service), section(service, "environment")
+        found = dict(service)
+        own = section(service, "environment")
         reader = replace(self, folder=replace(self.folder, inner="")) if at.is_compose else self
         of_files = reader._of_files(found.pop("env_file", []), own, at)  # noqa: SLF001 - its own class
         at.spend(value_steps(of_files) - len(of_files))

@@ -66,7 +66,8 @@ def found(
     Raises InvalidArgumentError if the user's own root (certificate, key) cannot serve.
     """
     token = ports.random.token
-    cluster_id, node_id = ClusterID(id_of(token(16))), NodeID(id_of(token(16)))
+    cluster_id = ClusterID(id_of(token(16)))
+    node_id = NodeID(id_of(token(16)))
     predecessor = founding.predecessor
     if predecessor:
         check_id(predecessor.id)
@@ -213,9 +214,11 @@ async def begin(request: InitRequest, addresses: Addresses, runner: NodeRunner) 
 
 async def _keep(identity: Identity, runner: NodeRunner) -> Identity:
     """On the disk, with an empty log; the identity has the log's id from then on."""
-    disk, random = runner.ports.disk, runner.ports.random
+    disk = runner.ports.disk
+    random = runner.ports.random
     await save(identity, runner.ports)
-    sealer, raft = KeySealer(runner.ports.crypto, identity.raft_key), runner.settings.raft
+    sealer = KeySealer(runner.ports.crypto, identity.raft_key)
+    raft = runner.settings.raft
     raft_id = await disk.run(lambda: raft_identity.bootstrap(disk, sealer, random, raft))
     return msgspec.structs.replace(identity, raft_id=raft_id)
 

@@ -101,7 +101,8 @@ def _judge_alone(node: Node, reason: str) -> Departure:
 
 async def leave(runner: NodeRunner) -> None:
     """End the node and remove what it made.  Raises UnavailableError if the engine does not answer."""
-    node, ports = runner.node or _locked_node(runner), runner.ports
+    node = runner.node or _locked_node(runner)
+    ports = runner.ports
     if node is None:
         return
     try:

@@ -17,7 +17,8 @@ log = logging.getLogger(__name__)
 #: After this time the tasks stop, and a slot that has not moved stays.
 _MAX_MOVE_S: Seconds = 300.0
 #: One call of the command, and the longest wait for a leader, which may have shut down already.
-_CALL_S, _LEADER_TIMEOUT_S = 15.0, 3.0
+_CALL_S = 15.0
+_LEADER_TIMEOUT_S = 3.0
 #: Moves that have begun are awaited for this long without a leader.
 _ELECTION_S: Seconds = 15.0
 _POLL_INTERVAL_S: Seconds = 0.25
@@ -27,11 +28,14 @@ class Vacating:
     """The command calls `vacate` again for as long as `is_pending`."""
 
     def __init__(self, runner: NodeRunner, random: Random) -> None:
-        self._runner, self._random = runner, random
+        self._runner = runner
+        self._random = random
         #: identifies the moves of one shutdown, while they go on
-        self._run, self._give_up_at = "", 0.0
+        self._run = ""
+        self._give_up_at = 0.0
         #: how many went on when the leader last answered
-        self._count, self._heard_at = 0, 0.0
+        self._count = 0
+        self._heard_at = 0.0
 
     def is_pending(self) -> bool:
         """Whether slots are moving, or tasks have time left to stop."""
@@ -57,11 +61,13 @@ class Vacating:
             return 0
         now = asyncio.get_running_loop().time
         if not self._run:
-            self._run, self._give_up_at = id_of(self._random.token(16)), now() + _MAX_MOVE_S
+            self._run = id_of(self._random.token(16))
+            self._give_up_at = now() + _MAX_MOVE_S
         answer_at = now() + _CALL_S
         while now() < self._give_up_at:
             try:
-                self._count, self._heard_at = await self._ask_leader(node), now()
+                self._count = await self._ask_leader(node)
+                self._heard_at = now()
             except (SwarmError, OSError) as error:
                 if not self._count or now() - self._heard_at > _ELECTION_S:
                     reason = str(error) or "no leader answers"
@@ -72,11 +78,13 @@ class Vacating:
             if now() >= answer_at:
                 return self._count
             await asyncio.sleep(_POLL_INTERVAL_S)
-        self._run, self._count = "", 0
+        self._run = ""
+        self._count = 0
         return 0
 
     async def _ask_leader(self, node: Node) -> int:
         async with asyncio.timeout(_LEADER_TIMEOUT_S):
-            leader, run = node.manager_picker.leader, self._run.encode()
+            leader = node.manager_picker.leader
+            run = self._run.encode()
             answer = await node.links.call(leader, methods.EVACUATE, run, timeout_s=None)
         return len(unpack(answer, Departure).moves)

@@ -73,7 +73,8 @@ class _Asking(asyncio.DatagramProtocol):
     """Waits for the answer with the question's number."""
 
     def __init__(self, number: bytes, answer: asyncio.Future[bytes]) -> None:
-        self._number, self._answer = number, answer
+        self._number = number
+        self._answer = answer
 
     def datagram_received(self, data: bytes, _addr: object) -> None:
         if data[:2] == self._number and not self._answer.done():

@@ -46,7 +46,8 @@ class NetworkNames:
         self._members: dict[ServiceID, Membership] = {}
         #: without addresses, a name stands for the service's tasks
         self._of_services = _Index()
-        self._of_tasks, self._pointers = _Index(), _Index()
+        self._of_tasks = _Index()
+        self._pointers = _Index()
         #: by name and stack, for the names that exist and were asked since they changed
         self._answers: dict[str, dict[str, tuple[str, ...]]] = {}
 
@@ -92,7 +93,8 @@ class NetworkNames:
         service, part = self._members[service_id]
         if is_virtual:
             virtual_ports = {(kind, target): virtual for kind, virtual, target in part.port_map}
-            names, port = [service.name], virtual_ports.get((protocol, port), port)
+            names = [service.name]
+            port = virtual_ports.get((protocol, port), port)
         else:
             names = [backend.names[0] for backend in part.backends if backend.canary_share != 0]
         return [(f"{name}.{self.network.name}", port) for name in names]
@@ -133,7 +135,8 @@ class NetworkNames:
 
     def _note_service(self, membership: Membership, *, is_there: bool) -> None:
         service, part = membership
-        owner, vips = (service.id, NO_TASK), self.network.virtual_ips(part)
+        owner = (service.id, NO_TASK)
+        vips = self.network.virtual_ips(part)
         titles = [title.lower() for title in (service.name, *part.aliases)]
         of_tasks = [_TASKS + title for title in titles]
         itself = {owner: (vips, service.name)}

@@ -10,11 +10,20 @@ from collections.abc import Iterator
 
 import msgspec
 
-A, PTR, AAAA, SRV, ANY = 1, 12, 28, 33, 255
-NOERROR, FORMERR, SERVFAIL, NOTIMP, REFUSED = 0, 1, 2, 4, 5
+A = 1
+PTR = 12
+AAAA = 28
+SRV = 33
+ANY = 255
+NOERROR = 0
+FORMERR = 1
+SERVFAIL = 2
+NOTIMP = 4
+REFUSED = 5
 
 #: Longest answer by UDP without EDNS, and the longest that needs no fragments (DNS flag day 2020).
-PLAIN_BYTES, LONGEST_UDP_BYTES = 512, 1232
+PLAIN_BYTES = 512
+LONGEST_UDP_BYTES = 1232
 LONGEST_TCP_BYTES = 65535
 
 _HEADER = struct.Struct("!6H")
@@ -23,9 +32,14 @@ _TYPE_AND_CLASS = struct.Struct("!2H")
 _RECORD = struct.Struct("!HHIH")
 #: priority, weight, port
 _SERVER = struct.Struct("!3H")
-_IN, _OPT = 1, 41
-_RESPONSE, _AUTHORITATIVE, _TRUNCATED, _RECURSION = 0x8000, 0x0400, 0x0200, 0x0080
-_OPCODE, _RECURSION_DESIRED = 0x7800, 0x0100
+_IN = 1
+_OPT = 41
+_RESPONSE = 0x8000
+_AUTHORITATIVE = 0x0400
+_TRUNCATED = 0x0200
+_RECURSION = 0x0080
+_OPCODE = 0x7800
+_RECURSION_DESIRED = 0x0100
 _POINTER = 0xC0
 #: A name that points back to the question's.
 _QUESTION_NAME = b"\xc0\x0c"
@@ -34,7 +48,8 @@ _QUESTION_NAME = b"\xc0\x0c"
 ARE_YOU_THERE = (
     _HEADER.pack(1, _RECURSION_DESIRED, 1, 0, 0, 0) + b"\0" + _TYPE_AND_CLASS.pack(2, _IN)
 )
-_LONGEST_LABEL, _LONGEST_NAME = 63, 255
+_LONGEST_LABEL = 63
+_LONGEST_NAME = 255
 #: Records besides the question that are looked at; a question has one or two.
 _MOST_RECORDS = 8
 

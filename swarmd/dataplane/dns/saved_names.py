@@ -23,7 +23,9 @@ class SavedNames:
     def __init__(
         self, resolver: Resolver, standby: StandbyResolver | None, node_id: NodeID
     ) -> None:
-        self._resolver, self._standby, self._bell = resolver, standby, Bell()
+        self._resolver = resolver
+        self._standby = standby
+        self._bell = Bell()
         self.note_change = self._bell.ring
         saved = standby.take() if standby else b""
         with contextlib.suppress(SwarmError):

@@ -95,7 +95,8 @@ class Resolver:
     ) -> None:
         #: returns when a task's VIP table is written
         self._written = written
-        self._listen, self._forward = listen, forward
+        self._listen = listen
+        self._forward = forward
         #: the host's, asked for names that are none of ours
         self._servers = servers
         #: tasks for which they are not asked

@@ -28,7 +28,8 @@ class _Listening:
     """Bound sockets of one address."""
 
     def __init__(self, datagrams: asyncio.DatagramTransport, streams: asyncio.Server) -> None:
-        self._datagrams, self._streams = datagrams, streams
+        self._datagrams = datagrams
+        self._streams = streams
 
     def close(self) -> None:
         """Questions under way get no answer."""
@@ -111,7 +112,8 @@ class _Stream(asyncio.Protocol):
     """Questions with their length before them (RFC 1035, §4.2.2)."""
 
     def __init__(self, answer: Answer, connections: "set[_Stream]") -> None:
-        self._answer, self._connections = answer, connections
+        self._answer = answer
+        self._connections = connections
         self._transport: asyncio.Transport | None = None
         self._source = ""
         self._buffer = bytearray()

@@ -33,7 +33,8 @@ class Standby:
     """The daemon's side.  `path` must not outlive a reboot."""
 
     def __init__(self, kernel: Kernel, path: Path) -> None:
-        self._kernel, self._path = kernel, path
+        self._kernel = kernel
+        self._path = path
 
     async def start(self, known: bytes) -> None:
         """As `StandbyResolver.start`."""
@@ -84,7 +85,8 @@ async def _serve(known: Known, pairs: dict[str, Pair], before: set[str]) -> None
     resolver = Resolver(lambda _: asyncio.sleep(0), listen=listen, servers=lambda: known.servers)
     resolver.resume(known)
     async with asyncio.TaskGroup() as group:
-        running, is_needed = group.create_task(resolver.run()), True
+        running = group.create_task(resolver.run())
+        is_needed = True
         while is_needed:
             is_needed = _gossiping() <= before and _has_bridges()
             await asyncio.sleep(_LOOK_S)

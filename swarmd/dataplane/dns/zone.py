@@ -78,9 +78,12 @@ class Zones:
 
     def of(self, plane: DataPlane) -> Zone:
         """The zone of a node."""
-        before, askers, networks = self._plane, self._zone.askers, self._zone.networks
+        before = self._plane
+        askers = self._zone.askers
+        networks = self._zone.networks
         # The records are changed in place, so after an exception the next call must start anew.
-        self._plane, self._zone = DataPlane(), NO_ZONE
+        self._plane = DataPlane()
+        self._zone = NO_ZONE
         is_same = has_same_networks(before, plane)
         if not is_same:
             networks = _networks(plane, networks)
@@ -90,7 +93,9 @@ class Zones:
         here = tasks_here(self._here, before, plane)
         if not is_same or here is not self._here:
             askers = _askers(plane, here)
-        self._plane, self._here, self._zone = plane, here, Zone(askers, networks)
+        self._plane = plane
+        self._here = here
+        self._zone = Zone(askers, networks)
         return self._zone
 
 

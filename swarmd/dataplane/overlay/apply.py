@@ -74,7 +74,8 @@ async def observe_kernel(kernel: Kernel, networks: Sequence[EngineNetwork] = ())
 async def look_at_host(kernel: Kernel, name_servers: Sequence[str]) -> Host:
     """Read the host's links and routes, without calling the engine.  Raises OSError."""
     # VPNs have tables of their own, which are asked before the main one.
-    links, routes = await kernel.list_links(), await kernel.list_routes()
+    links = await kernel.list_links()
+    routes = await kernel.list_routes()
     return Host(links=links, routes=routes, name_servers=name_servers)
 
 
@@ -136,7 +137,8 @@ async def leave(engine: Engine, kernel: Kernel) -> None:
 
 async def _remove_unwanted(engine: Engine, kernel: Kernel, work: Work) -> list[Removal]:
     """Apply a plan's removals, and return those that are not complete yet."""
-    lines, left = list(work.orphans), []
+    lines = list(work.orphans)
+    left = []
     for removal in work.removals:
         if removal.is_replaced or removal.is_extension:
             await _disconnect_standalone(engine, removal.name)

@@ -58,7 +58,9 @@ def moved(before: DataPlane, wanted: DataPlane) -> Moved | None:
     planes = narrowed(before, wanted)
     if planes is None or _needs_tunnel(*planes):
         return None
-    (then, now), neighbours, forwarding = planes, list[str](), list[str]()
+    (then, now) = planes
+    neighbours = list[str]()
+    forwarding = list[str]()
     for old, new in zip(then.networks, now.networks, strict=True):
         if old != new or then.nodes != now.nodes:
             neighbours += neighbour_lines(now, new, neighbours_of(then, old))
@@ -68,7 +70,8 @@ def moved(before: DataPlane, wanted: DataPlane) -> Moved | None:
 
 def plan_entries(wanted: DataPlane, observed: Observed, network_ids: Container[NetworkID]) -> Moved:
     """The lines that bring the entries of these networks up to date, where their ports exist."""
-    neighbours, forwarding = list[str](), list[str]()
+    neighbours = list[str]()
+    forwarding = list[str]()
     for network in wanted.networks:
         port = vxlan_name(network.vni)
         if network.id in network_ids and port in observed.links:
@@ -81,7 +84,8 @@ def _needs_tunnel(then: DataPlane, now: DataPlane) -> bool:
     """Whether WireGuard's peers or its key may have to change."""
     if is_same_but_tasks(then, now):
         return False
-    own, others = now.node(now.node_id), [node for node in now.nodes if node.id != now.node_id]
+    own = now.node(now.node_id)
+    others = [node for node in now.nodes if node.id != now.node_id]
     if own and own.tunnel_key and any(node.tunnel_key == own.tunnel_key for node in others):
         return True
     encrypted = (network for network in now.networks if network.is_encrypted)

@@ -60,7 +60,8 @@ class OverlayLoop:
         repairs: Repairs | None = None,
         guarded: Callable[[], Awaitable[Container[int]]] | None = None,
     ) -> None:
-        self._engine, self._kernel = engine, kernel
+        self._engine = engine
+        self._kernel = kernel
         self._repairs = repairs or Repairs()
         self._pace = Pace(PERIOD_S)
         #: called after a round that made or mended bridges: what stands on them can be mended too
@@ -99,7 +100,8 @@ class OverlayLoop:
 
     def follow(self, plane: DataPlane) -> None:
         """Set the newest data plane, split into segments."""
-        before, self._plane = self._plane, plane
+        before = self._plane
+        self._plane = plane
         if before is None or _concern(plane) != _concern(before):
             self._bell.ring()
 
@@ -117,7 +119,8 @@ class OverlayLoop:
 
         When a task has ended, failed removals of networks are retried.
         """
-        before, self._tasks = self._tasks, tasks
+        before = self._tasks
+        self._tasks = tasks
         if not self._is_tidy and len(tasks) < len(before):
             self._ring()
 
@@ -148,7 +151,8 @@ class OverlayLoop:
         while True:
             await self._bell.wait(pause_s)
             if self._plane is not None:
-                is_due, self._is_look_due = self._is_look_due or now() >= look_at, False
+                is_due = self._is_look_due or now() >= look_at
+                self._is_look_due = False
                 if is_due or not await self._follow_endpoints(self._plane):
                     look_at = now() + await self._round(self._plane)
                 pause_s = max(0.0, look_at - now())
@@ -247,7 +251,8 @@ class OverlayLoop:
 
     async def _round(self, plane: DataPlane) -> Seconds:
         """One look and what follows from it; the pause before the next."""
-        pause_s, began = AGAIN_S, asyncio.get_running_loop().time()
+        pause_s = AGAIN_S
+        began = asyncio.get_running_loop().time()
         try:
             quirks, networks = await self._await_engine()
             plane = self._plane or plane
@@ -275,7 +280,8 @@ class OverlayLoop:
             self._repairs.repaired(self._repaired(plane, work, outcome), now)
             self._repairs.ended(_WHO, "; ".join(_missing(plane.networks, outcome.refused)))
             self._kept = plane
-            self._refused, self._standing = outcome.refused, outcome.standing
+            self._refused = outcome.refused
+            self._standing = outcome.standing
             self._is_tidy = outcome.is_tidy
             self._exposed = frozenset(n.id for n in work.networks if n.is_exposed and self._guarded)
             # A refusal stands until somebody asks for the network again, or the period is over.

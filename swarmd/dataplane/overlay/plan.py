@@ -189,7 +189,8 @@ def _network(
     is_guarded: bool,
 ) -> NetworkWork:
     own = network.node_addresses(wanted.node_id)
-    bridge, port = bridge_name(network.vni), vxlan_name(network.vni)
+    bridge = bridge_name(network.vni)
+    port = vxlan_name(network.vni)
     mtu = _mtu(wanted, network, observed)
     request = _request(network, own, mtu, engine)
     there = [n for n in observed.networks if n.labels.get(NETWORK_LABEL) == network.id]
@@ -314,7 +315,8 @@ def _bridge_lines(network: PlaneNetwork, own: Sequence[str], found: Link | None)
 
     What else it has given the bridge may have been taken away since: nobody else puts it back.
     """
-    bridge, mac = bridge_name(network.vni), network.gateway_mac or mac_of(own)
+    bridge = bridge_name(network.vni)
+    mac = network.gateway_mac or mac_of(own)
     if found is None or found.mac != mac:
         yield f"link set {bridge} address {mac}"
     if found is None:
@@ -353,7 +355,8 @@ class _Device:
 
     def lines(self, observed: Observed, bridge: str) -> Iterator[str]:
         """`bridge` is the one that is there and stays; empty if it is made in this round."""
-        found, vxlan = self.found(observed), self._vxlan
+        found = self.found(observed)
+        vxlan = self._vxlan
         if found is None:
             if self._name in observed.links:
                 yield f"link del {self._name}"

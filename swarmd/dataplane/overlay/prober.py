@@ -98,7 +98,8 @@ class Prober:
 
     def follow(self, plane: DataPlane) -> None:
         """Set the newest data plane."""
-        before, self._plane = self._plane, plane
+        before = self._plane
+        self._plane = plane
         if not is_same_but_tasks(before, plane):
             planes = narrowed(before, plane)
             self._follow(joined=planes[1] if planes else None)
@@ -141,12 +142,14 @@ class Prober:
     def _tell(self) -> None:
         if self._ways.silent is not self._silent:
             self._log_changes()
-        before, self._closed = self._closed, self._ways.closed
+        before = self._closed
+        self._closed = self._ways.closed
         if self._closed is not before and self._closed != before:
             self._on_change(self._closed)
 
     def _log_changes(self) -> None:
-        before, self._silent = self._silent, self._ways.silent
+        before = self._silent
+        self._silent = self._ways.silent
         for node_id in sorted(self._silent - before):
             log.warning(
                 "a node does not answer on the overlay networks: run `swarmd doctor`",

@@ -68,7 +68,8 @@ class Reachability:
         gone = [node_id for node_id in self._ways if node_id not in addresses]
         for node_id in gone:
             del self._ways[node_id]
-        self.closed, self.silent = self.closed.edited(gone, ()), self.silent.edited(gone, ())
+        self.closed = self.closed.edited(gone, ())
+        self.silent = self.silent.edited(gone, ())
         self.add(addresses, now)
 
     def add(self, addresses: Mapping[NodeID, str], now: Seconds) -> None:
@@ -115,7 +116,8 @@ class Reachability:
             way.owed = max(0, way.owed - 1)
             pause_s = SOON_S if way.owed else PERIOD_S
         else:
-            way.owed, pause_s = _OWED, AGAIN_S
+            way.owed = _OWED
+            pause_s = AGAIN_S
             self.silent = _having(self.silent, node_id, is_in=True)
         self.closed = _having(self.closed, node_id, is_in=way.owed > 0)
         if not way.owed:

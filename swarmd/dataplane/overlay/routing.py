@@ -246,9 +246,11 @@ class RouteLoop:
     async def run(self) -> None:
         """Keep the routes in place until cancelled."""
         now = asyncio.get_running_loop().time
-        repair_at, pace = now(), Pace(PERIOD_S)
+        repair_at = now()
+        pace = Pace(PERIOD_S)
         while True:
-            began, wanted = now(), self._wanted
+            began = now()
+            wanted = self._wanted
             for task_id, routes in wanted.items():
                 if began >= repair_at or self._tried.get(task_id) != routes:
                     await self._write(task_id, routes)

@@ -194,7 +194,8 @@ class Tunnel:
             for rule in _ACCEPTS:
                 await self._kernel.run("ip6tables", "-w", "-D", *rule)
         await self._kernel.nft(removal(_TABLE) + removal(_OLD_TABLE))
-        self._may_be_up, self.warning = False, ""
+        self._may_be_up = False
+        self.warning = ""
         return True
 
 

@@ -17,7 +17,8 @@ def plan_binds(
 ) -> tuple[compose.Loaded, binds.Binds]:
     """The project with those paths as their node has them.  `origin` is that of a take-over."""
     check_bound_paths(loaded)
-    is_take_over, remembered = origin is not None, binds.read_locations(swarm.services.values())
+    is_take_over = origin is not None
+    remembered = binds.read_locations(swarm.services.values())
     candidates = binds.list_candidates(loaded)
     if not (candidates or remembered):
         return loaded, binds.Binds()

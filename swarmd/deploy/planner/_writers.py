@@ -97,10 +97,8 @@ def _find_writers(plan: DataPlan, spec: api.ServiceSpec) -> Iterator[_Obstacle]:
     if not sources:
         return
     for node_id in _list_nodes(plan, spec):
-        writers, host = (
-            plan.swarm.volumes().get("Writers", {}).get(node_id),
-            plan.swarm.names({node_id}),
-        )
+        writers = plan.swarm.volumes().get("Writers", {}).get(node_id)
+        host = plan.swarm.names({node_id})
         if writers is None and excludes(spec["Labels"], ""):
             copies = (copy for source in sources for copy in plan.swarm.copies(source))
             for copy in (copy for copy in copies if copy["NodeID"] == node_id):
@@ -169,7 +167,8 @@ def _list_nodes(plan: DataPlan, spec: api.ServiceSpec) -> list[str]:
 def _find_networks(facts: Facts, specs: StackSpecs) -> Iterator[_Obstacle]:
     """Compose's networks on the manager, which would stop the next attempt."""
     for network in facts.list_networks():
-        name, project = network["Name"], (network.get("Labels") or {}).get(COMPOSE_PROJECT_LABEL)
+        name = network["Name"]
+        project = (network.get("Labels") or {}).get(COMPOSE_PROJECT_LABEL)
         if project == specs.stack and name in specs.networks and network["Scope"] == "local":
             host = facts.fetch_hostname()
             text = f"network {name} of Docker Compose on {host} has a name that the project needs"

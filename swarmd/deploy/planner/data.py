@@ -172,10 +172,8 @@ def plan_data(
             project.name, swarm, replace(files, loaded=kept), root=project.root, project=project
         )
 
-    plan, chosen = (
-        make_plan(selected),
-        {name_in(project.name, name) for name in selected.model["services"]},
-    )
+    plan = make_plan(selected)
+    chosen = {name_in(project.name, name) for name in selected.model["services"]}
     whole = plan if selected.left_out == loaded.left_out else make_plan(loaded)
     specs = whole.specs(whole.files.loaded)
     volumes = {folder.path for folder in whole.files.folders}

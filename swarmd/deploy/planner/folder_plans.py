@@ -56,7 +56,8 @@ class FolderPlan:
 
     def join(self, paths: Collection[str], most: int = _MAX_NAMED_PATHS) -> str:
         """Name the first of these paths in the folder, for a message."""
-        folder, more = self.folder, len(paths) - most
+        folder = self.folder
+        more = len(paths) - most
         shown = (
             folder.shown if folder.file_name or name == ROOT else f"{folder.shown}/{name}"
             for name in sorted(paths)[:most]
@@ -101,7 +102,8 @@ def check_complete(item: FolderPlan) -> None:
 
 def describe_volume(item: FolderPlan) -> str:
     """The plan's line on the folder."""
-    folder, has_changes = item.folder, any(describe_changes(item))
+    folder = item.folder
+    has_changes = any(describe_changes(item))
     if not folder.is_written:
         line = f"{folder.shown} cannot be an upload: it is volume {folder.volume}, and is read-only"
         return Remark(line, f"{folder.shown} is read-only" if has_changes else "")
@@ -134,7 +136,8 @@ def describe_exchange(folders: Collection[Folder]) -> Iterator[str]:
 
 def describe_changes(item: FolderPlan) -> Iterator[str]:
     """Yield the plan's lines on its files."""
-    update, found = item.update, item.update.found
+    update = item.update
+    found = item.update.found
     files = {
         name: entry
         for name, entry in update.merged.changes.items()

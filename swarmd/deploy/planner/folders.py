@@ -62,8 +62,11 @@ class FolderPlanner:
         `checkouts` names the folder from which it fills each of those.
         `keep` and `overwrite` are paths from the project's folder.  Raises SwarmError.
         """
-        self.facts, self._swarm, self._levels = facts, plan.swarm, levels
-        self._project, self._adopted = Path(plan.files.loaded.folder), adopted
+        self.facts = facts
+        self._swarm = plan.swarm
+        self._levels = levels
+        self._project = Path(plan.files.loaded.folder)
+        self._adopted = adopted
         self._checkouts = checkouts or {}
         self._keep = self._resolve(keep, plan.files.folders)
         self._overwrite = self._resolve(overwrite, plan.files.folders)
@@ -100,7 +103,8 @@ class FolderPlanner:
     def _plan_folder(self, folder: Folder, plan: DataPlan) -> FolderPlan:
         owner = find_owner(plan.files.loaded, plan.stack, folder) if plan.root else None
         read = plan.project.scan if plan.project else partial(scan_folder, self._project)
-        swarm, scan = self._swarm, read(folder, owner)
+        swarm = self._swarm
+        scan = read(folder, owner)
         group = find_group(plan.groups, folder)
         deployed = self._list_deployed_versions(folder.volume)
         item = FolderPlan(
@@ -129,7 +133,8 @@ class FolderPlanner:
         item.update = self._plan_update(item)
         if version := item.update.version:
             version = msgspec.structs.replace(version, follows_unversioned="" in deployed.values())
-            item.update, item.version = replace(item.update, version=version), version.encode()[0]
+            item.update = replace(item.update, version=version)
+            item.version = version.encode()[0]
         elif item.state.version or item.version not in item.state.stored:
             item.version = item.state.version
         return item

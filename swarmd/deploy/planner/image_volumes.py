@@ -49,7 +49,8 @@ def look_up_volumes(
         return {}
     paths = {}
     for short_name, service in loaded.model["services"].items():
-        name, image = name_in(stack, short_name), service.get("image", "")
+        name = name_in(stack, short_name)
+        image = service.get("image", "")
         if former := swarm.former.get(name):
             paths[short_name] = tuple(find_kept(stack, former))
             continue
@@ -95,8 +96,11 @@ class VolumePlanner:
 
     def __init__(self, facts: Facts, plan: DataPlan, tasks: TaskPlan, declared: Paths) -> None:
         """Plan with the images' `declared` paths, by short service name.  Raises SwarmError."""
-        self.facts, self._base, self._tasks = facts, plan, tasks
-        self._stack, self._swarm = plan.stack, plan.swarm
+        self.facts = facts
+        self._base = plan
+        self._tasks = tasks
+        self._stack = plan.stack
+        self._swarm = plan.swarm
         self._chosen = {name_in(plan.stack, name) for name in plan.files.loaded.model["services"]}
         self._anonymous = list(adoption.list_task_volumes(plan.swarm))
         self._on_old_nodes = {
@@ -255,7 +259,8 @@ class VolumePlanner:
 
     def _describe(self, filled: Collection[str], *, is_late: bool = False) -> Iterator[str]:
         for name, spec in self._services.items():
-            short_name, deployed = self._format_names([name]), self._find_kept_mounts(name)
+            short_name = self._format_names([name])
+            deployed = self._find_kept_mounts(name)
             if paths := ", ".join(self.plan.kept.get(name, ())):
                 if not is_sticky(spec["Labels"]):
                     yield f"{short_name} keeps {paths} in a volume of each node"

@@ -53,8 +53,11 @@ class ImagePlanner:
         specs: compose.StackSpecs,
         policies: Mapping[str, PullPolicy],
     ) -> None:
-        self.facts, self._plan, self.policies = facts, plan, policies
-        self.stack, self.specs = plan.stack, specs.services
+        self.facts = facts
+        self._plan = plan
+        self.policies = policies
+        self.stack = plan.stack
+        self.specs = specs.services
         images = {name: tagged_image(_get_image(spec)) for name, spec in self.specs.items()}
         self.tags = {
             name: image
@@ -127,7 +130,8 @@ class ImagePlanner:
 
     def _avoid_undone_image(self, name: str, image: str, holders: Sequence[NodeImage]) -> str:
         """After an undo, the nodes' tag still leads to the bad release; return the plan's line."""
-        swarm, chosen = self._plan.swarm, self.lookups.get(name, "").rpartition("@")[2]
+        swarm = self._plan.swarm
+        chosen = self.lookups.get(name, "").rpartition("@")[2]
         if not chosen and holders and name not in swarm.services:
             chosen = holders[0]["ImageID"]
         if chosen not in swarm.undone_images:
@@ -224,7 +228,8 @@ class ImagePlanner:
     def list_needed(self) -> Iterator[tuple[str, str]]:
         """Yield (service, image) for each image to fetch before the deployment."""
         for name, image in self.tags.items():
-            labels, policy = self.specs[name]["Labels"], self.policies[name]
+            labels = self.specs[name]["Labels"]
+            policy = self.policies[name]
             if self.is_idle(name) or shares_image(labels) or prune_threshold(labels):
                 continue  # only the pre-pull copies an image, or records it for pruning
             if name in self._manual:

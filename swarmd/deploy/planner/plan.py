@@ -185,7 +185,8 @@ class Plan:
 
     def list_risks(self) -> Iterator[str]:
         """Yield the warnings about data that is left behind, or unprotected.  The leader has more."""
-        before, known = self.data.swarm.services, {*self.specs.services, *self.specs.left_out}
+        before = self.data.swarm.services
+        known = {*self.specs.services, *self.specs.left_out}
         is_pruned = self.request.remove_orphans
         removed = {name: spec for name, spec in before.items() if is_pruned and name not in known}
         after = {name: spec for name, spec in before.items() if name not in removed}
@@ -282,13 +283,15 @@ def plan_project(
         _drop_waits(read, wanted)
     loaded, binds, take_over = _plan_take_over(facts, project.name, read, swarm, request, warn)
     if take_over:
-        loaded, swarm = take_over.loaded, take_over.swarm
+        loaded = take_over.loaded
+        swarm = take_over.swarm
     if request.no_build:
         loaded = skip_builds(loaded, project.name, swarm.services, wanted)
     else:
         loaded = _prefer_pulls(facts, project.name, loaded, swarm, request)
     shared = _plan_networks(facts, project.name, loaded, swarm, take_over)
-    loaded, node = shared.loaded, _choose_node(facts, shared, binds, request)
+    loaded = shared.loaded
+    node = _choose_node(facts, shared, binds, request)
     tasks = plan_tasks(facts, project.name, loaded, swarm, wanted, scales=request.scales, node=node)
     loaded = unbuilt(project, binds.pin_services(tasks.loaded), swarm)
     if not take_over:
@@ -308,13 +311,15 @@ def plan_project(
             adopted=take_over.adopted if take_over else (),
             checkouts=_name_checkouts(take_over) if take_over else None,
         )
-    data, volumes = folders.plan, None
+    data = folders.plan
+    volumes = None
     if not request.is_one_off:
         declared = look_up_volumes(facts, project.name, data.files.loaded, swarm)
         declared |= take_over.anonymous_targets if take_over else {}
         volumes = VolumePlanner(facts, data, tasks, declared)
         started = dict.fromkeys(volumes.adopters & tasks.stopped.keys(), "")
-        data, tasks = volumes.plan, replace(tasks, stopped={**tasks.stopped, **started})
+        data = volumes.plan
+        tasks = replace(tasks, stopped={**tasks.stopped, **started})
     data = _fit_reservations(data)
     specs = data.specs(data.files.loaded)
     _check_data(facts, data, binds, specs, warn)
@@ -356,7 +361,8 @@ def _fit_reservations(data: DataPlan) -> DataPlan:
 
 
 def _name_checkouts(take_over: TakeOver) -> dict[str, str]:
-    origin, loaded = take_over.origin, take_over.loaded
+    origin = take_over.origin
+    loaded = take_over.loaded
     return {
         origin.name_volume(loaded, use): name_checkout(origin.host, use.mount.source)
         for use in origin.list_uses(loaded.model["services"])
@@ -409,7 +415,8 @@ def _plan_networks(
     facts: Facts, stack: str, loaded: compose.Loaded, swarm: Swarm, take_over: TakeOver | None
 ) -> SharedNetworks:
     names = {name_in(stack, name) for name in loaded.model["services"]}
-    origin, networks = take_over.origin if take_over else None, facts.list_networks()
+    origin = take_over.origin if take_over else None
+    networks = facts.list_networks()
     return plan_shared_networks(
         stack, loaded, swarm, networks, origin, lambda: facts.find_last_specs(stack, names).values()
     )

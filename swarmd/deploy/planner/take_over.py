@@ -45,7 +45,8 @@ class TakeOver:
         is_published: Callable[[str], object],
     ) -> None:
         origin = origin.apply_read_only(loaded)
-        self.origin, self._current_swarm = origin, swarm
+        self.origin = origin
+        self._current_swarm = swarm
         #: an earlier attempt has handed the data over, and only the deployment is left
         self.is_resumed = origin.installation.phase.is_committed
         self.is_led = has_handovers(swarm)
@@ -64,7 +65,8 @@ class TakeOver:
         self.swarm = swarm if self.is_resumed else origin.assume_taken_over(loaded, swarm)
 
     def _check_preconditions(self, loaded: compose.Loaded) -> None:
-        origin, services = self.origin, self._current_swarm.services
+        origin = self.origin
+        services = self._current_swarm.services
         deployed = [name for name in self._names if name_in(origin.stack, name) in services]
         if origin.installation.phase is Phase.DEPLOYED and deployed != self._names:
             raise PreconditionError(f"{origin.stack} was taken over already: leave out --take-over")
@@ -88,7 +90,8 @@ class TakeOver:
         self, loaded: compose.Loaded, name: str, is_published: Callable[[str], object]
     ) -> str:
         """The image that the service ran under Compose: by digest if published, else by id."""
-        full_name, container = name_in(self.origin.stack, name), self.origin.list_replicas(name)[0]
+        full_name = name_in(self.origin.stack, name)
+        container = self.origin.list_replicas(name)[0]
         if deployed := self._current_swarm.services.get(full_name):
             self._image_labels[full_name] = deployed["Labels"][IMAGE_LABEL]
             return deployed["TaskTemplate"]["ContainerSpec"]["Image"]
@@ -98,7 +101,8 @@ class TakeOver:
             )
         written = loaded.written["services"][name]
         if "build" in written:
-            image, note = container.image_id, "; the next `up` builds it"
+            image = container.image_id
+            note = "; the next `up` builds it"
         else:
             references = (
                 _list_references(container) if written.get("pull_policy") != "never" else ()
@@ -174,7 +178,8 @@ class TakeOver:
 
     def describe_release(self) -> dict[str, object]:
         """The request that makes the swarm's copies old ones; empty if none stands in the way."""
-        swarm, rivals = self._current_swarm, self._find_rivals()
+        swarm = self._current_swarm
+        rivals = self._find_rivals()
         homes = {node_id for slot in self._homes for node_id in swarm.places.find_homes(*slot)}
         is_lost = any(swarm.is_lost(owner) for owner, _ in self._homes)
         if not (rivals or is_lost or homes - {self.origin.node_id}):

@@ -155,7 +155,8 @@ def plan_tasks(  # noqa: PLR0913 - all that the outcome depends on
     hostnames = project_tasks.choose_nodes(loaded, stack, swarm, node)
     loaded = project_tasks.scale_services(loaded, stack, scales)
     loaded = project_tasks.pin_services(loaded, swarm, hostnames)
-    versions, progress = swarm.versions(), {}
+    versions = swarm.versions()
+    progress = {}
     level = versions.get("FeatureLevel", 0)
     loaded = project_tasks.add_domain_names(loaded, level)
     if level < OPTIONAL_DEPENDENCIES_LEVEL:

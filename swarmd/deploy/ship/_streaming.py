@@ -27,7 +27,8 @@ def stream_archive(
     config: bytes, saved: Iterator[bytes], known: int
 ) -> Generator[bytes, None, None]:
     """The config and all but the lowest `known` layers, by zstd.  Raises PreconditionError."""
-    compressor, sent_at = make_zstd_compressor(), time.perf_counter()
+    compressor = make_zstd_compressor()
+    sent_at = time.perf_counter()
     try:
         for part, is_between_files in _select_files(config, saved, known):
             data = compressor.compress(part)

@@ -29,7 +29,8 @@ _SETTINGS = """
 """.split()  # noqa: SIM905
 _COPY_BYTES = 1 << 20
 #: Level 1 is smaller than gzip's, in a quarter of the time.
-_ZSTD_LEVEL, _MAX_ZSTD_THREADS = 1, 4
+_ZSTD_LEVEL = 1
+_MAX_ZSTD_THREADS = 4
 
 
 def config_of(inspected: Json) -> bytes:

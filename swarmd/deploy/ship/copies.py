@@ -19,7 +19,8 @@ class PendingCopies:
     """
 
     def __init__(self, client: Client, stack: str) -> None:
-        self._client, self._stack = client, stack
+        self._client = client
+        self._stack = stack
         #: both by service
         self._images: dict[str, str] = {}
         self._answers: dict[str, Json] = {}

@@ -137,7 +137,8 @@ class Docker:
 
     def list_tags(self, pattern: str) -> list[str]:
         """The names that match a pattern.  Some engines add the other names of their images."""
-        query, template = filters({"reference": [pattern]}), "--format={{.Repository}}:{{.Tag}}"
+        query = filters({"reference": [pattern]})
+        template = "--format={{.Repository}}:{{.Tag}}"
         return self._ask(
             lambda engine: [
                 name
@@ -237,7 +238,8 @@ def has_classic_store(image: Json) -> bool:
 
 def _run_save(image_id: str) -> Iterator[bytes]:
     """By a pipe: Ubuntu's snap of docker has a /tmp of its own."""
-    argv, pipe = ["docker", "save", image_id], subprocess.PIPE
+    argv = ["docker", "save", image_id]
+    pipe = subprocess.PIPE
     with subprocess.Popen(argv, stdout=pipe, stderr=pipe) as saving:
         assert saving.stdout is not None
         while chunk := saving.stdout.read(_CHUNK_BYTES):

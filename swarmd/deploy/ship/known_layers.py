@@ -18,11 +18,13 @@ class KnownLayers:
     """
 
     def __init__(self, client: Client, stack: str) -> None:
-        self._client, self._target = client, path("swarmd", "stacks", stack, "layers")
+        self._client = client
+        self._target = path("swarmd", "stacks", stack, "layers")
         self._chains: set[str] = set()
         #: a manager before 0.5 reads only gzip
         self.reads_zstd = False
-        self._fetched_at, self._is_outdated = 0.0, False
+        self._fetched_at = 0.0
+        self._is_outdated = False
         self._fetch()
 
     def count(self, layers: Sequence[str]) -> int:

@@ -18,7 +18,8 @@ from swarmd.deploy.ship.tags import describe_left_tag
 from swarmd.errors import PreconditionError, SwarmError, UnavailableError
 from swarmd.lib.printable import one_line
 
-_PROBE_TIMEOUT_S, _SILENCE_TIMEOUT_S = 10.0, 300.0
+_PROBE_TIMEOUT_S = 10.0
+_SILENCE_TIMEOUT_S = 300.0
 #: `{}` in base64.  Older engines refuse a push without this header.
 _NO_LOGIN = {"X-Registry-Auth": "e30="}
 _TAG = "swarmd"
@@ -43,7 +44,8 @@ def fetch_layers(
         raise PreconditionError("your engine is not on a local socket")
     if sys.platform != "linux":
         raise PreconditionError("your engine is in a virtual machine")
-    receiver, engine = Receiver(layers, known), Client(host, _SILENCE_TIMEOUT_S)
+    receiver = Receiver(layers, known)
+    engine = Client(host, _SILENCE_TIMEOUT_S)
     cleanup.callback(receiver.close_files)
     cleanup.enter_context(receiver.serve())
     _check_loopback(host, receiver)

@@ -50,7 +50,8 @@ class Receiver(socketserver.ThreadingTCPServer):
 
     def __init__(self, layers: Sequence[str], known: int) -> None:
         super().__init__(("127.0.0.1", 0), _Handler)
-        self._layer_count, self._known = len(layers), known
+        self._layer_count = len(layers)
+        self._known = known
         self._wanted = frozenset(layers[known:])
         #: the blobs that need not be sent; None before the manifest
         self._present: set[str] | None = None

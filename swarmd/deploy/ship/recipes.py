@@ -101,7 +101,10 @@ class _Reading:
     """Reads one service."""
 
     def __init__(self, loaded: Loaded, folder: str, name: str, service: Mapping[str, Json]) -> None:
-        self._loaded, self._folder, self._name, self._service = loaded, folder, name, service
+        self._loaded = loaded
+        self._folder = folder
+        self._name = name
+        self._service = service
         self._at = at = loaded.place("services", name, "build")
         written = shapes.mapped(service["build"], at, "must be a string or mapping")
         given = {
@@ -121,10 +124,8 @@ class _Reading:
     def recipe(self, nodes: dict[str, list[str]]) -> Recipe:
         build = self._build
         try:
-            platform, context = (
-                chosen(self._platform(), nodes),
-                self._path(build.get("context", ".")),
-            )
+            platform = chosen(self._platform(), nodes)
+            context = self._path(build.get("context", "."))
             file = self._file(context)
             flags = (
                 f"--platform={platform}",
@@ -193,7 +194,8 @@ class _Reading:
         for name, key in self._build.get("ssh", {}).items():
             yield f"--ssh={name}={self._path(key)}" if key else f"--ssh={name}"
         for reference in self._build.get("secrets", ()):
-            line, name = io.StringIO(), reference.get("source", "")
+            line = io.StringIO()
+            name = reference.get("source", "")
             fields = [f"id={reference.get('target', name)}", self._source(name)]
             csv.writer(line, lineterminator="").writerow(fields)
             yield f"--secret={line.getvalue()}"

@@ -142,9 +142,12 @@ class _Shipper:
     def __init__(
         self, client: Client, stack: str, docker: Docker, say: tuple[Say, Say], known: KnownLayers
     ) -> None:
-        self._client, self._stack, self.docker = client, stack, docker
+        self._client = client
+        self._stack = stack
+        self.docker = docker
         self._progress, self._warn = say
-        self._known, self._has_new_image = known, False
+        self._known = known
+        self._has_new_image = False
         #: the ids of the services' former builds
         self._replaced: list[str] = []
         #: removes the builds' temporary tags
@@ -152,7 +155,8 @@ class _Shipper:
 
     def build(self, recipe: Recipe, *, is_quiet: bool) -> Json:
         """What `docker image inspect` says of the image."""
-        architecture, aside = architecture_of(recipe.platform), ""
+        architecture = architecture_of(recipe.platform)
+        aside = ""
         if not self.docker.seems_native(architecture):
             aside = f" for {recipe.platform}, on an engine for {self.docker.architecture}"
         self._progress(f"Building {recipe.service}{aside}")
@@ -195,7 +199,8 @@ class _Shipper:
         """The image's name in the swarm."""
         config = config_of(image)
         name = built_name(self._stack, service, image["Architecture"], digest_of(config))
-        layers, query = layers_of(config), {"name": name}
+        layers = layers_of(config)
+        query = {"name": name}
         try:
             known = self._known.count(layers)
             if layers[known:]:
@@ -248,7 +253,9 @@ class _Shipper:
             tempfile.TemporaryDirectory(prefix="swarmd-", dir=choose_large_temp_dir()) as folder,
             contextlib.ExitStack() as cleanup,
         ):
-            file, saved, stream = Path(folder, "sent"), Path(folder, "saved"), None
+            file = Path(folder, "sent")
+            saved = Path(folder, "saved")
+            stream = None
             with report_progress(self._progress, "reading the image from your engine"):
                 layers = self._fetch_layers(image, layers_of(config), known, cleanup)
                 if layers is None:
@@ -286,7 +293,8 @@ class _Shipper:
         return None
 
     def _send_stream(self, query: Mapping[str, str], chunks: Iterator[bytes]) -> tuple[int, Json]:
-        sent, size = 0, None
+        sent = 0
+        size = None
 
         def count() -> Iterator[bytes]:
             nonlocal sent, size

@@ -21,7 +21,9 @@ class Watch:
     def __init__(
         self, client: Client, stack: str, messages: Messages, texts: Mapping[Stage, str]
     ) -> None:
-        self._client, self._messages, self._texts = client, messages, texts
+        self._client = client
+        self._messages = messages
+        self._texts = texts
         self.path = path("swarmd", "stacks", stack, "handover")
         self._shown = {""}
         #: that a take-over has deployed
@@ -29,12 +31,14 @@ class Watch:
 
     def wait(self, answer: object, revert_timeout_s: float) -> Report:
         """Return the handover of this answer once it has ended, or its way back takes too long."""
-        run, deadline = msgspec.convert(answer, Report).run, Deadline(revert_timeout_s)
+        run = msgspec.convert(answer, Report).run
+        deadline = Deadline(revert_timeout_s)
         advice = "The leader goes on without this command: see `swarmd status`"
         for latest in poll(
             lambda: self._client.get(self.path), interval_s=_POLL_INTERVAL_S, advice=advice
         ):
-            report, self.revision = msgspec.convert(latest, Report), latest["Revision"]
+            report = msgspec.convert(latest, Report)
+            self.revision = latest["Revision"]
             if report.run != run:
                 raise PreconditionError(
                     "another command has moved the project since: see `swarmd stack ls`"

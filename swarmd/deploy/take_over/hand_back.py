@@ -38,11 +38,10 @@ def hand_back(
         )
     if (client.find("/swarmd/versions") or {}).get("FeatureLevel", 0) < HANDOVER_LEVEL:
         raise PreconditionError("a hand-back needs swarmd 0.5: upgrade all managers")
-    target, watch = (
-        path("swarmd", "stacks", stack, "hand-back"),
-        Watch(client, stack, messages, _TEXTS),
-    )
-    last, questions = fetch_project(client, stack).handover, []
+    target = path("swarmd", "stacks", stack, "hand-back")
+    watch = Watch(client, stack, messages, _TEXTS)
+    last = fetch_project(client, stack).handover
+    questions = []
     is_under_way = last and not (last.stage.has_ended or last.is_take_over)
     if not (is_under_way or (last and last.lacks_start)):
         plan = client.get(target)

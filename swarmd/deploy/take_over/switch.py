@@ -25,14 +25,16 @@ from swarmd.model.storage.handover import Report, Stage
 from swarmd.model.storage.take_over import CLIENT_TIMEOUT_S, Phase, Status
 from swarmd.model.task import UNPLACED_STATES, TaskState
 
-_POLL_INTERVAL_S, _PROGRESS_INTERVAL_S = 0.5, 5.0
+_POLL_INTERVAL_S = 0.5
+_PROGRESS_INTERVAL_S = 5.0
 #: The longest wait for a step that copies and stops nothing of Compose's.
 _STEP_TIMEOUT_S = 180.0
 
 
 def may_have_written(task: api.Task) -> bool:
     """Whether a task has a writable mount, and its container may have started."""
-    status, mounts = task["Status"], task["Spec"]["ContainerSpec"].get("Mounts", ())
+    status = task["Status"]
+    mounts = task["Spec"]["ContainerSpec"].get("Mounts", ())
     has_not_started = "starting container failed" in status.get("Err", "")
     state = TaskState(status["State"])
     if state.rank < TaskState.STARTING.rank or state is TaskState.REJECTED or has_not_started:
@@ -51,8 +53,11 @@ class Switch:
     """One attempt to replace an installation by its stack."""
 
     def __init__(self, client: Client, plan: TakeOver, messages: Messages) -> None:
-        self._client, self._plan, self._messages = client, plan, messages
-        self._origin, self._order = plan.origin, plan.make_order()
+        self._client = client
+        self._plan = plan
+        self._messages = messages
+        self._origin = plan.origin
+        self._order = plan.make_order()
         self._status = Status(phase=Phase.NONE)
         #: whether the leader gives the orders.  One before 0.5 leaves that to the client
         self.is_led = plan.is_led and not plan.is_resumed
@@ -91,13 +96,15 @@ class Switch:
 
     def _run_on_leader(self, commit: Commit, write: Write, data: DataPlan) -> Deployment | None:
         """Returns None if the writes are left to do, because they are too many for one."""
-        planned, warnings = PlannedClient(commit.host, self._plan.networks), list[str]()
+        planned = PlannedClient(commit.host, self._plan.networks)
+        warnings = list[str]()
         service_ids = write(
             planned, record_warnings(SILENT._replace(warn=self._messages.warn), warnings.append)
         )
         body = {"Order": msgspec.to_builtins(self._order), "Homes": self._plan.list_homes(data)}
         deployment = {**commit.build_body(planned, warnings), "Premises": None}
-        sender, is_whole = DeploymentClient(commit.host, commit.terms), True
+        sender = DeploymentClient(commit.host, commit.terms)
+        is_whole = True
         self._is_with_leader = True
         try:
             self._answer = sender.post(
@@ -167,7 +174,8 @@ class Switch:
 
     def _advance_to(self, goal: Phase) -> None:
         """Repeat the order until the node reaches the phase `goal`, reporting its progress."""
-        deadline, next_report = Deadline(_STEP_TIMEOUT_S), Deadline(_PROGRESS_INTERVAL_S)
+        deadline = Deadline(_STEP_TIMEOUT_S)
+        next_report = Deadline(_PROGRESS_INTERVAL_S)
         shown_bytes = 0  # a node before 0.5 counts each pass anew
         while (status := self._send_order(goal)).phase is not goal:  # the node delays its answer
             if status.error and goal is not Phase.REVERTED:
@@ -206,7 +214,8 @@ class Switch:
                 self._await_leader()
         except SwarmError as error:
             return f"No data is lost, and the leader completes or reverts the take-over ({error})."
-        host, phase = self._origin.host, self._status.phase
+        host = self._origin.host
+        phase = self._status.phase
         try:
             if self._plan.is_resumed or (phase.is_committed and not self._remove_unused_stack()):
                 flag = "" if phase is Phase.DEPLOYED else " --take-over"

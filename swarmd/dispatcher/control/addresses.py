@@ -59,7 +59,8 @@ def count_addresses(network: Network, config: IPAMConfig, taken: Iterable[str]) 
 def _allocatable_range(config: IPAMConfig) -> tuple[int, int]:
     """The first and last allocatable address: of the user's range, or from the second host on."""
     subnet = ipaddress.ip_network(config.subnet)
-    first, last = int(subnet.network_address) + 2, int(subnet.broadcast_address) - 1
+    first = int(subnet.network_address) + 2
+    last = int(subnet.broadcast_address) - 1
     if subnet.version == 6:
         last += 1
     if not config.ip_range:
@@ -77,7 +78,8 @@ def free_subnet(
     cursor = int(ipaddress.ip_network(after).broadcast_address) + 1 if after else 0
     for pool in map(ipaddress.ip_network, pools):
         size = 1 << (pool.max_prefixlen - length)
-        first, end = int(pool.network_address), int(pool.broadcast_address) + 1
+        first = int(pool.network_address)
+        end = int(pool.broadcast_address) + 1
         start = _align_up(cursor, size) if first <= cursor < end else first
         spans = sorted(
             (int(other.network_address), int(other.broadcast_address) + 1)

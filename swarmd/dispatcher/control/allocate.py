@@ -191,7 +191,9 @@ class _Allocation:
     """One service's allocation; lives for one call."""
 
     def __init__(self, view: View, service: Service, now: Timestamp) -> None:
-        self._view, self._service, self._now = view, service, now
+        self._view = view
+        self._service = service
+        self._now = now
         self._spec = view.spec(service)
         self._addresses = _AddressAllocator(view)
 

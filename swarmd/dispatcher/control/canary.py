@@ -28,7 +28,8 @@ from swarmd.store.view import View
 
 def start_canaries(view: View, service: Service, share: int, work: Work, now: Timestamp) -> Step:
     """Start all missing canaries at once, since they displace no task."""
-    cleanliness, service_roster = Cleanliness(view, service), roster(view, service)
+    cleanliness = Cleanliness(view, service)
+    service_roster = roster(view, service)
     wanted = chain(
         service_roster.quiet_tasks(), *(slot.wanted for slot in service_roster.slots.values())
     )
@@ -53,7 +54,8 @@ def awaiting(view: View, service: Service, status: UpdateStatus, share: int) -> 
     If the verdict is overdue, the status asks a user to decide.
     """
     period = value(view.spec(service).labels, CANARY_VERDICT)
-    awaits, commands = Awaited.PROMOTION, f"`swarmd service promote {service.name}` or `abort`"
+    awaits = Awaited.PROMOTION
+    commands = f"`swarmd service promote {service.name}` or `abort`"
     message = f"canary gets {share}% of connections until {commands}"
     if period and status.trial and status.trial.is_overdue:
         message = (
@@ -79,7 +81,8 @@ def stop_canaries(view: View, service: Service, _now: Timestamp) -> Step:
 
 
 def _find_canaries_to_stop(view: View, service: Service) -> Iterator[tuple[Task, str]]:
-    shares, cleanliness = canary_shares(view, service), Cleanliness(view, service)
+    shares = canary_shares(view, service)
+    cleanliness = Cleanliness(view, service)
     status = service.update_status
     for slot in roster(view, service).slots.values():
         old = [task for task in slot.wanted if task.spec_version not in shares]

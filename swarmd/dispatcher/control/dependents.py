@@ -33,5 +33,6 @@ class Dependents:
 
     def take_all(self) -> dict[ServiceID, None]:
         """End all subscriptions, and return the subscribers."""
-        by_name, self._by_name = self._by_name, {}
+        by_name = self._by_name
+        self._by_name = {}
         return {service_id: None for subscribers in by_name.values() for service_id in subscribers}

@@ -72,11 +72,13 @@ def enforce(view: View, service: Service, now: Timestamp) -> Step:
         if not (
             matches(placement.constraints, node) or _meets_original_constraints(view, task, node)
         ):
-            cause, err = Cause.CONSTRAINT_UNMET, "assigned node no longer meets constraints"
+            cause = Cause.CONSTRAINT_UNMET
+            err = "assigned node no longer meets constraints"
         elif _is_overcommitted(node, usage, reserved) or (
             task.id in _find_invalid_claims(view, node, reserved)
         ):
-            cause, err = Cause.OVERCOMMITTED, "insufficient resources on assigned node"
+            cause = Cause.OVERCOMMITTED
+            err = "insufficient resources on assigned node"
         else:
             continue
         remaining_usage[node.id] = usage.plus(task, reserved, -1)

@@ -81,7 +81,8 @@ def _unmark_written_copies(view: View, service: Service) -> Iterator[Change]:
 
     No task is assigned to such a copy, so the task was there before the mark.
     """
-    reason, tasks = Reason(Cause.HOME_BOUND, service.name), view.tasks_of(service.id).values()
+    reason = Reason(Cause.HOME_BOUND, service.name)
+    tasks = view.tasks_of(service.id).values()
     for task in [task for task in tasks if task.is_wanted and may_run(view, task)]:
         node = view.nodes()[task.node_id]
         if names := list_old_mounts(view, task, node):

@@ -8,7 +8,8 @@ from swarmd.dispatcher.control.pools import avoiding_claims
 from swarmd.model.network import IPAMConfig
 
 #: Prefix lengths of subnets: the usual one, and that in a pool of one /64 or less.
-_DEFAULT_LENGTH, SMALL_LENGTH = 64, 80
+_DEFAULT_LENGTH = 64
+SMALL_LENGTH = 80
 
 
 def by_family(pools: Collection[str]) -> tuple[list[str], list[str]]:

@@ -81,7 +81,8 @@ def started_run(
     view: View, service: Service, now: Timestamp, args: tuple[str, ...] = ()
 ) -> list[Change]:
     """The changes that start the next run.  `args` go into a spec that only this run uses."""
-    replace, spec = msgspec.structs.replace, view.spec(service)
+    replace = msgspec.structs.replace
+    spec = view.spec(service)
     newer = outdated(view, spec)
     *specs, put = renewed(view, service, newer, now) or (PutService(record=service),)
     assert isinstance(put, PutService)
@@ -108,7 +109,8 @@ def is_before_its_first_run(view: View, service: Service) -> bool:
 def retire(view: View, service: Service, _now: Timestamp) -> Step:
     """Ask tasks to stop that belong to an earlier run, or whose work another task has done."""
     assert service.job is not None, service.id
-    done, overlaps = completed(view, service), overlaps_runs(view.spec(service).labels)
+    done = completed(view, service)
+    overlaps = overlaps_runs(view.spec(service).labels)
     portion = Portion()
     for task in [task for task in view.tasks_of(service.id).values() if task.is_wanted]:
         is_current_run = task.job_iteration == service.job.iteration
@@ -130,7 +132,9 @@ def expire(view: View, service: Service, now: Timestamp) -> Step:
     limit = time_limit(view.spec(service).labels)
     if not limit or level_of(view.cluster) < ATTEMPTS_LEVEL:
         return NOTHING
-    portion, deadlines, is_waiting = Portion(), [], False
+    portion = Portion()
+    deadlines = []
+    is_waiting = False
     for task in view.tasks_of(service.id).values():
         started_at = task.tried_since or task.running_at
         if not (started_at and task.is_active):
@@ -153,8 +157,10 @@ def replicated_job(view: View, service: Service, now: Timestamp) -> Step:
     if is_before_its_first_run(view, service):
         return NOTHING
     mode = view.spec(service).mode.replicated_job or ReplicatedJob()
-    total, max_concurrent = mode.total_completions or 0, mode.max_concurrent or 0
-    done, busy = completed(view, service), _busy_slots(view, service)
+    total = mode.total_completions or 0
+    max_concurrent = mode.max_concurrent or 0
+    done = completed(view, service)
+    busy = _busy_slots(view, service)
     slots = slots_of(view, service).values()
     portion = Portion()
     for slot in slots:
@@ -201,7 +207,8 @@ def _is_run_open(view: View, service: Service, now: Timestamp) -> bool:
     A scheduled run is time-bound: it closes when its tasks have ended, and at the latest after
     `LATE`.  With catch-up, or without a schedule, a run stays open.
     """
-    job, labels = service.job, view.spec(service).labels
+    job = service.job
+    labels = view.spec(service).labels
     assert job is not None, service.id
     if catches_up(labels) or not is_scheduled(labels):
         return True
@@ -232,7 +239,8 @@ def updated_job(
     view: View, service: Service, new: ServiceSpec, now: Timestamp, *, is_rollback: bool = False
 ) -> JobStatus | None:
     """The job's status once it has the new spec.  A new schedule has missed no run."""
-    old, job = view.spec(service), service.job
+    old = view.spec(service)
+    job = service.job
     if job is None:
         return None
     if _starts_new_run(old, new, is_rollback=is_rollback):

@@ -220,9 +220,11 @@ def expect_copies(view: View, service: Service, now: Timestamp) -> Iterator[Chan
     A slot's first task decides for all services that share its home, so this precedes `bind_homes`.
     """
     labels = view.spec(service).labels
-    tasks, reason = view.tasks_of(service.id).values(), Reason(Cause.HOME_BOUND, service.name)
+    tasks = view.tasks_of(service.id).values()
+    reason = Reason(Cause.HOME_BOUND, service.name)
     for task in [t for t in tasks if t.state is TaskState.ASSIGNED and t.observed_at == now]:
-        spec, node = with_labels(view.spec_of(task), labels), view.nodes()[task.node_id]
+        spec = with_labels(view.spec_of(task), labels)
+        node = view.nodes()[task.node_id]
         label = make_home_label(spec, task.slot)
         list_volumes = list_own_volumes if homes_of(view, label) else list_home_volumes
         for volume in list_volumes(view, spec, task.slot, node):

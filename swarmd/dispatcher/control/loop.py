@@ -28,7 +28,8 @@ RETRY_S = 0.2
 USAGE_LIFETIME = 5 * SECOND
 PRINCIPAL = "control"
 #: Once this many rounds in a row have changed nothing within the window, the loop pauses after each.
-_MAX_IDLE_ROUNDS, _IDLE_WINDOW = 16, 2 * SECOND
+_MAX_IDLE_ROUNDS = 16
+_IDLE_WINDOW = 2 * SECOND
 _DEBOUNCE_S = 0.05
 
 

@@ -111,7 +111,8 @@ def _may_write_new_format(view: View, writer: Service, target: StoredSpec) -> bo
 
 def describe_stack_risk(view: View, service: Service, restored: Sequence[StoredSpec]) -> str:
     """Why a service's data forbids that its stack gets these versions; empty if it does not."""
-    current, former = view.current(service), way_back(view, service)
+    current = view.current(service)
+    former = way_back(view, service)
     own = next((stored for stored in restored if stored.service_id == service.id), None)
     if own == current or is_one_off(current.spec.labels):
         return ""
@@ -151,7 +152,8 @@ def shares_format(writer: StoredSpec, other: StoredSpec) -> bool:
 
 def list_started_versions(view: View, service: Service) -> Iterator[StoredSpec]:
     """The last good version, and the later ones that may have had a process."""
-    good, status = last_good(view, service), service.update_status
+    good = last_good(view, service)
+    status = service.update_status
     versions = {t.spec_version for t in view.tasks_of(service.id).values() if _may_have_run(t)}
     if status and any(view.task(task_id) is None for task_id in status.failed_tasks):
         versions.add(service.spec_version)  # the history of tasks is too short to tell

@@ -39,7 +39,9 @@ class Monitor:
     def __init__(
         self, view: View, service: Service, status: UpdateStatus, config: UpdateConfig
     ) -> None:
-        self._view, self._service, self._status = view, service, status
+        self._view = view
+        self._service = service
+        self._status = status
         self._is_one_shot = view.spec(service).runs_to_completion
         self._is_canary = canary_share(view, service) is not None
         period = UPDATE_MONITOR if config.monitor is None else config.monitor
@@ -63,7 +65,8 @@ class Monitor:
 
     def _inherited_tasks(self) -> list[Task]:
         """The tasks of an untried version that an interrupted update had not finished watching."""
-        view, started_at = self._view, self._status.started_at
+        view = self._view
+        started_at = self._status.started_at
         is_rolling_back = self._status.state.is_rollback and not self._is_canary
         if is_rolling_back or not view.current(self._service).is_untried:
             return []
@@ -102,7 +105,9 @@ class Monitor:
 
     def failures(self) -> list[TaskID]:
         """The watched tasks that have failed and are not yet in the update's status."""
-        view, service, known = self._view, self._service, self._status.failed_tasks
+        view = self._view
+        service = self._service
+        known = self._status.failed_tasks
         ended = [t for t in self.tasks if t.is_terminal and t.id not in known]
         failed = [task for task in ended if task.has_failed]
         exited = [task for task in ended if task.state is TaskState.COMPLETE]
@@ -176,7 +181,8 @@ def find_pending_check(view: View, service: Service) -> CheckState | None:
 
 def is_check_enforced(view: View, service: Service) -> bool:
     """Whether bad answers pause its update, or take it back.  They never stop a rollback."""
-    spec, status = view.spec(service), service.update_status
+    spec = view.spec(service)
+    status = service.update_status
     return (
         value(spec.labels, ANSWER_CHECK) == CheckMode.ENFORCE
         and update_config(spec, is_rollback=False).failure_action is not FailureAction.CONTINUE
@@ -207,7 +213,8 @@ def is_exit_success(view: View, service: Service) -> bool:
 
 def _was_server(view: View, service: Service) -> bool:
     """Whether the tasks of earlier versions ran until they were stopped."""
-    cleanliness, specs = Cleanliness(view, service), view.specs_of(service.id)
+    cleanliness = Cleanliness(view, service)
+    specs = view.specs_of(service.id)
     states = {
         task.state
         for task in view.tasks_of(service.id).values()

@@ -100,7 +100,8 @@ def _is_node_skipped(view: View, service: Service, node_id: str) -> bool:
 
     An update waits for no such node: once it accepts tasks again, another update covers it.
     """
-    spec, node = view.spec(service), view.node(node_id)
+    spec = view.spec(service)
+    node = view.node(node_id)
     return spec.mode.kind.is_per_node and node is not None and not takes_updates(spec, node)
 
 

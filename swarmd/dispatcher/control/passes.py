@@ -131,7 +131,8 @@ def _reconcile(draft: Draft, dirty_set: DirtySet, service_id: ServiceID, now: Ti
         draft.add(reaped.changes)
         unfinished = step.is_unfinished or reaped.is_unfinished
         return Step(wake_at=step.wake_at, is_unfinished=unfinished)
-    wake, is_waiting = step.wake_at, False
+    wake = step.wake_at
+    is_waiting = False
     for run_pass in (enforce_options, *_select_passes(draft.after, service)):
         if step.is_unfinished:
             break  # the next pass would see a service that is half done
@@ -222,6 +223,7 @@ def _find_nodes_without_address(view: View, service_id: ServiceID) -> list[NodeI
 
 
 def _has_unplaced_tasks(view: View, service_id: ServiceID) -> bool:
-    new, pending = TaskState.NEW, TaskState.PENDING
+    new = TaskState.NEW
+    pending = TaskState.PENDING
     tasks = view.tasks_of(service_id).values()
     return any(task.is_wanted for task in tasks if task.status.state in (new, pending))

@@ -82,7 +82,8 @@ def _list_unschedulable(view: View, service: Service) -> list[Task]:
 
 def _holds_data(view: View, task: Task) -> bool:
     """Whether the task has a writable bind mount or, by its node's report, a volume."""
-    status, container = task.status.container, view.spec_of(task).task_template.container_spec
+    status = task.status.container
+    container = view.spec_of(task).task_template.container_spec
     mounts = container.mounts if container else ()
     has_bind = any(mount.type == "bind" and not mount.read_only for mount in mounts)
     return has_bind or bool(status and status.has_volumes)
@@ -92,7 +93,9 @@ class _VictimSearch:
     """Chooses nodes and victims for one service in one round."""
 
     def __init__(self, view: View, service: Service, now: Timestamp) -> None:
-        self._view, self._service, self._now = view, service, now
+        self._view = view
+        self._service = service
+        self._now = now
         self._priority = priority_of(view, service.id)
         self._own_counts = own_counts(view, service.id)
         self._nominees: defaultdict[NodeID, list[Task]] = defaultdict(list)
@@ -102,8 +105,10 @@ class _VictimSearch:
 
     def nominate(self, group: Sequence[Task]) -> None:
         """Find the cheapest node for each of these tasks, which have the same filters."""
-        sample, waiting = group[0], list(group[: self._nominations_left])
-        filters, nodes = pipeline(self._view, sample), self._view.nodes()
+        sample = group[0]
+        waiting = list(group[: self._nominations_left])
+        filters = pipeline(self._view, sample)
+        nodes = self._view.nodes()
         ids = [sample.node_id] if sample.node_id else nodes
         heap = sorted(((-1, 0, 0), node_id) for node_id in ids if node_id in nodes)
         while heap and waiting:
@@ -118,7 +123,8 @@ class _VictimSearch:
 
     def changes(self) -> Iterator[Change]:
         """Replace the victims, and store the nominees."""
-        view, own = self._view, self._view.tasks_of(self._service.id)
+        view = self._view
+        own = self._view.tasks_of(self._service.id)
         for task in self._victims.values():
             yield from because(Reason(Cause.PREEMPTED, self._service.name), self._evict(task))
         for node in view.nodes().values():
@@ -182,7 +188,8 @@ class _VictimSearch:
 
     def _iter_evictable(self, tasks: Sequence[Task]) -> Iterator[Task]:
         """Yield tasks that may be evicted together: lowest priority first, then newest."""
-        view, counts = self._view, Counter[ServiceID]()
+        view = self._view
+        counts = Counter[ServiceID]()
         shared = {partner.task_id for task in tasks for partner in task.partners}
         for task in sorted(
             tasks, key=lambda t: (priority_of(view, t.service_id), -t.created_at, -t.slot, t.id)
@@ -212,11 +219,13 @@ class _VictimSearch:
 
     def _eviction_budget(self, other: Service) -> float:
         """How many tasks of another service may be stopped."""
-        view, spec = self._view, self._view.spec(self._service)
+        view = self._view
+        spec = self._view.spec(self._service)
         is_needed = other.name.lower() in (*awaited_names(spec), *neighbour_names(spec))
         if is_needed or priority_of(view, other.id) >= self._priority:
             return 0
-        tasks, scaled = roster(view, other), view.scaled_spec(other)
+        tasks = roster(view, other)
+        scaled = view.scaled_spec(other)
         wanted = tasks.quiet_count + sum(bool(slot.wanted) for slot in tasks.slots.values())
         minimum = min_running(scaled.labels, scaled.replicas if scaled.mode.replicated else wanted)
         return running_count(tasks) - minimum if minimum else math.inf

@@ -36,7 +36,8 @@ _CRASH_DETECTION_DELAY = UPDATE_MONITOR + 30 * SECOND
 
 def prove(view: View, service: Service, now: Timestamp) -> Step:
     """Mark the current version proven once it has worked, or an earlier one if none is good yet."""
-    good, current = last_good(view, service), view.current(service)
+    good = last_good(view, service)
+    current = view.current(service)
     if good is current and list_failed_releases(view, service):
         return _mark_proven(current, now)  # the service has rolled back from those releases
     if good is current or level_of(view.cluster) < GOOD_VERSIONS_LEVEL:
@@ -81,7 +82,8 @@ def prove_before_canary(view: View, service: Service, now: Timestamp) -> Step:
 
 def evidence(view: View, service: Service, now: Timestamp) -> Step | None:
     """Return None if the tasks prove the current version, else a step that checks again later."""
-    spec, tasks = view.spec(service), current_tasks(view, service)
+    spec = view.spec(service)
+    tasks = current_tasks(view, service)
     has_exited = any(task.state is TaskState.COMPLETE for task in tasks)
     if has_exited and is_exit_success(view, service) and has_completed(view, service):
         return None
@@ -99,7 +101,8 @@ def evidence(view: View, service: Service, now: Timestamp) -> Step | None:
 
 def _prove_earlier_version(view: View, service: Service, now: Timestamp) -> Step:
     """Record the newest outdated version whose tasks worked."""
-    cleanliness, specs = Cleanliness(view, service), view.specs_of(service.id)
+    cleanliness = Cleanliness(view, service)
+    specs = view.specs_of(service.id)
     by_version: dict[Version, list[Task]] = {}
     for task in view.tasks_of(service.id).values():
         if not cleanliness.is_clean(task):

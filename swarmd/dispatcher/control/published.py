@@ -114,7 +114,8 @@ def own_port(view: View, before: Collection[PortConfig], spec: ServiceSpec) -> s
     """
     if not spec.ports:
         return ""
-    reserved, previous = own_ports(view), {(port.protocol, port.published_port) for port in before}
+    reserved = own_ports(view)
+    previous = {(port.protocol, port.published_port) for port in before}
     for port in spec.ports:
         wanted = (port.protocol, port.published_port)
         if wanted in previous:

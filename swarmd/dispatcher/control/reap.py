@@ -43,7 +43,8 @@ def reap(view: View, service: Service, _now: Timestamp) -> Step:
 def reap_gone(view: View, service_id: ServiceID) -> Step:
     """Remove the remaining tasks and specs of a removed service."""
     tasks = view.tasks_of(service_id).values()
-    portion, reason = Portion(), Reason(Cause.SERVICE_REMOVED)
+    portion = Portion()
+    reason = Reason(Cause.SERVICE_REMOVED)
     for task in tasks:
         if (
             task.desired_state is not TaskState.REMOVE

@@ -133,7 +133,8 @@ def obstacle(view: View, service: Service, now: Timestamp) -> str:
     """Why no move of this service may start now; empty if one may."""
     if reason := _explain_immovable(view.spec(service)):
         return reason
-    status, service_roster = service.update_status, roster(view, service)
+    status = service.update_status
+    service_roster = roster(view, service)
     if status and (status.state.is_under_way or status.state.is_paused):
         return "its update has not finished"
     if any(
@@ -170,7 +171,8 @@ def _failed_early(task: Task) -> bool:
 
 
 def _find_best_move(view: View, service: Service, now: Timestamp) -> tuple[Task, Node] | None:
-    quiet, spread = roster(view, service).quiet, _Spread(view, service)
+    quiet = roster(view, service).quiet
+    spread = _Spread(view, service)
     targets = _list_target_nodes(view, service, now)
     if spread.find_best_pair(list(quiet), targets) is None or service.name.lower() in followed_by(
         view
@@ -189,8 +191,10 @@ def _find_best_move(view: View, service: Service, now: Timestamp) -> tuple[Task,
 
 
 def _list_target_nodes(view: View, service: Service, now: Timestamp) -> list[NodeID]:
-    spec, own = view.spec(service), own_counts(view, service.id)
-    filters, needs = pipeline(view, new_task(view, service, now)), Needs.of(spec)
+    spec = view.spec(service)
+    own = own_counts(view, service.id)
+    filters = pipeline(view, new_task(view, service, now))
+    needs = Needs.of(spec)
     return [
         node.id
         for node in view.nodes().values()

@@ -165,7 +165,8 @@ def _get_partner_or_node(task: Task) -> str:
 
 
 def _free_numbers(taken: Iterable[int]) -> Iterator[int]:
-    occupied, number = frozenset(taken), 0
+    occupied = frozenset(taken)
+    number = 0
     while True:
         number += 1
         if number not in occupied:

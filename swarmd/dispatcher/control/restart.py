@@ -204,7 +204,8 @@ def is_given_up(view: View, service: Service, slot: Slot, now: Timestamp) -> boo
 
 def given_up_task(view: View, service: Service) -> Task | None:
     """A failed task of the current version or run that will not be restarted, or None."""
-    cleanliness, done = Cleanliness(view, service), completed(view, service)
+    cleanliness = Cleanliness(view, service)
+    done = completed(view, service)
     for key, slot in roster(view, service).slots.items():
         task = slot.newest
         if slot.wanted or key in done or (not task.slot and is_lost(view, task)):

@@ -118,7 +118,8 @@ def choose(
     declined: tuple[str, ...] = ()
     is_behind = False
     if service is not None:
-        current_ids, declined = payload_ids(view.spec(service)), service.declined
+        current_ids = payload_ids(view.spec(service))
+        declined = service.declined
         is_behind = seen < service.meta.spec_version
     new_ids = _resolve_deleted(view, spec)
     kept: list[str] = []

@@ -98,7 +98,8 @@ def raise_level(view: View) -> RaiseLevel | None:
 def _next_change_for(
     node: Node, voters: Collection[str], learners: Collection[str], leader_id: str
 ) -> RoleChange | None:
-    desired_role, member = node.spec.role, node.member
+    desired_role = node.spec.role
+    member = node.member
     if desired_role is Role.MANAGER:
         if node.role is not Role.MANAGER:
             return Grant(node.id, Role.MANAGER)

@@ -141,7 +141,8 @@ def rolled_back(
     """
     registry = registry_of(to.spec.image)
     if not (auth := login_for(view, service, registry)):
-        auth, registry = service.registry_auth, registry_for(view, service)
+        auth = service.registry_auth
+        registry = registry_for(view, service)
     job = updated_job(view, service, to.spec, now, is_rollback=True)
     is_same = is_same_work(view.spec(service), to.spec)
     message = with_warning(message, "".join(list_data_warnings(view, service, to)))

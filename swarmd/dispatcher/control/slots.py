@@ -209,7 +209,8 @@ def new_task(
 
     A held task is prepared, and runs once `release` lets it.
     """
-    key, count = str(slot) if slot else node_id, 0
+    key = str(slot) if slot else node_id
+    count = 0
     if view.cluster and view.cluster.begun_at:
         # A restore repeats indexes, and a node never starts a task that it has ended.
         key += f"@{view.cluster.begun_at}"
@@ -251,7 +252,8 @@ class Cleanliness:
     """
 
     def __init__(self, view: View, service: Service) -> None:
-        self._view, self._service = view, service
+        self._view = view
+        self._service = service
         self._spec = view.spec(service)
         #: spec version → (equal, equal but for placement)
         self._compared: dict[Version, tuple[bool, bool]] = {}
@@ -283,7 +285,8 @@ def current_tasks(view: View, service: Service) -> list[Task]:
     A task that another version followed in its slot is of an earlier release, even if the same spec
     was deployed again since.
     """
-    cleanliness, tasks = Cleanliness(view, service), view.tasks_of(service.id).values()
+    cleanliness = Cleanliness(view, service)
+    tasks = view.tasks_of(service.id).values()
     superseded_at: dict[SlotKey, Timestamp] = {}
     for task in itertools.filterfalse(cleanliness.is_clean, tasks):
         superseded_at[key_of(task)] = max(superseded_at.get(key_of(task), 0), task.created_at)
@@ -298,7 +301,8 @@ def _compare_specs(old: ServiceSpec, new: ServiceSpec) -> tuple[bool, bool]:
     """Return whether the specs make equal tasks, and whether they do apart from placement."""
     if is_in_mesh(old) != is_in_mesh(new) or old.docker_socket != new.docker_socket:
         return False, False
-    old, new = in_one_order(old), in_one_order(new)
+    old = in_one_order(old)
+    new = in_one_order(new)
     if old.endpoint_spec != new.endpoint_spec or host_bindings(old) != host_bindings(new):
         return False, False
     if not set(topology_terms(new)) <= set(topology_terms(old)):

@@ -33,7 +33,8 @@ from swarmd.store.view import View
 
 def is_spared(view: View, service: Service, wanted: Sequence[Task], task: Task) -> bool:
     """Whether the task may stay although its node is down.  `wanted` are those of its slot."""
-    node, spec = view.node(task.node_id), view.spec(service)
+    node = view.node(task.node_id)
+    spec = view.spec(service)
     if node is None or not _may_return(node) or level_of(view.cluster) < SPARED_LEVEL:
         return False
     if task.state is not TaskState.RUNNING or task.status.err == EXITED:

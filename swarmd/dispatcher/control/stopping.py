@@ -20,7 +20,8 @@ from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, PatchTask, PutService, PutTask
 from swarmd.store.view import View
 
-_STOPPED, _STARTED = Reason(Cause.STOPPED), Reason(Cause.STARTED)
+_STOPPED = Reason(Cause.STOPPED)
+_STARTED = Reason(Cause.STARTED)
 
 
 def stop_tasks(view: View, service: Service, _now: Timestamp) -> Step:
@@ -53,7 +54,8 @@ def start_tasks(view: View, service: Service, now: Timestamp) -> Step:
 
 
 def _start_slot(view: View, service: Service, slot: Slot, now: Timestamp) -> list[Change]:
-    spec, old = view.spec(service), slot.newest
+    spec = view.spec(service)
+    old = slot.newest
     if is_one_off(spec.labels):
         held = (task for task in slot.wanted if task.desired_state is TaskState.READY)
         return [PatchTask(id=task.id, desired_state=TaskState.RUNNING) for task in held]
@@ -62,7 +64,8 @@ def _start_slot(view: View, service: Service, slot: Slot, now: Timestamp) -> lis
         return []
     if not old.slot and not ((node := view.node(old.node_id)) and takes_updates(spec, node)):
         return []
-    predecessor, node_id = blocker(view, old), NO_NODE if old.slot else old.node_id
+    predecessor = blocker(view, old)
+    node_id = NO_NODE if old.slot else old.node_id
     task = new_task(view, service, now, slot=old.slot, node_id=node_id, is_held=bool(predecessor))
     if not Cleanliness(view, service).is_clean(old):
         task = in_version(view, task, slot_version(view, service, None if is_update else old))

@@ -113,7 +113,8 @@ def _has_failed_dependency(view: View, service: Service, status: UpdateStatus) -
 
 def _needs_watching(view: View, service: Service, now: Timestamp) -> bool:
     """Whether tasks of an untried version start without an update, and a rollback is possible."""
-    current, status = view.current(service), service.update_status
+    current = view.current(service)
+    status = service.update_status
     if not current.is_untried or (status and (status.failed_tasks or status.state.is_rollback)):
         return False
     target = way_back(view, service)
@@ -133,7 +134,10 @@ class _Update:
     def __init__(
         self, view: View, service: Service, status: UpdateStatus, clean: Cleanliness
     ) -> None:
-        self._view, self._service, self._status, self._clean = view, service, status, clean
+        self._view = view
+        self._service = service
+        self._status = status
+        self._clean = clean
         self._is_rollback = status.state is UpdateState.ROLLBACK_STARTED
         self._noun = "rollback" if self._is_rollback else "update"
         self._reason = Reason(Cause.ROLLBACK if self._is_rollback else Cause.SPEC_CHANGED)
@@ -174,7 +178,8 @@ class _Update:
             if now < until:
                 return Step(changes=self._put_status(status, self._reason), wake_at=until)
             status = status.after_pull()
-        stalls_at, is_in_doubt = self._stalls_at(work), self._monitor.is_in_doubt
+        stalls_at = self._stalls_at(work)
+        is_in_doubt = self._monitor.is_in_doubt
         if stalls_at is not None and stalls_at <= now and not is_in_doubt:
             return self._fail(status, Reason(Cause.UPDATE_STALLED), self._describe_stall(), now)
         if self._share is not None:
@@ -183,7 +188,8 @@ class _Update:
         is_open = work.dirty_count or is_in_doubt or self._is_suspended or self._check
         done_at = None if is_open else self._monitor.done_at()
         if done_at is not None and done_at <= now:
-            answers, warning = self._view.current(self._service).answers, status.warning
+            answers = self._view.current(self._service).answers
+            warning = status.warning
             if answers and answers.state is CheckState.PASSED:
                 warning = warning or answers.cause
             message = with_warning(f"{self._noun} completed", warning)
@@ -206,7 +212,8 @@ class _Update:
         """Start the canaries.  Once they have shown that they work, await their promotion."""
         assert self._share is not None
         is_in_doubt = self._monitor.is_in_doubt
-        step, done_at = NOTHING, None
+        step = NOTHING
+        done_at = None
         if not self._is_suspended:
             step = start_canaries(self._view, self._service, self._share, work, now)
             done_at = None if step.changes else self._monitor.done_at()
@@ -268,7 +275,8 @@ class _Update:
         The time begins anew with a new leader, and when a host has stopped a task.
         """
         spec = self._view.spec(self._service)
-        deadline, watched = progress_deadline(spec.labels), self._monitor.tasks
+        deadline = progress_deadline(spec.labels)
+        watched = self._monitor.tasks
         if deadline is None or self._is_suspended or is_saving(self._view, spec):
             return None
         waiting = [task.created_at for task in watched if not has_run(task)]
@@ -294,7 +302,8 @@ class _Update:
 
     def _fail(self, status: UpdateStatus, reason: Reason, why: str, now: Timestamp) -> Step:
         """Pause the update, or roll back to the last good version."""
-        view, service = self._view, self._service
+        view = self._view
+        service = self._service
         failure = self._build_failure(status, reason, why)
         if self._config.failure_action is FailureAction.ROLLBACK and not self._is_rollback:
             ruling = judge_rollback(view, service, is_guarded=False)

@@ -56,7 +56,8 @@ class WorkQueue:
         """Mark every service dirty: after an election, or after a snapshot was installed."""
         ids = dict.fromkeys((*view.services(), *view.services_with_tasks()))
         self._dirty.update(ids)
-        self._is_due, self._knows_watchers = True, False
+        self._is_due = True
+        self._knows_watchers = False
 
     def touched(self, view: View, touched: Sequence[Touched]) -> None:
         """Mark as dirty everything that a batch of entries affects."""
@@ -180,10 +181,12 @@ class WorkQueue:
     def take(self, view: View, now: Timestamp) -> DirtySet:
         """Take the work for the next round: oldest first, up to the limit of one round."""
         self._mark_due(now)
-        has_nodes, self._is_due = self._is_due, False
+        has_nodes = self._is_due
+        self._is_due = False
         self._was_released = False
         batch: list[ServiceID] = []
-        size, max_services = 0, LOOK_NODES // max(1, len(view.nodes()))
+        size = 0
+        max_services = LOOK_NODES // max(1, len(view.nodes()))
         for service_id in self._dirty:
             size += _estimate_work(view, service_id)
             if batch and (size > LOOK_TASKS or len(batch) >= max_services):
@@ -247,7 +250,8 @@ def _affects_preemption(view: View, change: Touched) -> bool:
     """Whether the change may alter a priority, the room on a node, or a budget."""
     if not change.is_status or change.kind is not Kind.TASK:
         return change.kind in (Kind.SERVICE, Kind.TASK, Kind.NODE)
-    task, service = view.task(change.id), view.service(change.service_id)
+    task = view.task(change.id)
+    service = view.service(change.service_id)
     return bool(task and task.is_running and service and MIN_RUNNING in view.spec(service).labels)
 
 

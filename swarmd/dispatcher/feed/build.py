@@ -143,10 +143,12 @@ def early_parts(view: View, task: Task) -> Iterator[StandalonePart]:
     """
     if not (has_early_names(view, task.service_id) and has_endpoint(task) and task.is_wanted):
         return
-    service, node = view.services()[task.service_id], view.node(task.node_id)
+    service = view.services()[task.service_id]
+    node = view.node(task.node_id)
     if node is None or not node.may_serve:
         return
-    spec, own_id = view.spec(service), ServiceID(task.id)
+    spec = view.spec(service)
+    own_id = ServiceID(task.id)
     for network in spec.task_template.networks:
         network_id = NetworkID(network.target)
         if _find_attachment(task, network_id) is None or view.network(network_id) is None:
@@ -171,7 +173,8 @@ def standalone_parts(view: View, container: StandaloneContainer) -> Iterator[Sta
     node = view.node(container.node_id)
     is_serving = container.is_running and node is not None and node.may_serve
     for attachment in container.attachments:
-        network_id, network = attachment.network_id, view.network(attachment.network_id)
+        network_id = attachment.network_id
+        network = view.network(attachment.network_id)
         if network is None:
             continue
         addresses = network.addresses(attachment.addresses)
@@ -482,7 +485,8 @@ def backend(view: View, task: Task, network_id: NetworkID) -> Backend:
 
 def _container_names(view: View, task: Task, network_id: NetworkID) -> Iterator[str]:
     """Yield the names of the task's container: hostname, Compose's name, and short id."""
-    spec, node = view.spec_of(task), view.node(task.node_id)
+    spec = view.spec_of(task)
+    node = view.node(task.node_id)
     container = spec.task_template.container_spec
     if container is not None and node is not None:
         yield (hostname := hostname_of(task, spec, node))

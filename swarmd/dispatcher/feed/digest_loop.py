@@ -18,7 +18,8 @@ class DigestLoop:
 
     def __init__(self, log: PlaneLog, store: Store, clock: Clock) -> None:
         self.core = PlaneDigests(log)
-        self._store, self._clock = store, clock
+        self._store = store
+        self._clock = clock
 
     async def run(self, has_learned: asyncio.Event, wake: Callable[[], None]) -> None:
         """Run until cancelled; `wake` is called after each round, so that sessions send digests."""

@@ -256,7 +256,8 @@ class PlaneLog:
             part = parts.get(network_id, ServicePart(id=service_id, network_id=network_id))
             if part != before.get(network_id):
                 self._append(part)
-        was_early, is_early = service_id in self._early, has_early_names(view, service_id)
+        was_early = service_id in self._early
+        is_early = has_early_names(view, service_id)
         if was_early is not is_early:
             self._early ^= {service_id}
         has_new_shares = self._sync_shares(view, service_id)
@@ -270,7 +271,8 @@ class PlaneLog:
 
     def _sync_shares(self, view: View, service_id: ServiceID) -> bool:
         """Record the shares of the service's canaries, and return whether they changed."""
-        service, before = view.service(service_id), self._shares.pop(service_id, {})
+        service = view.service(service_id)
+        before = self._shares.pop(service_id, {})
         if shares := canary_shares(view, service) if service else {}:
             self._shares[service_id] = shares
         return shares != before
@@ -287,7 +289,8 @@ class PlaneLog:
             return
         known = entry or before
         assert known is not None
-        old, new = before or _ABSENT, entry or _ABSENT
+        old = before or _ABSENT
+        new = entry or _ABSENT
         is_alike = (old.stack, old.is_abandoned) == (new.stack, new.is_abandoned)
         is_alike = is_alike and old.is_confined == new.is_confined
         kept = old.endpoints if is_alike or entry is None else ()

@@ -28,7 +28,8 @@ class PlaneFeed:
     """One session's data plane: a core that turns the log into messages."""
 
     def __init__(self, node_id: NodeID, log: PlaneLog, request: PlaneRequest | None = None) -> None:
-        self._node_id, self._log = node_id, log
+        self._node_id = node_id
+        self._log = log
         #: what the node had when it subscribed, until it has been answered
         self._request = request
         #: the position of the first unsent change; None before the first message
@@ -44,7 +45,8 @@ class PlaneFeed:
         """Start a digest check, and return the networks that it covers; None if the node lags."""
         if self._position != self._log.end:
             return None
-        self._is_marked, self._digest = True, 0  # an unsent digest belongs to the previous mark
+        self._is_marked = True
+        self._digest = 0  # an unsent digest belongs to the previous mark
         return self._network_ids
 
     def confirm(self, digest: int) -> None:
@@ -56,8 +58,11 @@ class PlaneFeed:
 
         Exhaust the iterator before the next call.  The store may change between two messages.
         """
-        log, end = self._log, self._log.end
-        position, request, self._request = self._position, self._request, None
+        log = self._log
+        end = self._log.end
+        position = self._position
+        request = self._request
+        self._request = None
         is_first = position is None or not log.reaches(position)
         known: _NetworkIDs = frozenset() if is_first else self._network_ids
         current = _networks_of(view, self._node_id)
@@ -66,7 +71,8 @@ class PlaneFeed:
         ]
         if position is not None and not is_first:
             parts += log.encoded_since(position, {NODES, *known & current})
-        self._network_ids, self._position = current, end
+        self._network_ids = current
+        self._position = end
         headers = _headers(view, current - known)
         snapshots = [log.whole(view, NODES)] if is_first else []
         snapshots += [log.whole(view, header.id) for header in headers]
@@ -81,7 +87,8 @@ class PlaneFeed:
             mark = PlaneChange(
                 is_marked=self._is_marked, digest=self._digest, form=form(), has_more=True
             )
-            self._is_marked, self._digest = False, 0
+            self._is_marked = False
+            self._digest = 0
             yield pack(mark)
         if snapshots:
             yield from _sync_shards(head, snapshots, request.shards if request else ())

@@ -42,7 +42,8 @@ def list_routed_ports(view: View, service: Service) -> tuple[int, ...]:
 
 def _list_other_versions(view: View, service: Service) -> Iterator[tuple[int, ServiceSpec]]:
     """Each version that runs another container, with the last spec that has described it."""
-    spec, versions = view.spec(service), view.specs_of(service.id).values()
+    spec = view.spec(service)
+    versions = view.specs_of(service.id).values()
     targets = _list_targets(spec)
     if not targets or all(_list_targets(stored.spec) == targets for stored in versions):
         return

@@ -77,13 +77,16 @@ def value_of(key: str, node: Node) -> str:
 
 
 def _compile_term(term: Term) -> NodeTest:
-    read, kind = _find_getter(term.key), term.operator
+    read = _find_getter(term.key)
+    kind = term.operator
     if read is None:
         return lambda _: False  # an unknown key: not even `!=` holds
     if kind in ("==", "!=", "IN", "!IN"):
         return _compile_equality(term, read)
     if kind in ("=~", "!~"):
-        pattern, expected, is_ip = term.value, kind == "=~", term.key.lower() == "node.ip"
+        pattern = term.value
+        expected = kind == "=~"
+        is_ip = term.key.lower() == "node.ip"
 
         def matches_pattern(node: Node) -> bool:
             value = (read(node) or None) if is_ip else read(node)  # a label may be empty
@@ -99,7 +102,8 @@ def _compile_term(term: Term) -> NodeTest:
 
 
 def _compile_equality(term: Term, read: _Getter) -> NodeTest:
-    is_list, expected = term.operator.endswith("IN"), not term.operator.startswith("!")
+    is_list = term.operator.endswith("IN")
+    expected = not term.operator.startswith("!")
     items = term.value[1:-1].split(",") if is_list else [term.value]
     values = frozenset(item.strip().lower() for item in items)
     if term.key.lower() != "node.ip":
@@ -142,7 +146,8 @@ def _index_networks(items: frozenset[str]) -> dict[int, dict[int, set[int]]]:
 @lru_cache(maxsize=4096)
 def _find_getter(key: str) -> _Getter | None:
     """The function that reads this key from a node; None if the key is unknown."""
-    lowered, label = key.lower(), key.split(".", 2)[-1]
+    lowered = key.lower()
+    label = key.split(".", 2)[-1]
     if lowered.startswith("node.labels."):
         return lambda node: node.spec.labels.get(label)
     if lowered.startswith("engine.labels."):

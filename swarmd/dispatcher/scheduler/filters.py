@@ -90,7 +90,8 @@ def pipeline(view: View, task: Task, *, brings_data: bool = False) -> list[Filte
 
     A move or a restore `brings_data`, and sets an old copy aside.
     """
-    spec, service = view.spec_of(task), view.service(task.service_id)
+    spec = view.spec_of(task)
+    service = view.service(task.service_id)
     # A change of labels replaces no task, so the current ones count.
     labels = view.spec(service).labels if service else spec.labels
     optional = (
@@ -178,13 +179,15 @@ def candidate_among(view: View, node: Node, tasks: Mapping[TaskID, Task]) -> Can
     usage = NodeUsage()
     for task in tasks.values():
         usage = usage.plus(task, reservations(view.spec_of(task)), 1)
-    ports, free = _host_ports_on(view, tasks), unclaimed(node, tasks.values())
+    ports = _host_ports_on(view, tasks)
+    free = unclaimed(node, tasks.values())
     return Candidate(node=node, usage=usage, own=0, host_ports=ports, free_generic=free)
 
 
 def with_task(one: Candidate, spec: ServiceSpec) -> Candidate:
     """Copy the candidate, adding one task's reservations and ports even if they do not fit."""
-    wanted, free = reservations(spec), dict(one.free_generic)
+    wanted = reservations(spec)
+    free = dict(one.free_generic)
     if can_claim(wanted.generic_resources, free):
         claim(wanted.generic_resources, free)
     else:
@@ -235,7 +238,8 @@ def _home_filter(view: View, task: Task) -> Filter | None:
     nodes = {node.id: node.hostname or node.id for node in list_eligible_homes(view, task)}
     if not nodes:
         return None
-    host, label = min(nodes.values()), label_of(view, view.services()[task.service_id], task.slot)
+    host = min(nodes.values())
+    label = label_of(view, view.services()[task.service_id], task.slot)
     return Filter(
         passes=lambda c: c.node.id in nodes,
         explain=lambda _: f"the data of replica {task.slot} is on {host}",
@@ -295,7 +299,8 @@ def _pool_filter(
     owner = view.service_named(labels[SHARED_HOME]) if labels.get(SHARED_HOME) else None
     if not (view.spec(owner).labels if owner else labels).get(MIRROR) or homes(view, task):
         return None
-    needs, counts = Needs.of(view.spec_of(task)), own_counts(view, task.service_id)
+    needs = Needs.of(view.spec_of(task))
+    counts = own_counts(view, task.service_id)
     nodes = (node for node in view.nodes().values() if node.pool)
     candidates = (candidate(view, node, needs, own=counts[node.id]) for node in nodes)
     if all(first_no(others, found) is not None for found in candidates):

@@ -8,7 +8,8 @@ from swarmd.model.spec import Reservations
 from swarmd.model.usage import Usage
 
 #: A task that is not measured yet counts as at least this, so that one idle node does not get all.
-_MIN_CORES, _MIN_MEMORY = 0.1, 128 << 20
+_MIN_CORES = 0.1
+_MIN_MEMORY = 128 << 20
 #: Loads are compared in tenths, so that noise does not undo the spreading of tasks.
 _STEPS = 10
 
@@ -20,7 +21,8 @@ class Loads:
         self._usage = usage
         own = [node.services[service_id] for node in usage.values() if service_id in node.services]
         count = sum(load.tasks for load in own) or 1
-        cores, memory = sum(load.cores for load in own), sum(load.memory_bytes for load in own)
+        cores = sum(load.cores for load in own)
+        memory = sum(load.memory_bytes for load in own)
         self._cores = max(cores / count, reserved.nano_cpus / 1e9, _MIN_CORES)
         self._memory = max(memory / count, reserved.memory_bytes, _MIN_MEMORY)
 

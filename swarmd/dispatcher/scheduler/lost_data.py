@@ -116,7 +116,8 @@ def choose_restore_command(view: View, slot: Slot) -> str:
 
     `--lost` skips slots that are scaled away, and those that have new writes to lose.
     """
-    service, label = view.service_named(slot[0]), home_label(*slot)
+    service = view.service_named(slot[0])
+    label = home_label(*slot)
     is_wanted = service is not None and slot[1] <= view.scaled_spec(service).replicas
     has_resumed = label in view.losses() and not is_lost(view, slot)
     if is_wanted and not has_resumed:
@@ -160,7 +161,8 @@ def _advise_recovery(view: View, loss: Loss, now: Timestamp | None) -> str:
     slot = (loss.service, loss.slot)
     if host := find_returned_host(view, loss):
         return f"{host.hostname} is back. To return to its data, {_advise_switch(view, loss, host)}"
-    restore, copies = advise_restore(view, [slot], now), find_left_copies(view, slot)
+    restore = advise_restore(view, [slot], now)
+    copies = find_left_copies(view, slot)
     if find_newest_copy(view, slot) or not (copies and homes_of(view, loss.id)):
         return restore
     left_at = {node.id: left.at for node in copies if (left := node.home_changes.get(loss.id))}
@@ -194,7 +196,8 @@ def describe_old_home(view: View, spec: ServiceSpec, slot: int) -> str:
     owner, number = home_slot(spec.labels, spec.name, slot)
     label = home_label(owner, number)
     for home, volumes in locate_data(view, spec, slot).old_at_home:
-        name, update = home.hostname or home.id, "swarmd node update"
+        name = home.hostname or home.id
+        update = "swarmd node update"
         target = _find_last_target(view, volumes[0], number)
         place = target.hostname if target else "NODE, which the list of volumes shows"
         return (

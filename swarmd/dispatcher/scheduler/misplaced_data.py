@@ -68,7 +68,8 @@ def describe_unusable(
     view: View, spec: ServiceSpec, slot: int, record: VolumeRecord, now: Timestamp | None
 ) -> tuple[str, str]:
     """What is wrong with one of `DataLocation.unusable`, and the remedies, the safe one first."""
-    label, node = make_home_label(spec, slot), view.node(record.node_id)
+    label = make_home_label(spec, slot)
+    node = view.node(record.node_id)
     subject = "{}.{}".format(*_find_slot(spec, slot))
     accept = f"To go on without that data, run `swarmd volume accept-loss {subject}`"
     if node is None:

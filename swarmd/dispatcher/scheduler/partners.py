@@ -23,7 +23,8 @@ class Pairing:
 
     def __init__(self, view: View, like: Task) -> None:
         spec = view.spec_of(like)
-        self._view, self._options = view, options_of(spec)
+        self._view = view
+        self._options = options_of(spec)
         self._constraints = spec.constraints
         #: service name → slot → its task that can be a partner now
         self._candidates = {name: self._list_candidates(name) for name in self._options.shared}
@@ -66,7 +67,8 @@ class Pairing:
 
     def _choose_lead(self, task: Task, name: str) -> Task | None:
         """Choose the task of the least used slot; on a tie, of the slot with the same number."""
-        candidates, own_slot = self._candidates[name], key_of(task)
+        candidates = self._candidates[name]
+        own_slot = key_of(task)
         if not candidates:
             return None
         if self._chosen.get(own_slot) not in candidates:

@@ -129,7 +129,8 @@ def _dependency_errors(
     view: View, service: Service, waiting: Sequence[Task], now: Timestamp
 ) -> dict[TaskID, Change]:
     """The tasks that their version's dependencies keep waiting, each with its new status."""
-    cleanliness, since = Cleanliness(view, service), min(task.created_at for task in waiting)
+    cleanliness = Cleanliness(view, service)
+    since = min(task.created_at for task in waiting)
     messages: dict[Version, str] = {}
     errors = {}
     for task in waiting:
@@ -191,7 +192,8 @@ class _GroupPlacer:
     def __init__(
         self, view: View, service: Service, tasks: Sequence[Task], context: _RoundContext
     ) -> None:
-        self._view, self._now = view, context.now
+        self._view = view
+        self._now = context.now
         self._tasks = list(tasks)
         self._spec: ServiceSpec = view.spec_of(tasks[0])
         self._filters: list[Filter] = pipeline(view, tasks[0])
@@ -314,7 +316,8 @@ class _GroupPlacer:
             if refusal is not None and self._filters[refusal].grouping:
                 ahead.append(heapq.heappop(heap))
                 continue
-            rows, floors = domains[self._domain(best)], self._floors()
+            rows = domains[self._domain(best)]
+            floors = self._floors()
             heapq.heappop(rows)
             if refusal is None:
                 self._assign(best, self._describe_choice(heap))
@@ -344,7 +347,8 @@ class _GroupPlacer:
 
     def _rank(self, candidate: Candidate) -> _Rank:
         failures = self._failures.get(candidate.node.id, 0)
-        weight, fullness = self._ranking.weight(candidate), self._ranking.fullness(candidate)
+        weight = self._ranking.weight(candidate)
+        fullness = self._ranking.fullness(candidate)
         return (
             failures if failures >= FAULTS_MANY else 0,
             -weight - (candidate.node.id in self._project_homes),

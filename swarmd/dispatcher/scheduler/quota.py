@@ -117,7 +117,8 @@ def limits_of(spec: ServiceSpec) -> Limits:
 
 def size_of(spec: ServiceSpec) -> Amount:
     """What one task counts: its limit, or its reservation if that is higher."""
-    limits, reserved = limits_of(spec), reservations(spec)
+    limits = limits_of(spec)
+    reserved = reservations(spec)
     return Amount(
         max(limits.nano_cpus, reserved.nano_cpus),
         max(limits.memory_bytes, reserved.memory_bytes),
@@ -127,7 +128,8 @@ def size_of(spec: ServiceSpec) -> Amount:
 
 def unlimited(quota: Quota, spec: ServiceSpec) -> list[int]:
     """The resources that the quota bounds, and of which a task of the spec could use any amount."""
-    limits, bounds = limits_of(spec), Amount.allowed_by(quota)
+    limits = limits_of(spec)
+    bounds = Amount.allowed_by(quota)
     by_resource = {CPUS: limits.nano_cpus, MEMORY: limits.memory_bytes}
     return [resource for resource, limit in by_resource.items() if bounds[resource] and not limit]
 
@@ -167,7 +169,8 @@ def room_for(view: View, service: Service) -> Room | None:
     if (quota := quota_of(view, stack)) is None:
         return None
     size = _max_amount(*map(size_of, _possible_specs(view, service)))
-    bounds, taken = Amount.allowed_by(quota), booked(view, stack)
+    bounds = Amount.allowed_by(quota)
+    taken = booked(view, stack)
     headroom = [((bounds[r] - taken[r]) // size[r], r) for r in RESOURCES if bounds[r] and size[r]]
     if not headroom:
         return None
@@ -184,7 +187,8 @@ def _describe_bound(stack: str, quota: Quota, resource: int) -> str:
 
 def _possible_specs(view: View, service: Service) -> list[ServiceSpec]:
     """The current spec, and the one to which the leader may yet roll back."""
-    spec, status = view.spec(service), service.update_status
+    spec = view.spec(service)
+    status = service.update_status
     is_unfinished = status is not None and (status.state is UpdateState.UPDATING or status.is_held)
     if status is None or status.state is UpdateState.COMPLETED:
         is_unfinished = view.current(service).is_untried
@@ -199,7 +203,8 @@ def _slot_key(task: Task) -> _SlotKey:
 
 def _admitted_tasks(view: View, service: Service) -> list[Task]:
     """The wanted tasks that were admitted under the quota, or that replace one which was."""
-    tasks, status = view.tasks_of(service.id).values(), service.update_status
+    tasks = view.tasks_of(service.id).values()
+    status = service.update_status
     is_rolling_back = status is not None and status.state is UpdateState.ROLLBACK_STARTED
     failed = {_slot_key(task) for task in tasks if task.has_failed} if is_rolling_back else ()
     return [
@@ -217,7 +222,8 @@ def _canary_amount(view: View, service: Service) -> Amount:
     """What canaries book.  Unlike other start-first tasks they may stay for days, so they count."""
     if (share := canary_share(view, service)) is None:
         return Amount()
-    spec, shares = view.scaled_spec(service), canary_shares(view, service)
+    spec = view.scaled_spec(service)
+    shares = canary_shares(view, service)
     tasks = view.tasks_of(service.id).values()
     started = len({task.slot for task in tasks if task.is_wanted and task.spec_version in shares})
     return size_of(spec).times(max(min(started, spec.replicas), canary_count(share, spec.replicas)))
@@ -322,34 +328,38 @@ def waiting_for_room(view: View, service: Service, pending: Sequence[Task]) -> d
     bookings = [_Booking(view, other, counts_nodes=False).amount for other in others]
     usages = [_total_usage(view, view.tasks_of(other.id).values()) for other in others]
     removed = _removed_services_usage(view, stack)
-    others_usage, others_share = (
-        total([*usages, *removed]),
-        total([*map(_max_amount, usages, bookings), *removed]),
-    )
+    others_usage = total([*usages, *removed])
+    others_share = total([*map(_max_amount, usages, bookings), *removed])
     own = _Booking(view, service, counts_nodes=False)
     slots = _sizes_by_slot(view, view.tasks_of(service.id).values())
-    usage, own_booked = total(map(_slot_usage, slots.values())), own.amount
+    usage = total(map(_slot_usage, slots.values()))
+    own_booked = own.amount
     # What was accepted stays accepted when the quota is lowered.
     accepted = total([*bookings, own_booked])
     reasons: dict[TaskID, str] = {}
     for task in sorted(pending, key=lambda task: (task.created_at, task.slot, task.id)):
-        size, slot = size_of(view.spec_of(task)), slots[_slot_key(task)]
+        size = size_of(view.spec_of(task))
+        slot = slots[_slot_key(task)]
         growth = total([_slot_usage([*slot, size]), _slot_usage(slot).times(-1)])
-        new_usage, new_booked = total([usage, growth]), own_booked
+        new_usage = total([usage, growth])
+        new_booked = own_booked
         if own.try_admit(_slot_key(task), size):
-            message, after = "waiting for other tasks to stop", total([others_usage, new_usage])
+            message = "waiting for other tasks to stop"
+            after = total([others_usage, new_usage])
             over_quota = [
                 other for other in exceeded(quota, growth, after) if after[other] > accepted[other]
             ]
         else:
-            message, new_booked = _NO_ROOM, total([own_booked, size])
+            message = _NO_ROOM
+            new_booked = total([own_booked, size])
             over_quota = exceeded(
                 quota, size, total([others_share, _max_amount(new_usage, new_booked)])
             )
         if over_quota:
             reasons[task.id] = f"{message}: {_describe_bound(stack, quota, over_quota[0])}"
         else:
-            usage, own_booked = new_usage, new_booked
+            usage = new_usage
+            own_booked = new_booked
             slot.append(size)
     return reasons
 
@@ -372,7 +382,8 @@ def summary(view: View, stack: str) -> str:
 
 def quota_text(quota: Quota) -> str:
     """Format a quota: "8 CPUs, 100 tasks, by default 0.5 CPUs a task"."""
-    bounds, defaults = Amount.allowed_by(quota), Amount.default_of(quota)
+    bounds = Amount.allowed_by(quota)
+    defaults = Amount.default_of(quota)
     parts = [bounds.text(resource) for resource in RESOURCES if bounds[resource]]
     if amounts := " and ".join(
         defaults.text(resource) for resource in RESOURCES if defaults[resource]

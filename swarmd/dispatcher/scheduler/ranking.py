@@ -38,7 +38,8 @@ class Ranking:
         """With bin-packing, the reserved share of the node's CPU plus that of its memory."""
         if not self._is_binpack or one.node.description is None:
             return 0
-        total, used = one.node.description.resources, one.usage
+        total = one.node.description.resources
+        used = one.usage
         return used.nano_cpus / (total.nano_cpus or 1) + used.memory_bytes / (
             total.memory_bytes or 1
         )

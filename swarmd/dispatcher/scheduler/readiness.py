@@ -136,7 +136,8 @@ class _Outlook:
 
     def _may_be_placed(self, service: Service, task: Task) -> bool:
         """A wait may have ended since the task's error was written, so each is decided anew."""
-        view, stored = self._view, self._view.current(service)
+        view = self._view
+        stored = self._view.current(service)
         unmet_waits = _list_unmet(view, stored, self._since)
         required = (wait for wait in unmet_waits if not is_optional(stored.spec, wait.name))
         if not all(map(self.will_be_met, required)):
@@ -170,7 +171,8 @@ def _check_dependency(
     view: View, stored: StoredSpec, dependency: Service, condition: Condition, since: Timestamp
 ) -> str | None:
     """Return None if the condition is met, "" if it still may be, or else why it will not."""
-    spec, is_completion = stored.spec, condition is Condition.COMPLETED
+    spec = stored.spec
+    is_completion = condition is Condition.COMPLETED
     if is_completion and stored.proven_at and not spec.runs_to_completion:
         return None
     is_interrupted = is_completion and dependency.is_stopped  # a stop completes no migration

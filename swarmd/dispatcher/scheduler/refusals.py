@@ -119,7 +119,8 @@ def no_room(wanted: Reservations, node: Node, usage: NodeUsage, generic: Free) -
     if total is None:
         gap = Gap("resources", "reported", "unknown", "wait until it reports its resources")
         return Refusal(text="has not reported its resources yet", gaps=(gap,))
-    shortages, gaps = [], []
+    shortages = []
+    gaps = []
     free = total.memory_bytes - usage.memory_bytes
     if wanted.memory_bytes > free:
         gaps.append(

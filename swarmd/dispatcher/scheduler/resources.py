@@ -89,7 +89,8 @@ def _requests_by_kind(wanted: Sequence[GenericResource]) -> Mapping[str, _Reques
     """Sum the requests by kind.  A count of zero is skipped: the node may not know the kind."""
     requests: defaultdict[str, _Request] = defaultdict(_Request)
     for resource in wanted:
-        discrete, named = resource.discrete_resource_spec, resource.named_resource_spec
+        discrete = resource.discrete_resource_spec
+        named = resource.named_resource_spec
         if discrete is not None and discrete.value > 0:
             requests[discrete.kind].count += discrete.value
         elif named is not None:

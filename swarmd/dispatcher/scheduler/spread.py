@@ -57,7 +57,8 @@ def _divide_tasks(branches: dict[str, list[Candidate]], count: int) -> list[tupl
     existing = {value: sum(c.own for c in branch) for value, branch in branches.items()}
     order = sorted(branches, key=lambda value: (existing[value], value))
     level, extra = divmod(sum(existing.values()) + count, len(order))
-    shares, remaining = [], count
+    shares = []
+    remaining = count
     for position, value in enumerate(order):
         share = min(remaining, max(0, level + (position < extra) - existing[value]))
         if share:

@@ -103,7 +103,8 @@ def held_back(
     view: View, service: Service, pending: Sequence[Task], now: Timestamp = 0
 ) -> dict[TaskID, str]:
     """The pending tasks that must not be placed yet, each with what it waits for."""
-    labels, reasons = view.spec(service).labels, {}
+    labels = view.spec(service).labels
+    reasons = {}
     if pending and is_ordered(labels):
         wanted = [task for task in view.tasks_of(service.id).values() if task.is_wanted]
         starting = {task.slot for task in wanted} - {t.slot for t in wanted if t.is_ready}
@@ -165,7 +166,8 @@ def _explain_writer_waits(view: View, pending: Sequence[Task]) -> Iterator[tuple
         candidates = at_home if nodes else removed
         for other in candidates:
             if source := _find_handed_over_data(view, other, task):
-                name, data = view.spec_of(other).name, describe_source(source)
+                name = view.spec_of(other).name
+                data = describe_source(source)
                 yield task.id, f"waiting for a task of {name} to stop, which writes to {data}"
                 break
 
@@ -175,7 +177,8 @@ def _find_handed_over_data(view: View, old: Task, new: Task) -> str:
     service = view.service(old.service_id)
     if old.service_id == new.service_id or (service and old.is_wanted) or not may_run(view, old):
         return ""
-    former, spec = view.spec_of(old), view.spec_of(new)
+    former = view.spec_of(old)
+    spec = view.spec_of(new)
     is_still_shared = service is not None and find_written_data(view.spec(service), spec)
     if is_still_shared or not find_written_data(spec, former):
         return ""
@@ -205,7 +208,8 @@ def _explain_operation_wait(view: View, service: Service, task: Task) -> str:
     labels = view.spec(service).labels
     slots = [home_slot(labels, service.name, task.slot)]
     if is_sticky(labels):
-        spec, home = with_labels(view.spec_of(task), labels), next(iter(homes(view, task)), None)
+        spec = with_labels(view.spec_of(task), labels)
+        home = next(iter(homes(view, task)), None)
         records = (volume.record for volume in list_own_volumes(view, spec, task.slot, home))
         slots += parse_slots(label for record in records if record for label in record.homes)
     ids = (operation_id(*slot, action) for slot in slots for action in Action)
@@ -228,7 +232,8 @@ def doubt(view: View, service: Service, slot: int) -> str:
         wrong_home = describe_wrong_home(view, view.spec(service), slot)
         return wrong_home or describe_mirror_conflict(view, label)
     home = (location.outdated or location.homes)[0]
-    name, update = home.hostname or home.id, "swarmd node update"
+    name = home.hostname or home.id
+    update = "swarmd node update"
     stay = f"To stay on {name}, run `{format_confirmation(label, home)}`"
     if location.claimant is None:
         return (
@@ -306,7 +311,8 @@ def _explain_home_wait(view: View, service: Service, task: Task) -> str:
     """Why a sticky task cannot start on its home yet; empty if it can."""
     if reason := doubt(view, service, task.slot):
         return f"waiting for a decision: {reason}"
-    nodes, slot = homes(view, task), slot_of(view, task)
+    nodes = homes(view, task)
+    slot = slot_of(view, task)
     if (loss := view.losses().get(home_label(*slot))) and loss.awaits_restore:
         return describe_loss(view, loss, None)
     if nodes and not any(node.is_ready for node in nodes):

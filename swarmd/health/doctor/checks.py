@@ -47,8 +47,12 @@ class Checker:
         planes: DataPlanes,
         state_dir: str,
     ) -> None:
-        self._ports, self._identity, self._peers = ports, identity, peers
-        self._alive, self._planes, self._state_dir = alive, planes, state_dir
+        self._ports = ports
+        self._identity = identity
+        self._peers = peers
+        self._alive = alive
+        self._planes = planes
+        self._state_dir = state_dir
 
     async def answer(self, _peer: Peer, payload: bytes) -> bytes:
         """Run the checks that a manager requests: `Asked` → `Examined`."""
@@ -65,13 +69,16 @@ class Checker:
         return Examined(host=looking.result(), reaches=reaches, wall=ports.clock.wall())
 
     async def _gather_facts(self, down: Collection[str]) -> HostFacts:
-        ports, planes = self._ports, self._planes
+        ports = self._ports
+        planes = self._planes
         overlay_port = await planes.overlay_port()
         port = split_address(Address(self._identity().listen_address))[1]
         seen = await collect_facts(
             ports.engine, ports.kernel, self._state_dir, planes.name_servers, overlay_port, port
         )
-        kept, crashing, proxy = planes.kept, ports.crashing(), planes.proxy
+        kept = planes.kept
+        crashing = ports.crashing()
+        proxy = planes.proxy
         kinds: dict[str, str] = {
             **dict.fromkeys(crashing, FaultKind.CRASHING_LOOP),
             **dict.fromkeys(planes.list_network_faults(), FaultKind.NETWORK),
@@ -102,7 +109,10 @@ class Checker:
         except OSError as refused:
             error = str(refused) or "no answer"
         echo = self._ports.echo or SocketEcho()
-        small, full, size, has_tcp = None, None, 0, None
+        small = None
+        full = None
+        size = 0
+        has_tcp = None
         if way.overlay and not error:
             has_tcp = await echo.connects(way.overlay, RESOLVER_PORT)
             small, _ = await echo.ping(way.overlay, _SMALL_BYTES)
@@ -171,7 +181,8 @@ class Checker:
         except SwarmError:
             return silent
         # It answered at some moment of the call: only what is outside of that is its clock's fault.
-        early, late = examined.wall - began, examined.wall - clock.wall()
+        early = examined.wall - began
+        late = examined.wall - clock.wall()
         ahead = late if late > 0 else min(early, 0)
         return Answered(
             node_id=way.node_id, hostname=way.hostname, examined=examined, ahead_s=ahead / 1e9

@@ -44,7 +44,8 @@ _NFT_FEATURES = {
     "NAT in nftables (NFT_NAT)": f"{_RULE} dnat to 192.0.2.1",
     "reject in nftables (NFT_REJECT)": f"{_RULE} reject",
 }
-_LINKS, _FORWARDING = Path("/sys/class/net"), Path("/proc/sys/net/ipv4/ip_forward")
+_LINKS = Path("/sys/class/net")
+_FORWARDING = Path("/proc/sys/net/ipv4/ip_forward")
 _LINK_SETTINGS = Path("/proc/sys/net/ipv4/conf")
 _ENGINE_PID = Path("/run/docker.pid")
 #: In the engine's flags or in its daemon.json.
@@ -52,7 +53,8 @@ _NO_IPTABLES = re.compile(r'--iptables=(false|0)|"iptables"\s*:\s*false')
 #: Reserved for documentation, so it is in no network of the host.
 _FAR_AWAY = "203.0.113.1"
 #: A datagram may be lost.
-_ASKED, _ANSWER_S = 2, Seconds(1.5)
+_ASKED = 2
+_ANSWER_S = Seconds(1.5)
 
 
 async def collect_facts(

@@ -15,14 +15,18 @@ from swarmd.ports import Seconds
 
 _TRIES = 3
 #: Four rounds of ten sizes find the exact byte, even with jumbo frames.
-_ROUNDS, _SIZES = 4, 10
+_ROUNDS = 4
+_SIZES = 10
 _WAIT_S: Seconds = 0.7
 #: The kernel asks a second time after one.
 _CONNECT_S: Seconds = 2.5
 _HEADERS_BYTES = 28
-_ECHO, _REPLY = 8, 0
+_ECHO = 8
+_REPLY = 0
 #: Linux, in.h
-_MTU_DISCOVER, _DO, _MTU = 10, 2, 14
+_MTU_DISCOVER = 10
+_DO = 2
+_MTU = 14
 
 
 async def comes_back(host: str, size: int = 0) -> tuple[bool, int]:

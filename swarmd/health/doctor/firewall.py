@@ -152,7 +152,8 @@ def closed_by_firewalld(listing: str, wanted: Sequence[str]) -> list[str]:
 
 def _parsed(listing: str) -> tuple[dict[str, bool], dict[str, list[_Rule]]]:
     """Policies of the built-in chains, and the rules of all."""
-    policies, chains = {}, dict[str, list[_Rule]]()
+    policies = {}
+    chains = dict[str, list[_Rule]]()
     for line in listing.splitlines():
         if len(line) > _LONGEST_LINE:
             raise ValueError("no rule is that long")
@@ -167,7 +168,8 @@ def _parsed(listing: str) -> tuple[dict[str, bool], dict[str, list[_Rule]]]:
 
 
 def _rule(words: Sequence[str]) -> _Rule:
-    given, denied = {}, set()
+    given = {}
+    denied = set()
     is_denied = False
     for flag, value in _flags(words):
         if flag == "!":

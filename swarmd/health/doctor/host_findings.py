@@ -47,7 +47,8 @@ _FULL_BYTES = 1 << 26
 _GIB = 1 << 30
 _MINUTE_S = 60
 #: The doctor warns when this part of a limit is in use, and advises so many times the limit.
-_NEARLY, _RAISED = 0.8, 4
+_NEARLY = 0.8
+_RAISED = 4
 _SYSCTL_D = "Put the new limit into /etc/sysctl.d as well, for the next boot."
 #: 0.9.8 writes the keys of slots (`ingress.balance`) in the wrong byte order.
 _OLDEST_NFT = (1, 0, 2)

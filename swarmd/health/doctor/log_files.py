@@ -18,7 +18,8 @@ from swarmd.ports import Seconds, Timestamp
 from swarmd.ports.disk import is_full
 
 FOLDER = "log"
-_NEWER, _OLDER = "swarmd.jsonl", "swarmd.1.jsonl"
+_NEWER = "swarmd.jsonl"
+_OLDER = "swarmd.1.jsonl"
 #: A file is full at this size, and so much may wait for a slow disk.
 FILE_BYTES = 2 << 20
 #: A daemon that ends waits so long for its disk.
@@ -83,7 +84,8 @@ class LogWriter:
     def _take(self) -> bytearray:
         with self._changed:
             self._changed.wait_for(lambda: self._waiting or self._is_closed)
-            lines, self._waiting = self._waiting, bytearray()
+            lines = self._waiting
+            self._waiting = bytearray()
             return lines
 
     def _append(self, lines: bytearray) -> None:
@@ -120,7 +122,8 @@ def read(
 
 def _newest_first(folder: Path) -> Iterator[Entry]:
     """Damaged lines are skipped, and those read twice because their file became the older one."""
-    decoder, last = msgspec.json.Decoder(Entry), None
+    decoder = msgspec.json.Decoder(Entry)
+    last = None
     for name in (_NEWER, _OLDER):
         try:
             with (folder / name).open("rb") as file:

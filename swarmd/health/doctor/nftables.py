@@ -61,7 +61,8 @@ class Tables:
         self._sets: dict[_Place, Sequence[Json]] = {}
         for entry in msgspec.json.decode(listing or '{"nftables": []}')["nftables"]:
             ((kind, facts),) = entry.items()
-            family, table = facts.get("family"), facts.get("table")
+            family = facts.get("family")
+            table = facts.get("table")
             if family not in (*_FAMILIES, "inet") or table in _OTHERS:
                 continue
             if has_iptables and family in _FAMILIES and table == "filter":

@@ -20,9 +20,11 @@ from swarmd.store.view import View
 #: An incident ends when its problem has been gone for this long.
 CALM = MINUTE
 #: Of one receiver.  What finds no room stays a problem, and is told later.
-MOST_INCIDENTS, MOST_NOTICES = 500, 50
+MOST_INCIDENTS = 500
+MOST_NOTICES = 50
 #: Incidents of one stack, and of all.  So no tenant takes the room of another, or that of a dead node.
-_OF_ONE_STACK, _OF_STACKS = 25, 400
+_OF_ONE_STACK = 25
+_OF_STACKS = 400
 
 
 class Watch:
@@ -48,7 +50,8 @@ class Watch:
         incidents = defaultdict[str, list[Problem]](list)
         for problem in found.problems.values():
             incidents[problem.follows or problem.key].append(problem)
-        self._now, self._first = now, {key: self._first.get(key, now) for key in incidents}
+        self._now = now
+        self._first = {key: self._first.get(key, now) for key in incidents}
         self._last = {key: at for key, at in self._last.items() if now - at < CALM}
         # After a good run, the next one is no reason to hold back the all-clear.
         before = found.unresolved if self._open is None else self._open
@@ -96,7 +99,8 @@ class Watch:
         """The receiver with a notice for each incident that has begun or ended."""
         if receiver.heartbeat:
             return receiver
-        incidents, outbox = dict(receiver.incidents), list[Notice](receiver.outbox)
+        incidents = dict(receiver.incidents)
+        outbox = list[Notice](receiver.outbox)
         for key, incident in receiver.incidents.items():
             if self._is_over(key) and len(outbox) < MOST_NOTICES:
                 was_at_zero = self._was_at_zero(key, incident.service_id)

@@ -49,7 +49,10 @@ class Notifications:
     """Runs during one leadership term."""
 
     def __init__(self, store: Store, survey: Survey, ports: Ports, logs: ReadLogs) -> None:
-        self._store, self._survey, self._ports, self._logs = store, survey, ports, logs
+        self._store = store
+        self._survey = survey
+        self._ports = ports
+        self._logs = logs
 
     @property
     def is_needed(self) -> bool:
@@ -147,7 +150,8 @@ class Notifications:
         """By task id, as far as the nodes answer in time."""
         tasks = list(filter(None, (self._store.view().task(notice.task_id) for notice in notices)))
         found: dict[str, list[str]] = {task.id: [] for task in tasks}
-        awaited, identity = set(found), id_of(self._ports.random.token(16))
+        awaited = set(found)
+        identity = id_of(self._ports.random.token(16))
         reading = self._logs(identity, lambda _: tasks, LogOptions(tail=str(count)))
         with contextlib.suppress(TimeoutError, SwarmError):
             async with asyncio.timeout(_LOGS_S), contextlib.aclosing(reading):

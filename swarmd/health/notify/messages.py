@@ -21,7 +21,8 @@ from swarmd.wire.times import rfc3339
 _EFFECTS = 8
 _LOG_LINE_CHARS = 300
 #: Of the notices in one message, and of all its text.  Push services refuse more than 4 KiB.
-_NOTICE_BYTES, _MESSAGE_BYTES = 2000, 3600
+_NOTICE_BYTES = 2000
+_MESSAGE_BYTES = 3600
 #: Chats read these in plain text too: `@here`, `<@id>`, `<!channel>`, `<url|text>` and `[text](url)`.
 _MARKUP = re.compile(r"(?<![^\W_])@(?=\S)|@(?=everyone|here)|<(?=[!@#]|\w+:)|\](?=\()")
 _ZERO_WIDTH_SPACE = "\u200b"

@@ -29,7 +29,8 @@ _CAUSES = re.compile(
 _LOGIN = re.compile(r"\w+://[^/?:]*:(?P<password>[^/?]*|.*)@")
 _FORMS = "Apprise's forms are listed at https://github.com/caronc/apprise"
 _ENCODING = "in a password, write / as %2F, # as %23, ? as %3F, @ as %40 and : as %3A"
-_CONNECT_S, _READ_S = 15.0, 30.0
+_CONNECT_S = 15.0
+_READ_S = 30.0
 #: They read Markdown even in plain text.  Apprise escapes it only for the format of that name.
 _MARKDOWN = ("Discord", "Guilded", "Mattermost", "Rocket.Chat", "Zulip")
 #: A service with a lower limit, such as SMS, gets the start of a message instead of many pieces.
@@ -55,7 +56,8 @@ def main() -> None:
     address, message = json.load(sys.stdin)
     if trusted := find_roots():  # else requests uses a list of its own
         os.environ["REQUESTS_CA_BUNDLE"] = trusted
-    complaints, logger = _Complaints(), logging.getLogger("apprise")
+    complaints = _Complaints()
+    logger = logging.getLogger("apprise")
     logger.addHandler(complaints)
     logger.setLevel(logging.DEBUG)
     logger.propagate = False

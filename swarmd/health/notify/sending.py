@@ -17,7 +17,8 @@ from swarmd.ports import Seconds
 from swarmd.ports.notifier import Message
 
 #: Exit statuses of the sender: no target has accepted the message, or only some have.
-FAILED, PARTLY = 1, 3
+FAILED = 1
+PARTLY = 3
 _ATTEMPT_S: Seconds = 60.0
 _ANSWER_CHARS = 300
 

@@ -17,7 +17,9 @@ _BACKLOG = 4096
 #: linux/in6.h
 _IPV6_FREEBIND = 78
 #: The commands that the holder of the sockets accepts.  Version 0.4.0 takes the third for `END`.
-HAND_OVER, END, HAND_OVER_IF_IDLE = b"h", b"e", b"i"
+HAND_OVER = b"h"
+END = b"e"
+HAND_OVER_IF_IDLE = b"i"
 _REPLY_TIMEOUT_S = 10.0
 #: How long the holder waits for the command on a new control connection.
 _COMMAND_TIMEOUT_S = 1.0

@@ -37,7 +37,8 @@ class Streams:
     """Relays the TCP connections that arrive at one listening socket."""
 
     def __init__(self, listening: socket.socket, group: asyncio.TaskGroup) -> None:
-        self._listener, self._group = listening, group
+        self._listener = listening
+        self._group = group
         self._loop = asyncio.get_running_loop()
         self._sides: set[_Side] = set()
         self._connecting = 0
@@ -83,8 +84,10 @@ class Streams:
             _reset_on_close(client)
             client.close()
         else:
-            upstream, downstream = _Side(server, self._sides), _Side(client, self._sides)
-            upstream.other, downstream.other = downstream, upstream
+            upstream = _Side(server, self._sides)
+            downstream = _Side(client, self._sides)
+            upstream.other = downstream
+            downstream.other = upstream
             await self._loop.connect_accepted_socket(lambda: upstream, server)
             await self._loop.connect_accepted_socket(lambda: downstream, client)
         finally:
@@ -120,7 +123,8 @@ class _Side(asyncio.Protocol):
     other: "_Side"
 
     def __init__(self, sock: socket.socket, sides: "set[_Side]") -> None:
-        self.sock, self._sides = sock, sides
+        self.sock = sock
+        self._sides = sides
         self.transport: asyncio.Transport | None = None
         #: data received before the other side connected; uvloop reads even if `connection_made`
         #: pauses

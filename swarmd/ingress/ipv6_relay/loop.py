@@ -27,7 +27,8 @@ class RelayLoop:
 
     def __init__(self, kernel: Kernel, idle_relay: IdleRelay | None = None) -> None:
         """Without `idle_relay`, the relay runs whether it has clients or not."""
-        self._kernel, self._idle_relay = kernel, idle_relay
+        self._kernel = kernel
+        self._idle_relay = idle_relay
         self._reservations = Reservations(kernel, is_ipv6=True)
         self._bell = Bell()
         #: the newest wanted state, and ports that programs have on IPv4 addresses
@@ -54,7 +55,8 @@ class RelayLoop:
 
     def follow(self, ports: Published, taken: Taken, *, is_look: bool) -> None:
         """Set the state that the mesh has just written for IPv4; `is_look` requests a full check."""
-        before, self._wanted = self._wanted, (ports, taken)
+        before = self._wanted
+        self._wanted = (ports, taken)
         is_same = before and _relay_inputs(*before) == _relay_inputs(ports, taken)
         if is_same and not is_look and not (self._problem or self._reservations.lacks_ports):
             return
@@ -77,7 +79,8 @@ class RelayLoop:
 
     async def _reconcile(self, ports: Published, taken: Taken) -> None:
         """Write the wanted state.  A failure becomes a warning, and the next check retries."""
-        is_full_check, self._is_full_check_due = self._is_full_check_due, False
+        is_full_check = self._is_full_check_due
+        self._is_full_check_due = False
         try:
             await self._write(ports, taken, is_full_check=is_full_check)
         except OSError as error:
@@ -127,7 +130,9 @@ class RelayLoop:
                 await self._kernel.output(*own_command("relay", "--end"))
             await self._kernel.run(*rules.NO_WAY)
             await self._stale_flows.delete(NO_PORTS, NONE_TAKEN)
-        self._is_up, self._has_started, self._rules = False, False, rules.RelayRules()
+        self._is_up = False
+        self._has_started = False
+        self._rules = rules.RelayRules()
 
     async def _ensure_relay(self) -> None:
         """Have the relay's port served; replace an inherited relay, whose version may differ."""

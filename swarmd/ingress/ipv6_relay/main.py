@@ -23,7 +23,8 @@ from swarmd.linux.background import detach
 #: How often the relay drops idle clients.
 _SWEEP_INTERVAL_S = 5.0
 #: A relay is idle if no client has come this long after its start, or after the last client.
-_FIRST_CLIENT_TIMEOUT_S, _NEXT_CLIENT_TIMEOUT_S = 60.0, 86_400.0
+_FIRST_CLIENT_TIMEOUT_S = 60.0
+_NEXT_CLIENT_TIMEOUT_S = 86_400.0
 
 
 def end() -> None:
@@ -45,7 +46,9 @@ def start() -> None:
 async def _serve(sockets: Sockets, control: socket.socket) -> None:
     """Relay clients until told to end or to hand over, and then until the last one is gone."""
     loop = asyncio.get_running_loop()
-    is_over, idle_at, accepted = False, loop.time() + _FIRST_CLIENT_TIMEOUT_S, 0
+    is_over = False
+    idle_at = loop.time() + _FIRST_CLIENT_TIMEOUT_S
+    accepted = 0
     async with asyncio.TaskGroup() as group:
         streams = Streams(sockets.streams, group)
         datagrams = Datagrams(sockets.datagrams)
@@ -53,7 +56,8 @@ async def _serve(sockets: Sockets, control: socket.socket) -> None:
         def note_clients() -> None:
             nonlocal idle_at, accepted
             if streams.accepted != accepted or streams.are_there or datagrams.are_there:
-                idle_at, accepted = loop.time() + _NEXT_CLIENT_TIMEOUT_S, streams.accepted
+                idle_at = loop.time() + _NEXT_CLIENT_TIMEOUT_S
+                accepted = streams.accepted
 
         def handle_command() -> None:
             nonlocal is_over

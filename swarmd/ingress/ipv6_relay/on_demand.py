@@ -87,7 +87,8 @@ class OnDemandRelay:
 
     def _close(self) -> None:
         if self._held is not None:
-            (sockets, control), self._held = self._held, None
+            (sockets, control) = self._held
+            self._held = None
             for sock in (*sockets, control):
                 if sock.fileno() >= 0:
                     asyncio.get_running_loop().remove_reader(sock)
@@ -100,7 +101,8 @@ class OnDemandRelay:
             for sock in sockets:
                 sock.close()
             raise
-        self._held, loop = (sockets, control), asyncio.get_running_loop()
+        self._held = (sockets, control)
+        loop = asyncio.get_running_loop()
         loop.add_reader(control, self._handle_command, sockets, control)
         for sock in sockets:
             loop.add_reader(sock, self._handle_client, sockets)

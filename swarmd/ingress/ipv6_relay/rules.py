@@ -39,13 +39,15 @@ class RelayRules:
     """
 
     def __init__(self) -> None:
-        self._ports, self._taken = NO_PORTS, NONE_TAKEN
+        self._ports = NO_PORTS
+        self._taken = NONE_TAKEN
         self._elements = dict.fromkeys(_RELAYED_PROTOCOLS, Members[str]())
 
     def of(self, ports: Published, taken: Taken) -> Table:
         """The wanted table; empty if no port is published."""
         old, new = ports.changes(self._ports, taken, self._taken)
-        self._ports, self._taken = ports, taken
+        self._ports = ports
+        self._taken = taken
         self._elements = {
             protocol: known.edited(
                 _relay_map_elements(old, protocol), _relay_map_elements(new, protocol)
@@ -94,8 +96,10 @@ def firewall_changes(listed: str, *, is_wanted: bool) -> list[tuple[str, ...]]:
 
 def _diff_commands(listed: Collection[str], is_wanted: bool) -> Iterator[str]:
     """Yield the ip6tables arguments that add or remove our chain and the jump to it."""
-    accept, jump_to_user = f"{CHAIN} -j ACCEPT", f"{CHAIN} -j {_DOCKER_USER}"
-    has_chain, has_jump = f"-N {CHAIN}" in listed, f"-A INPUT {_JUMP}" in listed
+    accept = f"{CHAIN} -j ACCEPT"
+    jump_to_user = f"{CHAIN} -j {_DOCKER_USER}"
+    has_chain = f"-N {CHAIN}" in listed
+    has_jump = f"-A INPUT {_JUMP}" in listed
     if not is_wanted:
         if has_jump:
             yield f"-D INPUT {_JUMP}"

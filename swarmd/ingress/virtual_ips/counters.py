@@ -64,7 +64,9 @@ class ContainerCounts:
     """Totals over this node's containers, which do not fall when a container ends."""
 
     def __init__(self, kernel: Kernel, clock: Clock, pids: Callable[[], Collection[int]]) -> None:
-        self._kernel, self._clock, self._pids = kernel, clock, pids
+        self._kernel = kernel
+        self._clock = clock
+        self._pids = pids
         self._last: Mapping[int, Mapping[str, int]] = {}
         self._totals: collections.Counter[str] = collections.Counter()
         self._fresh_until: Seconds = float("-inf")

@@ -48,8 +48,10 @@ class Written(msgspec.Struct, frozen=True):
         """A key that is equal for equal `shared_change`s; None if other rules must change too."""
         if self.is_stale or self.zone or self.table.is_led or not self.is_where(wanted):
             return None
-        old, new = self.table, wanted.table
-        old6, new6 = old.ipv6, new.ipv6
+        old = self.table
+        new = wanted.table
+        old6 = old.ipv6
+        new6 = new.ipv6
         if old.own is not new.own or (old6 and old6.own) is not (new6 and new6.own):
             return None
         return id(old.shared), id(new.shared), id(old6 and old6.shared), id(new6 and new6.shared)

@@ -22,7 +22,8 @@ class IPv6Nat:
     """Whether this node's kernel can translate virtual IPv6 addresses; assumed until a `check`."""
 
     def __init__(self, kernel: Kernel, on_change: Callable[[], None] = lambda: None) -> None:
-        self._kernel, self._on_change = kernel, on_change
+        self._kernel = kernel
+        self._on_change = on_change
         #: why it cannot; empty if it can
         self.problem = ""
 

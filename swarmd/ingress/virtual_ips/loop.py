@@ -73,7 +73,8 @@ class VipLoop:
         repairs: Repairs | None = None,
         ipv6_nat: IPv6Nat | None = None,
     ) -> None:
-        self._kernel, self._pace = kernel, Pace(period_s)
+        self._kernel = kernel
+        self._pace = Pace(period_s)
         self._repairs = repairs or Repairs()
         self._ipv6_nat = ipv6_nat or IPv6Nat(kernel)
         #: when to check the tables for foreign changes next, on the loop's clock
@@ -104,7 +105,8 @@ class VipLoop:
 
     def follow_tasks(self, tasks: Sequence[LocalTask]) -> None:
         """Set all running tasks of this node that have addresses in cluster networks."""
-        before, self._tasks = self._tasks, {task.task_id: task for task in tasks}
+        before = self._tasks
+        self._tasks = {task.task_id: task for task in tasks}
         self._detached += [
             task for i, task in before.items() if not task.service_id and i not in self._tasks
         ]
@@ -220,7 +222,8 @@ class VipLoop:
             self._written[task_id] = msgspec.structs.replace(written, is_stale=True)
 
     def _is_written(self, task_id: TaskID) -> bool:
-        task, written = self._tasks.get(task_id), self._written.get(task_id)
+        task = self._tasks.get(task_id)
+        written = self._written.get(task_id)
         return (
             task is not None
             and written is not None
@@ -231,7 +234,8 @@ class VipLoop:
         """Write the tables that are due, and return whether all writes succeeded."""
         generation = self._settled.begin()
         tasks = self._tasks
-        detached, self._detached = self._detached, []
+        detached = self._detached
+        self._detached = []
         await self.clear(detached)
         if not {w.pid for w in self._written.values()} <= {task.pid for task in tasks.values()}:
             self._kernel.release_namespaces()
@@ -372,7 +376,8 @@ class VipLoop:
             )
             self._mark_stale(task_id)
             return False
-        before, self._written[task_id] = self._written.get(task_id), wanted
+        before = self._written.get(task_id)
+        self._written[task_id] = wanted
         self._stale_flows.note([task_id], before, wanted)
         await self._move_remapped(task_id, wanted, flows_from or before)
         if before is None or not before.is_where(wanted):

@@ -167,7 +167,8 @@ class ContainerRules:
 
     def _task_rules(self, task: LocalTask) -> _TaskRules:
         """Return a task's own rules, reusing the earlier object if they have not changed."""
-        known, diff = self._earlier_own.get(task.task_id), self._diff
+        known = self._earlier_own.get(task.task_id)
+        diff = self._diff
         # The rules of a container with `resolver` have the names of backends.
         is_stale = diff is None or task.service_id in diff.republished or task.resolver
         if diff and task.main_address and task.service_id in diff.services:

@@ -50,12 +50,11 @@ class Shared(msgspec.Struct, frozen=True):
 
     def changed(self, gone: Mapping[str, Way], come: Mapping[str, Way], family: Family) -> "Shared":
         """Return the rules with the VIPs in `gone` removed, and those in `come` added."""
-        vips, jumps = (
-            self.vips.edited(gone, come),
-            self.jumps.edited(_verdict_elements(gone), _verdict_elements(come)),
-        )
+        vips = self.vips.edited(gone, come)
+        jumps = self.jumps.edited(_verdict_elements(gone), _verdict_elements(come))
         counts = self.counts.edited(_all_counts(gone), _all_counts(come))
-        old, new = list(_all_parts(gone)), list(_all_parts(come))
+        old = list(_all_parts(gone))
+        new = list(_all_parts(come))
         # Older kernels cannot match on the keys of a map, so they are in a set too.
         kind = f"type {family.name}_addr"
         new += Set("vips", f"{kind} : verdict", jumps), Set("virtual", kind, vips)
@@ -129,7 +128,8 @@ def _vip_sources(
 
 def _build_way(vip: str, source: _Source, before: Way | None) -> Way:
     """Build a VIP's chain.  Without backends it refuses, or drops if the service can wake."""
-    (part, counts), name = source, _chain_name(vip)
+    (part, counts) = source
+    name = _chain_name(vip)
     targets = (before.targets if before else NO_TARGETS).following(part.backends, family_of(vip))
     if targets.addresses:
         chain = to_addresses(

@@ -26,7 +26,8 @@ class StaleVipFlows:
     """Has a loop of its own, so that no table waits for it."""
 
     def __init__(self, kernel: Kernel, written: Callable[[TaskID], Written | None]) -> None:
-        self._kernel, self._written = kernel, written
+        self._kernel = kernel
+        self._written = written
         #: the containers to check, each with the virtual addresses that it has lost
         self._due: dict[TaskID, set[str]] = {}
         self._bell = Bell()
@@ -53,7 +54,8 @@ class StaleVipFlows:
         """Delete stale flows until cancelled."""
         while True:
             await self._bell.wait()
-            due, self._due = self._due, {}
+            due = self._due
+            self._due = {}
             await asyncio.sleep(DELAY_S)
             for task_id, lost in due.items():
                 if written := self._written(task_id):

@@ -19,7 +19,9 @@ from swarmd.ports import SINCE, CertificateFacts, Timestamp
 _PEM_BLOCK = re.compile(f"{ssl.PEM_HEADER}[^-]+{ssl.PEM_FOOTER}")
 #: How the DER of a public key begins if it is an uncompressed point on the named curve P-256.
 _P256_PREFIX = bytes.fromhex("3059301306072a8648ce3d020106082a8648ce3d03010703420004")
-_NID_COMMON_NAME, _NID_ORGANIZATION, _NID_ORGANIZATIONAL_UNIT = 13, 17, 18
+_NID_COMMON_NAME = 13
+_NID_ORGANIZATION = 17
+_NID_ORGANIZATIONAL_UNIT = 18
 _ASN1_STRFLGS_UTF8_CONVERT = 0x10
 _ASN1_DTFLGS_ISO8601 = 1
 
@@ -51,7 +53,8 @@ def issuer(certificate: str, trusted: str) -> CertificateFacts | None:
         name = _encode_name(call("X509_get_issuer_name", signed))
         for block in _split_pem(trusted):
             with _parse(block) as root:
-                root_facts, key = _read_facts(root), call("X509_get0_pubkey", root)
+                root_facts = _read_facts(root)
+                key = call("X509_get0_pubkey", root)
                 is_named = _encode_name(call("X509_get_subject_name", root)) == name
                 if is_named and call("X509_verify", signed, key, minimum=0):
                     return root_facts
@@ -100,7 +103,8 @@ def _read_facts(parsed: int) -> CertificateFacts:
 
 
 def _encode_name(name: int) -> bytes:
-    start, size = c_void_p(), c_size_t()
+    start = c_void_p()
+    size = c_size_t()
     call("X509_NAME_get0_der", name, byref(start), byref(size))
     return string_at(start, size.value)
 

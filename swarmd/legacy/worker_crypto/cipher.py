@@ -6,10 +6,13 @@ from swarmd.errors import WireError
 from swarmd.legacy.worker_crypto.libcrypto import NeedsFallbackError, call, owned
 from swarmd.ports.crypto import DECRYPTION_FAILED
 
-_KEY_BYTES, _NONCE_BYTES, _TAG_BYTES = 32, 12, 16
+_KEY_BYTES = 32
+_NONCE_BYTES = 12
+_TAG_BYTES = 16
 #: OpenSSL takes the length as an int.
 _MAX_DATA_BYTES = 2**31 - 1
-_EVP_CTRL_AEAD_GET_TAG, _EVP_CTRL_AEAD_SET_TAG = 0x10, 0x11
+_EVP_CTRL_AEAD_GET_TAG = 0x10
+_EVP_CTRL_AEAD_SET_TAG = 0x11
 
 
 def seal(key: bytes, nonce: bytes, data: bytes) -> bytes:
@@ -26,7 +29,8 @@ def unseal(key: bytes, nonce: bytes, data: bytes) -> bytes:
     """As `Crypto.unseal`."""
     if len(nonce) != _NONCE_BYTES or len(data) < _TAG_BYTES:
         raise WireError(DECRYPTION_FAILED)
-    encrypted, tag = data[:-_TAG_BYTES], bytes(data[-_TAG_BYTES:])
+    encrypted = data[:-_TAG_BYTES]
+    tag = bytes(data[-_TAG_BYTES:])
     with owned("EVP_CIPHER_CTX", call("EVP_CIPHER_CTX_new")) as context:
         plain = _transform(context, key, nonce, encrypted, encrypt=False)
         call("EVP_CIPHER_CTX_ctrl", context, _EVP_CTRL_AEAD_SET_TAG, _TAG_BYTES, tag)
@@ -44,7 +48,8 @@ def _transform(context: int, key: bytes, nonce: bytes, data: bytes, *, encrypt: 
     cipher = call("EVP_aes_256_gcm")
     call("EVP_CipherInit_ex", context, cipher, None, bytes(key), bytes(nonce), encrypt)
     # ctypes would make a class for each length of an array.  The extra byte allows an empty text.
-    output, size = bytearray(len(data) + 1), c_int()
+    output = bytearray(len(data) + 1)
+    size = c_int()
     start = c_char.from_buffer(output)
     call("EVP_CipherUpdate", context, byref(start), byref(size), bytes(data), len(data))
     return bytes(output[: size.value])

@@ -7,7 +7,8 @@ import functools
 from collections.abc import Callable, Iterator
 from ctypes import c_char_p, c_int, c_long, c_void_p
 
-_INT, _POINTER = c_int, c_void_p
+_INT = c_int
+_POINTER = c_void_p
 #: The types of each function's result and arguments, as its manual page gives them.
 _PROTOTYPES: dict[str, tuple[type | None, list[type]]] = {
     "ASN1_STRING_print_ex": (_INT, [_POINTER, _POINTER, ctypes.c_ulong]),

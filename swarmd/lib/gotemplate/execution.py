@@ -76,7 +76,8 @@ class Execution:
     def _error(self, cause: CallError) -> TemplateError:
         """At the last place, in Go's words."""
         before = utf8(self._program.source[: self._place.at])
-        line, column = before.count(b"\n") + 1, len(before) - (before.rfind(b"\n") + 1)
+        line = before.count(b"\n") + 1
+        column = len(before) - (before.rfind(b"\n") + 1)
         part = str(self._place)
         shown = part if len(part) <= _LONGEST_PART else part[:_LONGEST_PART] + "…"
         where = f"executing {quoted(self._template)} at <{shown}>: "
@@ -176,7 +177,8 @@ class Execution:
             raise CallError(f"template {quoted(node.name)} not defined")
         data = None if node.pipeline is None else self._pipeline(node.pipeline, dot)
         around = self._template, self._variables
-        self._template, self._variables = node.name, [("$", data)]
+        self._template = node.name
+        self._variables = [("$", data)]
         self._body(body, data)
         self._template, self._variables = around
 

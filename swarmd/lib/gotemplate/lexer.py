@@ -66,7 +66,8 @@ class Token:
 
 def tokens(source: str) -> Iterator[Token]:
     """All tokens; the last one is an `end` or an `error`."""
-    at, trims = 0, False
+    at = 0
+    trims = False
     while True:
         start = source.find("{{", at)
         text = source[at:] if start < 0 else source[at:start]
@@ -78,7 +79,8 @@ def tokens(source: str) -> Iterator[Token]:
             return
         inside = start + 2
         if source[inside : inside + 1] == "-" and source[inside + 1 : inside + 2] in tuple(_BLANKS):
-            text, inside = text.rstrip(_BLANKS), inside + 1
+            text = text.rstrip(_BLANKS)
+            inside = inside + 1
         if text:
             yield Token("text", text, at)
         if comment := _COMMENT.match(source, inside):
@@ -90,7 +92,8 @@ def tokens(source: str) -> Iterator[Token]:
                 )
                 yield Token("error", problem, start)
                 return
-            at, trims = closed.end(), closed[1] is not None
+            at = closed.end()
+            trims = closed[1] is not None
             continue
         yield Token("open", "{{", start)
         last = Token("open", "{{", start)
@@ -98,7 +101,8 @@ def tokens(source: str) -> Iterator[Token]:
             yield last
         if last.kind != "close":
             return
-        at, trims = last.at + len(last.text), last.text != "}}"
+        at = last.at + len(last.text)
+        trims = last.text != "}}"
 
 
 def _action(source: str, at: int) -> Iterator[Token]:
@@ -132,7 +136,8 @@ def _next(source: str, at: int, *, is_apart: bool) -> Token:
     match = _TOKEN.match(source, at)
     if match is None or match.lastgroup is None:
         return _stray(source, at, is_apart=is_apart)
-    kind, text = match.lastgroup, match[0]
+    kind = match.lastgroup
+    text = match[0]
     if kind == "mark":
         return Token(text, text, at, is_apart)
     is_name = kind in ("word", "field", "variable")

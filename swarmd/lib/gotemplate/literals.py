@@ -40,7 +40,8 @@ def unquoted(literal: str) -> str:
 
     Raises ValueError for an escape that Go does not have.
     """
-    quote, text = literal[0], literal[1:-1]
+    quote = literal[0]
+    text = literal[1:-1]
     if quote == "`":
         return text.replace("\r", "")
     parts: list[bytes] = []

@@ -143,13 +143,16 @@ class Parser:
 
     def _closed_body(self, context: str) -> tree.Body:
         """Of a template of its own: no variables of the one around it, and no `else`."""
-        variables, ranges = self._variables, self._ranges
-        self._variables, self._ranges = ["$"], 0
+        variables = self._variables
+        ranges = self._ranges
+        self._variables = ["$"]
+        self._ranges = 0
         with self._deeper():
             body, end = self._body()
         if end.text != "end":
             raise self._error(f"unexpected {{{{{end.text}}}}} in {context}", end)
-        self._variables, self._ranges = variables, ranges
+        self._variables = variables
+        self._ranges = ranges
         return body
 
     def _definition(self) -> None:
@@ -262,7 +265,8 @@ class Parser:
         """Up to the closing braces or parenthesis, which stay."""
         at = self._peek().at
         variables: tuple[str, ...] = ()
-        declares, first = True, None
+        declares = True
+        first = None
         if self._peek().kind == "variable":
             variables, declares, first = self._variables_given(context)
         commands = [self._command(context, first)]

@@ -21,7 +21,8 @@ class Template:
     """A parsed template."""
 
     def __init__(self, program: Program, budget: Budget | None = None) -> None:
-        self._program, self._budget = program, budget
+        self._program = program
+        self._budget = budget
 
     def render(self, data: object) -> str:
         """Render `data` as text; bytes that are not valid UTF-8 are replaced.

@@ -16,16 +16,28 @@ from typing import NamedTuple
 
 from swarmd.linux.networking.netlink import CREATE, NESTED, message, packed
 
-_BEGIN, _END, _NFTABLES = 16, 17, 10
-_NEWCHAIN, _DELCHAIN, _NEWRULE, _DELRULE = 3, 5, 6, 8
-_NEWSET, _NEWSETELEM, _DELSETELEM, _NEWOBJ, _DELOBJ = 9, 12, 14, 18, 20
+_BEGIN = 16
+_END = 17
+_NFTABLES = 10
+_NEWCHAIN = 3
+_DELCHAIN = 5
+_NEWRULE = 6
+_DELRULE = 8
+_NEWSET = 9
+_NEWSETELEM = 12
+_DELSETELEM = 14
+_NEWOBJ = 18
+_DELOBJ = 20
 #: Verdicts.
-_DROP, _GOTO = 0, -4 & 0xFFFF_FFFF
+_DROP = 0
+_GOTO = -4 & 0xFFFF_FFFF
 _APPEND = 0x800
 #: Refuses an element that exists.  The kernel would not count that transaction (`nftables`).
 _EXCLUSIVE = 0x200
 #: Registers: the first two of 16 bytes, and the first of 4 bytes.  Both kinds share their memory.
-_FIRST, _SECOND, _FIRST_WORD = 1, 2, 8
+_FIRST = 1
+_SECOND = 2
+_FIRST_WORD = 8
 _PROTOCOLS = {"tcp": 6, "udp": 17, "sctp": 132}
 #: (header, offset, length) of a packet's fields.
 _FIELDS = {
@@ -40,7 +52,8 @@ _PORTION = 1000
 _MAP = "__map%d"
 _ANONYMOUS_CONSTANT_MAP = 0xB
 #: nft's data types.
-_INTEGER, _PORT = 4, 13
+_INTEGER = 4
+_PORT = 13
 #: Tells `nft list` that a map's keys are in host byte order.
 _HOST_ORDER = struct.pack("=BBI", 0, 4, 1)
 
@@ -167,16 +180,20 @@ def _map(
     family: _Family, table: str, map_id: int, picks: list[str], *, has_ports: bool
 ) -> Iterator[bytes]:
     place = _fields({1: table, 2: _MAP})
-    kind, size = family.kind, family.size
+    kind = family.kind
+    size = family.size
     if has_ports:
-        kind, size = kind << 6 | _PORT, size + 4
+        kind = kind << 6 | _PORT
+        size = size + 4
     # flags; type and length of keys; type and length of values; id
     shape = _fields({3: _ANONYMOUS_CONSTANT_MAP, 4: _INTEGER, 5: 4, 6: kind, 7: size, 10: map_id})
     capacity = _nested(9, _fields({1: len(picks)}))
     yield _message(family, _NEWSET, CREATE, place + shape + capacity + packed(13, _HOST_ORDER))
     # All elements have the same attribute headers: 12 bytes before the key, 8 before the value.
     blank = _nested(1, _data(1, bytes(4)) + _data(2, bytes(size)))
-    element, before, between = struct.Struct(f"=12sI8s{size}s"), blank[:12], blank[16:24]
+    element = struct.Struct(f"=12sI8s{size}s")
+    before = blank[:12]
+    between = blank[16:24]
     pairs = [pick.split(" : ") for pick in picks]
     elements = [element.pack(before, int(key), between, _value(value)) for key, value in pairs]
     yield from _elements(family, place + _fields({4: map_id}), elements, is_added=True)

@@ -69,7 +69,8 @@ class NftSockets:
                 inode = os.stat(f"/proc/{pid}/ns/net").st_ino  # noqa: PTH116 - twice as quick
                 if (kernel := self._take(inode)) is None:
                     with namespace_of(pid) as namespace:
-                        inode, kernel = inode_of(namespace), _open(namespace)
+                        inode = inode_of(namespace)
+                        kernel = _open(namespace)
                 results[pid] = use(inode, kernel)
                 if self._keep(inode, kernel):
                     kernel = None
@@ -83,7 +84,9 @@ class NftSockets:
     def release(self) -> None:
         """Close all unused sockets now, in another thread."""
         with self._lock:
-            due, self._aging, self._fresh = (*self._aging.values(), *self._fresh.values()), {}, {}
+            due = (*self._aging.values(), *self._fresh.values())
+            self._aging = {}
+            self._fresh = {}
         if due:
             _in_background(partial(_close, due))
 
@@ -105,7 +108,9 @@ class NftSockets:
         """Returns when none is left."""
         while True:
             with self._lock:
-                due, self._aging, self._fresh = self._aging, self._fresh, {}
+                due = self._aging
+                self._aging = self._fresh
+                self._fresh = {}
                 has_more = self._is_closing = bool(self._aging)
             _close(due.values())
             if not has_more:

@@ -56,7 +56,8 @@ class Nftables:
         before = self._generation(namespace)
         with inside(namespace):
             self._run(text)
-        after, inode = self._generation(namespace), inode_of(namespace)
+        after = self._generation(namespace)
+        inode = inode_of(namespace)
         is_first = namespace is not None and text.startswith(_FIRST)
         is_ours = is_first or before == self._left.get(inode, before)
         # Another number: somebody else has written at the same time.
@@ -77,7 +78,8 @@ class Nftables:
     def is_touched(self, namespace: int | None = None) -> bool:
         """Whether somebody else has written rules there since the last call.  Raises OSError."""
         inode = inode_of(namespace)
-        known, self._left[inode] = self._left.get(inode), self._generation(namespace)
+        known = self._left.get(inode)
+        self._left[inode] = self._generation(namespace)
         return known != self._left[inode]
 
     def _generation(self, namespace: int | None) -> int:

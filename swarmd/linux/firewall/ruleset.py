@@ -79,7 +79,8 @@ class Table(msgspec.Struct, frozen=True):
 
     def having(self, parts: Iterable[Part], *, instead_of: Iterable[Part] = ()) -> "Table":
         """This table with more parts, or with others.  The cost does not grow with the table."""
-        new, old = list(parts), list(instead_of)
+        new = list(parts)
+        old = list(instead_of)
         chains = _replaced(self.chains, Chain, old, new)
         sets = _replaced(self.sets, Set, old, new)
         counters = _replaced(self.counters, Counter, old, new)

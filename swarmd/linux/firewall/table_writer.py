@@ -13,7 +13,8 @@ class TableWriter:
     """Writes nftables tables on this host, or in the network namespace of a process."""
 
     def __init__(self, kernel: Kernel, *, pid: int = 0, written: Sequence[Table] = ()) -> None:
-        self._kernel, self._pid = kernel, pid
+        self._kernel = kernel
+        self._pid = pid
         #: by name; None = the kernel has to be asked
         self._written: dict[str, Table] | None = {table.name: table for table in written}
 
@@ -32,7 +33,8 @@ class TableWriter:
         `also` is appended to the transaction.  If the kernel's state is unknown, the result of
         `also_anew` is appended instead.
         """
-        known, self._written = self._written, None
+        known = self._written
+        self._written = None
         if known is None or await self._refusal(
             "".join(changes(known.get(table.name), table) for table in wanted) + also
         ):

@@ -39,7 +39,9 @@ _SEND_TIMEOUT_S = 1.0
 
 def destroy_sockets(own: Iterable[str], peers: Iterable[str], vips: Iterable[str]) -> None:
     """As `Kernel.reset_connections`, in this thread's network namespace.  Blocks."""
-    sources, dead, virtual = _pack(own), _pack(peers), _pack(vips)
+    sources = _pack(own)
+    dead = _pack(peers)
+    virtual = _pack(vips)
     with (
         socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _SOCK_DIAG) as kernel,
         nft_socket() as conntrack,

@@ -6,11 +6,16 @@ import socket
 import struct
 from collections.abc import Collection
 
-_ETH_P_ARP, _ETH_P_IP, _ETHERNET, _REQUEST, _REPLY = 0x0806, 0x0800, 1, 1, 2
+_ETH_P_ARP = 0x0806
+_ETH_P_IP = 0x0800
+_ETHERNET = 1
+_REQUEST = 1
+_REPLY = 2
 #: Types and lengths of the addresses, the operation, then MAC and IP of the sender and the target.
 _PACKET = struct.Struct("!HHBBH6s4s6s4s")
 _BROADCAST = b"\xff" * 6
-_ATTEMPTS, _WAIT_S = 3, 0.2
+_ATTEMPTS = 3
+_WAIT_S = 0.2
 
 
 async def probe(interface: str, addresses: Collection[str]) -> dict[str, set[str]]:

@@ -34,20 +34,37 @@ from swarmd.linux.networking.netlink import (
 from swarmd.ports import UdpFlow
 
 #: linux/netfilter/nfnetlink_conntrack.h: messages, an entry's attributes, and those inside them.
-_NEW, _GET, _DELETE = 0x100, 0x101, 0x102
-_REPLY, _STATUS, _PROTOCOL_INFO, _FILTER = NESTED | 2, 3, NESTED | 4, NESTED | 25
-_ADDRESSES, _SOURCE = NESTED | 1, 1
-_ORIGINAL, _DESTINATION, _SOURCE6, _DESTINATION6 = NESTED | 1, 2, 3, 4
-_PORTS, _PROTOCOL, _SOURCE_PORT, _DESTINATION_PORT = NESTED | 2, 1, 2, 3
-_ORIGINAL_FIELDS, _BY_PROTOCOL, _BY_DESTINATION_PORT = 1, 1 << 3, 1 << 5
+_NEW = 0x100
+_GET = 0x101
+_DELETE = 0x102
+_REPLY = NESTED | 2
+_STATUS = 3
+_PROTOCOL_INFO = NESTED | 4
+_FILTER = NESTED | 25
+_ADDRESSES = NESTED | 1
+_SOURCE = 1
+_ORIGINAL = NESTED | 1
+_DESTINATION = 2
+_SOURCE6 = 3
+_DESTINATION6 = 4
+_PORTS = NESTED | 2
+_PROTOCOL = 1
+_SOURCE_PORT = 2
+_DESTINATION_PORT = 3
+_ORIGINAL_FIELDS = 1
+_BY_PROTOCOL = 1 << 3
+_BY_DESTINATION_PORT = 1 << 5
 _UDP = bytes([socket.IPPROTO_UDP])
-_TCP, _STATE = NESTED | 1, 1
-_REPLY_FIELDS, _BY_SOURCE = 2, struct.pack("=I", 1)
+_TCP = NESTED | 1
+_STATE = 1
+_REPLY_FIELDS = 2
+_BY_SOURCE = struct.pack("=I", 1)
 #: nf_conntrack_common.h: IPS_DST_NAT.
 _TRANSLATED = 1 << 5
 #: nf_conntrack_tcp.h: TIME_WAIT and CLOSE.
 _CLOSED = (b"\7", b"\10")
-_SYN_SENT, _ESTABLISHED = b"\1", b"\3"
+_SYN_SENT = b"\1"
+_ESTABLISHED = b"\3"
 _CLOSE_WAIT = b"\5"
 #: How many entries the reader's network namespace has.
 _ENTRY_COUNT = Path("/proc/sys/net/netfilter/nf_conntrack_count")
@@ -56,13 +73,17 @@ _CLOSE_WAIT_TIMEOUT = Path("/proc/sys/net/netfilter/nf_conntrack_tcp_timeout_clo
 _DEFAULT_CLOSE_WAIT_S = 60
 _LONG_CLOSE_WAIT_S = 3600
 #: Of a new entry: its time-out's attribute and seconds, and IPS_SEEN_REPLY with IPS_CONFIRMED.
-_TIMEOUT, _ENTRY_S, _ANSWERED = 7, 10, 1 << 1 | 1 << 3
+_TIMEOUT = 7
+_ENTRY_S = 10
+_ANSWERED = 1 << 1 | 1 << 3
 #: The attributes of each direction's flags, and IP_CT_TCP_FLAG_BE_LIBERAL with its mask.
-_TCP_FLAGS, _LIBERAL = (4, 5), b"\10\10"
+_TCP_FLAGS = (4, 5)
+_LIBERAL = b"\10\10"
 #: NLM_F_EXCL
 _EXCLUSIVE = 0x200
 #: nfgenmsg
-_HEAD, _HEAD6 = bytes((socket.AF_INET, 0, 0, 0)), bytes((socket.AF_INET6, 0, 0, 0))
+_HEAD = bytes((socket.AF_INET, 0, 0, 0))
+_HEAD6 = bytes((socket.AF_INET6, 0, 0, 0))
 #: Requests at once; the socket's buffer holds an error for each.
 _PORTION = 100
 #: The kernel walks its table once for each address or port; for more, parsing all entries is quicker.
@@ -138,7 +159,8 @@ def _build_entry(flow: TcpFlow) -> bytes:
 
 def _read_tcp_flow(entry: bytes) -> TcpFlow:
     original = attribute(entry, _ORIGINAL)
-    addresses, ports = attribute(original, _ADDRESSES), attribute(original, _PORTS)
+    addresses = attribute(original, _ADDRESSES)
+    ports = attribute(original, _PORTS)
     return TcpFlow(
         attribute(addresses, _SOURCE),
         int.from_bytes(attribute(ports, _SOURCE_PORT)),
@@ -235,7 +257,8 @@ def _list_entries(
     kernel: socket.socket, addresses: Collection[str], states: Collection[bytes]
 ) -> list[bytes]:
     """The TCP connections in these states that were translated to these addresses."""
-    backends, found = {socket.inet_aton(address) for address in addresses}, []
+    backends = {socket.inet_aton(address) for address in addresses}
+    found = []
     backend_filters = backends if len(backends) <= _MOST_FILTERED else (b"",)
     for wanted in backend_filters:
         is_filtered = True

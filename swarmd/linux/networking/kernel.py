@@ -144,7 +144,8 @@ class LinuxKernel:
 
     async def entries(self, neighbours: Sequence[str], forwarding: Sequence[str]) -> None:
         """As `Kernel.entries`: waking the thread costs more than a few entries do."""
-        first, second = parse_lines("ip", neighbours), parse_lines("bridge", forwarding)
+        first = parse_lines("ip", neighbours)
+        second = parse_lines("bridge", forwarding)
         if first and second:
             await self._by_rtnetlink(partial(send_requests, [*first, *second]))
         else:
@@ -187,7 +188,8 @@ class LinuxKernel:
         """As `Kernel.forget_closed`, by ctnetlink.  Calls that wait for their turn are merged."""
         self._unswept.update(backends)
         async with self._sweeping:
-            waiting, self._unswept = self._unswept, set()
+            waiting = self._unswept
+            self._unswept = set()
             if waiting:
                 await self._conntrack_thread.run(partial(forget_closed, waiting))
 
@@ -317,7 +319,8 @@ class LinuxKernel:
         self, argv: Sequence[str], text: str, timeout_s: float | None = None
     ) -> tuple[int, str, str]:
         """(exit status, output, error output).  Raises TimeoutError, an OSError, if it takes too long."""
-        command, timeout_s = _Command(argv, text), timeout_s or self._command_s
+        command = _Command(argv, text)
+        timeout_s = timeout_s or self._command_s
         async with self._slots:
             running = asyncio.get_running_loop().run_in_executor(self._threads, command.run)
             try:
@@ -358,7 +361,8 @@ class _Command:
     """
 
     def __init__(self, argv: Sequence[str], text: str) -> None:
-        self._argv, self._text = argv, text
+        self._argv = argv
+        self._text = text
         self._lock = threading.Lock()
         self._is_wanted = True
         self._process: subprocess.Popen[str] | None = None

@@ -17,33 +17,63 @@ from swarmd.linux.networking.netlink import attributes_of, packed, route_dump, r
 from swarmd.ports import Entry, Link, Route, RoutingRule, Vxlan
 
 #: linux/rtnetlink.h: the requests for listings.
-_GETLINK, _GETADDR, _GETROUTE, _GETNEIGH, _GETRULE = 18, 22, 26, 30, 34
+_GETLINK = 18
+_GETADDR = 22
+_GETROUTE = 26
+_GETNEIGH = 30
+_GETRULE = 34
 
 #: linux/if_link.h.  ifinfomsg: index, flags
 _LINK = struct.Struct("=4xiI4x")
-_MAC, _NAME, _MTU, _PEER, _MASTER, _INFO, _ALIAS, _FILTER = 1, 3, 4, 5, 10, 18, 20, 29
-_KIND, _DATA = 1, 2
-_VNI, _THROUGH, _LOCAL4, _LEARNING, _PROXY, _PORT, _LOCAL6 = 1, 3, 4, 7, 11, 15, 17
-_UP, _WITHOUT_STATISTICS = 1, 8
+_MAC = 1
+_NAME = 3
+_MTU = 4
+_PEER = 5
+_MASTER = 10
+_INFO = 18
+_ALIAS = 20
+_FILTER = 29
+_KIND = 1
+_DATA = 2
+_VNI = 1
+_THROUGH = 3
+_LOCAL4 = 4
+_LEARNING = 7
+_PROXY = 11
+_PORT = 15
+_LOCAL6 = 17
+_UP = 1
+_WITHOUT_STATISTICS = 8
 
 #: linux/if_addr.h.  ifaddrmsg: family, prefix length, flags, link
 _ADDRESS = struct.Struct("=BBBxi")
-_REMOTE, _OWN, _TEMPORARY = 1, 2, 1
+_REMOTE = 1
+_OWN = 2
+_TEMPORARY = 1
 
 #: linux/rtnetlink.h.  rtmsg: prefix lengths of destination and source, table, protocol, type, flags
 _ROUTE = struct.Struct("=xBBxBBxBI")
-_DESTINATION, _SOURCE, _DEVICE, _GATEWAY, _TABLE = 1, 2, 4, 5, 15
+_DESTINATION = 1
+_SOURCE = 2
+_DEVICE = 4
+_GATEWAY = 5
+_TABLE = 15
 #: The types blackhole, unreachable and prohibit.
 _REJECTING = (6, 7, 8)
 #: The types local, broadcast and throw; the flag of a cached route.
-_LEADS_NOWHERE, _CACHED = (2, 3, 9), 0x200
+_LEADS_NOWHERE = (2, 3, 9)
+_CACHED = 0x200
 
 #: linux/fib_rules.h: a rule has the header of a route, and the same attributes for source and table.
-_PRIORITY, _MARK, _MASK = 6, 10, 16
+_PRIORITY = 6
+_MARK = 10
+_MASK = 16
 
 #: linux/neighbour.h.  ndmsg: link, state
 _NEIGHBOUR = struct.Struct("=4xiH2x")
-_ENTRY_ADDRESS, _ENTRY_MAC, _PERMANENT = 1, 2, 0x80
+_ENTRY_ADDRESS = 1
+_ENTRY_MAC = 2
+_PERMANENT = 0x80
 
 _Attributes = Mapping[int, bytes]
 

@@ -17,26 +17,36 @@ from collections.abc import AsyncGenerator, Iterator, Sequence
 #: linux/rtnetlink.h: the multicast groups of links and of both families' rules, the messages of
 #: deletions, the attribute of a link's name.
 _GROUPS = 0x1 | 0x80 | 0x40000
-_DELLINK, _DELRULE = 17, 33
+_DELLINK = 17
+_DELRULE = 33
 _IFNAME = 3
 _IFINFO_BYTES = 16
 #: linux/netlink.h: the message of an error, flags of requests, a flag of attributes.
 _ERROR = 2
-CREATE, _ACKNOWLEDGE = 0x400, 0x4
+CREATE = 0x400
+_ACKNOWLEDGE = 0x4
 NESTED = 0x8000
 #: linux/if_link.h: messages of links, and the attributes that lead to a bridge port's hairpin mode.
 _GETLINK = 18
-_MASTER, _LINK_INFO, _PORT_DATA = 10, 18, 5
-PORT_INFO, HAIRPIN = NESTED | 12, 4
+_MASTER = 10
+_LINK_INFO = 18
+_PORT_DATA = 5
+PORT_INFO = NESTED | 12
+HAIRPIN = 4
 #: linux/if_addr.h and linux/netlink.h: the question for all addresses, the end of an answer.
-_GETADDR, _DONE = 22, 3
-_REQUEST, _REQUEST_ALL = 0x1, 0x301
+_GETADDR = 22
+_DONE = 3
+_REQUEST = 0x1
+_REQUEST_ALL = 0x301
 #: The flag of a listing that changed while it was read, and how often one is read.
-_INTERRUPTED, _READINGS = 0x10, 5
+_INTERRUPTED = 0x10
+_READINGS = 5
 _IFADDR_BYTES = 8
 #: The multicast groups of IPv4 and IPv6 addresses, and the message of a new one.
-_ADDRESS_GROUPS, _NEWADDR = 0x10 | 0x100, 20
-_ADDRESS, _LOCAL = 1, 2
+_ADDRESS_GROUPS = 0x10 | 0x100
+_NEWADDR = 20
+_ADDRESS = 1
+_LOCAL = 2
 #: linux/netfilter/nfnetlink.h: the group of nftables, and its subsystem in a message's type.
 _NETFILTER = 12
 _NFTABLES_GROUP = 1 << 6
@@ -49,19 +59,26 @@ _NEWTABLE, _DELTABLE, _NEWRULE, _DELRULE_OF_CHAIN, _NEWGEN = (
 _GETGEN = _NFTABLES | 16
 _GENERATION = 1
 #: The attributes of a table's name, in all messages, and of a rule's chain.
-_TABLE, _CHAIN = 1, 2
+_TABLE = 1
+_CHAIN = 2
 _NFGEN_BYTES = 4
 #: Stateful objects: messages, attributes, the type of counters, and a counter's attribute of packets.
-_NEWOBJ, _GETOBJ = _NFTABLES | 18, _NFTABLES | 19
-_OBJECT_NAME, _OBJECT_TYPE, _OBJECT_DATA = 2, 3, 4
-_COUNTER, _PACKETS = 1, 2
+_NEWOBJ = _NFTABLES | 18
+_GETOBJ = _NFTABLES | 19
+_OBJECT_NAME = 2
+_OBJECT_TYPE = 3
+_OBJECT_DATA = 4
+_COUNTER = 1
+_PACKETS = 2
 #: nlmsghdr: length, type, flags, sequence, port
 _HEADER = struct.Struct("=IHHII")
 #: rtattr: length, type
 _ATTRIBUTE = struct.Struct("=HH")
 #: linux/filter.h: an instruction, and the codes that load 16 bits, jump if equal, and return.
 _INSTRUCTION = struct.Struct("=HBBI")
-_LOAD, _IF_EQUAL, _RETURN = 0x28, 0x15, 0x06
+_LOAD = 0x28
+_IF_EQUAL = 0x15
+_RETURN = 0x06
 _ATTACH_FILTER = 26
 _ALIGN = 4
 _BUFFER_BYTES = 65536
@@ -92,7 +109,8 @@ class AddressWatch:
         self._read_news()
         if not self._is_whole:
             bodies = route_dump(_GETADDR, bytes(_IFADDR_BYTES), "the host's addresses")
-            self._known, self._is_whole = dict(map(_address_entry, bodies)), True
+            self._known = dict(map(_address_entry, bodies))
+            self._is_whole = True
         return frozenset(self._known.values())
 
     def close(self) -> None:

@@ -13,14 +13,27 @@ from functools import partial
 from swarmd.linux.networking.netlink import CREATE, HAIRPIN, PORT_INFO, message, packed, send_change
 
 #: linux/rtnetlink.h: messages; a route's attributes, type, the scope of a link, and the scope that matches any.
-_SETLINK, _NEWROUTE, _DELROUTE, _NEWNEIGH, _DELNEIGH = 19, 24, 25, 28, 29
-_DESTINATION, _DEVICE, _GATEWAY, _TABLE = 1, 4, 5, 15
-_UNICAST, _LINK_SCOPE, _ANY_SCOPE = 1, 253, 255
+_SETLINK = 19
+_NEWROUTE = 24
+_DELROUTE = 25
+_NEWNEIGH = 28
+_DELNEIGH = 29
+_DESTINATION = 1
+_DEVICE = 4
+_GATEWAY = 5
+_TABLE = 15
+_UNICAST = 1
+_LINK_SCOPE = 253
+_ANY_SCOPE = 255
 #: The flag of a gateway that needs no route of its own.
 _ONLINK = 4
 _REPLACE = CREATE | 0x100
 #: linux/neighbour.h: an attribute, two states and two flags.
-_MAC, _NOARP, _PERMANENT, _SELF, _MASTER = 2, 0x40, 0x80, 2, 4
+_MAC = 2
+_NOARP = 0x40
+_PERMANENT = 0x80
+_SELF = 2
+_MASTER = 4
 #: ndmsg: family, device, state, flags
 _NEIGHBOUR = struct.Struct("=BxxxiHBx")
 #: rtmsg: family, prefix length, protocol, scope, type, flags

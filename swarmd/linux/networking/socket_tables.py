@@ -6,7 +6,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-_TIME_WAIT, _LISTEN = "06", "0A"
+_TIME_WAIT = "06"
+_LISTEN = "0A"
 _IPV4_MAPPED = bytes(10) + b"\xff\xff"
 #: With more in one table, reading them takes longer than the wait that it could save.
 _MAX_SOCKETS = 5_000

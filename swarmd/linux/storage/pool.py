@@ -47,19 +47,28 @@ _DIRECTORY_MODE = 0o701
 #: Before 6.10.1, `btrfs receive` finds no source of a clone in a snapshot that its own host has sent.
 _MISSING_PARENT = re.compile("cannot find parent|did not find source subvol")
 _DISK_FAULT = re.compile("Read-only file system|Input/output error")
-_PROBE_FILE, _SCRUB_FILE = ".probe", ".scrub"
+_PROBE_FILE = ".probe"
+_SCRUB_FILE = ".scrub"
 #: The exit status of a scrub that has found uncorrectable errors.
 _DAMAGED = 3
 #: BTRFS_IOC_GET_SUBVOL_INFO, and some fields of its `btrfs_ioctl_get_subvol_info_args`.
-_GET_SUBVOL_INFO, _SUBVOL_INFO_BYTES = 0x81F8943C, 504
-_UUID, _PARENT_UUID, _CTRANSID = slice(296, 312), slice(312, 328), slice(344, 352)
-_GENERATION, _OTRANSID = slice(280, 288), slice(352, 360)
+_GET_SUBVOL_INFO = 0x81F8943C
+_SUBVOL_INFO_BYTES = 504
+_UUID = slice(296, 312)
+_PARENT_UUID = slice(312, 328)
+_CTRANSID = slice(344, 352)
+_GENERATION = slice(280, 288)
+_OTRANSID = slice(352, 360)
 #: BTRFS_IOC_FS_INFO, and the file system's id in its answer.
-_GET_FS_INFO, _FS_INFO_BYTES, _FSID = 0x8400941F, 1024, slice(16, 32)
+_GET_FS_INFO = 0x8400941F
+_FS_INFO_BYTES = 1024
+_FSID = slice(16, 32)
 #: FS_IOC_GETFSLABEL
-_GET_LABEL, _LABEL_BYTES = 0x81009431, 256
+_GET_LABEL = 0x81009431
+_LABEL_BYTES = 256
 _LOOP_SET_DIRECT_IO = 0x4C08
-_AT_FDCWD, _RENAME_EXCHANGE = -100, 2
+_AT_FDCWD = -100
+_RENAME_EXCHANGE = 2
 
 _libc = ctypes.CDLL(None, use_errno=True)
 
@@ -214,7 +223,8 @@ def _is_usable(place: Path) -> bool:
 
 def _inspect_and_refill(engine_root: Path) -> PoolInfo | None:
     """`fstrim` makes the pool's file sparse, and before util-linux 2.38 no option keeps it off."""
-    info, file = inspect_pool(engine_root), locate_file(engine_root)
+    info = inspect_pool(engine_root)
+    file = locate_file(engine_root)
     if info and not info.problem and file.exists():
         bypass_page_cache(Path(info.path))
         status = file.stat()
@@ -374,7 +384,8 @@ class BtrfsPool:
         reserve_bytes: int,
     ) -> None:
         """See `Pool`.  The stream is applied in a chroot, and can open no device that it makes."""
-        partial, is_full = await self._begin(snapshot), False
+        partial = await self._begin(snapshot)
+        is_full = False
         directory = str(partial.parent)
         # The free space counts a write only once it has reached the disk.
         before = shutil.disk_usage(directory)

@@ -98,7 +98,8 @@ def discard(root: str) -> None:
 
 def install(root: str, name: str, path: str, suffix: str, file_name: str) -> str:
     """See `VolumeFiles.install_staged`."""
-    area, target = _locate_area(Path(root)), Path(path)
+    area = _locate_area(Path(root))
+    target = Path(path)
     kept = area.with_name(".".join(target.relative_to(Path(root).parent).parts) + suffix)
     with open_staged(root, name) as staged, _pin(kept.parent) as beside:
         if file_name:

@@ -50,7 +50,8 @@ async def pack(path: str, write: Callable[[bytes], Awaitable[None]], *, is_live:
 
 async def unpack(path: str, chunks: AsyncIterator[bytes]) -> None:
     """See `VolumeFiles.unpack`."""
-    size, last_lines = 0, deque[bytes](maxlen=2)
+    size = 0
+    last_lines = deque[bytes](maxlen=2)
     argv, old_kernel = (
         (_UNPACK, OldKernel.REFUSE)
         if await programs.can_refuse_links(path)

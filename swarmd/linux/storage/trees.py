@@ -41,7 +41,8 @@ def run_with_trees(paths: Sequence[str], work: Callable[..., T]) -> T:
 
 class _HostTree:
     def __init__(self, root: Path, descriptor: int) -> None:
-        self._root, self._descriptor = root, descriptor
+        self._root = root
+        self._descriptor = descriptor
         self._staging = root.with_name(_STAGING)
         self._staged: dict[str, Path] = {}
 
@@ -68,17 +69,23 @@ class _HostTree:
     def inspect(self, path: str) -> Entry | None:
         with contextlib.suppress(*_ABSENT), self._pin(path) as pinned:
             info = pinned.stat()
-            kind, content, size = EntryKind.UNTOUCHABLE, "", 0
+            kind = EntryKind.UNTOUCHABLE
+            content = ""
+            size = 0
             if stat.S_ISDIR(info.st_mode):
-                kind, size = EntryKind.DIRECTORY, sum(1 for _ in pinned.iterdir())
+                kind = EntryKind.DIRECTORY
+                size = sum(1 for _ in pinned.iterdir())
             elif stat.S_ISLNK(info.st_mode):
                 target = os.readlink(b"", dir_fd=int(pinned.name))
-                kind, content = EntryKind.LINK, target.decode(errors="replace")
+                kind = EntryKind.LINK
+                content = target.decode(errors="replace")
             elif stat.S_ISREG(info.st_mode):
                 with pinned.open("rb") as file:
                     content = hashlib.file_digest(file, "sha256").hexdigest()
-                kind, size = EntryKind.FILE, info.st_size
-            mode, modified_at = stat.S_IMODE(info.st_mode), min(max(info.st_mtime_ns, 0), 1 << 62)
+                kind = EntryKind.FILE
+                size = info.st_size
+            mode = stat.S_IMODE(info.st_mode)
+            modified_at = min(max(info.st_mtime_ns, 0), 1 << 62)
             return Entry(kind, content, mode, info.st_uid, info.st_gid, modified_at, size)
         return None
 
@@ -116,7 +123,8 @@ class _HostTree:
         else:
             assert isinstance(source[0], _HostTree)
             file = source[0].open_file(source[1])
-        digest, self._staged[path] = hashlib.sha256(), self._make_staging_path()
+        digest = hashlib.sha256()
+        self._staged[path] = self._make_staging_path()
         with file, self._staged[path].open("xb") as staged:
             while chunk := file.read(_CHUNK_BYTES):
                 digest.update(chunk)

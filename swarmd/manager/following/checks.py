@@ -26,7 +26,8 @@ MINUTE = 60 * SECOND
 WINDOW = HOUR
 _RETRY_INTERVAL = 10 * MINUTE
 #: Bounds for a registry's `Retry-After`.
-_MIN_PAUSE, _MAX_PAUSE = MINUTE, 24 * HOUR
+_MIN_PAUSE = MINUTE
+_MAX_PAUSE = 24 * HOUR
 _MAX_DIGESTS = 20
 
 
@@ -63,10 +64,12 @@ def track_spec(view: View, service: Service, now: Timestamp) -> list[Change]:
     if not is_followed(view, service):
         return put_state(service, None)
     current = view.current(service)
-    tag, schedule = tag_of(current.spec.image), current.spec.labels[FOLLOW_IMAGE]
+    tag = tag_of(current.spec.image)
+    schedule = current.spec.labels[FOLLOW_IMAGE]
     epoch = view.cluster.begun_at if view.cluster else 0
     fresh = Following(tag=tag, schedule=schedule, since=now, epoch=epoch)
-    state, digest = service.following or fresh, current.image_digest
+    state = service.following or fresh
+    digest = current.image_digest
     if state.epoch != epoch:
         state = replace(state.without_offer(), epoch=epoch, latest="", is_held=True)
     if (state.tag, state.schedule) != (tag, schedule):
@@ -153,7 +156,8 @@ def record_digest(
 
 def record_error(service: Service, error: RegistryError, now: Timestamp) -> list[Change]:
     """Store why the registry gave no digest, and how long it wants to be left alone."""
-    old, retry_at = service.following, 0
+    old = service.following
+    retry_at = 0
     assert old is not None
     if error.retry_after_s is not None:
         retry_at = now + min(max(int(error.retry_after_s * SECOND), _MIN_PAUSE), _MAX_PAUSE)

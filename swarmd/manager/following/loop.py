@@ -63,7 +63,10 @@ class ImageFollower:
     def __init__(
         self, store: Store, ports: Ports, contact: Contact, puller: Puller | None = None
     ) -> None:
-        self._store, self._ports, self._contact, self._puller = store, ports, contact, puller
+        self._store = store
+        self._ports = ports
+        self._contact = contact
+        self._puller = puller
         self._checked_at: dict[ServiceID, Timestamp] = {}
         #: each is asked one question at a time, and a slow one delays no other
         self._busy: set[_Source] = set()
@@ -168,11 +171,13 @@ class ImageFollower:
     async def _ask(
         self, source: _Source, image: str, services: Sequence[Service]
     ) -> _Answer | RegistryError:
-        registries, repository = self._ports.registries, image.rpartition(":")[0]
+        registries = self._ports.registries
+        repository = image.rpartition(":")[0]
         latest = await self._look_up(source, registries.fetch_digest, image)
         if isinstance(latest, RegistryError):
             return latest
-        view, indexes = self._store.view(), dict[str, Sequence[Manifest]]()
+        view = self._store.view()
+        indexes = dict[str, Sequence[Manifest]]()
         current = filter(None, (view.service(service.id) for service in services))
         for digest in dict.fromkeys(d for s in current for d in list_unread(view, s, latest)):
             read = partial(
@@ -209,7 +214,8 @@ class ImageFollower:
         """Store a decision about a service; return False if that has to be tried again."""
 
         def decide_on(view: View, now: Timestamp) -> Sequence[Change]:
-            fork, service = Tables.of(view), view.service(service_id)
+            fork = Tables.of(view)
+            service = view.service(service_id)
             fork.contact = self._contact
             return decide(fork, service, now) if service else ()
 
@@ -236,7 +242,8 @@ def _record_answer(
 
     The answer is dropped if the service has another image by now, which may be newer than it.
     """
-    before, state = asked.following, service.following
+    before = asked.following
+    state = service.following
     if not (before and state) or (before.tag, before.deployed) != (state.tag, state.deployed):
         return ()
     if isinstance(answer, Following):

@@ -48,7 +48,8 @@ def _list_architectures(view: View, service: Service) -> list[str]:
 
 def list_unread(view: View, service: Service, latest: str) -> list[str]:
     """The digests whose manifests have to be fetched before `latest` can be judged."""
-    state, needed = service.following, set(_list_architectures(view, service))
+    state = service.following
+    needed = set(_list_architectures(view, service))
     if state is None or level_of(view.cluster) < MANIFESTS_LEVEL:
         return []
     digests = map(pinned_digest, (latest, view.current(service).image_digest, *state.rejected))
@@ -86,7 +87,8 @@ class Comparison:
     """Judges digests for one service.  One whose manifests are unknown equals only itself."""
 
     def __init__(self, view: View, service: Service, state: Following) -> None:
-        self._state, self._current = state, view.current(service).image_digest
+        self._state = state
+        self._current = view.current(service).image_digest
         supported = state.manifests.get(self._current, {})
         self._needed = [a for a in _list_architectures(view, service) if supported.get(a) != ""]
 
@@ -102,7 +104,8 @@ class Comparison:
     def explain_obstacle(self, digest: str) -> str:
         """Why some of its nodes must not get this image; empty if all may."""
         for name in self._needed:
-            image, platform = self._choose(digest, name), platform_of(name)
+            image = self._choose(digest, name)
+            platform = platform_of(name)
             if not image:
                 return f"the tag has no image for {platform} now: wait until it has one"
             rejected = {self._choose(old, name) for old in self._state.rejected}

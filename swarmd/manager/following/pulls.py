@@ -46,8 +46,10 @@ class Puller:
     """The pulls of one leadership term."""
 
     def __init__(self, store: Store, crypto: Crypto, pull_on: PullOn, ensure_on: EnsureOn) -> None:
-        self._store, self._crypto = store, crypto
-        self._pull_on, self._ensure_on = pull_on, ensure_on
+        self._store = store
+        self._crypto = crypto
+        self._pull_on = pull_on
+        self._ensure_on = ensure_on
         self._attempts: dict[_Attempt, asyncio.Task[PullResult]] = {}
 
     def reconcile(self, group: asyncio.TaskGroup, services: Sequence[Service]) -> None:
@@ -78,7 +80,8 @@ class Puller:
             return PullResult(str(error))
 
     async def _pull(self, view: View, service: Service) -> PullResult:
-        now, current = self._store.now(), view.current(service)
+        now = self._store.now()
+        current = view.current(service)
         after = forked(view, decide_image(view, service, now), now)
         updated = after.services()[service.id]
         used = await planned_nodes(after, updated, now)
@@ -107,7 +110,8 @@ class Puller:
 
     async def _pull_on_all(self, nodes: Sequence[Node], pull: Pull) -> list[str]:
         """Return the errors.  As in a pre-pull, a node that the leader cannot reach is skipped."""
-        remaining, errors = iter(nodes), list[str]()
+        remaining = iter(nodes)
+        errors = list[str]()
 
         async def work() -> None:
             for node in remaining:

@@ -40,7 +40,8 @@ class PullResult(NamedTuple):
 
 def decide_image(view: View, service: Service, now: Timestamp) -> Sequence[Change]:
     """What `service update --image` writes for the tag's latest image."""
-    spec, state = view.spec(service), service.following
+    spec = view.spec(service)
+    state = service.following
     assert state is not None
     assert spec.task_template.container_spec is not None, "it has a tag"
     container = replace(spec.task_template.container_spec, image=f"{state.tag}@{state.latest}")
@@ -56,7 +57,8 @@ class Release:
     """
 
     def __init__(self, view: View, service: Service, state: Following) -> None:
-        self._view, self._digest = view, state.latest
+        self._view = view
+        self._digest = state.latest
         self.stack = view.spec(service).labels.get(NAMESPACE_LABEL, "")
         others = self._list_others(service, expand_tag(state.tag))
         self._migrations = {
@@ -91,7 +93,9 @@ class Release:
                 raise PreconditionError(reason)
 
     def _explain_refusal(self, member: Service) -> str:
-        name, spec, status = member.name, self._view.spec(member), member.update_status
+        name = member.name
+        spec = self._view.spec(member)
+        status = member.update_status
         if not updates_image(spec.labels):
             return f"{name} takes no new image by itself: give it the same {FOLLOW_IMAGE} settings"
         if member.is_stopped:
@@ -130,10 +134,12 @@ class Release:
 
         Naming a volume takes what only `up` has: the project's files, and the nodes' volumes.
         """
-        view, specs = self._view, dict[str, api.ServiceSpec]()
+        view = self._view
+        specs = dict[str, api.ServiceSpec]()
         declared = {other.name: results[other.id].volumes for other in self.members}
         for member in self.members:
-            name, result = member.name, results[member.id]
+            name = member.name
+            result = results[member.id]
             if result.problem:
                 raise PreconditionError(result.problem)
             if not result.volumes:

@@ -115,7 +115,8 @@ def _pursue_update(
 
 def _describe_activity(view: View, service: Service) -> str:
     """What an update has to wait for; empty if nothing."""
-    status, owner = service.update_status, _get_home_owner(view, service).name
+    status = service.update_status
+    owner = _get_home_owner(view, service).name
     if service.order or (status and status.state.is_under_way) or _is_deploying(view, service):
         return "another update was under way"
     for operation in view.open_operations().values():
@@ -176,7 +177,8 @@ def _back_up(view: View, service: Service, since: Timestamp, now: Timestamp) -> 
 
 
 def _find_last_backup_end(view: View, service: Service) -> Timestamp:
-    key, operations = (_get_home_owner(view, service).name, Action.BACKUP), view.operations()
+    key = (_get_home_owner(view, service).name, Action.BACKUP)
+    operations = view.operations()
     return max(
         (op.since for op in operations.values() if (op.service, op.action) == key), default=0
     )
@@ -217,7 +219,8 @@ def _update_one(view: View, service: Service, now: Timestamp) -> list[Change]:
 
 def _judge_update(view: View, service: Service, state: Following, now: Timestamp) -> list[Change]:
     """Take a failed update back even if it would only pause: nobody is there to do that."""
-    current, target = view.current(service), way_back(view, service)
+    current = view.current(service)
+    target = way_back(view, service)
     action = update_config(current.spec, is_rollback=False).failure_action
     is_declined = action is FailureAction.CONTINUE or current.spec.labels.get(AUTO_ROLLBACK) == "no"
     unwatched = replace(state, is_watched=False)
@@ -257,7 +260,8 @@ def _judge_release(
     view: View, service: Service, state: Following, cause: str, now: Timestamp
 ) -> list[Change]:
     """What a service's failure means for those that came with it; nothing if it goes back alone."""
-    revision, spec = _find_release(view, service), view.spec(service)
+    revision = _find_release(view, service)
+    spec = view.spec(service)
     if revision is None or (revision.atomic and not revision.atomic.failed_at):
         return []
     has_own_action = is_compose(spec) and AUTO_ROLLBACK not in spec.labels

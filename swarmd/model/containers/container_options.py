@@ -59,7 +59,8 @@ _DEVICE = re.compile(r"(/dev/[^:]+)(?::(/[^:]*))?(?::([rwm]{1,3}))?")
 #: It has no host, because a probe goes to the task itself.
 _PROBE = re.compile(r"(https?|tcp)://:([1-9]\d{0,4})(/[!-~]{0,1000})?", re.ASCII)
 _HEADER = re.compile(r"([\w-]{1,100}): *([ -~]{0,1000})", re.ASCII)
-_LAST_PORT, _MOST_HEADERS = 65535, 8
+_LAST_PORT = 65535
+_MOST_HEADERS = 8
 _SECOND = nanoseconds("1s")
 #: For all hooks after one start.
 POST_START_LIMIT = 600 * _SECOND

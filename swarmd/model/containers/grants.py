@@ -11,7 +11,10 @@ from collections.abc import Collection, Iterable
 from swarmd.errors import InvalidArgumentError
 from swarmd.model.containers.container_options import ContainerOptions, is_cdi_name
 
-_PRIVILEGED, _GPUS, _ALL_DEVICES, _DEVICE = "privileged", "gpus", "devices", "device="
+_PRIVILEGED = "privileged"
+_GPUS = "gpus"
+_ALL_DEVICES = "devices"
+_DEVICE = "device="
 _RUNTIME = "runtime="
 _PROGRAM = "credentials="
 _FLOATING_PROGRAM = "floating-program="

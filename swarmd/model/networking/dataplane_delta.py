@@ -229,7 +229,9 @@ class _Sorted(Generic[K, V]):
         left, come = (
             tuple(table[key] for key in sorted(table)) for table in (self._gone, self._new)
         )
-        self._whole, self._gone, self._new = self._whole.then(self._values, (left, come)), {}, {}
+        self._whole = self._whole.then(self._values, (left, come))
+        self._gone = {}
+        self._new = {}
         return self._whole
 
 
@@ -243,7 +245,8 @@ class _Network:
         self._network: PlaneNetwork | None = None
 
     def replace_header(self, header: NetworkPart) -> None:
-        self.header, self._network = header, None
+        self.header = header
+        self._network = None
 
     def set_endpoint(self, part: EndpointPart) -> EndpointPart | None:
         """Returns the one that was there."""
@@ -293,7 +296,8 @@ class _Service:
         headers = sorted(self.headers.values(), key=lambda header: header.position)
         if not headers:
             return None
-        first, networks = headers[0], tuple(map(self._part, headers))
+        first = headers[0]
+        networks = tuple(map(self._part, headers))
         ports = first.ports + first.limited_ports
         return PlaneService(
             id=first.id, name=first.name, stack=first.stack, networks=networks, ports=ports
@@ -317,7 +321,8 @@ class PlaneMirror:
 
     def _begin(self, change: PlaneChange) -> None:
         self._digest = _Digest()
-        self._node_id, self._vxlan_port = change.node_id, change.vxlan_port
+        self._node_id = change.node_id
+        self._vxlan_port = change.vxlan_port
         self._nodes: _Sorted[str, PlaneNode] = _Sorted()
         self._networks: dict[NetworkID, _Network] = {}
         self._services: dict[ServiceID, _Service] = {}
@@ -341,7 +346,8 @@ class PlaneMirror:
 
     def _resume(self, head: PlaneChange) -> None:
         """The first answer to a `PlaneRequest` has the header of each network that stays."""
-        self._node_id, self._vxlan_port = head.node_id, head.vxlan_port
+        self._node_id = head.node_id
+        self._vxlan_port = head.vxlan_port
         named = {part.id for part in head.parts if isinstance(part, NetworkPart)}
         for network_id in sorted(self._networks.keys() - named):
             self._set(NetworkPart(id=network_id))

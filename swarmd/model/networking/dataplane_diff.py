@@ -38,13 +38,15 @@ class Revised(Ordered[T]):
 
     def __init__(self, _records: Iterable[T] = (), /) -> None:
         #: stand for these records and their predecessor, which a reference would keep alive
-        self.mark, self.follows = object(), object()
+        self.mark = object()
+        self.follows = object()
         self.difference: Difference[T] = (), ()
 
     def then(self, records: Iterable[T], difference: Difference[T]) -> "Revised[T]":
         """Their successor."""
         successor = Revised(records)
-        successor.follows, successor.difference = self.mark, difference
+        successor.follows = self.mark
+        successor.difference = difference
         return successor
 
 
@@ -64,12 +66,14 @@ def _compared(old: tuple[T, ...], new: tuple[T, ...]) -> Difference[T]:
     right: list[T] = []
     here = there = 0
     while here < len(old) or there < len(new):
-        then, now = old[here : here + _STRIDE], new[there : there + _STRIDE]
+        then = old[here : here + _STRIDE]
+        now = new[there : there + _STRIDE]
         if then != now:
             then, now = _in_step(then, now)
             left += then
             right += now
-        here, there = here + len(then), there + len(now)
+        here = here + len(then)
+        there = there + len(now)
     return _but(left, right), _but(right, left)
 
 
@@ -117,7 +121,8 @@ def narrowed(old: DataPlane, new: DataPlane) -> tuple[DataPlane, DataPlane] | No
     """
     if not _has_same_settings(old, new):
         return None
-    moved, (left, joined) = _moved(old, new), differing(old.nodes, new.nodes)
+    moved = _moved(old, new)
+    (left, joined) = differing(old.nodes, new.nodes)
     paths = {node.id: node.data_path for node in joined}
     entered = [endpoint.node_id for _, come in moved for endpoint in come if not endpoint.task_id]
     if (
@@ -244,7 +249,8 @@ class Derived(msgspec.Struct, Generic[K, V], frozen=True):
     ) -> "Derived[K, V]":
         """The same for a later plane.  `derive` gets each changed source and its last value."""
         old, new = (self.plane, plane) if self.has_clash else changed_services(self.plane, plane)
-        gone, come = dict(sources(old)), list(sources(new))
+        gone = dict(sources(old))
+        come = list(sources(new))
         values = edited(
             self.values, gone, {key: derive(key, item, self.values.get(key)) for key, item in come}
         )

@@ -80,5 +80,6 @@ def _find_neighbour(address: str, own: tuple[str, ...], subnets: tuple[str, ...]
 
 def is_host_in(address: str, subnet: str) -> bool:
     """Whether a host of the subnet may have the IPv4 address."""
-    host, network = IPv4Address(address), ip_network(subnet, strict=False)
+    host = IPv4Address(address)
+    network = ip_network(subnet, strict=False)
     return host in network and host not in (network.network_address, network.broadcast_address)

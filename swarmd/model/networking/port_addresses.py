@@ -31,7 +31,8 @@ _ENTRY = re.compile(
 )
 _LAST_PORT = 65535
 #: For one port, and in one label.
-_MOST_OF_PORT, _MOST = 32, 65536
+_MOST_OF_PORT = 32
+_MOST = 65536
 #: For all ports of a service whose label an older leader stored unchecked.
 _IF_INVALID = ("127.0.0.1",)
 
@@ -133,9 +134,11 @@ def _parsed(label: str) -> Mapping[Key, Addresses]:
 
 def _entry(entry: str) -> tuple[str, Iterator[Key]]:
     if (found := _ENTRY.fullmatch(entry)) and (address := normal_address(found[1])):
-        first, last = int(found[3]), int(found[4] or found[3])
+        first = int(found[3])
+        last = int(found[4] or found[3])
         if first <= last <= _LAST_PORT:
-            protocol, is_target = found[5] or "tcp", bool(found[2])
+            protocol = found[5] or "tcp"
+            is_target = bool(found[2])
             return address, (Key(protocol, is_target, n) for n in range(first, last + 1))
     raise InvalidArgumentError(
         f"{entry} is not one address and a published port: write 127.0.0.1:5432 or "
@@ -263,14 +266,16 @@ def opened(old: "ServiceSpec", new: "ServiceSpec") -> list[str]:
     """
     if PUBLISH_ON not in old.labels:
         return []
-    before, after = _by_target(old), _by_target(new)
+    before = _by_target(old)
+    after = _by_target(new)
     for (protocol, target), ports in before.items():
         limited = [key for key, addresses in ports.items() if addresses]
         now_open = [
             key for key, addresses in after.get((protocol, target), {}).items() if not addresses
         ]
         if len(limited) == len(ports) and now_open:
-            key, what = limited[0], f"target port {target}/{protocol}"
+            key = limited[0]
+            what = f"target port {target}/{protocol}"
         elif same := set(limited).intersection(now_open):
             key = min(same)
             what = str(key)

@@ -96,7 +96,8 @@ def describe_dropped_guard(spec: ServiceSpec, address: str, guard: RouterGuard) 
 def _describe_bypass_ports(spec: ServiceSpec) -> Iterator[str]:
     if not spec.ports:
         return
-    has_guard, middlewares = any(map(spec.labels.get, _GUARDS)), _map_middlewares(spec)
+    has_guard = any(map(spec.labels.get, _GUARDS))
+    middlewares = _map_middlewares(spec)
     guarded = {
         route.port
         for route in routes.routes_of(spec)
@@ -157,7 +158,8 @@ def list_lost_middlewares(old: ServiceSpec, new: ServiceSpec) -> list[str]:
     if not old.reads_traefik:
         return []
     lost = set[str]()
-    before, after = _map_middlewares(old), _map_middlewares(new)
+    before = _map_middlewares(old)
+    after = _map_middlewares(new)
     for (host, path), guards in before.items():
         # The route with the longest path gets these requests now.
         successors = [key for key in after if key[0] == host and covers(key[1], path)]

@@ -26,7 +26,8 @@ COMPRESSED_TYPES = (
 #: Of all that a route adds to an answer.
 MAX_ADDED_HEADER_BYTES = 4096
 MAX_HEADERS = 50
-_MAX_PORT, _MAX_REQUESTS = 65535, 100_000
+_MAX_PORT = 65535
+_MAX_REQUESTS = 100_000
 _HEADER_NAME = re.compile(r"[A-Za-z][A-Za-z0-9_-]{0,63}")
 _FRAMING_HEADER = re.compile(
     r"connection|content-length|host|keep-alive|te|trailer|transfer-encoding|upgrade"
@@ -35,7 +36,8 @@ _AUTH_ADDRESS = re.compile(
     r"([A-Za-z0-9][A-Za-z0-9_-]{0,127}):([1-9][0-9]{0,4})(/[A-Za-z0-9._~@+=/?&:%,-]{0,500})?"
 )
 _PERIODS_US = {"s": 10**6, "m": 60 * 10**6, "h": 3600 * 10**6}
-_MIN_INTERVAL_US, _MAX_REFILL_US = 10, 24 * _PERIODS_US["h"]
+_MIN_INTERVAL_US = 10
+_MAX_REFILL_US = 24 * _PERIODS_US["h"]
 
 #: (name in lower case, value); an empty value removes the header.
 Headers = tuple[tuple[str, str], ...]

@@ -32,8 +32,10 @@ if TYPE_CHECKING:
     from swarmd.model.cluster import Cluster
     from swarmd.model.spec import ServiceSpec
 
-HTTP_PORT, HTTPS_PORT = 80, 443
-_MOST_ENTRIES, _LAST_PORT = 100, 65535
+HTTP_PORT = 80
+HTTPS_PORT = 443
+_MOST_ENTRIES = 100
+_LAST_PORT = 65535
 
 
 class Route(NamedTuple):
@@ -78,7 +80,8 @@ def _route(entry: str) -> Route:
     host, slash, rest = address.partition("/")
     if not host.isascii():
         raise ValueError("write the host in its ASCII form, which begins with xn--")
-    host, path = host.lower().removesuffix("."), (slash + rest).removesuffix("/")
+    host = host.lower().removesuffix(".")
+    path = (slash + rest).removesuffix("/")
     if not is_host(host):
         raise ValueError("begin it with a domain name, such as shop.example.com or *.example.com")
     if not is_path(path):

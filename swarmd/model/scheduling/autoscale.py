@@ -25,7 +25,8 @@ from swarmd.ports import Timestamp
 
 T = TypeVar("T")
 
-MAX_TIMETABLE_ENTRIES, MAX_TIMETABLE_CHARACTERS = 50, 4096
+MAX_TIMETABLE_ENTRIES = 50
+MAX_TIMETABLE_CHARACTERS = 4096
 
 
 class Policy(msgspec.Struct, frozen=True, kw_only=True):
@@ -123,7 +124,8 @@ def read_policy(spec: ServiceSpec) -> Policy | None:
             raise InvalidArgumentError(f"label {label}: {error}") from error
 
     targets, query = read(settings.AUTOSCALE, lambda text: _metrics(text, spec))
-    minimum, zone = read(settings.MIN, _count), labels.get(settings.TIME_ZONE, "")
+    minimum = read(settings.MIN, _count)
+    zone = labels.get(settings.TIME_ZONE, "")
     policy = Policy(
         minimum=minimum,
         maximum=read(settings.MAX, _count),

@@ -43,7 +43,9 @@ _NOT_IN = re.compile(r"[\w.-]+\s+(not[\s_]*|!\s+)in\b", re.ASCII | re.IGNORECASE
 _TERM = re.compile(r"([\w.-]+)(?:\s*(=~|!~|[<>]=?)|\s+(!?\w+))(.*)", re.ASCII | re.DOTALL)
 _HAS_PATTERN = re.compile(r"[=!]~|\s(un)?like\b", re.ASCII | re.IGNORECASE)
 #: Of one spec: terms, their characters, and the characters of those with a regular expression.
-MAX_TERMS, MAX_CHARACTERS, _MAX_PATTERN_CHARACTERS = 200, 32_768, 512
+MAX_TERMS = 200
+MAX_CHARACTERS = 32_768
+_MAX_PATTERN_CHARACTERS = 512
 #: Those that an older version stored are evaluated up to this length.
 _STORED_PATTERN_CHARACTERS = 2048
 #: Each of these is counted over all nodes and tasks.
@@ -197,7 +199,8 @@ def _swarm_term(text: str) -> Term:
         key, found, value = text.partition(operator)
         if not found:
             continue
-        key, value = key.strip(), value.strip()
+        key = key.strip()
+        value = value.strip()
         if not _KEY.match(key):
             raise InvalidArgumentError(f"key '{key}' is invalid")
         if not _VALUE.match(value):
@@ -212,7 +215,8 @@ def _term(text: str) -> Term:
     match = _TERM.fullmatch(text)
     if match is None or (operator := (match[2] or match[3]).upper()) not in _FORMS:
         return _swarm_term(text)
-    value, (form, description) = match[4].strip(), _FORMS[operator]
+    value = match[4].strip()
+    (form, description) = _FORMS[operator]
     if not re.fullmatch(form, value):
         raise InvalidArgumentError(f"constraint '{text}': {operator} takes {description}")
     operator = "==" if operator == "CLUSTER" and value else _SYNONYMS.get(operator, operator)

@@ -84,15 +84,19 @@ def is_like(pattern: str, text: str) -> bool:
 @lru_cache(maxsize=16_384)
 def _matches(pattern: str, text: str) -> bool:
     # Where the current group starts, where its earlier alternatives end, and where this one is.
-    start, ends, reached = 1, 0, 1
+    start = 1
+    ends = 0
+    reached = 1
     outer: list[tuple[int, int]] = []
     positions = _positions(text)
     for step in parse_pattern(pattern):
         if step.atom in ("(", "(?:"):
             outer.append((start, ends))
-            start, ends = reached, 0
+            start = reached
+            ends = 0
         elif step.atom == "|":
-            ends, reached = ends | reached, start
+            ends = ends | reached
+            reached = start
         elif step.atom == ")":
             reached |= ends if step.least else ends | start
             start, ends = outer.pop()
@@ -109,10 +113,12 @@ def _advanced(reached: int, step: _Step, fits: int, length: int) -> int:
     reached = _after(reached, fits, step.least)
     if step.most >= length:  # the carry of a sum runs through neighbouring bits
         return reached | (((reached & fits) + fits) ^ fits)
-    left, count = step.most - step.least, 1
+    left = step.most - step.least
+    count = 1
     while left > 0:  # 1, 2, 4 … and the rest add up to every number of optional repeats
         reached |= _after(reached, fits, min(count, left))
-        left, count = left - count, count * 2
+        left = left - count
+        count = count * 2
     return reached
 
 
@@ -123,7 +129,8 @@ def _after(reached: int, fits: int, count: int) -> int:
         if count & 1:
             reached = (reached & fits) << width
         fits &= fits >> width
-        count, width = count >> 1, width * 2
+        count = count >> 1
+        width = width * 2
         if count and not fits:
             return 0
     return reached
@@ -186,7 +193,8 @@ class _Positions:
         return sum(1 << found.start() for found in re.finditer(atom, self._text))
 
     def _of_class(self, atom: str) -> int:
-        members, fits = _class_of(atom), 0
+        members = _class_of(atom)
+        fits = 0
         for category in members.categories:
             fits |= self.of(category)
         for first, last in members.ranges:

@@ -137,7 +137,8 @@ def check_shared_home(spec: ServiceSpec) -> None:
     """Raises InvalidArgumentError if the spec shares a home, and could not stay at it."""
     if not spec.labels.get(SHARED_HOME):
         return
-    owner, container = spec.labels[SHARED_HOME], spec.task_template.container_spec
+    owner = spec.labels[SHARED_HOME]
+    container = spec.task_template.container_spec
     mounts = container.mounts if container else ()
     problems = {
         f"needs {STICKY}=yes: add it": not is_sticky(spec.labels),
@@ -185,7 +186,8 @@ def explain_obstacle(spec: ServiceSpec) -> str:
 
 def check_copies(labels: Mapping[str, str]) -> None:
     """Raises InvalidArgumentError if a service's mirror or fail-over could not do what it says."""
-    interval, limit = mirror_interval(labels), failover_max_loss(labels)
+    interval = mirror_interval(labels)
+    limit = failover_max_loss(labels)
     if limit and not (interval or labels.get(BACKUP)):
         raise InvalidArgumentError(
             f"label {FAILOVER_MAX_LOSS} needs a copy to go on from: add {MIRROR} (--mirror) or a "

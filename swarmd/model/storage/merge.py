@@ -114,9 +114,13 @@ def list_affected(base: Entries, wanted: Changes, forced: Iterable[str] = ()) ->
 def merge(base: Entries, wanted: Changes, found: Entries, forced: Collection[str] = ()) -> Merge:
     """Take the volume from `base` to `wanted`, wherever the application has changed nothing."""
     changes: dict[str, Entry | None] = {}
-    conflicts, removed, forced = set[str](), Counter[str](), set(forced)
+    conflicts = set[str]()
+    removed = Counter[str]()
+    forced = set(forced)
     for path in reversed(sort_paths(list_affected(base, wanted, forced))):
-        old, new, there = base.get(path), wanted.get(path), found.get(path)
+        old = base.get(path)
+        new = wanted.get(path)
+        there = found.get(path)
         is_forced = path in forced
         if has_same_content(there, new):
             if old and new and there and _get_access(old) != _get_access(new):
@@ -137,7 +141,8 @@ def merge(base: Entries, wanted: Changes, found: Entries, forced: Collection[str
 
 def _add_parents(merged: Merge, wanted: Changes, found: Entries) -> Merge:
     """Make missing directories again.  Nothing is written below a link or a file."""
-    changes, conflicts = dict(merged.changes), set(merged.conflicts)
+    changes = dict(merged.changes)
+    conflicts = set(merged.conflicts)
     for path in filter(wanted.get, (*merged.changes, *merged.conflicts)):
         parents = {name: changes.get(name, found.get(name)) for name in list_parents(path)}
         if blocked := [

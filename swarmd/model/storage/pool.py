@@ -16,7 +16,10 @@ from typing import NamedTuple
 
 #: The engine removes a volume with what its link leads to, if that path begins with `ROOT/volumes`.
 POOL_NAME = "volumes-pool"
-LIVE, SNAPSHOTS, FROZEN, SAVED = "live", "snapshots", "frozen", "saved"
+LIVE = "live"
+SNAPSHOTS = "snapshots"
+FROZEN = "frozen"
+SAVED = "saved"
 #: The subvolume in a snapshot's directory.  Only that directory can be renamed.
 SUBVOLUME = "data"
 #: Beside that subvolume, if another node has sent it: a directory with the names of its volumes.
@@ -28,7 +31,8 @@ PARTIAL_SUFFIX = ".partial"
 #: Of the ids of lineages and operations, as names have them.
 ID_CHARS = 8
 
-_NAME, _ID = "[a-zA-Z0-9][a-zA-Z0-9_.-]*", f"[0-9a-z]{{{ID_CHARS}}}"
+_NAME = "[a-zA-Z0-9][a-zA-Z0-9_.-]*"
+_ID = f"[0-9a-z]{{{ID_CHARS}}}"
 _TREE = re.compile(f"({_NAME})@({_ID})@({_ID})")
 _SNAPSHOT = re.compile(f"([0-9]{{12}})-({_ID})-({_ID})")
 #: An empty file beside a volume's `_data`.  Its copies keep it, and a new volume has another.

@@ -11,7 +11,8 @@ from swarmd.model.storage.operation import Backup
 from swarmd.ports import Timestamp
 
 #: How many saves of a stack are kept, and for how long.
-KEPT_SAVES, KEPT_DAYS = 5, 7
+KEPT_SAVES = 5
+KEPT_DAYS = 7
 
 
 class SavedHome(Record, frozen=True, kw_only=True):

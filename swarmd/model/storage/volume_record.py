@@ -29,7 +29,8 @@ from swarmd.model.ids import NO_NODE, NodeID
 from swarmd.model.storage.stamps import Condition, CopyRole, ExpectedCopy, Sighting, Stamp, admits
 
 #: The home labels that a record keeps, and its copies on nodes that were removed.
-_MAX_HOMES, _MAX_REMOVED_COPIES = 16, 3
+_MAX_HOMES = 16
+_MAX_REMOVED_COPIES = 3
 
 
 class Copy(Record, frozen=True, kw_only=True):
@@ -260,7 +261,8 @@ def observe_current(
 
     `generation` is the number for a new one.
     """
-    found, expected = sighting.stamp if sighting else None, record.expect(record.node_id).stamp
+    found = sighting.stamp if sighting else None
+    expected = record.expect(record.node_id).stamp
     if sighting and sighting.is_unchecked:
         condition = Condition.UNCHECKED
     elif found and found.is_of(expected) and found.role is not CopyRole.OLD:

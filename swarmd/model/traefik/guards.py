@@ -109,7 +109,8 @@ def find_router_guards(spec: ServiceSpec) -> Iterator[tuple[routes.Route, Router
 
 
 def _read_routers(spec: ServiceSpec, labels: Mapping[str, str]) -> Iterator[_Way]:
-    traefik, sections = traefik_labels(spec), _group_options(labels, _ROUTER_LABEL)
+    traefik = traefik_labels(spec)
+    sections = _group_options(labels, _ROUTER_LABEL)
     for router in traefik.routers:
         if options := sections.get(router.name):
             prefix = f"traefik.http.routers.{router.name:.80}."
@@ -142,7 +143,8 @@ def _group_options(labels: Mapping[str, str], pattern: re.Pattern[str]) -> Secti
 def _make_ways(
     prefix: str, options: Mapping[str, str], port: int, guards: Sequence[RouterGuard]
 ) -> Iterator[_Way]:
-    rule, names = options.get("rule", ""), listed(options.get("entrypoints", "").lower())
+    rule = options.get("rule", "")
+    names = listed(options.get("entrypoints", "").lower())
     is_https = has_tls(options) or any(map(_SECURE_ENTRY.search, names))
     limits = list(_find_connection_limits(prefix, names, options.get("tls.options", "")))
     conditions = list(_find_conditions(prefix, rule))
@@ -161,7 +163,8 @@ def _make_ways(
 
 
 def _find_middlewares(router: Router, middlewares: Section, prefix: str) -> Iterator[RouterGuard]:
-    pending, seen = [(name, name) for name in router.middlewares], set[str]()
+    pending = [(name, name) for name in router.middlewares]
+    seen = set[str]()
     while pending:
         reference, outermost = pending.pop()
         if (name := local_name(reference)) in seen:

@@ -175,7 +175,8 @@ def _read_compressed_types(options: Mapping[str, str]) -> tuple[str, ...]:
 
 
 def _read_forward_auth(options: Mapping[str, str]) -> tuple[AuthAddress, tuple[str, ...]]:
-    address_key, headers_key = "forwardauth.address", "forwardauth.authresponseheaders"
+    address_key = "forwardauth.address"
+    headers_key = "forwardauth.authresponseheaders"
     url = re.fullmatch(r"http://([^/:]+)(:[0-9]+)?(/.*)?", options.get(address_key, ""))
     if not url or "." in url[1]:
         raise InvalidArgumentError(
@@ -193,7 +194,8 @@ def _read_rate(options: Mapping[str, str]) -> tuple[int, int]:
         period_us = nanoseconds(f"{period}s" if period.isdecimal() else period) // 1000
     except ValueError:
         raise InvalidArgumentError("its ratelimit.period is no time: write 1s or 1m") from None
-    average, burst = int(options["ratelimit.average"]), int(options.get("ratelimit.burst", 1))
+    average = int(options["ratelimit.average"])
+    burst = int(options.get("ratelimit.burst", 1))
     return route_options.check_rate("ratelimit", average, period_us, max(1, burst))
 
 

@@ -14,7 +14,8 @@ if TYPE_CHECKING:
 Section = Mapping[str, Mapping[str, str]]
 
 _LAST_PORT = 65535
-_YES, _NO = ("true", "t", "1"), ("false", "f", "0")
+_YES = ("true", "t", "1")
+_NO = ("false", "f", "0")
 #: Only Traefik's own configuration says what an entry point is.  Another one may be a private port.
 _PLAIN = frozenset(("web", "http"))
 _SECURE = frozenset(("websecure", "web-secure", "web-secured", "https", "secure"))

@@ -7,7 +7,8 @@ from typing import NamedTuple
 from swarmd.lib.sites import ENDS, beginning_with, covers, is_host, is_path
 
 MOST_TARGETS = 100
-_MOST_CHARS, _DEEPEST = 16_384, 20
+_MOST_CHARS = 16_384
+_DEEPEST = 20
 _TOKEN = re.compile(r'`[^`]*`|"[^"\\]*"|\w+|&&|\|\||\S')
 _HOSTS = re.compile(r"\bHost(?:\(([^()]*)|:([^;]*))", re.IGNORECASE)
 _REMEDY = "use only Host, Path, PathPrefix, && and ||"
@@ -25,7 +26,8 @@ class Target(NamedTuple):
 
 def targets_of(rule: str) -> tuple[Target, ...]:
     """Together they cover all that the rule matches, also if it cannot be read."""
-    rule, is_cut = rule[:_MOST_CHARS], len(rule) > _MOST_CHARS
+    is_cut = len(rule) > _MOST_CHARS
+    rule = rule[:_MOST_CHARS]
     tokens = deque([*_TOKEN.findall(rule), ""])
     try:
         found = _any_of(tokens, 0)
@@ -105,7 +107,8 @@ def _term(tokens: deque[str], depth: int) -> list[Target]:
 def _matched(matcher: str, quoted: str) -> Target:
     if not (matcher.isidentifier() and quoted[1:] and quoted[0] in '`"'):
         raise ValueError
-    text, kind = quoted[1:-1], matcher.lower()
+    text = quoted[1:-1]
+    kind = matcher.lower()
     if kind in ("host", "hostheader"):
         host = text.lower().removesuffix(".")
         if is_host(host):

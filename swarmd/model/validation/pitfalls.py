@@ -81,7 +81,8 @@ def _backups(spec: ServiceSpec) -> Iterator[str]:
 
 
 def _autoscaling(spec: ServiceSpec) -> Iterator[str]:
-    labels, policy = spec.labels, policy_of(spec)
+    labels = spec.labels
+    policy = policy_of(spec)
     has_limit = labels.get(settings.MIN) or labels.get(settings.MAX)
     if has_limit and settings.AUTOSCALE not in labels and settings.TIMETABLE not in labels:
         yield f"{settings.MIN} and {settings.MAX} have no effect alone: add {settings.AUTOSCALE}"

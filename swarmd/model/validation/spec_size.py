@@ -17,13 +17,15 @@ from swarmd.model.scheduling.constraints import (
 from swarmd.model.spec import EndpointSpec, ServiceSpec
 
 #: Of a request.  Far more than a spec within the limits has, but refused without decoding.
-_MAX_BODY_BYTES, _MAX_BODY_VALUES = 4 << 20, 250_000
+_MAX_BODY_BYTES = 4 << 20
+_MAX_BODY_VALUES = 250_000
 #: Variables, labels, mounts, arguments and all other items of lists and mappings.
 MAX_ENTRIES = 5000
 #: Telephony and TURN servers publish ranges of 10,000 to 16,384.
 MAX_PORTS = 17_000
 #: Labels that begin with `swarmd.`, which are parsed again and again.
-MAX_SETTINGS, MAX_SETTINGS_CHARACTERS = 100, 16_384
+MAX_SETTINGS = 100
+MAX_SETTINGS_CHARACTERS = 16_384
 
 
 def body_problem(body: bytes) -> str:
@@ -42,7 +44,8 @@ def size_problem(spec: ServiceSpec, stored: ServiceSpec | None = None) -> str:
     An update may keep the entries, ports and regular expressions of `stored`: an older version
     accepted more.
     """
-    entries, ports = _entries(spec), len(spec.ports)
+    entries = _entries(spec)
+    ports = len(spec.ports)
     if entries > MAX_ENTRIES and not (stored and entries <= _entries(stored)):
         return (
             f"the spec has {entries} variables, labels, mounts and other entries; the limit is "

@@ -194,7 +194,8 @@ def check_service(spec: ServiceSpec, stored: ServiceSpec | None = None) -> None:
 def _check_labels(spec: ServiceSpec, stored: ServiceSpec | None) -> None:
     """A stored label may predate its meaning.  Then an update is judged by the labels it changes."""
     if stored and _keeps_refused_zone(spec, stored):
-        spec, stored = _in_utc(spec), _in_utc(stored)
+        spec = _in_utc(spec)
+        stored = _in_utc(stored)
     problem = _label_problem(spec)
     if problem and stored and problem == _label_problem(stored):
         problem = _label_problem(_with_changed_labels(spec, stored))
@@ -220,7 +221,8 @@ def _in_utc(spec: ServiceSpec) -> ServiceSpec:
 
 
 def _with_changed_labels(spec: ServiceSpec, stored: ServiceSpec) -> ServiceSpec:
-    replace, template = msgspec.structs.replace, spec.task_template
+    replace = msgspec.structs.replace
+    template = spec.task_template
     if (new := template.container_spec) and (old := stored.task_template.container_spec):
         container = replace(new, labels=dict(new.labels.items() - old.labels.items()))
         template = replace(template, container_spec=container)
@@ -321,7 +323,8 @@ def canary_obstacle(spec: ServiceSpec) -> str:
 def _check_mode(mode: ServiceMode) -> None:
     if _modes(mode) > 1:
         raise BadRequestError("must specify only one service mode")
-    replicated, job = mode.replicated or Replicated(), mode.replicated_job or ReplicatedJob()
+    replicated = mode.replicated or Replicated()
+    job = mode.replicated_job or ReplicatedJob()
     if (replicated.replicas or 0) < 0:
         raise BadRequestError("Number of replicas must be non-negative")
     if (job.max_concurrent or 0) < 0:
@@ -462,7 +465,8 @@ def _check_privileges(privileges: Privileges) -> None:
     """Docker takes a word that it does not know for "default", and tells nobody."""
     if privileges.credential_spec:
         raise UnsupportedError("credential specs are for Windows and not supported")
-    seccomp, apparmor = privileges.seccomp, privileges.apparmor
+    seccomp = privileges.seccomp
+    apparmor = privileges.apparmor
     if seccomp and seccomp.mode not in _SECCOMP_MODES:
         raise InvalidArgumentError(f'ContainerSpec: invalid Seccomp mode: "{seccomp.mode}"')
     if apparmor and apparmor.mode not in _APPARMOR_MODES:

@@ -39,7 +39,8 @@ class Generation:
     """The processes of one table, which have their files in `folder`."""
 
     def __init__(self, folder: str, serving: Serving) -> None:
-        self.folder, self.serving = folder, serving
+        self.folder = folder
+        self.serving = serving
         self._config_path = f"{folder}/{config.CONFIG}"
         #: None until they have been read
         self.slots: Slots | None = None
@@ -101,7 +102,9 @@ class Generation:
                     self._silence = None
                     if self._pid != found["Pid"]:  # a restart of its unit reads the old files
                         self.traffic = TrafficReader(self.ask) if self._pid else self.traffic
-                        self._pid, self.slots, self.counts = found["Pid"], None, {}
+                        self._pid = found["Pid"]
+                        self.slots = None
+                        self.counts = {}
                         self._is_draining = self._trusted = None
                     self.has_health_checks = health.has_checks(answer)
                     if self.left_at is None and not _OPEN.search(answer):
@@ -165,7 +168,8 @@ class Generation:
         """Replace the trusted networks in one step."""
         if networks is None or networks == self._trusted:
             return
-        file, self._trusted = f"{self.folder}/{TRUSTED_FILE}", None
+        file = f"{self.folder}/{TRUSTED_FILE}"
+        self._trusted = None
         answer = await self.ask([f"prepare acl {file}"])
         if match := re.match(r"New version created: (\d+)", answer):
             commands = [f"add acl @{match[1]} {file} {network}" for network in networks]
@@ -182,7 +186,8 @@ class Generation:
 
     async def follow(self, servers: Servers, targets: Mapping[str, Targets]) -> bool:
         """As `Proxy.set_servers`."""
-        slots, self.slots = self.slots, None
+        slots = self.slots
+        self.slots = None
         may_be_new = slots is None
         if slots is None:
             state = await self.ask(["show servers state"])

@@ -7,7 +7,8 @@ from enum import Enum, auto
 from swarmd.errors import ProgramError
 from swarmd.ports.proxy import ProxyRoute
 
-_MIN_VERSION, _MIN_FILTERS_VERSION = (2, 4), (2, 5)
+_MIN_VERSION = (2, 4)
+_MIN_FILTERS_VERSION = (2, 5)
 
 
 class Lua(Enum):

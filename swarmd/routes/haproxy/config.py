@@ -28,7 +28,9 @@ from swarmd.routes.haproxy import (
 from swarmd.routes.haproxy.build import Lua, describe_unsupported
 from swarmd.routes.haproxy.shares import Kind
 
-CONFIG, WORKER_SOCKET, FRONTEND = "haproxy.cfg", "worker.sock", "routes"
+CONFIG = "haproxy.cfg"
+WORKER_SOCKET = "worker.sock"
+FRONTEND = "routes"
 #: How long a request waits for a service at zero.
 WAKE_S = 60
 #: By `slot_suffix`.  Few servers take a WebSocket by HTTP/2, and no certificate names a task's address.

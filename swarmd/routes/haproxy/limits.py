@@ -9,7 +9,8 @@ from swarmd.routes.haproxy.request_log import build_sample_rules
 MIN_CLIENT_TIMEOUT_S = 60
 TIMEOUTS_MAP = "timeouts.map"
 #: A table stores 32 bits, so a time is counted in parts of the limit's interval, and wraps around.
-_TICKS_PER_REQUEST, _TICK_MASK = 16, (1 << 32) - 1
+_TICKS_PER_REQUEST = 16
+_TICK_MASK = (1 << 32) - 1
 #: Each thread has its own reading of the clock.
 _CLOCK_SKEW_US = 10_000_000
 #: A request may seem this much earlier than it was sent, so every burst covers that time.
@@ -92,7 +93,8 @@ def _name_table(route: ProxyRoute, rate: RateLimit) -> str:
 
 def build_body_rules(route: ProxyRoute, *, has_filters: bool) -> Iterator[str]:
     """Only a filter can count a body that streams through.  Without one, it needs a length."""
-    length, limit = "req.hdr_val(content-length)", route.max_body_bytes
+    length = "req.hdr_val(content-length)"
+    limit = route.max_body_bytes
     yield f"http-request return status 413 if {{ {length} gt {limit} }}"
     if has_filters:
         yield "filter lua.body_limit"

@@ -35,7 +35,8 @@ end, 1)
 #: A turn lasts this many times as long as its hash.
 _TURN_FACTOR = 4
 #: A long password makes SHA-2 over ten times as slow, so a long header gets a longer turn.
-_LONG_HEADER, _LONG_EXTRA_MS = 100, 250
+_LONG_HEADER = 100
+_LONG_EXTRA_MS = 250
 
 
 def build_sections(routes: Iterable[ProxyRoute]) -> Iterator[str]:
@@ -61,7 +62,8 @@ def build_maps(routes: Iterable[ProxyRoute]) -> dict[str, list[str]]:
 
 def build_rules(route: ProxyRoute, folder: str, *, has_lua: bool) -> Iterator[str]:
     """The rules of a backend that asks for a password.  An unknown user costs no hash or turn."""
-    name, header = _digest(route.users), "req.fhdr(authorization,1)"
+    name = _digest(route.users)
+    header = "req.fhdr(authorization,1)"
     ask = f"http-request auth realm {route.host}"
     yield f"http-request set-var(txn.turn_ms) http_auth_user,map_str_int({folder}/turns-{name}.map)"
     yield f"{ask} unless {{ var(txn.turn_ms) -m int gt 0 }}"

@@ -50,7 +50,8 @@ from swarmd.routes.haproxy.program import find_program, parse_alert
 from swarmd.routes.haproxy.slots import counts_in
 from swarmd.routes.haproxy.traffic import count_silent_drops
 
-_SERVING, _TRIAL = "serving.json", "trial"
+_SERVING = "serving.json"
+_TRIAL = "trial"
 #: Five times what `routes.start_budget` allows, for a slow or busy host.
 _START_TIMEOUT_S: Seconds = 300.0
 #: Long connections keep old generations alive.  Beyond this number, the oldest is ended.
@@ -62,13 +63,16 @@ class HAProxy:
     """See `Proxy`."""
 
     def __init__(self, kernel: Kernel, root: Path) -> None:
-        self._kernel, self._root, self._files = kernel, root, MountedFiles(root)
+        self._kernel = kernel
+        self._root = root
+        self._files = MountedFiles(root)
         #: oldest first, by the name of the folder; None before the first look
         self._known: dict[str, Generation] | None = None
         self._totals: dict[str, Counts] = {}
         #: read and not yet returned, with its backend
         self._traffic: list[tuple[str, Traffic]] = []
-        self._counting, self._following = asyncio.Lock(), asyncio.Lock()
+        self._counting = asyncio.Lock()
+        self._following = asyncio.Lock()
         #: the newest that it was given
         self._servers: Servers = {}
         self._targets: Mapping[str, Targets] = {}
@@ -88,9 +92,11 @@ class HAProxy:
 
     async def serving(self) -> Serving | None:
         """See `Proxy`."""
-        known, newest = await self._generations(), None
+        known = await self._generations()
+        newest = None
         for name, generation in reversed(list(known.items())):
-            about, now = await generation.about(), asyncio.get_running_loop().time()
+            about = await generation.about()
+            now = asyncio.get_running_loop().time()
             self._has_health_checks |= generation.has_health_checks
             if about is None:
                 await generation.kill()
@@ -136,7 +142,8 @@ class HAProxy:
     async def start(self, table: ProxyTable, serving: Serving, servers: Servers) -> None:
         """See `Proxy`."""
         self._servers = servers
-        command, known = await self._find_command(), await self._generations()
+        command = await self._find_command()
+        known = await self._generations()
         name = str(max(map(int, known), default=0) + 1)
         about = MemoryFile(name=_SERVING, data=msgspec.json.encode(serving))
         folder = await self._write(
@@ -148,7 +155,8 @@ class HAProxy:
             argv += ["-x", f"{last.folder}/{config.WORKER_SOCKET}"]
         # From here on a look finds it, even if this call is cancelled.
         known[name] = new = Generation(folder, serving)
-        new.is_starting, new.traffic.is_adopted = True, False
+        new.is_starting = True
+        new.traffic.is_adopted = False
         try:
             await self._launch(name, argv)
             if last:
@@ -230,7 +238,9 @@ class HAProxy:
             return await self._follow(self._servers)
 
     async def _follow(self, servers: Servers) -> bool:
-        has_room, newest, targets = True, self._newest(), self._targets
+        has_room = True
+        newest = self._newest()
+        targets = self._targets
         for generation in reversed(list((await self._generations()).values())):
             if generation.is_ending or generation.is_starting:
                 continue
@@ -292,7 +302,8 @@ class HAProxy:
             if not generation.is_starting:
                 with contextlib.suppress(OSError):  # one that hangs must not hide the others
                     self._traffic += (await generation.traffic.read()).items()
-        readings, self._traffic = self._traffic, []
+        readings = self._traffic
+        self._traffic = []
         if not readings:
             return ()
         for name, traffic in readings:
@@ -308,7 +319,8 @@ class HAProxy:
                 generation.end(signal.SIGUSR1)
             else:
                 await generation.kill()
-        self._known, self._totals = {}, {}
+        self._known = {}
+        self._totals = {}
         await self._files.clear()
 
     def _newest(self) -> Generation | None:
@@ -336,7 +348,8 @@ class HAProxy:
         source_address: str = "",
     ) -> str:
         folder = self._files.path(name)
-        has_ipv6, lua = self._kernel.has_ipv6(), await self._find_lua()
+        has_ipv6 = self._kernel.has_ipv6()
+        lua = await self._find_lua()
         texts = config.files(
             table, servers, ports, folder, has_ipv6=has_ipv6, lua=lua, source_address=source_address
         )

@@ -15,7 +15,8 @@ from http import HTTPStatus
 from swarmd.ports.traffic import MAX_TEXT_LENGTH, Ending, LoggedRequest
 from swarmd.routes.haproxy.unanswered import IS_SAFE
 
-FAILURES_RING, SAMPLES_RING = "failures", "samples"
+FAILURES_RING = "failures"
+SAMPLES_RING = "samples"
 #: Of each backend.
 _SAMPLES_PER_SECOND = 5
 #: An answer that breaks off after this long is a stream, which ends with every update of its task.
@@ -189,7 +190,8 @@ def _is_past_deadline(match: re.Match[str]) -> bool:
 
 
 def _find_ending(match: re.Match[str]) -> Ending | None:
-    state, status = match["state"], int(match["status"])
+    state = match["state"]
+    status = int(match["status"])
     is_error = status >= HTTPStatus.INTERNAL_SERVER_ERROR
     if int(match["answer_ms"]) >= 0 and state not in _ENDINGS:
         is_stream = status < HTTPStatus.OK or int(match["total_ms"]) >= _STREAM_MS
@@ -210,7 +212,8 @@ def _find_ending(match: re.Match[str]) -> Ending | None:
 
 
 def _build_request(match: re.Match[str], ending: Ending) -> LoggedRequest:
-    status, answer_ms = int(match["status"]), int(match["answer_ms"])
+    status = int(match["status"])
+    answer_ms = int(match["answer_ms"])
     is_sampled = match["rate"] != "-" and status < HTTPStatus.INTERNAL_SERVER_ERROR
     has_address = _has_task(match) and match["port"] != "-"
     return LoggedRequest(

@@ -13,7 +13,8 @@ from swarmd.ports.proxy import ANSWER_TIMES_MS, ProxyRoute, Tasks
 
 COOKIE = "swarmd-canary"
 TIMES_MAP = "times.map"
-_FULL_WEIGHT, _PERCENT = 256, 100
+_FULL_WEIGHT = 256
+_PERCENT = 100
 _LOTS = 1_000_000
 
 

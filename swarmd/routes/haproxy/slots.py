@@ -11,7 +11,12 @@ from swarmd.routes.haproxy.shares import Kind, map_entries, map_file, weights_of
 from swarmd.routes.haproxy.unanswered import UNSAFE_SUFFIX
 
 #: The columns of `show servers state`.
-_BACKEND, _SERVER, _ADDRESS, _ADMIN_STATE, _WEIGHT, _PORT = 1, 3, 4, 6, 7, 18
+_BACKEND = 1
+_SERVER = 3
+_ADDRESS = 4
+_ADMIN_STATE = 6
+_WEIGHT = 7
+_PORT = 18
 #: The bit of the administrative state that `set server … state maint` sets.
 _MAINTENANCE = 1
 _KINDS = {kind.value: kind for kind in Kind}
@@ -95,7 +100,8 @@ class Slots:
     def samples(self, name: str, answer: str) -> Iterator[Sample]:
         """Those in the answer to `show stat` of a backend's servers, and to `show table`."""
         times = dict(re.findall(r"key=(\S+) .*http_req_cnt=(\d+)", answer))
-        rows, classes = {row["svname"]: row for row in _rows(answer)}, len(ANSWER_TIMES_MS) + 1
+        rows = {row["svname"]: row for row in _rows(answer)}
+        classes = len(ANSWER_TIMES_MS) + 1
         for address, slot in self._backends[name].used.items():
             if row := rows.get(slot):
                 lost = sum(int(row.get(column) or 0) for column in _UNANSWERED)
@@ -123,8 +129,10 @@ def _count_requests(row: Mapping[str, str], lost: int) -> int:
 
 def _changes(name: str, backend: _Backend, tasks: Tasks, folder: str) -> Iterator[str]:
     """New tasks come before old ones go, so that no request finds the backend empty."""
-    backend.tasks, wanted = tasks, weights_of(backend.kind, tasks)
-    before, backend.wanted = backend.wanted, wanted
+    backend.tasks = tasks
+    wanted = weights_of(backend.kind, tasks)
+    before = backend.wanted
+    backend.wanted = wanted
     yield from _retarget(name, backend)
     changed = [slot for slot in backend.used if wanted.get(slot, before[slot]) != before[slot]]
     weigh = {

@@ -34,7 +34,8 @@ class TrafficReader:
     def __init__(self, ask: Callable[[Sequence[str]], Awaitable[str]]) -> None:
         self._ask = ask
         self._rows: _Rows = {}
-        self._failures, self._samples = Ring(), Ring()
+        self._failures = Ring()
+        self._samples = Ring()
         #: By backend: HAProxy 2.4 counts a 503 if a client leaves while it connects to a task.
         #: A stalled upload gets 504, and an expired gRPC call 502.
         #: The log is read after the counters, so it may be one reading ahead.
@@ -130,7 +131,9 @@ def _estimate_unanswered(growths: _Growths) -> Counter[str]:
     No counter has a silent drop, so that is a new request which is neither open nor has ended.
     An interim answer hides such a request, because it cannot be told from a WebSocket's.
     """
-    own_errors, failures, missing = 0, Counter[str](), Counter[str]()
+    own_errors = 0
+    failures = Counter[str]()
+    missing = Counter[str]()
     for slot, address, growth in growths:
         own_errors += growth["hrsp_5xx"] if slot == "BACKEND" else -growth["hrsp_5xx"]
         if address and slot not in ("BACKEND", "asleep"):
@@ -152,8 +155,10 @@ def _count_held(growths: _Growths) -> int:
 
 def _sum_up(growths: _Growths, log: Sequence[LoggedRequest], *, is_flooded: bool) -> Traffic:
     """A server counts the answers of its task, and the backend also the proxy's own."""
-    tasks, errors = defaultdict[str, Tally](Tally), count_silent_drops(log)
-    truncations, unanswered = Counter[str](), Counter[str]()
+    tasks = defaultdict[str, Tally](Tally)
+    errors = count_silent_drops(log)
+    truncations = Counter[str]()
+    unanswered = Counter[str]()
     for request in log:
         if request.ending in _UNANSWERED:
             unanswered[request.address] += 1

@@ -39,7 +39,8 @@ class Silence:
 
     def record(self, activity: Activity) -> None:
         """Count another failed check."""
-        last, self._last = self._last, activity
+        last = self._last
+        self._last = activity
         self._checks += 1
         if last is not None:
             has_run = activity.context_switches != last.context_switches
@@ -61,7 +62,8 @@ class Silence:
 def read_activity(config_path: str) -> Activity:
     """Examine the proxy that was started with this file.  Blocks; raises OSError."""
     parents = find_processes(config_path)
-    states, switches = set[str](), 0
+    states = set[str]()
+    switches = 0
     for pid in parents:
         for thread in _read_threads(pid):
             states.add(thread["State"])
@@ -84,7 +86,8 @@ def find_processes(config_path: str) -> dict[int, int]:
 
     Anybody can imitate a command line, so the master must have our user and our pid namespace.
     """
-    arguments, namespace = f"\0-f\0{config_path}\0".encode(), (_PROC / "self/ns/pid").readlink()
+    arguments = f"\0-f\0{config_path}\0".encode()
+    namespace = (_PROC / "self/ns/pid").readlink()
     found: dict[int, dict[str, str]] = {}
     for process in (path for path in _PROC.iterdir() if path.name.isdecimal()):
         with contextlib.suppress(FileNotFoundError, ProcessLookupError, PermissionError):

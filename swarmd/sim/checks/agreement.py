@@ -59,7 +59,9 @@ class Agreement:
         violate: Callable[[str], None],
         applied: Applied = lambda _name, _view, _touched: None,
     ) -> None:
-        self._acknowledged, self._trace, self._violate = acknowledged, trace, violate
+        self._acknowledged = acknowledged
+        self._trace = trace
+        self._violate = violate
         self._told = applied
         #: (what, index) → digest of it, of whoever came there first
         self._states: dict[tuple[str, int], bytes] = {}

@@ -48,12 +48,14 @@ class ApplicationChecks:
         self._cut_off: set[str] = set()
         #: (service, slot) that a broken release added, or took from an unfinished one before it ran
         self._idle: set[tuple[str, int]] = set()
-        self._also_acted, world.on_act = world.on_act, self._acted
+        self._also_acted = world.on_act
+        world.on_act = self._acted
         world.on_newer.append(self._newer)
 
     def _acted(self, machine: Machine, what: str, container: Container) -> None:
         self._also_acted(machine, what, container)
-        name, task_id = container.name.partition(".")[0], container.labels.get(TASK_ID_LABEL, "")
+        name = container.name.partition(".")[0]
+        task_id = container.labels.get(TASK_ID_LABEL, "")
         if what == "exit" and name == MIGRATE and container.exit_code == 0:
             self._migrated = max(self._migrated, _release(container.image))
         if what == "cut off":
@@ -90,7 +92,8 @@ class ApplicationChecks:
                 self._world.violate(f"{service.name}: {problem}")
 
     def _note_idle_slots(self, before: View, view: View, service: Service) -> None:
-        specs, tasks = before.specs_of(service.id), before.tasks_of(service.id).values()
+        specs = before.specs_of(service.id)
+        tasks = before.tasks_of(service.id).values()
         known = {task.slot for task in tasks if task.desired_state is not TaskState.REMOVE}
         unfinished = {
             task.slot
@@ -106,7 +109,8 @@ class ApplicationChecks:
 
     def _has_lost_database(self) -> bool:
         """Whether every host has lost power since a database last ran."""
-        machines, now = self._world.machines, self._world.loop.now
+        machines = self._world.machines
+        now = self._world.loop.now
         boots = [machine.host.clock.boots for machine in machines]
         containers = (
             container for machine in machines for container in machine.engine.containers.values()
@@ -115,7 +119,8 @@ class ApplicationChecks:
             container.name.startswith(f"{DB}.") and container.status == "running"
             for container in containers
         ):
-            self._boots, self._rebooted_at = boots, None
+            self._boots = boots
+            self._rebooted_at = None
         if not self._boots or any(map(int.__eq__, boots, self._boots)):
             return False
         self._rebooted_at = self._rebooted_at or now
@@ -171,13 +176,15 @@ def _keeps_what_works(before: View, view: View, service: Service) -> Iterator[st
 def _starts_first(before: View, view: View, service: Service) -> Iterator[str]:
     """With start-first and room, a broken release stops no task that works."""
     spec = view.scaled_spec(service)
-    config, placement = spec.update_config, spec.task_template.placement
+    config = spec.update_config
+    placement = spec.task_template.placement
     if not (_is_sick(spec) and config and config.order is UpdateOrder.START_FIRST):
         return
     if placement and placement.max_replicas:
         return
     for task in view.tasks_of(service.id).values():
-        old, nodes = before.task(task.id), (state.node(task.node_id) for state in (before, view))
+        old = before.task(task.id)
+        nodes = (state.node(task.node_id) for state in (before, view))
         is_stopped = old and old.is_wanted and task.desired_state is TaskState.SHUTDOWN
         is_moved = any(
             t.is_wanted and t.is_running and t.slot == task.slot
@@ -194,7 +201,8 @@ def _starts_first(before: View, view: View, service: Service) -> Iterator[str]:
 
 def _lets_work_end(before: View, view: View, service: Service) -> Iterator[str]:
     """Exiting with 0 fails no update, and a scheduled run that is over stays over."""
-    status, tasks = service.update_status, view.tasks_of(service.id)
+    status = service.update_status
+    tasks = view.tasks_of(service.id)
     culprit = (
         tasks.get(status.failure.task_id)
         if status and status.failure and status.failure.task_id

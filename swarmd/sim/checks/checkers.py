@@ -27,7 +27,8 @@ class Checkers:
     """The invariants of one world."""
 
     def __init__(self, world: World, client: Client) -> None:
-        self._world, self._client = world, client
+        self._world = world
+        self._client = client
         self._agreement = Agreement(client.acknowledged, world.trace, world.violate, self._applied)
         #: task → (state's rank, node)
         self._tasks: dict[str, tuple[int, str]] = {}
@@ -47,7 +48,8 @@ class Checkers:
 
     def _applied(self, _name: str, view: View, touched: Sequence[Touched] | None) -> None:
         if self.newest is None or view.index > self.newest.index:
-            before, self.newest = self.newest, view
+            before = self.newest
+            self.newest = view
             self._newer(before, view, touched)
         # A new manager replays old entries, in which a node may have been down with good cause.
         if view.index == self.newest.index and any(

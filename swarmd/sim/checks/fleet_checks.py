@@ -47,7 +47,8 @@ class FleetChecks:
         #: slot → the node that has its volume
         self._volumes: dict[int, str] = {}
         self._data = DataChecks(world, DATABASE, VOLUME)
-        self._also_acted, world.on_act = world.on_act, self._acted
+        self._also_acted = world.on_act
+        world.on_act = self._acted
         world.on_newer.append(self._newer)
 
     def _newer(self, before: View | None, view: View, _touched: object) -> None:
@@ -77,7 +78,8 @@ class FleetChecks:
         old = before.service(service.id)
         if not (old and old.job and service.job):
             return
-        last, latest = old.job.started_at // _MINUTE, service.job.started_at // _MINUTE
+        last = old.job.started_at // _MINUTE
+        latest = service.job.started_at // _MINUTE
         if service.job.iteration - old.job.iteration > latest - last:
             yield f"run {service.job.iteration} started without a new due time"
         forbids = view.spec(service).labels[settings.CONCURRENCY] == "forbid"
@@ -122,7 +124,8 @@ class FleetChecks:
         self._data.acted(machine, what, container)
         if what != "start":
             return
-        engine, volume = machine.engine, f"{VOLUME}-{container.name.split('.')[1]}"
+        engine = machine.engine
+        volume = f"{VOLUME}-{container.name.split('.')[1]}"
         running = (
             container.id
             for container in engine.containers.values()
@@ -141,7 +144,8 @@ class FleetChecks:
         return self._data.unsettled(view)
 
     def _unsettled(self, view: View, service: Service) -> Iterator[str]:
-        tasks, replicas = _wanted(view, service), view.scaled_spec(service).replicas
+        tasks = _wanted(view, service)
+        replicas = view.scaled_spec(service).replicas
         ready = [node for node in view.nodes().values() if node.is_ready]
         for task in tasks:
             may_start = any(self._may_go(view, service, task, node) for node in ready)
@@ -176,7 +180,8 @@ class FleetChecks:
 
 def _joined_again(before: View, view: View, old_id: str, slot: int) -> str | None:
     """The node that the old node's host is now, if it has reported the slot's volume."""
-    old, label = before.node(old_id), settings.home_label(DATABASE, slot)
+    old = before.node(old_id)
+    label = settings.home_label(DATABASE, slot)
     for node in before.nodes().values():
         told = node.description.homes.get(label) if node.description else None
         is_same_host = old and node.id != old_id and node.hostname == old.hostname
@@ -261,7 +266,8 @@ def _together(before: View, view: View, service: Service) -> Iterator[str]:
 
 def _topology(before: View, view: View, service: Service) -> Iterator[str]:
     for task in _placed(before, view, service):
-        node, spec = view.nodes()[task.node_id], view.spec_of(task)
+        node = view.nodes()[task.node_id]
+        spec = view.spec_of(task)
         is_unchanged = all(
             (old := before.node(other.id)) and (old.spec, old.status) == (other.spec, other.status)
             for other in view.nodes().values()

@@ -115,7 +115,9 @@ def unexplained(history: Sequence[Asked]) -> str:
     asked = sorted(history, key=lambda operation: (operation.called, operation.answered))
     owed = sum(1 << at for at, operation in enumerate(asked) if operation.answered != NEVER)
     start = (0, ABSENT)
-    tried, open_ends, furthest = {start}, [start], start
+    tried = {start}
+    open_ends = [start]
+    furthest = start
     while open_ends:
         done, mark = open_ends.pop()
         if done & owed == owed:

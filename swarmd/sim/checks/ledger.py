@@ -17,7 +17,9 @@ import msgspec
 from swarmd.ports import Seconds
 
 #: An outage lasts this long, with this many failed requests in that time, and no longer gap.
-OUTAGE_S, MIN_FAILURES, MAX_GAP_S = 60.0, 10, 15.0
+OUTAGE_S = 60.0
+MIN_FAILURES = 10
+MAX_GAP_S = 15.0
 #: For a message to arrive, and for `status` to be asked again.
 DELIVERY_S: Seconds = 10.0
 #: How long swarmd may still report something that is over.
@@ -127,7 +129,8 @@ def _find_silences(ledger: Ledger) -> Iterator[str]:
 
 def _find_outages(ledger: Ledger) -> Iterator[tuple[Seconds, Seconds]]:
     """Each time at which clients have failed for a minute or more, after the time since when."""
-    start, recent = 0.0, deque[Seconds]()
+    start = 0.0
+    recent = deque[Seconds]()
     for at in _list_unannounced_failures(ledger):
         if not recent or at - recent[-1] > MAX_GAP_S:
             start = at

@@ -48,7 +48,8 @@ def _left_over(view: View, machine: Machine, node: Node) -> str:
         return f"has the links {sorted(links)}, not {sorted(wanted)}"
     if len(machine.engine.networks) != len(networks):
         return f"its engine has {[n.name for n in machine.engine.networks.values()]}"
-    resolvers, own = set(machine.host.kernel.resolvers), {held.address for held in node.addresses}
+    resolvers = set(machine.host.kernel.resolvers)
+    own = {held.address for held in node.addresses}
     return "" if resolvers == own else f"answers for names at {resolvers}, not {own}"
 
 
@@ -109,7 +110,8 @@ def _routes(view: View, machine: Machine, wire: Wire) -> str:
             return f"the route {route.key[1]} lacks its forward auth"
     ingress = next(network for network in view.networks().values() if network.is_ingress)
     for service in routed:
-        leads, shares = proxy.servers.get(service.id, {}), canary_shares(view, service)
+        leads = proxy.servers.get(service.id, {})
+        shares = canary_shares(view, service)
         tasks = [t for t in view.tasks_of(service.id).values() if t.is_running and t.is_wanted]
         backends = {
             attachment.addresses[0]: shares.get(task.spec_version)

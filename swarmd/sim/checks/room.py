@@ -24,7 +24,8 @@ class Room(msgspec.Struct, frozen=True):
 def fits(view: View, node: Node, task: Task) -> bool:
     """Whether the task could go to the node now."""
     spec = view.spec_of(task)
-    needs, free = reserved(spec), room(view, node)
+    needs = reserved(spec)
+    free = room(view, node)
     return (
         node.is_ready
         and may_be_on(spec, node)

@@ -21,7 +21,8 @@ class SimClock:
         #: seconds of this clock per virtual second
         self._rate = 1.0
         #: what it showed when its rate was set last, and the virtual time then
-        self._shown, self._since = 0.0, 0.0
+        self._shown = 0.0
+        self._since = 0.0
         #: how often the host lost its power
         self.boots = 0
         #: by how much somebody has set the wall clock
@@ -41,7 +42,9 @@ class SimClock:
 
     def drift(self, rate: float) -> None:
         """Go faster or slower from now on."""
-        self._shown, self._since, self._rate = self.monotonic(), self._loop.now, rate
+        self._shown = self.monotonic()
+        self._since = self._loop.now
+        self._rate = rate
 
     def set_wall(self, by_s: Seconds) -> None:
         """Offset the wall clock by `by_s`, as a time server or `date` would."""

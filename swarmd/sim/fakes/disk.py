@@ -65,7 +65,9 @@ class SimDisk:
     """The Disk port of one process."""
 
     def __init__(self, state: DiskState, is_alive: Callable[[], bool], chance: Random) -> None:
-        self._state, self._is_alive, self._chance = state, is_alive, chance
+        self._state = state
+        self._is_alive = is_alive
+        self._chance = chance
         self._turn = asyncio.Lock()
 
     def list(self, prefix: str = "") -> Sequence[str]:
@@ -82,7 +84,8 @@ class SimDisk:
         if self._is_alive():
             self.check_room(len(data))
             content = self._state.files[name] = _Content()
-            content.seen, content.durable = bytearray(data), bytearray(data)
+            content.seen = bytearray(data)
+            content.durable = bytearray(data)
 
     def rename(self, old: str, new: str) -> None:
         """As `Disk.rename`."""
@@ -134,7 +137,8 @@ class SimFile:
     """An open file."""
 
     def __init__(self, disk: SimDisk, content: _Content) -> None:
-        self._disk, self._content = disk, content
+        self._disk = disk
+        self._content = content
 
     def size(self) -> int:
         """As `DiskFile.size`."""
@@ -173,7 +177,8 @@ class SimLogFiles:
     """The LogFiles port of one process.  Its patterns are Python's."""
 
     def __init__(self, state: DiskState, is_alive: Callable[[], bool]) -> None:
-        self._state, self._is_alive = state, is_alive
+        self._state = state
+        self._is_alive = is_alive
 
     async def _files(self) -> dict[str, bytes]:
         await asyncio.sleep(0)

@@ -43,7 +43,8 @@ class SimEngine:
     """The Engine port of one process."""
 
     def __init__(self, state: EngineState, is_alive: Callable[[], bool]) -> None:
-        self._state, self._is_alive = state, is_alive
+        self._state = state
+        self._is_alive = is_alive
 
     async def _call(self, low: float = 0.001, high: float = 0.01) -> EngineState:
         await asyncio.sleep(self._state.chance.uniform(low, high))
@@ -321,7 +322,8 @@ class SimEngine:
 
     async def load_image(self, archive: AsyncIterator[bytes]) -> str:
         """As `Engine.load_image`."""
-        state, data = await self._call(), b"".join([chunk async for chunk in archive])
+        state = await self._call()
+        data = b"".join([chunk async for chunk in archive])
         image_id = _load_built(state, data) if not data or b"\0" in data else data.decode()
         state.images.add(image_id)
         return image_id
@@ -501,7 +503,8 @@ def _load_built(state: EngineState, data: bytes) -> str:
             first, *rest = files
             files["manifest.json"] = msgspec.json.encode([{"Config": first, "Layers": rest}])
         [image] = msgspec.json.decode(files["manifest.json"])
-        config, layers = files[image["Config"]], list[bytes]()
+        config = files[image["Config"]]
+        layers = list[bytes]()
         present = [blobs[1:] for name, blobs in state.built.items() if name in state.images]
         for number, digest in enumerate(layers_of(config)):
             below = (

@@ -97,7 +97,8 @@ class Registry:
 
     def push(self, tag: str, *, is_broken: bool = False) -> str:
         """Point one tag to a new image, and return its digest."""
-        digest, prefix = digest_of(self.digest(tag).encode()), BROKEN_DIGEST if is_broken else ""
+        digest = digest_of(self.digest(tag).encode())
+        prefix = BROKEN_DIGEST if is_broken else ""
         self.tags[tag] = prefix + digest[len(prefix) :]
         return self.tags[tag]
 
@@ -182,7 +183,7 @@ class EngineState:
     disk_bytes = 100 << 30
     other_bytes = 0
 
-    def __init__(  # noqa: PLR0915 - one for each part of the state
+    def __init__(
         self,
         name: str,
         clock: SimClock,
@@ -190,8 +191,11 @@ class EngineState:
         kernel: KernelState,
         memory: MemoryState,
     ) -> None:
-        self.name, self.clock, self.chance = name, clock, chance
-        self.kernel, self.memory = kernel, memory
+        self.name = name
+        self.clock = clock
+        self.chance = chance
+        self.kernel = kernel
+        self.memory = memory
         #: the TCP ports at which programs of its host listen
         self.list_host_ports: Callable[[], Collection[int]] = tuple
         self.is_up = True
@@ -225,14 +229,17 @@ class EngineState:
         self.held: set[str] = set()
         self.has_pool = False
         #: "frozen", "hung", "read-only" or empty; and the time that a probe of the pool takes
-        self.pool_fault, self.pool_delay_s = "", 0.0
-        self.is_pool_damaged, self.last_scrub = False, Scrub()
+        self.pool_fault = ""
+        self.pool_delay_s = 0.0
+        self.is_pool_damaged = False
+        self.last_scrub = Scrub()
         #: mountpoint → the directory in the pool to which it leads
         self.links: dict[str, str] = {}
         #: for each snapshot that was sent, whether only its differences were
         self.sent_snapshots: list[bool] = []
         #: the longest that a part of a copy takes, and whether it fails for lack of room
-        self.copy_s, self.is_full = 1.0, False
+        self.copy_s = 1.0
+        self.is_full = False
         #: by container, when it got SIGKILL while it ran
         self.killed_at: dict[str, float] = {}
         #: pulled so far, by name and by digest

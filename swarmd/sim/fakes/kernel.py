@@ -135,7 +135,8 @@ class KernelState:
 
     def _entry(self, words: Sequence[str]) -> None:
         table = self.neighbours if words[0] == "neigh" else self.forwarding
-        device, key = _after(words, "dev"), words[2]
+        device = _after(words, "dev")
+        key = words[2]
         self.link(device)
         if "master" in words:  # what the bridge itself is told is not read back
             return
@@ -162,7 +163,8 @@ class KernelState:
 def _rule(words: Sequence[str]) -> RoutingRule:
     mark, mask = (_after(words, "fwmark") if "fwmark" in words else "0/0").split("/")
     source = _after(words, "from").removesuffix("/32") if "from" in words else ""
-    priority, table = int(_after(words, "pref")), int(_after(words, "lookup"))
+    priority = int(_after(words, "pref"))
+    table = int(_after(words, "lookup"))
     return RoutingRule(priority, int(mark, 16), int(mask, 16), table, source)
 
 
@@ -210,7 +212,8 @@ class SimKernel:
     """The Kernel port of one process."""
 
     def __init__(self, state: KernelState, is_alive: Callable[[], bool]) -> None:
-        self._state, self._is_alive = state, is_alive
+        self._state = state
+        self._is_alive = is_alive
 
     async def nft(self, text: str, *, pid: int = 0) -> None:
         """As `Kernel.nft`."""
@@ -251,7 +254,8 @@ class SimKernel:
         return {pid: self._counters(table, pid) for pid in pids if pid in self._state.tables}
 
     def _counters(self, table: str, pid: int) -> Mapping[str, int]:
-        start, lines = f"add counter ip {table} ", self._state.tables[pid].splitlines()
+        start = f"add counter ip {table} "
+        lines = self._state.tables[pid].splitlines()
         return {line.removeprefix(start): 0 for line in lines if line.startswith(start)}
 
     async def ip(self, lines: Sequence[str]) -> None:

@@ -33,7 +33,8 @@ class SimMemoryFiles:
     """The MemoryFiles port of one process."""
 
     def __init__(self, state: MemoryState, is_alive: Callable[[], bool]) -> None:
-        self._state, self._is_alive = state, is_alive
+        self._state = state
+        self._is_alive = is_alive
 
     def path(self, folder: str) -> str:
         """As `MemoryFiles.path`."""

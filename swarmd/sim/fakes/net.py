@@ -30,7 +30,9 @@ class Fabric:
     """All links; owned by the world."""
 
     def __init__(self, loop: SimLoop, chance: Random, trace: Callable[..., None]) -> None:
-        self.loop, self.chance, self.trace = loop, chance, trace
+        self.loop = loop
+        self.chance = chance
+        self.trace = trace
         #: (from host, to host): nothing passes
         self.cut: set[tuple[str, str]] = set()
         #: pairs of hosts between which only the overlay networks are blocked
@@ -69,7 +71,8 @@ class SimNetwork:
     """The Network port of one process."""
 
     def __init__(self, fabric: Fabric, process: Process) -> None:
-        self._fabric, self._process = fabric, process
+        self._fabric = fabric
+        self._process = process
 
     async def listen(
         self,
@@ -104,11 +107,9 @@ class SimNetwork:
         return is_up
 
     def _reaches(self, host: str) -> bool:
-        here, there, passes = (
-            self._process.host,
-            self._process.host.world_host(host),
-            self._fabric.passes,
-        )
+        here = self._process.host
+        there = self._process.host.world_host(host)
+        passes = self._fabric.passes
         return there.has_power and passes(here.name, there.name) and passes(there.name, here.name)
 
     async def open_datagrams(
@@ -150,8 +151,10 @@ class _Listener:
         accept: Callable[[Connection], Awaitable[None]],
     ) -> None:
         self.process = process
-        self._fabric, self._key = fabric, key
-        self._credentials, self._accept = credentials, accept
+        self._fabric = fabric
+        self._key = key
+        self._credentials = credentials
+        self._accept = accept
 
     @property
     def port(self) -> int:
@@ -176,7 +179,8 @@ class _Listener:
             self.process,
             msgspec.structs.replace(client_peer, host=client.host.address),
         )
-        ours.other, theirs.other = theirs, ours
+        ours.other = theirs
+        theirs.other = ours
         self._fabric.streams |= {ours: None, theirs: None}
         self.process.spawn(self._accept(theirs))
         return ours
@@ -200,7 +204,8 @@ class _End:
     """One end of a stream: the Connection of its process."""
 
     def __init__(self, fabric: Fabric, process: Process, peer: Peer) -> None:
-        self.process, self.peer = process, peer
+        self.process = process
+        self.peer = peer
         self.other: _End | None = None
         self._fabric = fabric
         self._received: deque[bytes] = deque()
@@ -261,7 +266,8 @@ class _End:
     def _tell_other(self, why: str) -> None:
         other = self.other
         assert other is not None
-        here, there = self.process.host.name, other.process.host.name
+        here = self.process.host.name
+        there = other.process.host.name
         if self._fabric.passes(here, there):
             other.ended_by_peer(why)
         else:
@@ -290,11 +296,13 @@ class _End:
 
     def _deliver(self) -> None:
         self._pump = None
-        other, now = self.other, self._fabric.loop.now
+        other = self.other
+        now = self._fabric.loop.now
         assert other is not None
         if not self._sent:
             return
-        here, there = self.process.host, other.process.host
+        here = self.process.host
+        there = other.process.host
         if not self._fabric.passes(here.name, there.name) or not there.has_power:
             since = self._stuck_since = self._stuck_since or now
             if now - since >= BREAK_S:
@@ -328,14 +336,17 @@ class _Socket:
         key: tuple[str, int],
         receive: Callable[[bytes, Address], None],
     ) -> None:
-        self.process, self.receive = process, receive
-        self._fabric, self._key = fabric, key
+        self.process = process
+        self.receive = receive
+        self._fabric = fabric
+        self._key = key
 
     def send(self, data: bytes, to: Address) -> None:
         """As `Datagrams.send`."""
         if not self.process.is_alive:
             return
-        fabric, chance = self._fabric, self._fabric.chance
+        fabric = self._fabric
+        chance = self._fabric.chance
         host, port = to.rsplit(":", 1)
         for _ in range(2 if chance.random() < fabric.double else 1):
             if chance.random() < fabric.loss:
@@ -349,7 +360,8 @@ class _Socket:
         target = self._fabric.sockets.get(key)
         if target is None or not target.process.is_alive:
             return
-        source, there = self.process.host, target.process.host
+        source = self.process.host
+        there = target.process.host
         if self._fabric.passes(source.name, there.name):
             self._fabric.trace("datagram", source.name, there.name, data)
             target.receive(data, Address(f"{self._key[0]}:{self._key[1]}"))

@@ -97,7 +97,8 @@ class Wire:
 
     def _tunnelled(self, source: Machine, network: Network, address: str) -> Machine | None:
         """The host to which the VXLAN port sends what is for an address, if that has one too."""
-        kernel, port = source.host.kernel, vxlan_name(network.vni)
+        kernel = source.host.kernel
+        port = vxlan_name(network.vni)
         mac = kernel.neighbours.get((port, address), "")
         target = self._by_address.get(kernel.forwarding.get((port, mac), ""))
         return target if target is not None and _has_bridge(target, network) else None
@@ -105,7 +106,8 @@ class Wire:
 
 def _has_bridge(machine: Machine, network: Network) -> bool:
     """The bridge stands, with a VXLAN port of the right number in it."""
-    links, bridge = machine.host.kernel.links, bridge_name(network.vni)
+    links = machine.host.kernel.links
+    bridge = bridge_name(network.vni)
     port = links.get(vxlan_name(network.vni))
     return bridge in links and port is not None and port.master == bridge
 

@@ -26,7 +26,8 @@ _Files = dict[str, tuple[str, ...]]
 
 def write_data(state: EngineState, volume: str, text: str, size_bytes: int) -> str | None:
     """Write to a volume as a task would.  Returns the write, or None if its pool lacks the room."""
-    path, write = state.locate(volume), make_large_write(text, size_bytes)
+    path = state.locate(volume)
+    write = make_large_write(text, size_bytes)
     if path.startswith(POOL_PATH) and _count_used(state, [write]) > state.pool_bytes:
         return None
     state.directories[path] += (write,)
@@ -142,7 +143,8 @@ class SimPool(Programs):
 
     def _read(self, directory: str) -> _Files:
         """What lies below it, by the rest of the path."""
-        prefix, items = f"{directory}/", self._state.directories.items()
+        prefix = f"{directory}/"
+        items = self._state.directories.items()
         return {
             path.removeprefix(prefix): writes for path, writes in items if path.startswith(prefix)
         }

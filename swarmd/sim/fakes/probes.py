@@ -7,14 +7,16 @@ from swarmd.sim.fakes.net import Fabric
 from swarmd.sim.host import Host
 
 #: As `dataplane.dns.probe`: a packet a second, three times.
-_TRIES, _PAUSE_S = 3, 1.0
+_TRIES = 3
+_PAUSE_S = 1.0
 
 
 class Probes:
     """Simulates one host's probes of other nodes, and is its `Echo` port."""
 
     def __init__(self, fabric: Fabric, host: Host) -> None:
-        self._fabric, self._host = fabric, host
+        self._fabric = fabric
+        self._host = host
 
     async def is_answered(self, address: str) -> bool:
         """As `Ports.probe`."""
@@ -43,7 +45,8 @@ class Probes:
 
     def _find_mtus(self, address: str) -> tuple[int, ...]:
         """The MTUs here and there; empty if no answer comes back.  No swarmd need run there."""
-        kernel, passes = self._host.kernel, self._fabric.passes
+        kernel = self._host.kernel
+        passes = self._fabric.passes
         for (device, known), mac in kernel.neighbours.items():
             target = kernel.forwarding.get((device, mac))
             if known == address and device.startswith(VXLAN_PREFIX) and target is not None:

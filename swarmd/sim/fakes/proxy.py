@@ -130,9 +130,12 @@ class ProxyState:
 
     def end(self) -> None:
         """The process exits."""
-        self.serving, self.table, self.servers = None, ProxyTable(), {}
+        self.serving = None
+        self.table = ProxyTable()
+        self.servers = {}
         self.is_hung = False
-        self.samples, self.traffic = {}, TrafficLog()
+        self.samples = {}
+        self.traffic = TrafficLog()
         self.busy_addresses = set()
 
 
@@ -140,7 +143,8 @@ class SimProxy:
     """See `Proxy`."""
 
     def __init__(self, state: ProxyState, is_alive: Callable[[], bool]) -> None:
-        self._state, self._is_alive = state, is_alive
+        self._state = state
+        self._is_alive = is_alive
         self._silent_checks = 0
         self._servers: Servers = {}
 
@@ -183,8 +187,11 @@ class SimProxy:
         await asyncio.sleep(self._state.start_s)
         if self._is_alive():
             state = self._state
-            state.serving, state.table, state.servers = serving, table, self._servers
-            state.starts, state.samples = state.starts + 1, {}
+            state.serving = serving
+            state.table = table
+            state.servers = self._servers
+            state.starts = state.starts + 1
+            state.samples = {}
 
     async def refusal(self, table: ProxyTable) -> str:
         """See `Proxy`."""

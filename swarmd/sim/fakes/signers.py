@@ -78,7 +78,8 @@ class SimAcme:
     """
 
     def __init__(self, hosts: Callable[[], Sequence[Host]], violate: Callable[[str], None]) -> None:
-        self._hosts, self._violate = hosts, violate
+        self._hosts = hosts
+        self._violate = violate
         self._keys = 0
         self.dns = SimZones()
         self.life: Timestamp = 90 * 86_400 * _SECOND

@@ -11,7 +11,8 @@ from swarmd.sim.fakes.engine_state import BROKEN, EngineState, fate_of
 from swarmd.store.apply import Touched
 from swarmd.store.view import View
 
-_READY_PORT, _LIVE_PORT = 80, 81
+_READY_PORT = 80
+_LIVE_PORT = 81
 #: The container labels of a service with probes.
 PROBED = {
     READY: f"http://:{_READY_PORT}/up interval=1s retries=2",
@@ -51,7 +52,8 @@ class Servers:
         status = task.status
         if status.container is None or not options_of(view.spec_of(task)).ready:
             return ""
-        here, answered = status.container.container_id, self._answered
+        here = status.container.container_id
+        answered = self._answered
         if task.is_running and (here, _READY_PORT, True) not in answered:
             return f"task {task.id} runs, but has never been ready"
         is_of_probe = status.err not in (UNREACHABLE, EXITED)
@@ -67,7 +69,8 @@ class SimTaskProbes:
     """The TaskProbes port of one host."""
 
     def __init__(self, servers: Servers, engine: EngineState) -> None:
-        self._servers, self._engine = servers, engine
+        self._servers = servers
+        self._engine = engine
 
     async def ask(self, request: ProbeRequest) -> str:
         """See `TaskProbes.ask`."""

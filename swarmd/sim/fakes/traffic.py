@@ -36,5 +36,6 @@ class TrafficLog:
 
     def pop(self, keys: Collection[RouteKey]) -> list[tuple[RouteKey, Traffic]]:
         """As `Proxy.pop_traffic`."""
-        entries, self._entries = self._entries, []
+        entries = self._entries
+        self._entries = []
         return [entry for entry in entries if entry[0] in keys]

@@ -31,7 +31,8 @@ def unpack_files(archive: bytes) -> list[str]:
 
 class _SimTree:
     def __init__(self, state: EngineState, root: str) -> None:
-        self._state, self._root = state, root
+        self._state = state
+        self._root = root
         self._staged: dict[str, bytes] = {}
 
     def _load(self) -> dict[str, tuple[Entry, bytes]]:

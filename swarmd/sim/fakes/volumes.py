@@ -109,7 +109,8 @@ class Programs:
     """What the programs of one process have in common."""
 
     def __init__(self, state: EngineState, is_alive: Callable[[], bool]) -> None:
-        self._state, self._is_alive = state, is_alive
+        self._state = state
+        self._is_alive = is_alive
 
     async def _work(self, most_s: float = 0.02) -> dict[str, tuple[str, ...]]:
         """The host's directories, after a while."""
@@ -277,7 +278,8 @@ class SimArchive(Programs):
 
     async def _opened(self, repository: Repository, *, creates: bool = False) -> list[Snapshot]:
         await self._work(0.3)
-        storage, password = self._storage, repository.environment["RESTIC_PASSWORD"]
+        storage = self._storage
+        password = repository.environment["RESTIC_PASSWORD"]
         storage.check_access(repository)
         if creates:
             storage.passwords.setdefault(repository.location, password)
@@ -331,7 +333,8 @@ class SimArchive(Programs):
         tags: Sequence[str],
     ) -> Snapshot:
         """See `Archive`."""
-        listed, directories = await self._opened(repository), await self._work(self._state.copy_s)
+        listed = await self._opened(repository)
+        directories = await self._work(self._state.copy_s)
         saved: dict[str, tuple[str, ...] | bytes]
         if isinstance(content, tuple):
             saved = {path.split("/")[-2]: directories[path] for path in content}

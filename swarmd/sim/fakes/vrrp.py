@@ -20,7 +20,8 @@ class Router:
         self.host = host
         self.config: VrrpConfig | None = None
         self.is_running = False
-        self.fitness, self.renewed_at = Fitness.FAILING, 0.0
+        self.fitness = Fitness.FAILING
+        self.renewed_at = 0.0
         self.missed_adverts = 0
         #: the peer to which it was last told to relay connections
         self.relays_to = ""
@@ -35,7 +36,8 @@ class Router:
     @property
     def is_holder(self) -> bool:
         """Whether the host has the address."""
-        config, links = self.config, self.host.kernel.links
+        config = self.config
+        links = self.host.kernel.links
         return config is not None and config.address in links[config.interface].addresses
 
     async def check_config(self, _config: VrrpConfig) -> None:
@@ -46,7 +48,8 @@ class Router:
     def set_holder(self, *, is_holder: bool) -> None:
         """Add or remove the address."""
         if self.config:
-            link, own = self.host.kernel.links[self.config.interface], f"{self.config.address}/32"
+            link = self.host.kernel.links[self.config.interface]
+            own = f"{self.config.address}/32"
             subnets = [subnet for subnet in link.subnets if subnet != own]
             if is_holder:
                 subnets.append(own)
@@ -55,7 +58,9 @@ class Router:
     def end(self) -> None:
         """The process exits, and its files go."""
         self.set_holder(is_holder=False)
-        self.config, self.is_running, self.is_retaining = None, False, False
+        self.config = None
+        self.is_running = False
+        self.is_retaining = False
 
 
 class Segment:
@@ -100,7 +105,8 @@ class Segment:
         return fitness, router.is_holder, router.host.name
 
     def _yields_to(self, router: Router, holder: Router) -> bool:
-        own, other = router.config, holder.config
+        own = router.config
+        other = holder.config
         return (
             bool(own and other and own.source in other.peers and other.source in own.peers)
             and not (router.is_blocked or holder.is_blocked)
@@ -113,7 +119,9 @@ class SimVrrp:
     """See `Vrrp`."""
 
     def __init__(self, segment: Segment, name: str, is_alive: Callable[[], bool]) -> None:
-        self._segment, self._router, self._is_alive = segment, segment.routers[name], is_alive
+        self._segment = segment
+        self._router = segment.routers[name]
+        self._is_alive = is_alive
 
     def may_run(self) -> bool:
         """See `Vrrp`."""
@@ -136,8 +144,11 @@ class SimVrrp:
         """See `Vrrp`."""
         if self._is_alive():
             router = self._router
-            router.config, router.is_running, router.is_outdated = config, True, False
-            router.fitness, router.missed_adverts = Fitness.FAILING, 0
+            router.config = config
+            router.is_running = True
+            router.is_outdated = False
+            router.fitness = Fitness.FAILING
+            router.missed_adverts = 0
             self._segment.keep_electing()
 
     async def is_outdated(self) -> bool:

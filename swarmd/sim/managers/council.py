@@ -35,14 +35,17 @@ class Replica:
     """One manager's Raft member and store, for the lifetime of one process."""
 
     def __init__(self, council: "Council", machine: Machine, process: Process) -> None:
-        self._council, self._machine = council, machine
-        host, life = machine.host, f"{council.seed} {machine.name} {machine.lives}"
+        self._council = council
+        self._machine = machine
+        host = machine.host
+        life = f"{council.seed} {machine.name} {machine.lives}"
         random = SimRandom(life)
         crypto = SimCrypto(random.token)
         self._disk = SimDisk(host.disk, lambda: process.is_alive, Random(f"disk {life}"))
         self._network = SimNetwork(council.fabric, process)
         self._credentials = _credentials(crypto, machine.name)
-        sealer, raft_id = KeySealer(crypto, b"key"), identity.read_id(self._disk)
+        sealer = KeySealer(crypto, b"key")
+        raft_id = identity.read_id(self._disk)
         if raft_id is None:
             begin = identity.join if council.has_begun else identity.bootstrap
             raft_id = begin(self._disk, sealer, random, CONFIG)

@@ -64,7 +64,8 @@ class Members:
         The change that made it so must be committed.  Until then a lost disk may still count as a
         voter, and the loss of a second one would leave two of four: no majority.
         """
-        leader, replicas = self.leader(), self._council.replicas
+        leader = self.leader()
+        replicas = self._council.replicas
         if leader is None or len(replicas) < len(self._council.machines):
             return False
         status = leader.raft.status()

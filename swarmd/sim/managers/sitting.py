@@ -13,7 +13,8 @@ from swarmd.sim.outcome import Mix
 from swarmd.sim.world import Machine
 
 #: Virtual seconds of faults, and the time limit for converging afterwards.
-SAFETY_S, LIVENESS_S = 25.0, 60.0
+SAFETY_S = 25.0
+LIVENESS_S = 60.0
 #: The faults that affect a manager's records.
 FAULTS = (
     "kill",

@@ -22,7 +22,11 @@ from swarmd.sim.workloads.client import Client
 from swarmd.sim.world import World
 
 STACK = "shop"
-DB, MIGRATE, WEB, WORKER, DUMP = "db", "migrate", "web", "worker", "dump"
+DB = "db"
+MIGRATE = "migrate"
+WEB = "web"
+WORKER = "worker"
+DUMP = "dump"
 #: In the order in which they start.
 SERVICES = (DB, MIGRATE, WEB, WORKER, DUMP)
 #: Virtual seconds of faults: enough for a due time and a few releases.
@@ -41,7 +45,8 @@ class Application:
     """A pipeline that deploys the stack, an operator who scales it, and the worker's load."""
 
     def __init__(self, world: World, client: Client) -> None:
-        self._world, self._client = world, client
+        self._world = world
+        self._client = client
         chance = self._chance = Random(f"application {world.seed}")
         self._is_busy = False
         self._deployments = 0
@@ -84,7 +89,8 @@ class Application:
 
     def _prepare_release(self) -> None:
         """Change the files, or leave them as they are."""
-        chance, number = self._chance, self._deployments
+        chance = self._chance
+        number = self._deployments
         if chance.random() < 0.2:
             return
         if chance.random() < 0.2:
@@ -99,7 +105,8 @@ class Application:
 
     async def _deploy(self, terms: str) -> None:
         self._deployments += 1
-        header, write = f"d{self._deployments}{terms}", self._client.write
+        header = f"d{self._deployments}{terms}"
+        write = self._client.write
         for name in SERVICES:
             body = json.dumps(self._spec(name)).encode()
             try:

@@ -30,10 +30,14 @@ class BadReleases:
     """A user who releases and scales the service, and its visitors."""
 
     def __init__(self, world: World, client: Client) -> None:
-        self._world, self._client = world, client
+        self._world = world
+        self._client = client
         self._chance = chance = Random(f"bad releases {world.seed}")
         self._view: View | None = None
-        self._release, self._status, self._replicas, self._next_at = 0, 200, 2, 0.0
+        self._release = 0
+        self._status = 200
+        self._replicas = 2
+        self._next_at = 0.0
         self._mode = chance.choice((CheckMode.ENFORCE, CheckMode.ENFORCE, CheckMode.REPORT))
         self._has_data = chance.random() < 0.4
         world.on_newer.append(self._follow)
@@ -78,8 +82,10 @@ class BadReleases:
         if self._chance.random() < 0.25:
             self._replicas = self._replicas % 3 + 1
         else:
-            self._release, self._status = self._release + 1, self._chance.choice((200, 404, 500))
-        spec, version = self._build_spec(), str(found.version["Index"])
+            self._release = self._release + 1
+            self._status = self._chance.choice((200, 404, 500))
+        spec = self._build_spec()
+        version = str(found.version["Index"])
         await self._client.write("service_update", "POST", found.id, spec, version=version)
 
     def _build_spec(self) -> bytes:
@@ -113,7 +119,8 @@ def find_wrong_verdict(before: View, view: View) -> str:
             return f"the good release {stored.spec.image} has failed: {stored.answers}"
         if stored.proven_at and former and former.check_state is CheckState.FAILED:
             return f"the bad release {stored.spec.image} has become the last good version"
-    spec, status = view.spec(service), service.update_status
+    spec = view.spec(service)
+    status = service.update_status
     if status and status.failure and status.failure.has_bad_answers:
         if spec.labels[ANSWER_CHECK] == CheckMode.REPORT:
             return f"{_NAME} has met its failure action without asking for that"

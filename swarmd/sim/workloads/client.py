@@ -144,10 +144,8 @@ class Client:
         """Ship an image of these layers, and return its name.  Raises SwarmError, UnansweredError."""
         config = msgspec.json.encode({"rootfs": {"diff_ids": list(map(digest_of, layers))}})
         name = built_name(stack, service, "amd64", digest_of(config))
-        manager, request = (
-            manager or self._anyone(),
-            _request("POST", stack, b"", {"name": name}, ""),
-        )
+        manager = manager or self._anyone()
+        request = _request("POST", stack, b"", {"name": name}, "")
         answer = await self._ask("stack_layers", request, manager)
         assert isinstance(answer.body, bytes)
         known = count_known(layers_of(config), msgspec.json.decode(answer.body)["Chains"])

@@ -27,7 +27,8 @@ from swarmd.store.losses import find_newest_copy
 from swarmd.store.view import View
 from swarmd.volumes.repository import index_files_by_dump
 
-LOCATION, SECRET = "s3:https://s3.test/backups", "store"
+LOCATION = "s3:https://s3.test/backups"
+SECRET = "store"  # noqa: S105 - the name of a secret
 #: Labels for each mode of backups.
 MODES: tuple[dict[str, str], ...] = (
     {},
@@ -77,7 +78,8 @@ async def upload_archive(manager: Machine, run: str, *, is_complete: bool = True
 
 async def download_archive(manager: Machine, run: str) -> tuple[str, ...]:
     """The writes in the archive of an export.  Raises SwarmError or UnansweredError."""
-    request, writes = Request(method="GET", target="/", version=API, params={"id": run}), []
+    request = Request(method="GET", target="/", version=API, params={"id": run})
+    writes = []
 
     async def download(daemon: Daemon) -> None:
         body = (await daemon.volumes.download(request)).body
@@ -112,12 +114,15 @@ class DataClient:
     """Asks for operations on the slots of one service, cancels some, and breaks disks and storage."""
 
     def __init__(self, world: World, client: Client, service: str) -> None:
-        self._world, self._client, self._service = world, client, service
+        self._world = world
+        self._client = client
+        self._service = service
         self._chance = Random(f"data {world.seed}")
 
     async def once(self) -> None:
         """Raises SwarmError or UnansweredError."""
-        world, chance = self._world, self._chance
+        world = self._world
+        chance = self._chance
         managers = [
             machine
             for machine in world.live()
@@ -127,7 +132,8 @@ class DataClient:
             raise UnansweredError("no manager")
         manager = chance.choice(managers)
         assert manager.manager is not None
-        view, roll = manager.manager.store.view(), chance.random()
+        view = manager.manager.store.view()
+        roll = chance.random()
         if view.cluster is None or settings.BACKUP_TO not in view.cluster.spec.labels:
             await set_up_backups(self._client, manager)
         elif view.losses() and roll < 0.5:
@@ -156,7 +162,8 @@ class DataClient:
 
     async def _copy_archive(self, manager: Machine) -> None:
         """An import, of which some break off, or an export."""
-        action, slot = self._chance.choice((Action.IMPORT, Action.EXPORT)), f"{self._service}.1"
+        action = self._chance.choice((Action.IMPORT, Action.EXPORT))
+        slot = f"{self._service}.1"
         request = {"Action": action, "Slot": slot, "Volume": "/d", "Replace": True}
         await self._client.write("operation_create", "POST", "", json.dumps(request).encode())
         await asyncio.sleep(0.2)
@@ -179,7 +186,8 @@ class DataClient:
         """`node update --label-rm`.  The operators of nodes run `node rm`."""
         labels = {key: value for key, value in node.spec.labels.items() if key != label}
         spec = {"Labels": labels, "Role": node.spec.role, "Availability": node.spec.availability}
-        body, version = json.dumps(spec).encode(), str(node.meta.version)
+        body = json.dumps(spec).encode()
+        version = str(node.meta.version)
         await self._client.write("node_update", "POST", node.id, body, version=version)
 
     async def _end_loss(self, view: View, loss: Loss) -> None:
@@ -218,7 +226,8 @@ class DataClient:
         self._world.loop.call_later(4.0, remove)
 
     def _request(self, view: View) -> dict[str, object]:
-        slot, roll = f"{self._service}.{self._chance.choice((1, 1, 2))}", self._chance.random()
+        slot = f"{self._service}.{self._chance.choice((1, 1, 2))}"
+        roll = self._chance.random()
         last = view.operations().get(f"{slot}/{Action.BACKUP}")
         if roll < 0.3 and last and last.backup:
             return {
@@ -236,7 +245,9 @@ class DataChecks:
     """Follows the content of each slot's volume `VOLUME-SLOT`."""
 
     def __init__(self, world: World, service: str, volume: str) -> None:
-        self._world, self._service, self._volume = world, service, volume
+        self._world = world
+        self._service = service
+        self._volume = volume
         #: slot → the writes that its next task must find, and who made the last
         self._newest: dict[int, tuple[tuple[str, ...], str]] = {}
         #: slot → the dump that was restored since its last start
@@ -261,7 +272,8 @@ class DataChecks:
 
     def follow(self, before: View, view: View) -> list[Operation]:
         """Note the restores that have ended.  Returns them, with the moves."""
-        self._view, ended = view, []
+        self._view = view
+        ended = []
         self._follow_homes(before, view)
         self._follow_mirrors(before, view)
         for operation in view.operations().values():
@@ -301,7 +313,8 @@ class DataChecks:
 
     def _follow_homes(self, before: View, view: View) -> None:
         for node, label, slot in _list_homes(before, self._service):
-            later, loss = view.node(node.id), view.losses().get(label)
+            later = view.node(node.id)
+            loss = view.losses().get(label)
             if later is None:
                 self._world.trace("home removed", slot)
                 self._lost.setdefault(slot, not find_newest_copy(before, (self._service, slot)))
@@ -387,7 +400,8 @@ class DataChecks:
 
     def _check_uploads(self, machine: Machine, container: Container, slot: int) -> None:
         """The first task after a restore finds the files that were saved beside the dump."""
-        name, dump_id = f"{UPLOADS}-{slot}", self._restored.pop(slot, "")
+        name = f"{UPLOADS}-{slot}"
+        dump_id = self._restored.pop(slot, "")
         if not dump_id or name not in machine.engine.volumes_of(container.id):
             return
         storage = self._world.storage

@@ -15,8 +15,13 @@ from swarmd.sim.workloads.client import Client
 from swarmd.sim.workloads.data import MODES, UPLOADS, DataClient
 from swarmd.sim.world import World
 
-CRON, ELASTIC, MOBILE, DATABASE = "cron", "elastic", "mobile", "database"
-PICKY, URGENT, FILLER = "picky", "urgent", "filler"
+CRON = "cron"
+ELASTIC = "elastic"
+MOBILE = "mobile"
+DATABASE = "database"
+PICKY = "picky"
+URGENT = "urgent"
+FILLER = "filler"
 #: They share a volume, and have the home of the first.  Every fourth seed has them.
 SHARERS = ("writer", "reader")
 FLEET = (CRON, ELASTIC, MOBILE, DATABASE, PICKY, URGENT, FILLER)
@@ -44,7 +49,8 @@ class Fleet:
     """Clients that create, change and remove these services, and the load of the autoscaled one."""
 
     def __init__(self, world: World, client: Client) -> None:
-        self._world, self._client = world, client
+        self._world = world
+        self._client = client
         chance = self._chance = Random(f"fleet {world.seed}")
         self._constraints = chance.choice(_CONSTRAINTS)
         self._data = DataClient(world, client, DATABASE)
@@ -84,7 +90,8 @@ class Fleet:
 
     async def once(self) -> None:
         """Change the load, one service or its data, or nothing: moves start only in a settled service."""
-        chance, results = self._chance, self._world.prometheus.results
+        chance = self._chance
+        results = self._world.prometheus.results
         roll = chance.random()
         try:
             if self._uncreated:
@@ -122,13 +129,15 @@ class Fleet:
             )
 
     def _spec(self, name: str) -> dict[str, Any]:
-        chance, labels = self._chance, dict(self._labels[name])
+        chance = self._chance
+        labels = dict(self._labels[name])
         container: dict[str, Any] = {"Image": "busybox", "Env": [f"V={self._versions[name]}"]}
         task = {"ContainerSpec": container, "RestartPolicy": {"Delay": 500_000_000}}
         replicas = chance.randint(4, 7) if name in (MOBILE, FILLER) else chance.randint(1, 4)
         mode = {"Replicated": {"Replicas": replicas}}
         if name == CRON:
-            container["Image"], mode = WORK, {"ReplicatedJob": {}}
+            container["Image"] = WORK
+            mode = {"ReplicatedJob": {}}
         elif name == ELASTIC:
             labels |= {settings.MIN: chance.choice("012"), settings.MAX: chance.choice("236")}
         elif name == DATABASE:

@@ -27,14 +27,17 @@ class Followers:
     """The publisher of the image, its registry, and the users of the services."""
 
     def __init__(self, world: World, client: Client) -> None:
-        self._world, self._client = world, client
+        self._world = world
+        self._client = client
         self._chance = Random(f"followers {world.seed}")
         self._first_digest = world.registry.push(_TAG)
-        self.branch, self._is_followed = Repository(world, client), False
+        self.branch = Repository(world, client)
+        self._is_followed = False
 
     async def once(self) -> None:
         """Push an image or a commit, break or repair the registry, or send one request."""
-        registry, chance = self._world.registry, self._chance
+        registry = self._world.registry
+        chance = self._chance
         roll = chance.random()
         if roll < 0.015:
             registry.push(_TAG, is_broken=chance.random() < 0.5)
@@ -66,7 +69,8 @@ class Followers:
         self._is_followed = True
 
     async def _use(self, name: str) -> None:
-        write, spec = self._client.write, self._build_spec(name)
+        write = self._client.write
+        spec = self._build_spec(name)
         try:
             version = await self._client.version("service_inspect", name)
         except NotFoundError:
@@ -104,7 +108,8 @@ class FollowerChecks:
         for stored in view.all_specs():
             if before and before.stored_spec(stored.service_id, stored.version):
                 continue
-            name, digest = stored.spec.name, stored.image_digest
+            name = stored.spec.name
+            digest = stored.image_digest
             if name == SERVICE:
                 continue
             if (name, digest) in self._deployed:
@@ -120,7 +125,9 @@ class FollowerChecks:
         return next(filter(None, problems), "")
 
     def _describe_lag(self, view: View, service: Service) -> str:
-        name, state, current = service.name, service.following, view.current(service)
+        name = service.name
+        state = service.following
+        current = view.current(service)
         latest = self._world.registry.tags[_TAG]
         if state is None or state.latest != latest or state.problem or state.is_watched:
             return f"{name} has not finished with {latest}: {state}"

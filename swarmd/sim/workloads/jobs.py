@@ -33,14 +33,16 @@ class JobClients:
     """Clients that create, change and remove jobs."""
 
     def __init__(self, world: World, client: Client, wishes: Wishes) -> None:
-        self._client, self._wishes = client, wishes
+        self._client = client
+        self._wishes = wishes
         self._chance = Random(f"jobs {world.seed}")
         self._number = 0
 
     async def once(self, name: str) -> None:
         """Create, change or remove the named job.  Raises SwarmError or UnansweredError."""
         wishes = self._wishes.jobs
-        before, wishes[name] = wishes.get(name), None
+        before = wishes.get(name)
+        wishes[name] = None
         try:
             wishes[name] = await self._ask(name, before)
         except SwarmError:

@@ -38,7 +38,9 @@ class Operator:
     """A simulated operator who changes the nodes of one world."""
 
     def __init__(self, world: World, client: Client, wishes: Wishes) -> None:
-        self._world, self._client, self._wishes = world, client, wishes
+        self._world = world
+        self._client = client
+        self._wishes = wishes
         self._chance = Random(f"operator {world.seed}")
         self._busy: set[str] = set()
         #: the newest state that anybody has
@@ -169,7 +171,8 @@ class Operator:
     async def _depart(self, machine: Machine) -> None:
         self._world.trace("leaves", machine.name)
         request = Request(method="POST", target="/swarm/leave", version=API, query={"force": "1"})
-        machine.undisturbed_since, machine.is_leaving = self._world.loop.now, True
+        machine.undisturbed_since = self._world.loop.now
+        machine.is_leaving = True
         await at(machine, lambda daemon: daemon.nouns.handlers()["swarm_leave"](request))
 
     async def _join(self, machine: Machine) -> None:

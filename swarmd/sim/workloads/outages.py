@@ -25,7 +25,8 @@ from swarmd.sim.world import Machine, World
 
 _EPISODES = 3
 #: Virtual seconds: of a lasting fault, and for tasks to start after a change.
-_FAULT_S, _SETTLE_S = 100.0, 20.0
+_FAULT_S = 100.0
+_SETTLE_S = 20.0
 _MAINTENANCE = ("restart", "reboot", "engine-upgraded")
 
 
@@ -37,11 +38,13 @@ class Outages:
     """Deploys the site, and runs a few episodes.  `names` limits them, and the brief faults."""
 
     def __init__(self, world: World, client: Client, names: Sequence[str] = ()) -> None:
-        self._world, self._client = world, client
+        self._world = world
+        self._client = client
         self._chance = Random(f"outages {world.seed}")
         self._visitors = Visitors(world, client)
         self._ledger = self._visitors.ledger
-        self._brief_faults, self._maintenance = Faults(world, names), Faults(world, _MAINTENANCE)
+        self._brief_faults = Faults(world, names)
+        self._maintenance = Faults(world, _MAINTENANCE)
         self._names = list(names) or [*self.KINDS, "brief"]
         self._releases = 0
 
@@ -152,7 +155,8 @@ class Outages:
         others = [machine.name for machine in self._world.machines if machine is not home]
         if not others:
             return
-        here, there = home.name, self._chance.choice(others)
+        here = home.name
+        there = self._chance.choice(others)
         with self._record_fault(f"{here}.*{there}|{there}.*{here}|overlay", needs_person=True):
             self._world.fabric.blocked_overlays.add(frozenset((here, there)))
             await asyncio.sleep(_FAULT_S)

@@ -34,7 +34,8 @@ class PayloadClients:
     """Clients that create, change and remove secrets and configs."""
 
     def __init__(self, world: World, client: Client, wishes: Wishes) -> None:
-        self._client, self._wishes = client, wishes
+        self._client = client
+        self._wishes = wishes
         self._chance = Random(f"payloads {world.seed}")
         self._number = 0
         #: what the secret's requests add to their body, in the runs that generate it
@@ -42,8 +43,10 @@ class PayloadClients:
 
     async def once(self, name: str) -> None:
         """Create, update or remove a secret or config.  Raises SwarmError or UnansweredError."""
-        kind, wishes = PAYLOADS[name], self._wishes.payloads
-        before, wishes[name] = wishes.get(name, b""), None
+        kind = PAYLOADS[name]
+        wishes = self._wishes.payloads
+        before = wishes.get(name, b"")
+        wishes[name] = None
         try:
             try:
                 found = await self._client.read(f"{kind}_inspect", name)

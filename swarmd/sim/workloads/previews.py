@@ -47,7 +47,8 @@ class Previews:
     """The clients, and the checks of what they were promised."""
 
     def __init__(self, world: World, client: Client) -> None:
-        self._world, self._client = world, client
+        self._world = world
+        self._client = client
         self._chance = Random(f"previews {world.seed}")
         self._stacks: list[_Stack] = []
         self._count = 0
@@ -90,7 +91,8 @@ class Previews:
 
     async def _set_ttl(self, stack: _Stack, ttl_s: int) -> float:
         """Return the earliest time at which that TTL may end."""
-        sent_at, body = self._world.loop.now, json.dumps({"TTL": ttl_s * SECOND}).encode()
+        sent_at = self._world.loop.now
+        body = json.dumps({"TTL": ttl_s * SECOND}).encode()
         await self._client.write("stack_expiry_update", "POST", stack.name, body)
         return sent_at + ttl_s * (1 - SLEW) - _CLOCK_ERROR_S
 
@@ -111,7 +113,8 @@ class Previews:
         world = self._world
         for stack in self._stacks:
             if (expiry := view.expiries().get(stack.name)) and expiry.has_expired:
-                stack.has_expired, stack.clean_nodes = True, expiry.clean_nodes
+                stack.has_expired = True
+                stack.clean_nodes = expiry.clean_nodes
             hosts = {host.name for host in world.machines if stack.volume in host.engine.volumes}
             if (lost := stack.hosts - hosts) and world.loop.now < stack.safe_until:
                 world.violate(f"volume {stack.volume} had to stay, and is gone from {min(lost)}")

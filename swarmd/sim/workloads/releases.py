@@ -57,13 +57,15 @@ class ReleaseClients:
     """Clients that deploy working and broken versions of one service."""
 
     def __init__(self, world: World, client: Client, wishes: Wishes) -> None:
-        self._client, self._wishes = client, wishes
+        self._client = client
+        self._wishes = wishes
         self._chance = Random(f"releases {world.seed}")
         self._number = 0
 
     async def once(self) -> None:
         """Deploy a new version.  Raises SwarmError or UnansweredError."""
-        before, self._wishes.release = self._wishes.release, None
+        before = self._wishes.release
+        self._wishes.release = None
         try:
             self._wishes.release = await self._ask(before)
         except SwarmError:
@@ -223,7 +225,9 @@ class Canaries:
     """Clients that release, scale and roll back the service, and steer its updates."""
 
     def __init__(self, world: World, client: Client, has_route: bool) -> None:
-        self._world, self._client, self._has_route = world, client, has_route
+        self._world = world
+        self._client = client
+        self._has_route = has_route
         self._chance = Random(f"canaries {world.seed}")
         self._release = 0
         self._bad_releases = BadReleases(world, client) if has_route else None
@@ -319,7 +323,8 @@ class CanaryChecks:
 
     def _check_verdict(self, before: View, service: Service) -> None:
         """A verdict follows from how the releases answer, and no leader loses the figures."""
-        old, status = before.service(service.id), service.update_status
+        old = before.service(service.id)
+        status = service.update_status
         was = old.update_status if old else None
         if not (old and was and status and status.trial and was.trial):
             return
@@ -368,7 +373,8 @@ class CanaryChecks:
         service = view.service_named(_TRIED)
         if service is None or not any(node.is_ready for node in view.nodes().values()):
             return ""
-        status, replicas = service.update_status, view.spec(service).replicas
+        status = service.update_status
+        replicas = view.spec(service).replicas
         running = [t for t in view.tasks_of(service.id).values() if t.is_wanted and t.is_running]
         if len({task.slot for task in running}) != replicas:
             return f"{_TRIED} runs {len(running)} tasks for {replicas} replicas"

@@ -14,14 +14,16 @@ from swarmd.sim.world import World
 from swarmd.stacks.branches import list_followed
 from swarmd.store.view import View
 
-STACK, SERVICE = "shop", "shop_web"
+STACK = "shop"
+SERVICE = "shop_web"
 
 
 class Repository:
     """The Follower port of all daemons that start from now on."""
 
     def __init__(self, world: World, client: Client) -> None:
-        self._world, self._client = world, client
+        self._world = world
+        self._client = client
         self._images: dict[str, str] = {}
         self._deployments = 0
         world.follower = self
@@ -47,7 +49,8 @@ class Repository:
         if self._world.registry.lookup_error or not (leader := next(iter(leaders), None)):
             raise UnansweredError("no image, or no leader")
         caller = Credentials().find(leader.view().cluster, digest, leader.now())[1]
-        old, write = leader.view().service_named(SERVICE), self._client.write_as
+        old = leader.view().service_named(SERVICE)
+        write = self._client.write_as
         self._deployments += 1
         terms = f"{self._deployments}; message={describe_commit(commit)}" + (
             "; atomic" if old else ""
@@ -58,14 +61,16 @@ class Repository:
             ("service_update" if old else "service_create", SERVICE, spec),
             ("stack_report", STACK, {"Files": [{"Name": "compose.yaml", "Text": ""}]}),
         ):
-            data, version = json.dumps(body).encode(), str(old.meta.version if old else 0)
+            data = json.dumps(body).encode()
+            version = str(old.meta.version if old else 0)
             await write(caller, handler, "POST", name, data, deployment=terms, version=version)
             await asyncio.sleep(1)
 
     def unsettled(self, view: View) -> str:
         """The newest commit must have a verdict, and run if that is good."""
         for _, branch in list_followed(view.cluster):
-            commit, image = branch.commit, self._images[self._head]
+            commit = branch.commit
+            image = self._images[self._head]
             if branch.suspension:
                 continue
             if commit is None or commit.id != self._head or branch.error:

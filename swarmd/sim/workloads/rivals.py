@@ -45,7 +45,8 @@ class Rivals:
     """The clients of one world that compete for the same services."""
 
     def __init__(self, world: World, client: Client) -> None:
-        self._world, self._client = world, client
+        self._world = world
+        self._client = client
         self._chance = Random(f"rivals {world.seed}")
         self._histories = Histories(CONTESTED, world.loop.time)
 
@@ -100,10 +101,13 @@ class Rivals:
 
     async def _read(self, name: str, at: Machine | None = None) -> tuple[str | None, str]:
         """(mark, version); no mark if nobody answered."""
-        called, mark, version = self._world.loop.now, ABSENT, ""
+        called = self._world.loop.now
+        mark = ABSENT
+        version = ""
         try:
             found = await self._client.read_as(Marked, "service_inspect", name, at)
-            mark, version = found.mark, str(found.version["Index"])
+            version = str(found.version["Index"])
+            mark = found.mark
         except NotFoundError:
             pass
         except (SwarmError, UnansweredError):

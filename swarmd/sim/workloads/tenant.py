@@ -42,11 +42,17 @@ from swarmd.sim.world import World
 from swarmd.store.view import View
 
 STACK = "tenant"
-STEADY, SURGING, EVERYWHERE, GREEDY, BATCH = "steady", "surging", "everywhere", "greedy", "batch"
+STEADY = "steady"
+SURGING = "surging"
+EVERYWHERE = "everywhere"
+GREEDY = "greedy"
+BATCH = "batch"
 TENANT = (STEADY, SURGING, EVERYWHERE, GREEDY, BATCH)
 _QUERY = "demand"
 _MIB = 1 << 20
-_MEMORY, _TASKS, _DEFAULT = 2000 * _MIB, 10, 100 * _MIB
+_MEMORY = 2000 * _MIB
+_TASKS = 10
+_DEFAULT = 100 * _MIB
 _RIGHTS = Rights(
     role=UserRole.DEPLOY,
     stacks=(STACK,),
@@ -59,7 +65,9 @@ class Tenant:
     """Clients that create, change, roll back and remove the stack's services."""
 
     def __init__(self, world: World, client: Client, logs_in: bool) -> None:
-        self._world, self._client, self._logs_in = world, client, logs_in
+        self._world = world
+        self._client = client
+        self._logs_in = logs_in
         self._chance = Random(f"tenant {world.seed}")
         self._tokens = 0
         self._caller = _caller(0)
@@ -77,11 +85,13 @@ class Tenant:
 
     async def _renew_token(self) -> None:
         self._tokens += 1
-        name, caller = f"ci{self._tokens}", _caller(self._tokens)
+        name = f"ci{self._tokens}"
+        caller = _caller(self._tokens)
         body = {"Name": name, "Digest": caller.digest, "Lifetime": 10**15}
         body |= msgspec.to_builtins(_RIGHTS)
         await self._client.write("token_create", "POST", "", json.dumps(body).encode())
-        old, self._caller = self._caller, caller
+        old = self._caller
+        self._caller = caller
         if old.digest != _caller(0).digest:
             await self._client.write("token_remove", "DELETE", old.name.partition("(")[0])
             await self._must_fail(old, self._spec(STEADY), "a revoked token")
@@ -128,7 +138,8 @@ class Tenant:
             await self._client.write("receiver_create", "POST", "", json.dumps(receiver).encode())
 
     async def _change(self, name: str) -> None:
-        write, roll = partial(self._client.write_as, self._caller), self._chance.random()
+        write = partial(self._client.write_as, self._caller)
+        roll = self._chance.random()
         body = json.dumps(self._spec(name)).encode()
         try:
             found = await self._client.read("service_inspect", name)
@@ -145,7 +156,8 @@ class Tenant:
         await write("service_update", "POST", found.id, body, **query)
 
     def _spec(self, name: str) -> dict[str, Any]:
-        chance, labels = self._chance, {NAMESPACE_LABEL: STACK}
+        chance = self._chance
+        labels = {NAMESPACE_LABEL: STACK}
         file = {"Name": "key", "UID": "0", "GID": "0", "Mode": 0o444}
         task: dict[str, Any] = {
             "ContainerSpec": {
@@ -219,7 +231,8 @@ def _unsettled(view: View) -> Iterator[str]:
         return
     for service in view.services().values():
         wanted = [task for task in view.tasks_of(service.id).values() if task.is_wanted]
-        running, spec = sum(task.is_running for task in wanted), view.scaled_spec(service)
+        running = sum(task.is_running for task in wanted)
+        spec = view.scaled_spec(service)
         if any(
             task.node_id and not view.nodes()[task.node_id].is_ready
             for task in wanted

@@ -22,13 +22,15 @@ from swarmd.sim.workloads.application import DB
 from swarmd.sim.workloads.client import Client
 from swarmd.sim.world import Machine, World
 
-SITE, RECEIVER = "shop.test", "json://hooks.test/ledger"
+SITE = "shop.test"
+RECEIVER = "json://hooks.test/ledger"
 #: The image of containers that run, and answer all requests with 500.
 FAILING = "failing"
 #: Between two requests.  The longest is the least traffic for which the rule holds.
 _INTERVALS_S = (0.25, 1.0, 2.0, 6.0)
 _STATUS_INTERVAL_S = 2.0
-_SCANNER, _SCAN_INTERVAL_S = "198.51.100.1", 0.5
+_SCANNER = "198.51.100.1"
+_SCAN_INTERVAL_S = 0.5
 #: The share of its requests at which a leaking container loses a worker process.
 _OOM_SHARE = 0.5
 
@@ -37,7 +39,8 @@ class Visitors:
     """Keeps the ledger of one site."""
 
     def __init__(self, world: World, client: Client) -> None:
-        self._world, self._client = world, client
+        self._world = world
+        self._client = client
         self._chance = Random(f"visitors {world.seed}")
         self._wire = Wire(world.machines)
         self.ledger = Ledger()
@@ -105,7 +108,8 @@ class Visitors:
         return 200 if has_database else 503
 
     def _is_connected(self, here: Machine, there: Machine) -> bool:
-        fabric, names = self._world.fabric, (here.name, there.name)
+        fabric = self._world.fabric
+        names = (here.name, there.name)
         is_blocked = frozenset(names) in fabric.blocked_overlays
         return not is_blocked and fabric.passes(*names) and fabric.passes(*reversed(names))
 

@@ -66,7 +66,9 @@ class Workload:
         self, world: World, client: Client, wishes: Wishes, *, has_routes: bool = False
     ) -> None:
         self._has_routes = has_routes
-        self._world, self._client, self._wishes = world, client, wishes
+        self._world = world
+        self._client = client
+        self._wishes = wishes
         self._chance = Random(f"workload {world.seed}")
         #: objects about which a request is under way: one client each
         self._busy: set[str] = set()
@@ -151,7 +153,8 @@ class Workload:
 
     async def _cycle(self, name: str) -> None:
         """Restart the service, or stop and start it.  Afterwards it owes what it did before."""
-        wish, self._wishes.services[name] = self._wishes.services[name], None
+        wish = self._wishes.services[name]
+        self._wishes.services[name] = None
         for verb in self._chance.choice((("restart",), ("stop", "start"))):
             await self._client.write(f"service_{verb}", "POST", name)
         self._wishes.services[name] = wish
@@ -195,7 +198,8 @@ class Workload:
 
     def _shaped(self, name: str, wish: ServiceWish) -> ServiceWish:
         """What else its tasks are to be, drawn anew."""
-        chance, position = self._chance, NAMES.index(name)
+        chance = self._chance
+        position = NAMES.index(name)
         self._number += 1
         is_dnsrr = chance.random() < 0.2
         return msgspec.structs.replace(
@@ -232,7 +236,8 @@ class Workload:
         try:
             await self._client.write(handler, method, reference, body, **query)
         except SwarmError:
-            self._wishes.services[name], self._wishes.previous[name] = before, kept
+            self._wishes.services[name] = before
+            self._wishes.previous[name] = kept
             raise
         self._wishes.services[name] = wish
         if handler == "service_update":

@@ -20,7 +20,8 @@ _GROWTH_INTERVAL_S: Seconds = 2.0
 _IDLE_INTERVAL_S: Seconds = 5.0
 _RETRY_INTERVAL_S: Seconds = 15.0
 #: Of the space that copies may use.  One that should grow has no room for a restore from half on.
-_FIXED_FAULT_PERCENT, _GROWING_FAULT_PERCENT = 65, 50
+_FIXED_FAULT_PERCENT = 65
+_GROWING_FAULT_PERCENT = 50
 #: A fault ends this much lower, since snapshots come and go.
 _RECOVERY_PERCENT = 5
 

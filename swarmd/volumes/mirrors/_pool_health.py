@@ -40,7 +40,9 @@ class PoolHealth:
     def __init__(
         self, ports: Ports, find_path: Callable[[], str], is_suspect: Callable[[], bool]
     ) -> None:
-        self._ports, self._find_path, self._is_suspect = ports, find_path, is_suspect
+        self._ports = ports
+        self._find_path = find_path
+        self._is_suspect = is_suspect
         #: a probe has not returned in time
         self.is_silent = False
         #: why the pool counts as failed; empty if it does not
@@ -55,7 +57,8 @@ class PoolHealth:
         path = ""
         while pool := self._ports.pool:
             path = self._find_path() or (path if self.problem else "")
-            started_at, error = self._ports.clock.monotonic(), ""
+            started_at = self._ports.clock.monotonic()
+            error = ""
             if path:
                 async with asyncio.TaskGroup() as group:
                     watching = group.create_task(self._watch_silence(pool, path, on_change))
@@ -77,8 +80,10 @@ class PoolHealth:
 
     async def _watch_silence(self, pool: Pool, path: str, on_change: Callable[[], None]) -> None:
         """Give the pool up if the pending probe takes too long, unless its disk is only busy."""
-        now, loop = self._ports.clock.monotonic, asyncio.get_running_loop()
-        started_at, counts = now(), list[int]()
+        now = self._ports.clock.monotonic
+        loop = asyncio.get_running_loop()
+        started_at = now()
+        counts = list[int]()
         set_timer = partial(
             loop.call_later, _MAX_SILENCE_S, self._note_silence, started_at, on_change
         )
@@ -101,8 +106,10 @@ class PoolHealth:
 
     def _note(self, error: str, started_at: Seconds, on_change: Callable[[], None]) -> None:
         if not error:
-            had_failed, self._failing_since = bool(self.problem), None
-            self.problem, self.failure = "", 0
+            had_failed = bool(self.problem)
+            self._failing_since = None
+            self.problem = ""
+            self.failure = 0
             if had_failed:
                 on_change()
         elif self._failing_since is None:
@@ -127,7 +134,8 @@ class PoolScrubs:
     """Scrubs the node's pool, unless that is a part of a file system which swarmd does not own."""
 
     def __init__(self, ports: Ports, get_info: Callable[[], PoolInfo | None]) -> None:
-        self._ports, self._get_info = ports, get_info
+        self._ports = ports
+        self._get_info = get_info
         #: None until it is read from the pool
         self.last: Scrub | None = None
         #: why the last attempt has failed; empty if it has not
@@ -141,14 +149,17 @@ class PoolScrubs:
             await asyncio.sleep(_SCRUB_POLL_S)
             info = self._get_info()
             if info is None or info.problem or not info.is_separate:
-                self.last, self.error = None, ""
+                self.last = None
+                self.error = ""
                 continue
             self.last = self.last or await pool.read_scrub(info.path)
             if clock.monotonic() >= not_before and _is_scrub_due(self.last, clock.wall()):
                 try:
-                    self.last, self.error = await pool.scrub(info.path), ""
+                    self.last = await pool.scrub(info.path)
+                    self.error = ""
                 except (SwarmError, OSError) as error:
-                    self.error, not_before = str(error), clock.monotonic() + _SCRUB_RETRY_S
+                    self.error = str(error)
+                    not_before = clock.monotonic() + _SCRUB_RETRY_S
 
     def list_faults(self) -> Iterator[Fault]:
         """Yield the fault of a pool that is damaged, or could not be scrubbed."""

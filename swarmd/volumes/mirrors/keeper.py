@@ -78,8 +78,11 @@ class MirrorKeeper:
         image_holder: ImageHolder | None = None,
     ) -> None:
         self._image_holder = image_holder
-        self._ports, self._node_id, self._pre_pull = ports, node_id, pre_pull
-        self._peers, self._ask_leader = peers, ask_leader
+        self._ports = ports
+        self._node_id = node_id
+        self._pre_pull = pre_pull
+        self._peers = peers
+        self._ask_leader = ask_leader
         #: None before the first session
         self._mirrors: Sequence[Mirror] | None = None
         self._operations: Sequence[Operation] = ()
@@ -93,7 +96,8 @@ class MirrorKeeper:
         self._health = PoolHealth(ports, self._find_used_pool, self._sender.is_struggling)
         self._scrubs = PoolScrubs(ports, lambda: self._info)
         self._growth = PoolGrowth(ports, lambda: self._info)
-        self._bell, self._cleanup_bell = Bell(), Bell()
+        self._bell = Bell()
+        self._cleanup_bell = Bell()
         self._session_changed = Broadcast()
         #: by slot, held while its snapshots are received or read
         self._receiving = WeakValueDictionary[str, asyncio.Lock]()
@@ -234,7 +238,8 @@ class MirrorKeeper:
             try:
                 engine_root = engine_root or (await self._ports.engine.info()).root_dir
                 self._info = await self._ports.pool.inspect(engine_root)
-                may_mount, self._may_mount = self._may_mount, False
+                may_mount = self._may_mount
+                self._may_mount = False
                 if self._info and self._info.problem and may_mount:
                     await self._ports.pool.mount(self._info.path)
                     self._info = await self._ports.pool.inspect(engine_root)
@@ -410,13 +415,15 @@ class MirrorKeeper:
 
         Raises SwarmError or OSError.
         """
-        clock, is_move = self._ports.clock, operation.action is Action.MOVE
+        clock = self._ports.clock
+        is_move = operation.action is Action.MOVE
         is_final = operation.phase is Phase.OFFLINE
         names = tuple(volume.name for volume in operation.volumes)
         source = Source(
             operation.subject, operation.run, operation.source, address, names, is_final
         )
-        local, pool = LocalVolumes(self._ports), await LocalPool.open(self._ports)
+        local = LocalVolumes(self._ports)
+        pool = await LocalPool.open(self._ports)
         may_run = None if is_move else operation.task_prefixes
         await local.check_unused(operation, may_run=may_run)
         async with self._get_lock(operation.subject):

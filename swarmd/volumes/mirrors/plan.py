@@ -320,7 +320,8 @@ def _replace_copy(mirror: Mirror, copy: MirrorCopy) -> Mirror:
 
 def _choose_next_target(view: View, mirror: Mirror) -> NodeID:
     """The node that takes over from a failing target, if any.  All that fit get their turn."""
-    service, home = view.service_named(mirror.service), view.node(mirror.source)
+    service = view.service_named(mirror.service)
+    home = view.node(mirror.source)
     if service is None or home is None or absence(home):
         return NO_NODE
     candidates = list_new_homes(view, service, mirror.slot, home)

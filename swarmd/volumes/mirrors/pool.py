@@ -91,8 +91,11 @@ class LocalPool:
     """A pool that can be used.  Every method raises SwarmError or OSError."""
 
     def __init__(self, ports: Ports, port: Pool, info: PoolInfo) -> None:
-        self.port, self.path = port, info.path
-        self._engine, self._files, self._random = ports.engine, ports.volume_files, ports.random
+        self.port = port
+        self.path = info.path
+        self._engine = ports.engine
+        self._files = ports.volume_files
+        self._random = ports.random
 
     @classmethod
     async def find(cls, ports: Ports) -> "LocalPool | None":
@@ -229,7 +232,8 @@ class LocalPool:
         self, subject: str, volumes: Sequence[Volume]
     ) -> AsyncIterator[tuple[str, ...]]:
         """Take a temporary snapshot, and yield the volumes' paths in it, stable for restic."""
-        tree, frozen = await self.find_tree(volumes), f"{self.path}/{FROZEN}/{subject}"
+        tree = await self.find_tree(volumes)
+        frozen = f"{self.path}/{FROZEN}/{subject}"
         await self.port.delete(frozen)
         await self.port.take_snapshot(self.locate_tree(tree), snapshot := f"{frozen}/snapshot")
         yield tuple(make_volume_path(f"{snapshot}/{SUBVOLUME}", volume.name) for volume in volumes)
@@ -241,7 +245,8 @@ class LocalPool:
             if not is_busy(subject):
                 await self.port.delete(f"{self.path}/{FROZEN}/{subject}")
         for name in await self.port.list_names(f"{self.path}/{LIVE}"):
-            path, tree = f"{self.path}/{LIVE}/{name}", parse_tree(name.removesuffix(PARTIAL_SUFFIX))
+            path = f"{self.path}/{LIVE}/{name}"
+            tree = parse_tree(name.removesuffix(PARTIAL_SUFFIX))
             if tree and not is_busy(tree.subject):
                 is_partial = name.endswith(PARTIAL_SUFFIX)
                 await (self.port.delete if is_partial else self.port.delete_if_unused)(path)

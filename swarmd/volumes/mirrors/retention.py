@@ -30,8 +30,11 @@ class Retention:
     """Prunes one slot's snapshots.  Every method raises SwarmError or OSError."""
 
     def __init__(self, ports: Ports, pool: LocalPool, subject: str) -> None:
-        self._engine, self._files = ports.engine, ports.volume_files
-        self._pool, self._port, self._subject = pool, pool.port, subject
+        self._engine = ports.engine
+        self._files = ports.volume_files
+        self._pool = pool
+        self._port = pool.port
+        self._subject = subject
 
     async def read_ids(self, snapshot: Snapshot, volumes: Collection[str]) -> dict[str, str]:
         """The `VOLUME_ID` of each of these volumes in a snapshot; empty for one that has none."""

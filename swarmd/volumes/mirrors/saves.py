@@ -41,9 +41,11 @@ async def omit_new_volumes(ports: Ports, save: Operation) -> Operation:
 
 async def save_in_pool(ports: Ports, save: Operation, progress: Progress) -> None:
     """Take a snapshot, or copy volumes that are outside the pool: first live, and then stopped."""
-    local, pool = LocalVolumes(ports), await LocalPool.open(ports)
+    local = LocalVolumes(ports)
+    pool = await LocalPool.open(ports)
     volumes = await local.own(save, may_run=None if save.holds_slot else ("",))
-    path, is_live = pool.locate_save(save.run), save.phase is Phase.ONLINE
+    path = pool.locate_save(save.run)
+    is_live = save.phase is Phase.ONLINE
     if is_live:
         await pool.port.delete(path)
     if save.mode is Mode.LIVE and volumes:
@@ -62,7 +64,9 @@ async def save_in_pool(ports: Ports, save: Operation, progress: Progress) -> Non
 
 async def restore_from_pool(ports: Ports, undo: Operation, progress: Progress) -> tuple[str, ...]:
     """Make the restore's new volumes.  Returns warnings."""
-    local, pool, files = LocalVolumes(ports), await LocalPool.open(ports), ports.volume_files
+    local = LocalVolumes(ports)
+    pool = await LocalPool.open(ports)
+    files = ports.volume_files
     tree = f"{pool.locate_save(undo.snapshot)}/{SUBVOLUME}"
     if not (saved := await pool.port.list_names(tree)):
         raise NotInBackupError("the pool no longer has the snapshot")

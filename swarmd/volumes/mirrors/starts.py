@@ -34,7 +34,9 @@ class TaskStarts:
     def __init__(
         self, ports: Ports, keeper: MirrorKeeper, list_tasks: Callable[[], Sequence[Local]]
     ) -> None:
-        self._ports, self._keeper, self._list_tasks = ports, keeper, list_tasks
+        self._ports = ports
+        self._keeper = keeper
+        self._list_tasks = list_tasks
         #: the ids of the tasks whose containers are about to start
         self._starting = Counter[str]()
 

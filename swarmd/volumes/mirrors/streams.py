@@ -44,7 +44,8 @@ _POLL_INTERVAL_S: Seconds = 0.1
 #: The longest silence of a home that measures its volumes, or compares two snapshots.
 _SILENCE_TIMEOUT_S: Seconds = 600.0
 #: While a fail-over waits.  Usually the home is dead, and the first of these is added to the outage.
-_URGENT_DIAL_S, _URGENT_SILENCE_S = 1.5, 8.0
+_URGENT_DIAL_S = 1.5
+_URGENT_SILENCE_S = 8.0
 #: No receiver may use up the digits of a name.
 _MAX_SNAPSHOT_NUMBER = 10**11
 
@@ -118,7 +119,9 @@ class SnapshotSender:
         reverts: RevertCheck | None = None,
     ) -> None:
         self._reverts = reverts
-        self._ports, self._list_work, self._local = ports, list_work, LocalVolumes(ports)
+        self._ports = ports
+        self._list_work = list_work
+        self._local = LocalVolumes(ports)
         self._locks = WeakValueDictionary[str, asyncio.Lock]()
         #: by slot and receiver: the snapshot that it had, and the one that it was sent last
         self._needed = defaultdict[str, dict[str, list[Snapshot]]](dict)
@@ -203,7 +206,8 @@ class SnapshotSender:
     ) -> SnapshotAnswer:
         """Take a snapshot, choose its parent for an incremental stream, and prune older ones."""
         volumes, absent = await self._list_volumes(work, is_final=request.is_final)
-        tree, local = await pool.find_tree(volumes), await pool.list_snapshots(work.subject)
+        tree = await pool.find_tree(volumes)
+        local = await pool.list_snapshots(work.subject)
         known = list(filter(None, map(parse_snapshot, request.known)))
         await self._refuse_if_reverted(pool, work, receiver, known)
         common = [old for old in local if old in known and old.lineage == tree.lineage]
@@ -222,7 +226,8 @@ class SnapshotSender:
         snapshot = Snapshot(number, tree.lineage, pool.make_id())
         for subject in self._needed.keys() - {work.subject for work in self._list_work()}:
             del self._needed[subject]
-        needed, receivers = self._needed[work.subject], set(map(_find_receiver, self._list_work()))
+        needed = self._needed[work.subject]
+        receivers = set(map(_find_receiver, self._list_work()))
         needed[receiver] = [*common[-1:], snapshot]  # a full stream may fail, too
         kept = {old for node, snapshots in needed.items() if node in receivers for old in snapshots}
         path = pool.locate_snapshot(work.subject, snapshot)
@@ -275,10 +280,8 @@ async def _fetch(
     ports: Ports, peers: ConnectionPool, source: Source, *, progress: Progress, is_urgent: bool
 ) -> Received:
     pool = await LocalPool.open(ports)
-    known, retention = (
-        await pool.list_snapshots(source.subject),
-        Retention(ports, pool, source.subject),
-    )
+    known = await pool.list_snapshots(source.subject)
+    retention = Retention(ports, pool, source.subject)
     request = SnapshotRequest(
         run=source.run,
         known=tuple(map(str, known)),

@@ -101,7 +101,8 @@ def list_placed_tasks(view: View, service: Service) -> list[Task]:
 
 def list_homes(view: View, stack: str) -> list[Home]:
     """The homes of `list_services` that have volumes.  Those that make the best owner of all come first."""
-    own, homes = {service.id for service in list_services(view, stack)}, []
+    own = {service.id for service in list_services(view, stack)}
+    homes = []
     for owner, slot, node in bound_slots(view):
         if owner.id not in own or not follows_schedule(view, owner, slot):
             continue
@@ -127,7 +128,8 @@ def list_homes(view: View, stack: str) -> list[Home]:
 
 def can_join(view: View, unit: Sequence[Home], home: Home) -> bool:
     """Whether a home can become a part of the unit, without costing either its fail-over."""
-    first, labels = unit[0], view.spec(home.owner).labels
+    first = unit[0]
+    labels = view.spec(home.owner).labels
     if has_own_settings(labels) or SHARED_HOME not in labels.keys() & view.spec(first.owner).labels:
         return False
     if first.obstacles or home.obstacles:

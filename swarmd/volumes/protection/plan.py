@@ -44,7 +44,8 @@ _GIB = 1 << 30
 #: The home, its mirror, and a node for the next mirror after a fail-over.
 _POOLS_PER_UNIT = 3
 #: A pool needs room for a restore beside the data, and should have some to grow.
-_NEEDED_COPIES, _WANTED_COPIES = 2, 4
+_NEEDED_COPIES = 2
+_WANTED_COPIES = 4
 _USUAL_POOL_BYTES = 10 * _GIB
 
 
@@ -71,7 +72,10 @@ class Planner:
     """Plans one project.  The keys of `options.devices` are ids."""
 
     def __init__(self, view: View, stack: str, options: Options, survey: Survey) -> None:
-        self._view, self._stack, self._options, self._survey = view, stack, options, survey
+        self._view = view
+        self._stack = stack
+        self._options = options
+        self._survey = survey
         self._location = location_of(view) or options.location
         #: by node: the data that the units so far bring into its pool
         self._planned = Counter[NodeID]()
@@ -201,7 +205,8 @@ class Planner:
         if facts.pool_problem:
             return f"{name} can have no pool: {facts.pool_problem}"
         if node.id in self._options.devices:
-            room, remedy = facts.device_bytes, "name a larger device"
+            room = facts.device_bytes
+            remedy = "name a larger device"
         elif self._options.pool_bytes and self._options.pool_bytes < max(needed, _GIB):
             return f"a pool needs {size_text(max(needed, _GIB))} for this data: raise --pool-size"
         else:
@@ -217,7 +222,8 @@ class Planner:
         return f"{name} has {size_text(room)} for a pool, and needs {size_text(needed)}: {remedy}"
 
     def _plan_pool(self, node: Node) -> NewPool:
-        facts, data = self._survey.hosts[node.id], self._planned[node.id]
+        facts = self._survey.hosts[node.id]
+        data = self._planned[node.id]
         if device := self._options.devices.get(node.id):
             return NewPool(node=node.id, hostname=name_of(node), device=device)
         if self._would_grow(node):
@@ -258,8 +264,10 @@ class Planner:
         return Settings(policies=policies, owners=owners)
 
     def _describe(self, unit: _Unit) -> Iterator[str]:
-        view, node = self._view, name_of(unit.node)
-        title, labels = name_homes(view, unit.homes), view.spec(unit.homes[0].owner).labels
+        view = self._view
+        node = name_of(unit.node)
+        title = name_homes(view, unit.homes)
+        labels = view.spec(unit.homes[0].owner).labels
         for home in _list_moved(unit):
             yield f"Move {name_homes(view, [home])} from {name_of(home.node)} to {node}."
         if unit.homes[1:]:
@@ -274,7 +282,8 @@ class Planner:
         yield from (text for key, text in steps.items() if key in policy and key not in labels)
 
     def _describe_costs(self, unit: _Unit) -> Iterator[str]:
-        title, policy = name_homes(self._view, unit.homes), self._choose_policy(unit)
+        title = name_homes(self._view, unit.homes)
+        policy = self._choose_policy(unit)
         labels = self._view.spec(unit.homes[0].owner).labels
         if unit.pools and (unit.homes[1:] or not self._is_mirrored(unit.homes[0])):
             count = "for each move, and once more" if _list_moved(unit) else "once,"

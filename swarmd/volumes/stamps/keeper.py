@@ -52,8 +52,11 @@ class StampKeeper:
         ask_leader: Callable[[str, bytes], Awaitable[bytes]],
         list_tasks: Callable[[], Sequence[Local]],
     ) -> None:
-        self._engine, self._files, self._lock = ports.engine, ports.volume_files, lock
-        self._ask_leader, self._list_tasks = ask_leader, list_tasks
+        self._engine = ports.engine
+        self._files = ports.volume_files
+        self._lock = lock
+        self._ask_leader = ask_leader
+        self._list_tasks = list_tasks
         self._get_root: Callable[[], str | None] = lambda: None
         #: by name; None while the swarm keeps no records
         self._expected: Mapping[str, ExpectedCopy] | None = None
@@ -65,7 +68,8 @@ class StampKeeper:
         self._removed: dict[str, None] = {}
         #: None until the engine was told
         self._held: set[str] | None = None
-        self._bell, self._reporting = Bell(), asyncio.Lock()
+        self._bell = Bell()
+        self._reporting = asyncio.Lock()
 
     def on_session(self, message: SessionMessage) -> None:
         """Store the copies and operations from the leader's latest message."""
@@ -77,7 +81,9 @@ class StampKeeper:
             self._reported = None
         if expected != self._expected or self._reported is None:
             self._bell.ring()
-        self._expected, self._busy, self._session_id = expected, busy, message.session_id
+        self._expected = expected
+        self._busy = busy
+        self._session_id = message.session_id
 
     def on_containers_changed(self) -> None:
         """Look again, because a prune of containers may have taken the holders."""
@@ -89,7 +95,8 @@ class StampKeeper:
 
         `get_root` returns the engine's data directory; None while the engine is away.
         """
-        self._get_root, last_error = get_root, ""
+        self._get_root = get_root
+        last_error = ""
         while self._expected is None:
             await self._bell.wait()
         while True:
@@ -99,7 +106,8 @@ class StampKeeper:
             except (SwarmError, OSError) as error:
                 if isinstance(error, OSError) and str(error) != last_error:
                     log.warning("could not stamp a volume", extra={"reason": str(error)})
-                is_done, last_error = False, str(error)
+                is_done = False
+                last_error = str(error)
             if not is_done:
                 await asyncio.sleep(_RETRY_INTERVAL_S)
             elif await self._bell.wait(_SCAN_INTERVAL_S):
@@ -113,7 +121,8 @@ class StampKeeper:
             return False
         async with self._reporting:
             async with self._lock:
-                expected, removed = self._expected, tuple(self._removed)
+                expected = self._expected
+                removed = tuple(self._removed)
                 if (files := await self._files.list_stamps(root)) is None:
                     return True
                 sightings = await self._scan(root, expected, files)
@@ -140,7 +149,8 @@ class StampKeeper:
     async def _hold(self, names: Iterable[str]) -> None:
         """A failure is only logged: the stamps matter more, and the next scan tries again."""
         wanted = set(names)
-        is_due, self._held = bool(wanted) or self._held != wanted, wanted
+        is_due = bool(wanted) or self._held != wanted
+        self._held = wanted
         try:
             if is_due:
                 await self._engine.hold_volumes(wanted)
@@ -153,7 +163,8 @@ class StampKeeper:
         self, root: str, expected: Mapping[str, ExpectedCopy], files: Mapping[str, bytes | None]
     ) -> dict[str, Sighting]:
         """Interpret the stamps' files, and write the expected stamps."""
-        starting, sightings = _list_task_stamps(self._list_tasks()), {}
+        starting = _list_task_stamps(self._list_tasks())
+        sightings = {}
         for name, copy in expected.items():
             if (sighting := await self._interpret(name, files)) is None:
                 continue

@@ -71,7 +71,8 @@ def accept_stamps(view: View, node_id: NodeID, report: StampReport, now: Timesta
 
 def _is_valid(stamp: Stamp) -> bool:
     """Whether its texts are fit to be stored, and shown in commands."""
-    service, number = home_service(stamp.home), stamp.home.rpartition(".")[2]
+    service = home_service(stamp.home)
+    number = stamp.home.rpartition(".")[2]
     is_home = len(stamp.home) <= MOST_LABEL_CHARS and number.isascii() and number.isdecimal()
     return bool(
         VOLUME_NAME.fullmatch(stamp.name)
@@ -90,7 +91,8 @@ def _apply_known(
     stamp = sighting.stamp if sighting else None
     limit = next_generation(view, record, now) + _MAX_CLOCK_ERROR
     if stamp and not (0 < stamp.generation <= limit and _is_valid(stamp)):
-        sighting, stamp = Sighting(is_damaged=True), None
+        sighting = Sighting(is_damaged=True)
+        stamp = None
     if record.node_id == node_id:
         generation = max(next_generation(view, record, now), stamp.generation + 1 if stamp else 0)
         changed = volume_record.observe_current(record, sighting, generation)
@@ -155,7 +157,8 @@ def _store_other(
     """
     changed = volume_record.observe_other(record, node_id, stamp)
     yield from store_record(view, changed)
-    before, copy = record.find_copy(node_id), changed.find_copy(node_id)
+    before = record.find_copy(node_id)
+    copy = changed.find_copy(node_id)
     is_new = copy is not None and not copy.is_rival and before is None
     if is_new and view.node(changed.node_id) and not has_open_loss(view, record):
         yield PutNode(record=mark_old(view.nodes()[node_id], [record.name]))

@@ -77,7 +77,8 @@ def with_stamps(view: View, operation: Operation, now: Timestamp) -> Operation:
     """The planned operation, with the stamps of what it reads and of what it fills."""
     if not keeps_records(view):
         return operation
-    kept, label = _list_kept(view, operation), home_label(operation.service, operation.slot)
+    kept = _list_kept(view, operation)
+    label = home_label(operation.service, operation.slot)
     if operation.action in _READING and not operation.allows_empty:
         reader = operation.source if operation.action is Action.MOVE else operation.node_id
         expected = tuple(
@@ -106,7 +107,8 @@ def record_switch(view: View, operation: Operation, now: Timestamp) -> Iterator[
     """The changes that make the operation's new volumes the current copies."""
     if not keeps_records(view) or operation.adds_to_store:
         return
-    node, label = view.nodes()[operation.node_id], home_label(operation.service, operation.slot)
+    node = view.nodes()[operation.node_id]
+    label = home_label(operation.service, operation.slot)
     stamps = {stamp.name: stamp for stamp in operation.new_stamps}
     # The swarm may have reached its level, or a volume got its record, since the operation began.
     for name, stack, known in _list_kept(view, operation):

@@ -44,10 +44,15 @@ class HandBack:
         record: Handover,
         addresses: Mapping[str, str],
     ) -> None:
-        self._ports, self._engine, self._files = ports, ports.engine, ports.volume_files
-        self._take_overs, self._transfers, self._addresses = take_overs, transfers, addresses
+        self._ports = ports
+        self._engine = ports.engine
+        self._files = ports.volume_files
+        self._take_overs = take_overs
+        self._transfers = transfers
+        self._addresses = addresses
         self._site = LocalSite(ports, record.id, take_overs.get_journal(record.id))
-        self._local, self.record = LocalVolumes(ports), record
+        self._local = LocalVolumes(ports)
+        self.record = record
         copied = (item for item in record.returns if not item.is_in_place)
         #: an outer folder comes before those in it
         self._copied = sorted(copied, key=lambda item: item.destination)
@@ -63,7 +68,8 @@ class HandBack:
         """Work on the stage, and answer when that has ended or soon.  No stage comes twice."""
         if self._task is None or _STAGES.index(stage) > _STAGES.index(self._stage):
             work = self._work(stage, self._task)
-            self._stage, self._task = stage, self._take_overs.spawn(work)
+            self._stage = stage
+            self._task = self._take_overs.spawn(work)
         done, _ = await asyncio.wait([self._task], timeout=_ANSWER_TIMEOUT_S)
         is_done = bool(done) and stage is self._stage
         return Step(
@@ -184,7 +190,8 @@ class HandBack:
             raise PreconditionError("swarmd was restarted there")
         await self._copy(is_live=False)
         await self._check_ready(is_live=False)
-        self._is_switching, now = True, self._ports.clock.wall()
+        self._is_switching = True
+        now = self._ports.clock.wall()
         for item in self._copied:
             if root := self._find_root(item):
                 kept = await self._files.install_staged(

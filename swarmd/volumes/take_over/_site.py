@@ -33,8 +33,11 @@ class LocalSite:
     """A project's containers, and the journal of its take-over.  Methods raise SwarmError or OSError."""
 
     def __init__(self, ports: Ports, project: str, journal: Journal) -> None:
-        self._ports, self._engine, self._project = ports, ports.engine, project
-        self._local, self._journal = LocalInstallation(ports, project), journal
+        self._ports = ports
+        self._engine = ports.engine
+        self._project = project
+        self._local = LocalInstallation(ports, project)
+        self._journal = journal
 
     async def _list_containers(self) -> tuple[list[ComposeContainer], list[ComposeContainer]]:
         """Those that exist, and the recorded ones that were removed without a successor."""
@@ -82,7 +85,8 @@ class LocalSite:
 
     async def _find_changes(self) -> dict[str, str]:
         """A path that cannot be searched, or not in time, counts as changed."""
-        paths, files = self._journal.paths.values(), self._ports.volume_files
+        paths = self._journal.paths.values()
+        files = self._ports.volume_files
         changed = {path: path for path in paths}
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(_SEARCH_TIMEOUT_S):
@@ -104,7 +108,8 @@ class LocalSite:
         return "" if volume and (volume.driver != "local" or volume.options) else name
 
     def _list_taken(self) -> dict[str, Taken]:
-        journal, taken = self._journal, {}
+        journal = self._journal
+        taken = {}
         mounts = {(c.id, mount.target): mount for c in journal.containers for mount in c.mounts}
         for copy in journal.order.copies:
             mount = mounts[copy.container, copy.target]
@@ -140,7 +145,8 @@ class LocalSite:
         """Create those that are gone, and replace those that lack their host name or a volume."""
         present, gone = await self._list_containers()
         containers = [*present, *gone]
-        names, replaced = {container.id: container.name for container in containers}, set[str]()
+        names = {container.id: container.name for container in containers}
+        replaced = set[str]()
         # `network_mode` and the like name a partner by its id.  Compose makes that a dependency.
         for container in chain.from_iterable(group_by_start_order(containers)):
             has_lost_partner = any(key in container.request for key in replaced)

@@ -40,8 +40,10 @@ class TakeOverCalls:
         remove_volume: RemoveVolume | None = None,
         transfers: Transfers | None = None,
     ) -> None:
-        self._identity, self._peers = identity, peers
-        self._ports, self._transfers = ports, transfers or Transfers(ports, peers, tuple)
+        self._identity = identity
+        self._peers = peers
+        self._ports = ports
+        self._transfers = transfers or Transfers(ports, peers, tuple)
         #: by project
         self._hand_backs: dict[str, HandBack] = {}
         self.own = TakeOvers(ports, remove_volume)
@@ -138,7 +140,8 @@ class TakeOverCalls:
 
     async def hand_back(self, view: View, record: Handover) -> Step:
         """Have the nodes work on a hand-back's stage.  Raises SwarmError."""
-        senders, own_address = [], self._identity().advertise_address
+        senders = []
+        own_address = self._identity().advertise_address
         if record.stage.is_before_commit:
             sources = {item.move.source for item in record.returns} - {record.node_id}
             senders = [view.nodes()[node_id] for node_id in sorted(sources)]

@@ -40,7 +40,8 @@ async def set_aside(ports: Ports, volume: Volume, replacement: str = "") -> str:
 
     The directory `replacement` takes their place.
     """
-    name, renames = "", []
+    name = ""
+    renames = []
     if volume.link or await ports.volume_files.has_files(volume.path):
         name = name_kept_copy(volume.name, ports.clock.wall())
         renames.append((volume.mountpoint, (await ports.engine.create_volume(name, {})).path))
@@ -68,8 +69,11 @@ class Copies:
         self, ports: Ports, order: Order, remove_volume: RemoveVolume | None = None
     ) -> None:
         self._remove_volume = remove_volume or ports.engine.remove_volume
-        self._ports, self._engine, self._files = ports, ports.engine, ports.volume_files
-        self._order, self._labels = order, {_RUN_LABEL: order.run}
+        self._ports = ports
+        self._engine = ports.engine
+        self._files = ports.volume_files
+        self._order = order
+        self._labels = {_RUN_LABEL: order.run}
         self._transfers: list[_Transfer] = []
         self.done_bytes = self.total_bytes = self._pass_bytes = 0
         #: each volume that stays in use → its copy
@@ -106,9 +110,11 @@ class Copies:
             raise refusal
         if mount.source.startswith("/"):
             self.paths[mount.source] = path
-        name, labels = copy.volume, copy.labels
+        name = copy.volume
+        labels = copy.labels
         if name == mount.source:
-            name, labels = name_kept_copy(name, self._ports.clock.wall()), {}
+            name = name_kept_copy(name, self._ports.clock.wall())
+            labels = {}
             self.kept[mount.source] = name
         await self._check_unused(name)
         incoming = f"{copy.volume}{INCOMING_INFIX}{self._order.run[-8:]}"

@@ -37,7 +37,8 @@ async def find_path(ports: Ports, mount: ComposeMount) -> str:
 
 def group_by_start_order(containers: Sequence[ComposeContainer]) -> list[list[ComposeContainer]]:
     """Group containers so that each group depends only on earlier ones.  A cycle is one group."""
-    groups, remaining = [], list(containers)
+    groups = []
+    remaining = list(containers)
     while remaining:
         waiting = {container.service for container in remaining}
         groups.append([c for c in remaining if waiting.isdisjoint(c.depends_on)] or remaining)
@@ -49,7 +50,9 @@ class LocalInstallation:
     """A Compose project on this node.  Methods are idempotent, and raise SwarmError or OSError."""
 
     def __init__(self, ports: Ports, project: str) -> None:
-        self._ports, self._engine, self._project = ports, ports.engine, project
+        self._ports = ports
+        self._engine = ports.engine
+        self._project = project
         self._holder = f"swarmd-holds-{project}"
 
     async def describe(self) -> Installation:
@@ -57,7 +60,8 @@ class LocalInstallation:
         containers = await self._engine.list_compose_containers(self._project)
         if not containers:
             return Installation()
-        networks, project_ids = {}, {container.id for container in containers}
+        networks = {}
+        project_ids = {container.id for container in containers}
         bridges = await find_bridges(self._engine, (n for c in containers for n in c.endpoints))
         for name in sorted({*await self._list_networks(), *bridges}):
             members = await self._engine.list_members([name], TASK_ID_LABEL)

@@ -25,7 +25,10 @@ class Ownership:
     """Collects the changes by which a removed stack's data passes to Compose's host, or from it."""
 
     def __init__(self, view: View, stack: str, host: NodeID, now: Timestamp) -> None:
-        self._draft, self._stack, self._host, self._now = Draft(view, now), stack, host, now
+        self._draft = Draft(view, now)
+        self._stack = stack
+        self._host = host
+        self._now = now
 
     def list_changes(self) -> list[Change]:
         """Those of all calls so far."""

@@ -118,8 +118,13 @@ class ReturnPlan:
     """
 
     def __init__(self, view: View, stack: str, host: Node, site: Site, run: str) -> None:
-        self._view, self._stack, self._host, self._site, self._run = view, stack, host, site, run
-        self._specs, self._name = _list_specs(view, stack), name_of(host)
+        self._view = view
+        self._stack = stack
+        self._host = host
+        self._site = site
+        self._run = run
+        self._specs = _list_specs(view, stack)
+        self._name = name_of(host)
         self.questions: list[str] = []
         self._lines: list[str] = []
         self.hostnames: dict[str, str] = {}
@@ -206,7 +211,8 @@ class ReturnPlan:
                 )
 
     def _list_other_variables(self, spec: ServiceSpec, container: ComposeContainer) -> list[str]:
-        own, theirs = spec.task_template.container_spec, self._site.variables.get(container.name)
+        own = spec.task_template.container_spec
+        theirs = self._site.variables.get(container.name)
         if own is None or theirs is None:
             return []
         plain = (item for item in own.env if "=" in item and "{{" not in item)
@@ -259,7 +265,8 @@ class ReturnPlan:
         """A node's word alone gets it no volume of another stack."""
         for source, destination in self._site.destinations.items():
             taken = self._site.taken.get(source) or Taken(destination=destination, volume=source)
-            volume, returned = taken.volume, {item.volume for item in self._returns.values()}
+            volume = taken.volume
+            returned = {item.volume for item in self._returns.values()}
             if volume in returned or destination in self._returns or source in self._bound:
                 continue
             if volume not in self._mounted:
@@ -270,7 +277,8 @@ class ReturnPlan:
             self._add_return(volume, source, taken.file_name, None)
 
     def _find_record(self, volume: str, home: Node | None) -> VolumeRecord | None:
-        view, records = self._view, self._view.volumes_named(volume)
+        view = self._view
+        records = self._view.volumes_named(volume)
         at_home = [record for record in records if home and home.id in record.node_ids]
         records = at_home or [r for r in records if r.stack == self._stack] or list(records)
         if not records:
@@ -286,7 +294,8 @@ class ReturnPlan:
         return record
 
     def _add_return(self, volume: str, source: str, file_name: str, home: Node | None) -> None:
-        record, destination = self._find_record(volume, home), self._site.destinations[source]
+        record = self._find_record(volume, home)
+        destination = self._site.destinations[source]
         if record and record.condition is Condition.UNCHECKED and source == volume:
             self._mounted.discard(volume)  # its driver has the files
             return

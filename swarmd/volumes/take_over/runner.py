@@ -51,7 +51,9 @@ class TakeOvers:
 
     def __init__(self, ports: Ports, remove_volume: RemoveVolume | None = None) -> None:
         self._remove_volume = remove_volume
-        self._ports, self._bell, self._save_lock = ports, Bell(), asyncio.Lock()
+        self._ports = ports
+        self._bell = Bell()
+        self._save_lock = asyncio.Lock()
         self._journals: dict[str, Journal] = {}
         self._jobs: dict[str, _Job] = {}
         self._group: asyncio.TaskGroup | None = None
@@ -101,7 +103,8 @@ class TakeOvers:
     async def _save(self, project: str, journal: Journal | None) -> None:
         """Save the project's journal, or delete it if `journal` is None."""
         async with self._save_lock:
-            disk, changed = self._ports.disk, {**self._journals, project: journal}
+            disk = self._ports.disk
+            changed = {**self._journals, project: journal}
             journals = {name: kept for name, kept in changed.items() if kept}
             await disk.run(
                 lambda: (
@@ -116,7 +119,8 @@ class TakeOvers:
         """The project's installation here.  Raises SwarmError or OSError."""
         previous = self._jobs[project].phase if project in self._jobs else Phase.NONE
         local = LocalInstallation(self._ports, project)
-        installation, journal = await local.describe(), self.get_journal(project)
+        installation = await local.describe()
+        journal = self.get_journal(project)
         if journal.has_run_again and not installation.containers:
             removed = tuple([await local.describe_container(c) for c in journal.containers])
             return Installation(containers=removed, has_run_again=True, is_removed=True)
@@ -184,10 +188,16 @@ class _Job:
         copies: Copies,
         is_resumed: bool,
     ) -> None:
-        self._ports, self._project, self._journal, self._save = ports, project, journal, save
-        self._local, self._copies = LocalInstallation(ports, project), copies
-        self._goal, self._ordered_at = Phase.COPIED, ports.clock.monotonic()
-        self._order_bell, self._phase_changed = Bell(), Broadcast()
+        self._ports = ports
+        self._project = project
+        self._journal = journal
+        self._save = save
+        self._local = LocalInstallation(ports, project)
+        self._copies = copies
+        self._goal = Phase.COPIED
+        self._ordered_at = ports.clock.monotonic()
+        self._order_bell = Bell()
+        self._phase_changed = Broadcast()
         self._is_resumed = is_resumed
         self._error = "swarmd was restarted there" if is_resumed and journal.phase.is_busy else ""
         self._revert_error = ""
@@ -371,7 +381,9 @@ class _Job:
             self._order_bell.ring()
 
     async def _watch_compose(self) -> None:
-        self._has_news, journal, now = False, self._journal, self._ports.clock.monotonic()
+        self._has_news = False
+        journal = self._journal
+        now = self._ports.clock.monotonic()
         containers = tuple(await self._ports.engine.list_compose_containers(self._project))
         self._is_left_stopped = bool(containers) and not self.has_run_again(containers)
         self._is_compose_running = any(c.is_running and journal.was_taken(c) for c in containers)
@@ -413,7 +425,8 @@ class _Job:
 
     async def _retry(self, step: Callable[[], Awaitable[None]]) -> None:
         """Retry a revert step, without limit while the engine is down.  Record a lasting error."""
-        attempts, reason = 0, ""
+        attempts = 0
+        reason = ""
         while attempts < _MAX_REVERT_ATTEMPTS:
             try:
                 return await _convert_bugs(step())

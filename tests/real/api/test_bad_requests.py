@@ -19,7 +19,9 @@ pytestmark = pytest.mark.real
 JSON = {"Content-Type": "application/json"}
 #: Long enough for a busy machine; no request here has anything to wait for.
 ANSWER_S = 15.0
-LEADER, MANAGER, WORKER = 1, 2, 3
+LEADER = 1
+MANAGER = 2
+WORKER = 3
 #: A record of Docker's errors that have no code of their own, which clients know as 500.
 KNOWN_500 = (
     "rpc error: code = Unknown desc = ",

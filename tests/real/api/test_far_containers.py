@@ -16,13 +16,15 @@ def test_a_manager_s_docker_reaches_into_tasks_of_all_hosts(
 ) -> None:
     program = ("busybox", "sh", "-c", f"echo up on $HOSTNAME; {WEB}")
     swarm.docker(1, "service", "create", BRIEFLY, "--name", "web", "--replicas", "3", *program)
-    sent, back = tmp_path / "sent", tmp_path / "back"
+    sent = tmp_path / "sent"
+    back = tmp_path / "back"
     sent.write_bytes(bytes(range(256)) * 40_000)
     tasks = swarm.settled("web", 3)
     for task in tasks:
         # A task's id goes on meaning the task.
         slot = swarm.docker(1, "inspect", "-f", "{{.Slot}}", task.task_id).strip()
-        name, short = f"web.{slot}", task.container_id[:12]
+        name = f"web.{slot}"
+        short = task.container_id[:12]
         for manager in (1, 2):
             for reference in (name, short, f"{name}.{task.task_id}"):
                 assert swarm.docker(manager, "exec", reference, "hostname").strip() == short

@@ -239,7 +239,8 @@ def test_a_nodes_log_outlasts_its_daemon_and_a_report_has_no_secret(
         "it has failed",
         lambda: "sesame" in json.dumps([task["Status"] for task in swarm.get(1, "/tasks")]),
     )
-    asking, victim = ("node", "logs", swarm.host(3)), swarm.daemons[3]
+    asking = ("node", "logs", swarm.host(3))
+    victim = swarm.daemons[3]
     before = swarmd(swarm, *asking)
     assert " INFO serving " in before
     victim.end(signal.SIGKILL)
@@ -253,7 +254,8 @@ def test_a_nodes_log_outlasts_its_daemon_and_a_report_has_no_secret(
     assert after.startswith(before)
     assert " INFO swarmd starts " in after.removeprefix(before)
     swarmd(swarm, "doctor", "--bundle", str(tmp_path / "whole"))
-    without, whole = unpacked(tmp_path / "without"), unpacked(tmp_path / "whole")
+    without = unpacked(tmp_path / "without")
+    whole = unpacked(tmp_path / "whole")
     assert f"Missing:\n- the log of {swarm.host(3)}-" in without["README.txt"]
     assert "Missing:\n- nothing" in whole["README.txt"]
     assert sum(" INFO serving " in text for text in whole.values()) == 3

@@ -81,7 +81,8 @@ def test_a_token_deploys_once_it_has_the_grant_that_the_refusal_names(
 
 def test_a_token_ships_a_build_for_its_own_stack_only(people: People, ci: str) -> None:
     """The client builds on the engine of host 1."""
-    swarm, file = people.swarm, people.folder / "built.yml"
+    swarm = people.swarm
+    file = people.folder / "built.yml"
     (people.folder / "sources").mkdir()
     (people.folder / "sources" / "large").write_bytes(os.urandom(17 << 20))  # above any other body
     (people.folder / "sources" / "Dockerfile").write_text("FROM busybox\nCOPY large /\n")
@@ -228,7 +229,8 @@ def test_failed_logins_are_limited_and_lock_nobody_out(people: People, ci: str) 
 
 
 def test_an_operators_certificate_serves_its_name_and_tokens_go_on(people: People) -> None:
-    token, own = people.token("own"), people.folder / "own.pem"
+    token = people.token("own")
+    own = people.folder / "own.pem"
     request = ("req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=api")
     names = ("-addext", f"subjectAltName=IP:{people.swarm.ip(2)}")
     made = subprocess.run(

@@ -62,7 +62,8 @@ def test_nodes_that_get_another_address_are_found_there_in_every_role(hosts: Rea
     subnet = hosts.ip(1).rpartition(".")[0]
     # Two managers, of which one moves, and then the other: whoever dials first.
     for number, last in ((3, 73), (2, 72), (1, 71)):
-        by, new = 1 if number != 1 else 2, f"{subnet}.{last}"
+        by = 1 if number != 1 else 2
+        new = f"{subnet}.{last}"
         _move(hosts, number, new)
         manager = f"{new}:2377" if number < 3 else ""
         wanted = (hosts.host(number), (new, manager))
@@ -76,7 +77,8 @@ def test_a_node_waits_for_its_link_to_be_up_again(hosts: RealSwarm) -> None:
     """Without a carrier systemd takes the address off it; the machine has another link."""
     hosts.reset()
     hosts.form(managers=1)
-    before, host = _shown(hosts, 1), hosts.host(3)
+    before = _shown(hosts, 1)
+    host = hosts.host(3)
     other = (
         "link add other type bridge",
         "address add 198.51.100.3/24 dev other",

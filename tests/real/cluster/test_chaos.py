@@ -74,7 +74,8 @@ class Chaos:
         name = f"s{len(self.done)}"
         create = ("service", "create", "--detach", "--name", name)
         kind = self._random.choice(("replicated", "global", "published"))
-        port, replicas = next(self._ports), self._random.randint(1, MOST_REPLICAS)
+        port = next(self._ports)
+        replicas = self._random.randint(1, MOST_REPLICAS)
         match kind:
             case "global":
                 is_done = self._write(name, *create, "--mode", "global", *SLEEP)
@@ -92,7 +93,8 @@ class Chaos:
     def _scale(self) -> None:
         names = [n for n, r in self.wanted.items() if r is not None and n not in self.published]
         if names:
-            name, replicas = self._random.choice(names), self._random.randint(0, MOST_REPLICAS)
+            name = self._random.choice(names)
+            replicas = self._random.randint(0, MOST_REPLICAS)
             if self._write(name, "service", "scale", "--detach", f"{name}={replicas}"):
                 self.wanted[name] = replicas
 

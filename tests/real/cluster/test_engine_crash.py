@@ -37,8 +37,10 @@ def test_a_network_that_the_engine_keeps_and_does_not_list_is_named_with_the_way
     alone: RealSwarm, tmp_path: Path
 ) -> None:
     """The engine ends between its driver's note of the ingress network and its own."""
-    lab, host = alone.lab, alone.host(1)
-    engine, log = lab.engine(host), alone.daemons[1].log_path
+    lab = alone.lab
+    host = alone.host(1)
+    engine = lab.engine(host)
+    log = alone.daemons[1].log_path
     with _killed_in_the_end(engine, tmp_path / "writes") as writes:
         alone.docker(1, "swarm", "init", "--advertise-addr", alone.ip(1))
         alone.eventually("the driver's note", lambda: writes() >= _COMMIT)
@@ -83,7 +85,8 @@ def _killed_in_the_end(engine: HostEngine, trace: Path) -> Iterator[Callable[[],
 
 def _ended(trace: str, path: Path) -> int:
     """How many calls for a file have come back; one that is under way stands there without an end."""
-    ended, waiting = 0, set[str]()
+    ended = 0
+    waiting = set[str]()
     for line in trace.splitlines():
         thread = line.split()[0]
         if str(path) in line:

@@ -20,7 +20,8 @@ pytestmark = pytest.mark.real
 #: The journal reserves 4 MiB of it at once.
 SIZE = "8m"
 #: So many services of this size are more than the journal has reserved.
-LABEL, SERVICES = "x=" + "y" * 100_000, 30
+LABEL = "x=" + "y" * 100_000
+SERVICES = 30
 
 
 @pytest.fixture
@@ -45,7 +46,8 @@ def test_a_full_disk_refuses_writes_and_loses_none_and_the_node_recovers_by_itse
 ) -> None:
     """A log nobody rotates, on the disk of /var/lib."""
     disk.fill()
-    acknowledged, refused = set(), ""
+    acknowledged = set()
+    refused = ""
     for index in range(SERVICES):
         try:
             acknowledged.add(alone.record(f"service{index}", "--label", LABEL))

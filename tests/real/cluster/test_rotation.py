@@ -17,7 +17,8 @@ from tests.real.swarm import SLEEP, RealSwarm
 
 pytestmark = pytest.mark.real
 
-CRYPTO, HOUR = X509Crypto(), 3600 * 10**9
+CRYPTO = X509Crypto()
+HOUR = 3600 * 10**9
 
 
 @pytest.fixture
@@ -61,7 +62,8 @@ def test_a_leader_dies_in_a_rotation_and_a_node_is_away_and_all_come_back_in(
     """The rotation waits for both; no container notices anything."""
     started = _serve(swarm, managers=2)
     swarm.eventually("two vote", lambda: "Reachable" in swarm.docker(1, "node", "ls"))
-    old, token = _root(swarm, 1), swarm.token("worker")
+    old = _root(swarm, 1)
+    token = swarm.token("worker")
     swarm.daemons[3].end(signal.SIGKILL)
     swarm.docker(1, "swarm", "ca", "--rotate", "--detach")
     leader = swarm.leader(1)

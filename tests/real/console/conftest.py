@@ -21,7 +21,8 @@ def browser() -> Iterator[Browser]:
 
 @pytest.fixture
 def swarm(tmp_path: Path) -> Iterator[Simulated]:
-    made, stack = Simulated(tmp_path), contextlib.AsyncExitStack()
+    made = Simulated(tmp_path)
+    stack = contextlib.AsyncExitStack()
     thread = threading.Thread(target=made.loop.run_forever)
     thread.start()
     try:

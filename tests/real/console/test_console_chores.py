@@ -51,7 +51,8 @@ exec httpd -f -p 80 -h /var/www
 OVERFLOWS = (
     "[...document.querySelectorAll('html, dialog')].some(e => e.scrollWidth > e.clientWidth)"
 )
-PHONE, DESK = {"width": 390, "height": 844}, {"width": 1280, "height": 800}
+PHONE = {"width": 390, "height": 844}
+DESK = {"width": 1280, "height": 800}
 
 
 @dataclass
@@ -106,7 +107,8 @@ class Week:
 
 
 def look_around(week: Week) -> None:
-    page, address = week.page, f"{week.swarm.ip(1)}:8080"
+    page = week.page
+    address = f"{week.swarm.ip(1)}:8080"
     card = page.get_by_role("region", name="blog", exact=True)
     expect(card).to_have_text(re.compile("healthy.*blog:2.4.*no backup"))
     expect(card.get_by_role("link", name=address)).to_have_attribute("href", f"http://{address}")

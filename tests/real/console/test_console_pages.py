@@ -458,7 +458,8 @@ def test_a_page_goes_on_when_a_leader_is_back(swarm: Simulated, page: Page) -> N
 
 
 def test_a_page_waits_until_its_node_is_a_manager(swarm: Simulated, page: Page) -> None:
-    manager, swarm.cluster.said = swarm.cluster.said, Standing(state="active", node_id="n1")
+    manager = swarm.cluster.said
+    swarm.cluster.said = Standing(state="active", node_id="n1")
     expect(page.get_by_role("status")).to_contain_text("not a swarm manager")
     page.reload()
     expect(page.get_by_role("status")).to_contain_text("not a swarm manager")

@@ -43,7 +43,8 @@ def query(watched, tmp_path_factory):
     config["global"] = {"scrape_interval": "2s", "evaluation_interval": "1s"}
     (folder / "prometheus.yml").write_text(yaml.safe_dump(config))
     flags = f"--config.file={folder}/prometheus.yml", f"--storage.tsdb.path={folder}/data"
-    lab, host = watched.lab, watched.host(1)
+    lab = watched.lab
+    host = watched.host(1)
     # It ends with the host, after the last test.
     detached = ["setsid", "--fork", "sh", "-c", 'exec "$@" >"$0" 2>&1', str(folder / "log")]
     lab.run(host, [*detached, "prometheus", "--web.listen-address=127.0.0.1:9090", *flags])

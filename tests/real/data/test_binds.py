@@ -24,7 +24,8 @@ services:
 
 
 def test_files_pass_between_the_host_and_the_task(operator: Operator, tmp_path: Path) -> None:
-    host, laptop = tmp_path / "srv/papers", tmp_path / "laptop/papers"
+    host = tmp_path / "srv/papers"
+    laptop = tmp_path / "laptop/papers"
     for folder in (host, laptop):
         (folder / "log").mkdir(parents=True)
         (folder / "log/app").write_text("start\n")

@@ -40,7 +40,8 @@ def shop(hosts: RealSwarm, tmp_path_factory: pytest.TempPathFactory) -> Iterator
 
 
 def test_the_kernel_fences_the_database_of_a_host_whose_swarmd_hangs(shop: Shop) -> None:
-    swarm, old = shop.swarm, await_fence(shop)
+    swarm = shop.swarm
+    old = await_fence(shop)
     (container,) = swarm.containers("shop_db")
     form = "--format={{range .NetworkSettings.Networks}}{{.IPAddress}} {{end}}"
     address = swarm.engine_docker(old, "inspect", form, container).split()[0]
@@ -65,7 +66,8 @@ def test_the_kernel_fences_the_database_of_a_host_whose_swarmd_hangs(shop: Shop)
 
 @pytest.mark.parametrize("failovers", [2, 3])
 def test_the_next_host_dies_and_returns(shop: Shop, failovers: int) -> None:
-    swarm, old = shop.swarm, await_fence(shop)
+    swarm = shop.swarm
+    old = await_fence(shop)
     swarm.lab.poweroff(swarm.host(old))
     await_failover(shop, old)
     swarm.lab.poweron(swarm.host(old))

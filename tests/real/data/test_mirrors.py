@@ -60,18 +60,21 @@ def back_up(shop: Shop) -> None:
 
 
 def lose_each_host(shop: Shop) -> None:
-    swarm, lost_hosts = shop.swarm, set()
+    swarm = shop.swarm
+    lost_hosts = set()
     for count in (1, 2, 3):
         old = await_fence(shop)
         lost_hosts.add(old)
         await_copies(swarm, old)
         time.sleep(INTERVAL_S * count / 4)  # each host dies at another point between two rounds
-        known, died_at = set(shop.lost()), time.perf_counter()
+        known = set(shop.lost())
+        died_at = time.perf_counter()
         swarm.lab.poweroff(swarm.host(old))
         await_failover(shop, old)
         boot(swarm, old)
         check_ledger(shop, count)
-        lost, orders = set(shop.lost()) - known, [seen for seen in shop.load.seen() if seen.order]
+        lost = set(shop.lost()) - known
+        orders = [seen for seen in shop.load.seen() if seen.order]
         first_lost = min((seen.ended for seen in orders if seen.row in lost), default=died_at)
         assert died_at - first_lost < 2 * INTERVAL_S
         back_at = min(seen.ended for seen in orders if seen.began > died_at + INTERVAL_S)
@@ -80,8 +83,10 @@ def lose_each_host(shop: Shop) -> None:
 
 
 def export_lost_writes(shop: Shop) -> None:
-    swarm, home = shop.swarm, find_database(shop)
-    containers, former_home = swarm.containers("shop_db"), swarm.host(home % 3 + 1)
+    swarm = shop.swarm
+    home = find_database(shop)
+    containers = swarm.containers("shop_db")
+    former_home = swarm.host(home % 3 + 1)
     export = f"swarmd volume export --node {former_home} shop_data-1 -"
     assert "PG_VERSION" in run_on(swarm, home, f"{export} | tar -t")
     assert swarm.containers("shop_db") == containers
@@ -89,7 +94,8 @@ def export_lost_writes(shop: Shop) -> None:
 
 def move_and_unmount(shop: Shop) -> None:
     """Nothing starts on an empty directory, and the advice mends it."""
-    swarm, number = shop.swarm, find_database(shop)
+    swarm = shop.swarm
+    number = find_database(shop)
     run(shop, "volume", "move", "shop_db.1")
     pool = f"{swarm.lab.host_folder(swarm.host(number))}/docker/volumes-pool"
     swarm.lab.run(swarm.host(number), ["umount", "--lazy", pool])
@@ -105,7 +111,8 @@ def move_and_unmount(shop: Shop) -> None:
 
 def load_a_dump(shop: Shop) -> None:
     """The engine fills its new, empty volume from the image, and must not leave it to root."""
-    swarm, mount = shop.swarm, "--mount=type=volume,source=owned,target=/var/lib/postgresql/data"
+    swarm = shop.swarm
+    mount = "--mount=type=volume,source=owned,target=/var/lib/postgresql/data"
     flags = ("--sticky", "--mirror=1h", "--user=postgres", "--init", "--entrypoint=sleep", mount)
     dump = ("--backup-command=echo row", "--restore-command=dd of=/var/lib/postgresql/data/row")
     image = shop.environment["POSTGRES_IMAGE"]
@@ -130,7 +137,9 @@ def load_a_dump(shop: Shop) -> None:
 
 
 def leave_the_pool(shop: Shop) -> None:
-    swarm, home, lost = shop.swarm, await_fence(shop), shop.lost()
+    swarm = shop.swarm
+    home = await_fence(shop)
+    lost = shop.lost()
     labels = ("--label-rm=swarmd.mirror", "--label-rm=swarmd.failover-max-loss")
     assert "no longer mirrored" in run(shop, *UPDATE, *labels, "shop_db")
     run(shop, "volume", "move", "shop_db.1", swarm.host(home))

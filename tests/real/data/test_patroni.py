@@ -127,7 +127,8 @@ def test_each_host_dies_in_turn_and_the_last_returns_without_its_data(
     shop: Shop, record_property: Record
 ) -> None:
     """At least the first two have the primary when they die."""
-    swarm, spared = shop.swarm, list(shop.swarm.numbers)
+    swarm = shop.swarm
+    spared = list(shop.swarm.numbers)
     while spared:
         primary = find_primary(swarm)
         victim = primary if primary in spared else spared[0]
@@ -145,7 +146,8 @@ def test_the_primary_is_cut_off_from_its_peers_but_not_from_customers(
     shop: Shop, record_property: Record
 ) -> None:
     """It loses one replica before the other, so that only one has its last writes."""
-    swarm, primary = shop.swarm, find_primary(shop.swarm)
+    swarm = shop.swarm
+    primary = find_primary(shop.swarm)
     behind, ahead = (number for number in swarm.numbers if number != primary)
     with checked_ledger(shop, record_property):
         swarm.lab.cut(swarm.host(primary), swarm.host(behind))

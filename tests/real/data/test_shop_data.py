@@ -218,7 +218,8 @@ def test_one_command_rebuilds_the_shop_on_empty_hosts(
 
 
 def test_the_site_returns_and_rolls_back_without_its_sources(shop: Shop) -> None:
-    swarm, size = shop.swarm, str(3 << 20)
+    swarm = shop.swarm
+    size = str(3 << 20)
     lost = [node["ID"] for node in swarm.get(1, "/nodes") if node["Status"]["State"] == "down"]
     said(shop, "node", "rm", "--force", *lost)
     assert read_site(swarm) == ["2", "2", "2", size]

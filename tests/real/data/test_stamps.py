@@ -19,13 +19,15 @@ from tools.lab.waits import stretch
 
 pytestmark = pytest.mark.real
 
-VOLUME, HOLDER = "blog_data", "swarmd-keeps-blog_data"
+VOLUME = "blog_data"
+HOLDER = "swarmd-keeps-blog_data"
 UP = "up -d --pull never --remove-orphans"
 
 
 class Blog:
     def __init__(self, swarm: RealSwarm, folder: Path) -> None:
-        self.swarm, self.folder = swarm, folder
+        self.swarm = swarm
+        self.folder = folder
 
     def write(self, name: str) -> None:
         """Each start leaves a line in the volume."""

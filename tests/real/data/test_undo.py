@@ -38,7 +38,8 @@ def order(shop: Shop) -> tuple[int, dict]:
 def drop_and_undo(shop: Shop, source: str) -> None:
     """Prints how many seconds the release has waited for its data to be saved."""
     shop.swarm.eventually("the shop takes an order", lambda: "id" in order(shop)[1])
-    orders, get = shop.orders(), shop.swarm.daemons[1].get
+    orders = shop.orders()
+    get = shop.swarm.daemons[1].get
     released = shop.deploy("2")
     assert order(shop)[0] >= 500, released.stdout
     *_, revision = (r for r in get("/swarmd/stacks/shop/revisions") if r["Action"] == "deploy")

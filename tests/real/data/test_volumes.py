@@ -187,7 +187,8 @@ def test_a_dump_that_does_not_load_leaves_the_slot_running_on_its_data(swarm: Re
     commands = ("--backup-command=cat /data/link", "--restore-command=sh -c 'cat; exit 4'")
     said(swarm, "service", "update", "-d", *commands, "db")
     said(swarm, "volume", "backup", "db")
-    tasks, before = swarm.running("db"), set(volumes(swarm, 2))
+    tasks = swarm.running("db")
+    before = set(volumes(swarm, 2))
     assert "sh exited with 4" in said(swarm, "volume", "restore", "db", status=1)
     assert swarm.running("db") == tasks
     swarm.eventually("it leaves nothing", lambda: set(volumes(swarm, 2)) <= before)
@@ -251,7 +252,8 @@ def test_a_token_imports_a_folder_before_the_first_up_and_exports_it(
     (tmp_path / "compose.yaml").write_text(
         json.dumps({"name": "moved-in", "services": {"db": service}})
     )
-    show, volume = SHOW.replace("-lt 9000", "-ge 0"), "moved-in_dir.pg"  # holes are filled
+    show = SHOW.replace("-lt 9000", "-ge 0")  # holes are filled
+    volume = "moved-in_dir.pg"
     swarm.eventually("the API listens", lambda: "Ready" in laptop("swarmd node ls || true"))
     refusal = laptop("mkdir pg; touch pg/$(printf 'not-utf8-\\377'); ! swarmd up")
     (advice,) = find_commands(refusal, SERVICE="db")

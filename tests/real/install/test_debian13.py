@@ -106,7 +106,8 @@ def upgrade(site, load):
 def reboot_each_host(site, load):
     """Only orders for which the database is away may fail."""
     for host in site.hosts:
-        has_database, since = host is find_database(site), load.mark()
+        has_database = host is find_database(site)
+        since = load.mark()
         host.reboot()
         await_health(site)
         await_orders(site, load)

@@ -66,7 +66,8 @@ def add_hosts(outside: Outside) -> None:
 
 
 def upgrade_hosts(outside: Outside, folder: Path) -> None:
-    swarmd, own = outside.swarmd, outside.own
+    swarmd = outside.swarmd
+    own = outside.own
     shutil.copy(newest(), own.given / "swarmd.deb")
     later(own, folder)
     shutil.move(own.given / "later.deb", outside.dist / "swarmd_later_any.deb")

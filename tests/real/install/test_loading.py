@@ -88,7 +88,8 @@ def test_a_worker_loads_the_managers_code_only_when_it_is_promoted(pair, tmp_pat
 
 
 def test_a_worker_promoted_after_an_upgrade_stops_and_starts_as_the_new_version(pair, tmp_path):
-    worker, mark = pair.daemons[2], tmp_path / "new-code-ran"
+    worker = pair.daemons[2]
+    mark = tmp_path / "new-code-ran"
     with (tmp_path / "swarmd/manager/manager.py").open("a") as file:
         file.write(f"open({str(mark)!r}, 'w').close()\n")
     pair.docker(1, "node", "promote", pair.host(2))

@@ -33,7 +33,8 @@ def check_reboot(trial: Trial) -> None:
 
 
 def check_names_after_crash(trial: Trial) -> None:
-    site, home = trial.site, trial.home
+    site = trial.site
+    home = trial.home
     site.swarmd("network", "create", "--driver=overlay", "back")
     create = ("service", "create", "--quiet", "--no-resolve-image", "--name=asker", "--init")
     place = ("--network=back", "--constraint=node.hostname==h2")
@@ -58,7 +59,9 @@ def check_names_after_crash(trial: Trial) -> None:
 def check_blackout(trial: Trial) -> None:
     """The other hosts go first, and the home returns last."""
     trial.await_protection()
-    home, others, began = trial.home, (trial.leader, trial.entrance), time.perf_counter()
+    home = trial.home
+    others = (trial.leader, trial.entrance)
+    began = time.perf_counter()
     for host in others:
         host.fail()
     home.eventually(
@@ -80,7 +83,8 @@ def check_blackout(trial: Trial) -> None:
 
 def check_silent_death(trial: Trial) -> None:
     trial.await_protection()
-    client, began = trial.clients["guarded"], time.perf_counter()
+    client = trial.clients["guarded"]
+    began = time.perf_counter()
     trial.home.run("ip", "link", "set", "host0", "down")
     trial.home.fail()
     time.sleep(5)

@@ -36,7 +36,8 @@ def test_it_gets_the_secret_and_the_image_and_keeps_its_volume(swarm, tmp_path):
                 "update_config": {"monitor": "1s"},
             },
         }
-        secrets, file = {"key": {"x-swarmd-generate": "password"}}, tmp_path / "compose.yaml"
+        secrets = {"key": {"x-swarmd-generate": "password"}}
+        file = tmp_path / "compose.yaml"
         file.write_text(
             json.dumps({"services": {"db": db}, "volumes": {"data": {}}, "secrets": secrets})
         )

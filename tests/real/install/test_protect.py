@@ -92,7 +92,8 @@ def ask(site, query=""):
 def test_the_site_outlives_its_host_and_a_bad_release(tmp_path, engine_bin):
     with boot_site(tmp_path, "trixie") as site:
         shutil.copy(engine_bin / "docker-compose", site.given)
-        package, bucket = site.install_command(newest()), serve_bucket(site)
+        package = site.install_command(newest())
+        bucket = serve_bucket(site)
         site.swarmd("node", "add", "--install-engine", "--package", package, *site.logins)
         start_under_compose(site, site.hosts[0])
         site.swarmd("up", "--take-over")

@@ -21,7 +21,8 @@ from tools.tiers import ROOT
 
 pytestmark = pytest.mark.real
 
-KEY, OTHER_KEY = "release-signer", "other-signer"
+KEY = "release-signer"
+OTHER_KEY = "other-signer"
 NEXT_VERSION = f"{__version__}.1"
 URL = "http://127.0.0.1:8000"
 
@@ -225,7 +226,9 @@ def test_a_host_installs_and_upgrades_only_what_the_key_has_signed(release, next
         assert "\nW: " not in output
         form_swarm(host)
         host.run("swarmd", "service", "create", "--detach", "--name", "kept", *SLEEP)
-        kept, members, daemon = running(host, "kept"), nodes(host), host.run(*show_daemon)
+        kept = running(host, "kept")
+        members = nodes(host)
+        daemon = host.run(*show_daemon)
 
         shutil.copytree(next_release, host.given, dirs_exist_ok=True)
         sign = f"gpg --decrypt InRelease | gpg --local-user {OTHER_KEY} --clearsign"

@@ -132,7 +132,8 @@ def test_data_moves_between_versions_and_a_backup_of_the_release_is_restored(
         (task,) = swarm.settled("db", 1)
         return swarm.engine_docker(task.place, "exec", task.container_id, "sh", "-c", script)
 
-    password, store = tmp_path / "password", tmp_path / "store"
+    password = tmp_path / "password"
+    store = tmp_path / "store"
     password.write_text("only for the test of upgrades")
     store.mkdir()
     swarm.docker(1, "secret", "create", "store", str(password))
@@ -213,10 +214,12 @@ def test_what_a_later_version_brought_waits_for_the_nodes_that_know_it(
 def test_hosts_can_be_downgraded_until_the_last_manager_is_upgraded(
     swarm: RealSwarm, tmp_path: Path
 ) -> None:
-    old, file = swarm.daemons[1].source, tmp_path / "stack.yml"
+    old = swarm.daemons[1].source
+    file = tmp_path / "stack.yml"
     swarm.docker(1, "swarm", "update", "--snapshot-interval", "10")
     swarm.docker(1, *CREATE, "kept", "--replicas", "3", "--publish", "8080:80", *SERVE)
-    before, started = swarm.settled("kept", 3), swarm.containers("kept")
+    before = swarm.settled("kept", 3)
+    started = swarm.containers("kept")
 
     def deploy(*, leader: int, replicas: int) -> None:
         """With today's CLI, through the follower."""

@@ -122,7 +122,8 @@ def await_pages(outside: Outside) -> None:
 
 
 def deploy_and_back_up(outside: Outside) -> None:
-    swarmd, first = outside.swarmd, outside.hosts[0]
+    swarmd = outside.swarmd
+    first = outside.hosts[0]
     (outside.project / "compose.yaml").write_text(COMPOSE)
     assert f"{PUBLIC[0]}:8080" in swarmd("up", "--pull", "never")
     write(outside.own, "/tmp/ca", swarmd("route", "ca"))
@@ -156,7 +157,8 @@ def test_a_newer_wheel_upgrades_the_package(client: Path, tmp_path: Path) -> Non
     module = tmp_path / "swarmd/__init__.py"
     module.write_text(module.read_text().replace(f'"{__version__}"', '"99.0.0"'))
     with boot_cloud(tmp_path, client, 1) as outside:
-        swarmd, (host,) = outside.swarmd, outside.hosts
+        swarmd = outside.swarmd
+        (host,) = outside.hosts
         swarmd("node", "add", "--subnet", f"{LINKS[0]}.0/24", LOGINS[0])
         assert "Let this host reach PyPI" in swarmd(*UPGRADE, status=1)
         assert __version__ in host.run("swarmd", "--version")

@@ -58,7 +58,8 @@ def arrives(sender, receiver, within_s):
 
 @pytest.mark.parametrize("family", ADDRESSES)
 async def test_an_open_connection_passes_nothing_once_the_lease_has_ended(family):
-    kernel, (inner, outer, suffix) = LinuxKernel(), ADDRESSES[family]
+    kernel = LinuxKernel()
+    (inner, outer, suffix) = ADDRESSES[family]
     with namespace() as task, namespace() as host:
         run_ip(task, f"link add eth0 type veth peer name eth0 netns {host}", "link set lo up")
         for pid, address in ((task, inner), (host, outer)):

@@ -37,7 +37,8 @@ def udp():
 
 
 async def test_the_first_datagram_after_each_move_reaches_the_new_backend():
-    before, removed = None, []
+    before = None
+    removed = []
     output = Chain("output", (f"ip6 daddr {VIP} goto vip",), hook("nat", "output", -110))
     with new_namespace(), udp() as client:
         run("ip link set lo up; for i in 1 2 3 9; do ip addr add fd00::$i dev lo nodad; done")
@@ -52,7 +53,8 @@ async def test_the_first_datagram_after_each_move_reaches_the_new_backend():
                 client.send(b"echo")
                 server.sendto(*server.recvfrom(9))
                 assert client.recv(9) == b"echo"
-            before, removed = table, [backend]
+            before = table
+            removed = [backend]
 
 
 @pytest.mark.parametrize("disabled", [0, 1])

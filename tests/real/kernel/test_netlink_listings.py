@@ -55,7 +55,8 @@ def test_routes_and_rules_of_all_tables_are_listed():
     """
     with new_namespace():
         run("ip -batch -", LINKS + lines.strip())
-        routes, rules = listings.routes(), listings.rules()
+        routes = listings.routes()
+        rules = listings.rules()
     assert set(routes) == {
         Route("10.0.0.0/24", "b", protocol=2),
         Route("10.0.0.102", "b", "10.0.0.2", protocol=93),
@@ -85,7 +86,8 @@ def test_thousands_of_entries_are_listed_whole():
     with new_namespace():
         run("ip -batch -", LINKS + permanent + learned)
         run("bridge -batch -", "".join(f"fdb add {m} dev x dst 192.0.2.2\n" for m in macs.values()))
-        neighbours, forwarding = listings.neighbours(), listings.forwarding()
+        neighbours = listings.neighbours()
+        forwarding = listings.forwarding()
     assert sorted(neighbours) == sorted(Entry("x", mac, a) for a, mac in macs.items())
     assert sorted(forwarding) == sorted(Entry("x", mac, "192.0.2.2") for mac in macs.values())
 

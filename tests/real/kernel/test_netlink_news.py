@@ -31,7 +31,8 @@ async def test_only_deletions_of_links_and_routing_rules_wake_the_daemon(monkeyp
 
 def test_addresses_are_followed_without_listing_them_again(monkeypatch):
     """A listing would stop the event loop for as long as containers hold the kernel's lock."""
-    four, six = ip_address("10.0.0.1"), ip_address("fd00::1")
+    four = ip_address("10.0.0.1")
+    six = ip_address("fd00::1")
     with new_namespace(), contextlib.closing(netlink.AddressWatch()) as watch:
         run("ip link add b0 type bridge; ip addr add 10.0.0.1/24 dev b0")
         assert watch.current() == {four}

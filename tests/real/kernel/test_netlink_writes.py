@@ -43,14 +43,16 @@ def refill(chain, table="ip t"):
 
 
 def flows(goal, backends=MANY, *, are_ports):
-    before, after = {goal: frozenset(backends[:2])}, {goal: frozenset(backends[2:3])}
+    before = {goal: frozenset(backends[:2])}
+    after = {goal: frozenset(backends[2:3])}
     first = leading_rules(None, before, 7, family_of(backends[0]), are_ports=are_ports)
     return first, moved_rules(before, after, 300, family_of(backends[0]), are_ports=are_ports)
 
 
 def slotted(before, after, port=0):
     """Services with many backends, of which some come or go."""
-    targets, tables = NO_TARGETS, []
+    targets = NO_TARGETS
+    tables = []
     for addresses in (before, after):
         targets = targets.following(backends_at(addresses), family_of(addresses[0]))
         slots = targets.slots
@@ -72,7 +74,8 @@ def of_a_node(wanted):
 
 
 def between(before, after):
-    old, new = of_a_node(before), of_a_node(after)
+    old = of_a_node(before)
+    new = of_a_node(after)
     return "".join(changes(None, table) for table in old), "".join(map(changes, old, new))
 
 
@@ -160,7 +163,8 @@ def test_one_socket_serves_a_namespace_and_is_closed_later_if_there_is_room(monk
     first, change = CHANGES["addresses"]
     may_close = threading.Event()
     monkeypatch.setattr("swarmd.linux.firewall.nft_sockets.select", lambda *_: may_close.wait())
-    before, nftables = set(threading.enumerate()), Nftables()
+    before = set(threading.enumerate())
+    nftables = Nftables()
     with new_namespace(), contextlib.ExitStack() as busy:
         busy.callback(may_close.set)
         for text in (first, *[change] * 5):
@@ -228,7 +232,8 @@ def test_entries_and_routes_are_those_that_ip_and_bridge_write():
 
 def test_the_bridge_forgets_an_endpoint_that_has_left_another_node():
     """It would drop the frames of the next container here that gets the address."""
-    learned, silent = "02:42:0a:00:00:05", "02:42:0a:00:00:06"
+    learned = "02:42:0a:00:00:05"
+    silent = "02:42:0a:00:00:06"
     there = dict.fromkeys((learned, silent), "192.0.2.2")
     lines = forwarding_lines(plane(), replace(plane().ingress, endpoints=()), there)
     with new_namespace():
@@ -256,7 +261,8 @@ def test_the_lines_for_remote_tasks_need_no_process():
     nodes = tuple(one for one in whole.ingress.endpoints if not one.task_id)
     bare = replace(whole, networks=(replace(whole.ingress, endpoints=nodes), *whole.networks[1:]))
     for before, after in ((bare, whole), (whole, bare)):
-        entries, routes = moved(before, after), moved_work(before, after)
+        entries = moved(before, after)
+        routes = moved_work(before, after)
         assert parse_lines("ip", entries.neighbours)
         assert parse_lines("bridge", entries.forwarding)
         assert parse_lines("ip", routes.before + routes.after)

@@ -42,7 +42,8 @@ async def test_a_flow_moves_when_its_port_is_mapped_remapped_and_unmapped(inside
     await inside.output(*ip, "link", "set", "lo", "up")
     for address in addresses:
         await inside.output(*ip, "address", "add", address, "dev", "lo")
-    vips, unmapped = VipLoop(inside), set()
+    vips = VipLoop(inside)
+    unmapped = set()
     vips.follow_tasks([replace(CLIENT, pid=inside.pid)])
     async with asyncio.timeout(stretch(60)), beside(vips.run()):
         for target in (53, 5353, 5354, 5353, 53):

@@ -22,7 +22,8 @@ from tools.lab.waits import stretch
 pytestmark = pytest.mark.real
 
 BASE = plane(3)
-VIP, PORT = ("10.0.1.200", 80), ("10.0.0.3", 8080)
+VIP = ("10.0.1.200", 80)
+PORT = ("10.0.0.3", 8080)
 #: The namespace has all backends' addresses.  Prints the last byte of the one that each connection
 #: reached; with a count of 0 until its input ends.
 CONNECT = """
@@ -65,7 +66,8 @@ def nft(pid, text):
 @contextlib.contextmanager
 def steady_client(pid):
     """Yields a list, which has what each connection reached once the block has ended."""
-    argv, reached = inside(pid, sys.executable, "-c", CONNECT, *VIP, 0), []
+    argv = inside(pid, sys.executable, "-c", CONNECT, *VIP, 0)
+    reached = []
     with subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as client:
         client.stdout.readline()
         yield reached
@@ -118,7 +120,8 @@ async def test_a_virtual_address_shares_connections_evenly_after_each_change(pid
 
 
 async def test_a_published_port_shares_connections_evenly_after_each_change(pids):
-    writer, rules = TableWriter(LinuxKernel(), pid=pids[0]), HostTables()
+    writer = TableWriter(LinuxKernel(), pid=pids[0])
+    rules = HostTables()
     for numbers in STEPS:
         await writer.write(rules.of(with_replicas(BASE, numbers)))
         assert_even(pids[0], PORT, numbers)
@@ -174,7 +177,8 @@ async def test_a_foreign_change_is_noticed_among_swarmd_s_own(pids):
 
 
 async def test_a_process_that_is_gone_or_on_the_host_is_left_out(pids):
-    kernel, change = LinuxKernel(), "flush chain ip t c\nadd rule ip t c dnat to 10.0.0.1\n"
+    kernel = LinuxKernel()
+    change = "flush chain ip t c\nadd rule ip t c dnat to 10.0.0.1\n"
     with namespace() as gone:
         for pid in (gone, pids[0]):
             await kernel.nft("create table ip t\nadd chain ip t c\n", pid=pid)
@@ -200,7 +204,8 @@ async def test_a_container_s_devices_go_when_it_ends(pids, monkeypatch):
 
 
 async def test_a_foreign_change_is_noticed_even_if_it_did_swarmd_s_next_one(pids):
-    kernel, add = LinuxKernel(), "add element ip t virtual { 10.0.0.1 }\n"
+    kernel = LinuxKernel()
+    add = "add element ip t virtual { 10.0.0.1 }\n"
     await kernel.nft("create table ip t\nadd set ip t virtual { type ipv4_addr; }\n", pid=pids[0])
     nft(pids[0], add)
     await kernel.nft(add, pid=pids[0])

@@ -49,7 +49,8 @@ OTHERS = {
 async def test_what_stays_is_not_added_again_when_something_comes_and_goes(inside, tables, other):
     writer = inside.writer()
     await writer.write(tables(other))
-    lines, handles = await inside.lines(), await inside.handles()
+    lines = await inside.lines()
+    handles = await inside.handles()
     await writer.write(tables(plane()))
     await writer.write(tables(other))
     assert (await inside.lines(), await inside.handles()) == (lines, handles)
@@ -126,7 +127,8 @@ async def test_a_map_of_an_older_version_is_deleted_only_after_its_rules_are_gon
 
 
 async def test_a_deleted_table_comes_back_whole_with_the_next_change(inside):
-    writer, table = inside.writer(), Table("ip swarmd").having([Chain("first", ("accept",))])
+    writer = inside.writer()
+    table = Table("ip swarmd").having([Chain("first", ("accept",))])
     await writer.write([table])
     await inside.by_hand("flush ruleset")
     await writer.write([table.having([Chain("second", ("accept",))])])
@@ -178,7 +180,8 @@ print(json.dumps(asyncio.run(MeshLoop(LinuxKernel()).connection_counts())))
 
 
 async def test_connection_counts_survive_changes_and_restarts_and_are_no_difference(inside):
-    writer, (service,) = inside.writer(), plane().services
+    writer = inside.writer()
+    (service,) = plane().services
     await writer.write(of_host(plane()))
     listed = await listed_tables(inside, ["ip"], pid=inside.pid)
     assert json.loads(await inside.python(CONNECT)) == {service.id: 3}
@@ -196,7 +199,8 @@ async def test_a_stray_udp_backend_is_noticed_and_removed_without_a_flush(inside
         await inside.nft(leading_rules(listed, ways, 7, are_ports=True), pid=inside.pid)
         return await listed_tables(inside, [], pid=inside.pid)
 
-    right, inside.transactions = await write(), []
+    right = await write()
+    inside.transactions = []
     await inside.by_hand("add element ip swarmd_flows served { 53 . 192.0.2.1 }")
     assert await listed_tables(inside, [], pid=inside.pid) != right
     assert await write() == right

@@ -142,7 +142,8 @@ def test_the_guards_close_these_ways_and_no_others(is_ipv6: bool) -> None:
 
 
 def test_vrrp_passes_between_hosts_and_within_a_network_but_does_not_leave_it() -> None:
-    allowed, leaving = {"a node's frame", "a task to one of its network"}, "a task to the outside"
+    allowed = {"a node's frame", "a task to one of its network"}
+    leaving = "a task to the outside"
     guarded = arrived(rules(is_ipv6=False), allowed, is_vrrp=True)
     assert guarded & {*allowed, leaving} == allowed
     assert leaving in arrived("", {leaving}, is_vrrp=True)

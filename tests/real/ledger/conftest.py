@@ -20,7 +20,8 @@ def shop(hosts: RealSwarm, tmp_path_factory: pytest.TempPathFactory) -> Iterator
     hosts.form(managers=3)
     with opened(hosts, folder) as made:
         made.environment["DUMP_SCHEDULE"] = "@yearly"
-        file, limit = made.files / "stack.yml", "\n      resources: {limits: {memory: 96M}}"
+        file = made.files / "stack.yml"
+        limit = "\n      resources: {limits: {memory: 96M}}"
         file.write_text(file.read_text().replace("replicas: 3", f"replicas: 3{limit}"))
         release(made)
         with made.load.running():

@@ -40,7 +40,8 @@ _STATUS_INTERVAL_S = 1.0
 @contextlib.contextmanager
 def observe(shop: Shop) -> Iterator["Observer"]:
     """Each ledger has a new receiver, which knows of no earlier incident."""
-    swarm, stop = shop.swarm, threading.Event()
+    swarm = shop.swarm
+    stop = threading.Event()
     with contextlib.ExitStack() as stack, outside(swarm) as thread:
         server = webhook(swarm.ip(swarm.numbers[-1] + 1))
         inbox = thread.submit(stack.enter_context, server).result()
@@ -58,8 +59,10 @@ class Observer:
     """Times are seconds since its start."""
 
     def __init__(self, shop: Shop, inbox: Inbox) -> None:
-        self._shop, self._inbox = shop, inbox
-        self._start, self._first_order = time.perf_counter(), shop.load.mark()
+        self._shop = shop
+        self._inbox = inbox
+        self._start = time.perf_counter()
+        self._first_order = shop.load.mark()
         self._statuses: list[Status] = []
         self._announced: list[Period] = []
         self._faults: list[Fault] = []

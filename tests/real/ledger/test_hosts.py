@@ -22,7 +22,8 @@ pytestmark = [pytest.mark.real, pytest.mark.timeout(900)]
 
 
 def swarmd_crashes(shop: Shop, observer: Observer, _repairs: ExitStack) -> None:
-    swarm, place = shop.swarm, find_database_host(shop)
+    swarm = shop.swarm
+    place = find_database_host(shop)
     with observer.fault(f"{swarm.host(place)}|managers"):
         for _ in range(3):
             swarm.daemons[place].end(signal.SIGKILL)
@@ -31,7 +32,8 @@ def swarmd_crashes(shop: Shop, observer: Observer, _repairs: ExitStack) -> None:
 
 
 def disk_fills(shop: Shop, observer: Observer, repairs: ExitStack) -> None:
-    lab, place = shop.swarm.lab, find_database_host(shop)
+    lab = shop.swarm.lab
+    place = find_database_host(shop)
     host = shop.swarm.host(place)
     disk = SmallEngineDisk(lab, host)
 
@@ -70,7 +72,8 @@ def engine_hangs(shop: Shop, observer: Observer, repairs: ExitStack) -> None:
 
 
 def swarmd_stays_away(shop: Shop, observer: Observer, repairs: ExitStack) -> None:
-    swarm, place = shop.swarm, find_database_host(shop)
+    swarm = shop.swarm
+    place = find_database_host(shop)
     repairs.callback(check_is_kept, shop, swarm.settled("shop_db", 1)[0].container_id)
     with observer.fault(f"{swarm.host(place)}|managers", needs_person=True):
         swarm.daemons[place].end(signal.SIGKILL)
@@ -79,7 +82,8 @@ def swarmd_stays_away(shop: Shop, observer: Observer, repairs: ExitStack) -> Non
 
 
 def check_serves_while_down(shop: Shop, place: int) -> None:
-    swarm, other = shop.swarm, place % 3 + 1
+    swarm = shop.swarm
+    other = place % 3 + 1
     swarm.eventually(
         "the node is down", lambda: swarm.node_states(other)[swarm.host(place)] == "Down"
     )
@@ -101,7 +105,8 @@ def check_is_kept(shop: Shop, container_id: str) -> None:
 def overlay_is_blocked(shop: Shop, observer: Observer, repairs: ExitStack) -> None:
     """Between the database and a replica, while Raft and gossip flow."""
     swarm = shop.swarm
-    source, host = find_database_host(shop), swarm.host(find_other_host(shop))
+    source = find_database_host(shop)
+    host = swarm.host(find_other_host(shop))
     rules = (
         "add table inet wall; "
         "add chain inet wall input { type filter hook prerouting priority -400; }; "

@@ -21,7 +21,8 @@ def deploy_and_fail(shop: Shop, version: str, repairs: ExitStack) -> None:
 
 
 def migration_fails_and_task_is_killed(shop: Shop, observer: Observer, repairs: ExitStack) -> None:
-    version, victim = push_next(shop, "migration"), shop.swarm.running("shop_web")[0]
+    version = push_next(shop, "migration")
+    victim = shop.swarm.running("shop_web")[0]
     with observer.fault("shop_migrate", needs_person=True):
         deploy_and_fail(shop, version, repairs)
     with observer.fault("shop_web"):

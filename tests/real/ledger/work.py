@@ -70,7 +70,8 @@ def _restart_engine(shop: Shop, place: int) -> None:
 
 def drain_and_reboot(shop: Shop) -> None:
     """The steps of `node reboot`, and then those of systemd."""
-    swarm, place = shop.swarm, find_other_host(shop)
+    swarm = shop.swarm
+    place = find_other_host(shop)
     host = swarm.host(place)
     run(shop, "node", "drain", host)
     run(shop, "node", "vacate", by=place)

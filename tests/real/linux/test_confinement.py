@@ -57,7 +57,8 @@ def install(folder: Path, monkeypatch: pytest.MonkeyPatch, name: str, script: st
     ],
 )
 def test_a_link_or_device_in_a_volume_leads_nowhere(volume: Path, script: str, error: str) -> None:
-    disk, argv = volume / "a disk", ("sh", "-c", script)
+    disk = volume / "a disk"
+    argv = ("sh", "-c", script)
     disk.mkdir()
     subprocess.run(["mount", "-ttmpfs", "--make-shared", "disk", disk], check=True)
     try:
@@ -95,7 +96,8 @@ def test_every_program_of_a_move_is_confined(
 def test_restic_is_confined_and_still_reaches_its_repository(
     volume: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, scheme: str
 ) -> None:
-    target, server = tmp_path / "new" / "_data", ROOT / "usr/lib/openssh/sftp-server"
+    target = tmp_path / "new" / "_data"
+    server = ROOT / "usr/lib/openssh/sftp-server"
     server = server if server.exists() else "/" / server.relative_to(ROOT)
     assert server.exists(), "there is no SFTP server: run `make .sshd/fetched`"
     script = f"""{programs.find("restic")} "$@" || exit
@@ -140,7 +142,8 @@ def test_a_volume_moves_on_an_old_kernel(volume: Path, tmp_path: Path) -> None:
 def test_on_an_old_kernel_a_backup_does_not_see_a_directory_become_a_link(
     volume: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    target, folder = tmp_path / "new" / "_data", volume / "folder"
+    target = tmp_path / "new" / "_data"
+    folder = volume / "folder"
     (volume.parent / "swarmd-links" / "left by a crash").mkdir(parents=True)
     folder.mkdir(0o750)
     (folder / "marker").hardlink_to(volume / "file")

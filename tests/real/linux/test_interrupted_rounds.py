@@ -76,7 +76,8 @@ def _counted_steps(monkeypatch: pytest.MonkeyPatch) -> None:
 
 async def is_killed(work: Awaitable[object], steps: int | None) -> bool:
     """Do the work, for at most so many steps."""
-    token, killed = steps_left.set(None if steps is None else [steps]), False
+    token = steps_left.set(None if steps is None else [steps])
+    killed = False
     try:
         await work
     except* Killed:
@@ -131,7 +132,9 @@ class Pair:
     """A home and its mirror's target.  Each round has new daemons, as after a restart."""
 
     def __init__(self, home: Host, other: Host) -> None:
-        self.home, self.other, self.ports = home, other, make_ports(other)
+        self.home = home
+        self.other = other
+        self.ports = make_ports(other)
         self.mirror = MIRROR
 
     async def run_round(
@@ -150,8 +153,11 @@ class Pair:
                 return await is_killed(daemon.serve(end, "home"), sender)
 
         async def dial(*_: object, **__: object) -> End:
-            near, far = End(most), End()
-            near.other, far.other, far.peer = far, near, Peer(node_id="other")
+            near = End(most)
+            far = End()
+            near.other = far
+            far.other = near
+            far.peer = Peer(node_id="other")
             sending.append(asyncio.get_running_loop().create_task(serve(far)))
             return near
 
@@ -278,7 +284,8 @@ async def test_a_power_cut_leaves_no_snapshot_without_its_data(
     hosts: tuple[Host, Host], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Other work may commit the snapshot's name at once, but does not write its files."""
-    (home, other), rename = hosts, Path.rename
+    (home, other) = hosts
+    rename = Path.rename
     disk = pool_setup.locate_file(other.root)
     at_power_cut = disk.with_name("at-power-cut")
 

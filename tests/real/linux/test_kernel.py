@@ -21,7 +21,9 @@ pytestmark = pytest.mark.real
     ],
 )
 async def test_a_write_that_was_given_up_while_it_waited_never_runs(monkeypatch, writer, write):
-    began, go, written = threading.Event(), threading.Event(), []
+    began = threading.Event()
+    go = threading.Event()
+    written = []
 
     def slowly(*_arguments):
         began.set()

@@ -39,7 +39,8 @@ GIB = 1 << 30
 async def test_a_scrub_finds_a_damaged_block_and_the_pool_remembers_it(
     hosts: tuple[Host, Host],
 ) -> None:
-    home, block = hosts[0], os.urandom(1 << 16)
+    home = hosts[0]
+    block = os.urandom(1 << 16)
     path = str(home.pool)
     assert await POOL.read_scrub(path) == Scrub()
     (home.pool / "table").write_bytes(block)
@@ -124,7 +125,8 @@ async def test_a_tree_counts_as_unchanged_only_until_it_is_written(
 async def test_a_write_that_is_replayed_after_a_crash_is_a_change(
     hosts: tuple[Host, Host], tmp_path: Path
 ) -> None:
-    home, run = hosts[0], partial(asyncio.to_thread, subprocess.run, check=True)
+    home = hosts[0]
+    run = partial(asyncio.to_thread, subprocess.run, check=True)
     await fill(home)
     await POOL.take_snapshot(str(home.tree), home.locate("1"))
     await run(["sync", "--file-system", home.pool])
@@ -214,8 +216,22 @@ def encode(command: int, attributes: dict[int, bytes | int]) -> bytes:
     return head + struct.pack("<I", crc32c(head + bytes(4) + body)) + body
 
 
-SUBVOL, MKFILE, MKDIR, MKNOD, SYMLINK, WRITE, END = 1, 3, 4, 5, 8, 15, 21
-UUID, CTRANSID, INO, MODE, RDEV, PATH, PATH_LINK, OFFSET, DATA = 1, 2, 3, 5, 8, 15, 17, 18, 19
+SUBVOL = 1
+MKFILE = 3
+MKDIR = 4
+MKNOD = 5
+SYMLINK = 8
+WRITE = 15
+END = 21
+UUID = 1
+CTRANSID = 2
+INO = 3
+MODE = 5
+RDEV = 8
+PATH = 15
+PATH_LINK = 17
+OFFSET = 18
+DATA = 19
 
 
 def make_stream(case: str, victim: bytes) -> bytes:
@@ -240,7 +256,8 @@ def make_stream(case: str, victim: bytes) -> bytes:
 
 
 async def test_a_stream_stays_inside_its_snapshot(hosts: tuple[Host, Host], tmp_path: Path) -> None:
-    other, victim = hosts[1], tmp_path / "victim"
+    other = hosts[1]
+    victim = tmp_path / "victim"
     victim.write_text("original")
 
     async def receive(case: str) -> None:
@@ -282,7 +299,8 @@ async def test_a_volume_is_a_link_that_leads_nowhere_without_the_pool(
 
 
 def test_a_pool_takes_only_an_empty_device(hosts: tuple[Host, Host], tmp_path: Path) -> None:
-    host, disk = hosts[0], tmp_path / "disk"
+    host = hosts[0]
+    disk = tmp_path / "disk"
     pool_setup.remove(host.root)
     assert inspect_pool(host.root) is None
     assert len(pool_setup.FSTAB.read_text().splitlines()) == 1
@@ -311,8 +329,11 @@ async def test_the_reserve_holds_though_writes_are_not_counted_yet(
     hosts: tuple[Host, Host],
 ) -> None:
     """The whole stream has arrived already, so closing the connection does not end it."""
-    (home, other), sender, receiver = hosts, End(), End()
-    sender.other, receiver.other = receiver, sender
+    (home, other) = hosts
+    sender = End()
+    receiver = End()
+    sender.other = receiver
+    receiver.other = sender
     await fill(home)
     await POOL.take_snapshot(str(home.tree), home.locate("1"))
     await POOL.send(home.locate("1"), "", sender)
@@ -325,10 +346,8 @@ async def test_the_reserve_holds_though_writes_are_not_counted_yet(
 
 
 async def test_a_pool_in_a_file_writes_directly_after_each_mount(hosts: tuple[Host, Host]) -> None:
-    home, run = (
-        hosts[0],
-        partial(asyncio.to_thread, subprocess.run, check=True, capture_output=True),
-    )
+    home = hosts[0]
+    run = partial(asyncio.to_thread, subprocess.run, check=True, capture_output=True)
     ask = ["losetup", "--noheadings", "--output=DIO", "-j", pool_setup.locate_file(home.root)]
     assert (await run(ask)).stdout.split() == [b"1"]
     await run(["umount", home.pool])
@@ -338,7 +357,8 @@ async def test_a_pool_in_a_file_writes_directly_after_each_mount(hosts: tuple[Ho
 
 
 async def test_a_trimmed_file_is_reserved_again(hosts: tuple[Host, Host]) -> None:
-    home, file = hosts[0], pool_setup.locate_file(hosts[0].root)
+    home = hosts[0]
+    file = pool_setup.locate_file(hosts[0].root)
     await asyncio.to_thread(subprocess.run, ["fstrim", home.pool], check=True)
     assert file.stat().st_blocks * 512 < file.stat().st_size
     assert not (await POOL.inspect(str(home.root))).problem
@@ -355,8 +375,11 @@ async def test_a_pool_grows_by_itself_under_a_writer(
     hosts: tuple[Host, Host], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The writer syncs rows, and reserves more room than the pool has at first."""
-    (home, fixed), ports = hosts, make_ports(monkeypatch)
-    file, rows, is_done = pool_setup.locate_file(home.root), list[bytes](), threading.Event()
+    (home, fixed) = hosts
+    ports = make_ports(monkeypatch)
+    file = pool_setup.locate_file(home.root)
+    rows = list[bytes]()
+    is_done = threading.Event()
     pool_setup.remove(home.root)
     await ports.pool_maker.create(str(home.root), "", GIB, grows=True)
 
@@ -413,7 +436,9 @@ class Crash(BaseException):
 async def test_a_growth_is_finished_after_a_crash(
     hosts: tuple[Host, Host], monkeypatch: pytest.MonkeyPatch, step: str, calls: int, reboots: bool
 ) -> None:
-    home, real_step, passed = hosts[0], getattr(pool_setup, step), iter(range(calls))
+    home = hosts[0]
+    real_step = getattr(pool_setup, step)
+    passed = iter(range(calls))
 
     def crash(*args: object) -> object:
         if next(passed, None) is None:
@@ -438,7 +463,8 @@ async def test_a_growth_is_finished_after_a_crash(
 async def test_a_failed_growth_gives_its_room_back(
     hosts: tuple[Host, Host], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    home, real_allocate = hosts[0], pool_setup.allocate
+    home = hosts[0]
+    real_allocate = pool_setup.allocate
 
     def run_out(file: Path, size_bytes: int, start: int) -> None:
         real_allocate(file, size_bytes, start)
@@ -467,7 +493,8 @@ def test_the_command_on_a_host_chooses_a_size(
 
 
 def test_a_pool_without_a_free_byte_grows(hosts: tuple[Host, Host]) -> None:
-    home, size = hosts[0], 0
+    home = hosts[0]
+    size = 0
     with (home.pool / "table").open("wb", buffering=0) as table:
         for step in (64 << 20, 1 << 20, 4096):
             with contextlib.suppress(OSError):
@@ -480,8 +507,11 @@ def test_a_pool_without_a_free_byte_grows(hosts: tuple[Host, Host]) -> None:
 
 
 async def test_a_stream_may_use_the_room_that_its_pool_gains(hosts: tuple[Host, Host]) -> None:
-    (home, other), sender, receiver = hosts, End(), End()
-    sender.other, receiver.other = receiver, sender
+    (home, other) = hosts
+    sender = End()
+    receiver = End()
+    sender.other = receiver
+    receiver.other = sender
     await fill(home)
     await POOL.take_snapshot(str(home.tree), home.locate("1"))
     await POOL.send(home.locate("1"), "", sender)
@@ -527,7 +557,8 @@ def allocate(file: Path, size: int) -> int:
 
 
 async def test_a_removed_image_is_free_space_at_once(hosts: tuple[Host, Host]) -> None:
-    fake, disk = FakeEngine(), hosts[0].pool
+    fake = FakeEngine()
+    disk = hosts[0].pool
     before = allocate(disk / "layer", 100 << 20)
     fake.on("GET /info", lambda: says(json.dumps({"DockerRootDir": str(disk)})))
     fake.on("DELETE /images/old", lambda: (disk / "layer").unlink() or says("[]"))

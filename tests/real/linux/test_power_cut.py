@@ -22,7 +22,8 @@ connection.recv(1)
 
 
 def test_a_host_without_power_closes_no_connection(lab):
-    host, client = lab.names()[3], lab.names()[0]
+    host = lab.names()[3]
+    client = lab.names()[0]
     lab.poweron(host, client)
     inside = (f"/run/netns/{client}", CLONE_NEWNET)
     with lab.popen(host, [sys.executable, "-c", SERVER], output=subprocess.PIPE) as server:

@@ -143,7 +143,8 @@ def test_a_probe_finds_a_missing_repository_without_the_password(tmp_path: Path)
 
 
 def test_a_stream_is_saved_whole_or_not_at_all(tmp_path: Path) -> None:
-    repository, data = created(tmp_path), os.urandom(3 << 20)
+    repository = created(tmp_path)
+    data = os.urandom(3 << 20)
 
     async def generate(error: Exception | None) -> AsyncIterator[bytes]:
         yield data
@@ -224,7 +225,8 @@ def test_a_missing_or_old_restic_is_named(
 
 
 def test_a_live_backup_goes_on_while_files_come_and_go(tmp_path: Path) -> None:
-    repository, volume = created(tmp_path), tmp_path / "cache" / "_data"
+    repository = created(tmp_path)
+    volume = tmp_path / "cache" / "_data"
     volume.mkdir(parents=True)
     churn = "while :; do mkdir -p d/a d/b; touch $(seq -f d/a/%g 200); rm -r d; done"
     with subprocess.Popen(["timeout", "60", "sh", "-c", churn], cwd=volume) as writer:
@@ -239,7 +241,8 @@ def test_a_live_backup_goes_on_while_files_come_and_go(tmp_path: Path) -> None:
 
 
 def test_snapshots_of_both_kinds_are_verified_and_deleted(tmp_path: Path) -> None:
-    repository, volume = created(tmp_path), tmp_path / "uploads" / "_data"
+    repository = created(tmp_path)
+    volume = tmp_path / "uploads" / "_data"
     volume.mkdir(parents=True)
     (volume / "photo").write_bytes(os.urandom(1 << 20))
     os.mkfifo(volume / "pipe")
@@ -261,7 +264,8 @@ def test_snapshots_of_both_kinds_are_verified_and_deleted(tmp_path: Path) -> Non
 
 
 def test_volumes_inside_and_outside_the_pool_are_one_backup(tmp_path: Path) -> None:
-    repository, names = created(tmp_path), {"volumes/plain", "pool/tree/pooled"}
+    repository = created(tmp_path)
+    names = {"volumes/plain", "pool/tree/pooled"}
     for name in names:
         (tmp_path / name / "_data").mkdir(parents=True)
         (tmp_path / name / "_data/file").write_text(name)
@@ -276,7 +280,8 @@ def test_volumes_inside_and_outside_the_pool_are_one_backup(tmp_path: Path) -> N
 
 
 def test_a_backup_cannot_make_a_volume_a_link_to_another(tmp_path: Path) -> None:
-    repository, target = created(tmp_path), tmp_path / "new/_data"
+    repository = created(tmp_path)
+    target = tmp_path / "new/_data"
     (tmp_path / "data").mkdir()
     (tmp_path / "data/_data").symlink_to("../other/_data")
     argv = [programs.find("restic"), "--no-cache", "-q", "-r", repository.location]

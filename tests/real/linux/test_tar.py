@@ -44,7 +44,8 @@ async def test_a_folder_and_its_export_keep_owners_modes_links_and_attributes(
 @pytest.mark.parametrize("way", ["parent", "absolute", "symlink", "hard link", "inner link"])
 async def test_a_path_that_leaves_the_volume_is_refused(tmp_path: Path, way: str) -> None:
     shell(tmp_path, "mkdir outside; echo kept >outside/file")
-    before, file = shell(tmp_path / "outside", SHOW), (tarfile.REGTYPE, "")
+    before = shell(tmp_path / "outside", SHOW)
+    file = (tarfile.REGTYPE, "")
     members = {
         "parent": [("../outside/file", *file)],
         "absolute": [(f"{tmp_path}/outside/file", *file)],

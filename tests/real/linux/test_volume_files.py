@@ -116,8 +116,10 @@ async def test_the_receiver_can_neither_write_nor_leave_the_volume(
     (source.parent / "beside").write_text("not of this volume")
     (source / "out").symlink_to(source.parent / "beside")
     (target / "own").touch()
-    sender, receiver = End(), End()
-    sender.other, receiver.other = receiver, sender
+    sender = End()
+    receiver = End()
+    sender.other = receiver
+    receiver.other = sender
     argv = (*volume_files._ON_THREE, "rsync", "-r", *volume_files._THROUGH_RELAY, *words)
     async with asyncio.timeout(stretch(30)), asyncio.TaskGroup() as group:
         group.create_task(FILES.send(str(source), sender))
@@ -165,8 +167,10 @@ async def test_a_copy_works_with_a_node_of_version_0_3(
     source, target = folders
     (source / "file").write_text("data")
     (tmp_path / "config").write_bytes(volume_files._CONFIG)
-    old, new = End(), End()
-    old.other, new.other = new, old
+    old = End()
+    new = End()
+    old.other = new
+    new.other = old
     environment = {
         "PATH": HOST_PATH,
         "VOLUME": str(source),
@@ -230,7 +234,8 @@ async def test_a_local_copy_patches_large_files_and_follows_every_change(
     done: list[int] = []
     await FILES.copy(str(source), str(target), done.append, is_live=True)
     assert done[-1] >= 25 << 20
-    inode, before = (target / "pages").stat().st_ino, (source / "pages").stat()
+    inode = (target / "pages").stat().st_ino
+    before = (source / "pages").stat()
     with (source / "pages").open("r+b") as file:
         os.pwrite(file.fileno(), bytes(1 << 18), 1 << 20)
     os.utime(source / "pages", ns=(before.st_atime_ns, before.st_mtime_ns))
@@ -260,7 +265,8 @@ async def test_a_local_copy_takes_a_single_file(folders: tuple[Path, Path]) -> N
 async def test_files_are_staged_under_the_selinux_label_of_their_volume(
     folders: tuple[Path, Path],
 ) -> None:
-    volume, label = folders[0], b"system_u:object_r:container_file_t:s0\0"
+    volume = folders[0]
+    label = b"system_u:object_r:container_file_t:s0\0"
     os.setxattr(volume, "security.selinux", label)
     await FILES.edit([str(volume)], lambda tree: tree.put("new", Entry(EntryKind.DIRECTORY)))
     assert os.getxattr(volume.with_name("swarmd-staging"), "security.selinux") == label

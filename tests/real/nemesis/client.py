@@ -23,10 +23,12 @@ from swarmd.sim.checks.history import UnansweredError
 
 API = "http://manager/v1.51"
 #: For so long one manager is waited for, and so many are asked.
-PATIENCE_S, ATTEMPTS = 2.0, 8
+PATIENCE_S = 2.0
+ATTEMPTS = 8
 PAUSE_S = 0.1
 #: Who has not answered is asked less for so long: this part of the requests goes to anybody.
-AVOIDED_S, CURIOUS = 3.0, 0.1
+AVOIDED_S = 3.0
+CURIOUS = 0.1
 #: Part of the acknowledged writes that are sent again, as if the answer had been lost.
 REPEATED = 0.1
 
@@ -37,7 +39,9 @@ class Client:
     def __init__(
         self, sockets: Mapping[int, Path], chance: Random, now: Callable[[], Seconds]
     ) -> None:
-        self._sockets, self._chance, self._now = sockets, chance, now
+        self._sockets = sockets
+        self._chance = chance
+        self._now = now
         self._sessions: dict[int, aiohttp.ClientSession] = {}
         self._open = AsyncExitStack()
         self._count = 0

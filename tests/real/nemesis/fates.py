@@ -39,12 +39,16 @@ class Fates:
         tell: Callable[[str], None],
     ) -> None:
         self._now = now
-        self._managers, self._client, self._chance, self._tell = managers, client, chance, tell
+        self._managers = managers
+        self._client = client
+        self._chance = chance
+        self._tell = tell
         #: how many fates each suffers at the moment
         self._struck: Counter[int] = Counter()
         #: when most managers began to suffer something, when they no longer did, and so on in turn
         self.turns: list[Seconds] = []
-        self._lab, self._daemons = managers.lab, managers.swarm.daemons
+        self._lab = managers.lab
+        self._daemons = managers.swarm.daemons
         self._idle = set(self._daemons)
         self._network = asyncio.Lock()
         everybody = set(self._daemons)
@@ -172,7 +176,8 @@ class Fates:
         await asyncio.to_thread(disk.free)
 
     async def _set_clock(self, victim: int, spell_s: float) -> None:
-        by_s, spell_s = self._chance.choice(STEPS_S), spell_s + SEEN_S
+        by_s = self._chance.choice(STEPS_S)
+        spell_s = spell_s + SEEN_S
         self._tell(f"the wall clock of manager {victim} is set by {by_s:+} s for {spell_s:g} s")
         self._managers.clock.set(by_s)
         await asyncio.sleep(spell_s)

@@ -9,7 +9,8 @@ from tools.lab.lab import EngineOptions, Lab
 
 COUNT = 5
 #: Managers whose disks can be filled; the others sync to the machine's own.
-SMALL, SIZE = (1, 2), "48m"
+SMALL = (1, 2)
+SIZE = "48m"
 #: The manager whose wall clock can be set.
 CLOCKED = 3
 

@@ -57,7 +57,8 @@ async def _look_everywhere(
     managers: Managers, client: Client, rivals: Rivals, tell: Callable[[str], None]
 ) -> None:
     """All are killed at once.  Then leaders are, as many as may be: the next one has everything, too."""
-    swarm, alive = managers.swarm, list(managers.swarm.numbers)
+    swarm = managers.swarm
+    alive = list(managers.swarm.numbers)
     tell("all managers are killed at once, and started again")
     for number in alive:
         await asyncio.to_thread(swarm.daemons[number].end, signal.SIGKILL)

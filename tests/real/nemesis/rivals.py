@@ -36,8 +36,10 @@ class Rivals:
     def __init__(
         self, client: Client, chance: Random, now: Callable[[], Seconds], end: Seconds
     ) -> None:
-        self._client, self._chance = client, chance
-        self._now, self._end = now, end
+        self._client = client
+        self._chance = chance
+        self._now = now
+        self._end = end
         periods = range(1 + int(end / PERIOD_S))
         self._names = [f"{record}{period}" for period in periods for record in RECORDS]
         self._histories = Histories(self._names, now)
@@ -86,12 +88,15 @@ class Rivals:
 
     async def _read(self, name: str, by: int | None = None) -> tuple[str, int] | None:
         """(mark, version), or None if nobody answered."""
-        called, mark, version = self._now(), ABSENT, 0
+        called = self._now()
+        mark = ABSENT
+        version = 0
         try:
             found = msgspec.json.decode(
                 await self._client.read(f"/services/{name}", by), type=Marked
             )
-            mark, version = found.mark, found.version["Index"]
+            version = found.version["Index"]
+            mark = found.mark
         except NotFoundError:
             pass
         except UnansweredError:

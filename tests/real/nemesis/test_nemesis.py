@@ -13,7 +13,8 @@ from tools.lab.lab import Lab
 
 pytestmark = pytest.mark.real
 
-SEED, SECONDS = 1, 60.0
+SEED = 1
+SECONDS = 60.0
 
 
 @pytest.fixture

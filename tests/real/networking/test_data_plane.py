@@ -319,7 +319,8 @@ def test_the_engine_has_no_rule_for_each_task_and_other_networks_stay_out(
     cluster: PlaneCluster,
 ) -> None:
     """Such rules would slow down every packet.  The test takes all the engine's filters away."""
-    node, task = cluster.host(1), "10.0.1.101"
+    node = cluster.host(1)
+    task = "10.0.1.101"
     assert task not in cluster.lab.run(node, ["iptables", "-t", "raw", "-S"])
     in_web_2 = ["nsenter", "-t", str(cluster.containers[WEB_2].pid), "-n"]
 

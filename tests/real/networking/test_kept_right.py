@@ -117,7 +117,8 @@ def test_nothing_is_repaired_where_nobody_broke_anything(formed: RealSwarm, plac
 def test_what_somebody_changed_is_right_again_within_seconds(
     formed: RealSwarm, place: Place, damage: str
 ) -> None:
-    state, repairs = _STATE.format(pid=place.pid), told(formed).repairs
+    state = _STATE.format(pid=place.pid)
+    repairs = told(formed).repairs
     before = run(formed, state)
     assert place.address in before
     run(formed, damage.format(**place._asdict()))

@@ -23,7 +23,9 @@ def swarm(hosts: RealSwarm) -> Iterator[RealSwarm]:
     hosts.reset()
     router = hosts.host(_ROUTER)
     for number in (2, 3):
-        host, net, link = hosts.host(number), f"192.168.{number}", f"lan{number}"
+        host = hosts.host(number)
+        net = f"192.168.{number}"
+        link = f"lan{number}"
         cable = f"link add {link} up type veth peer name lan netns {host}"
         ip_batch([cable, f"addr add {net}.1/24 dev {link}"], router)
         private = [

@@ -15,7 +15,8 @@ pytestmark = pytest.mark.real
 
 NET = "cut"
 #: Everybody calls the others dead by then.  Connections live on for a while, and end after 8 seconds.
-SHORT_S, LONG_S = 5.0, 15.0
+SHORT_S = 5.0
+LONG_S = 15.0
 SOON_S = 3.0
 #: Names are looked at for so long after a cut.
 AFTER_S = 8.0
@@ -83,7 +84,8 @@ def serving(swarm: RealSwarm) -> frozenset[str]:
     """The addresses of tasks that run and should, as the managers know them."""
     found = []
     for task in swarm.get(1, "/tasks"):
-        status, attachments = task["Status"], task.get("NetworksAttachments") or []
+        status = task["Status"]
+        attachments = task.get("NetworksAttachments") or []
         assert isinstance(status, dict)
         assert isinstance(attachments, list)
         if status["State"] == task["DesiredState"] == "running":

@@ -16,7 +16,8 @@ from tools.lab.waits import stretch
 
 pytestmark = [pytest.mark.real, pytest.mark.shares_swarm]
 
-NET, SUBNET = "back", "10.91.0.0/24"
+NET = "back"
+SUBNET = "10.91.0.0/24"
 PAGE = ("busybox", "sh", "-c", WEB)
 #: Asks again and again, and says how often nobody answered once it is asked to end.
 _ASKS = (

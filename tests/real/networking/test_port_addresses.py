@@ -96,7 +96,8 @@ def served(formed: RealSwarm):
 
 
 def test_a_port_of_the_mesh_follows_its_addresses(served: RealSwarm):
-    swarm, update = served, ("service", "update", "--detach", SERVICE)
+    swarm = served
+    update = ("service", "update", "--detach", SERVICE)
     public = [address(number) for address in (swarm.ip, swarm.ipv6) for number in swarm.numbers]
     expect(swarm, inside=both("127.0.0.1", "::1"), outside=both(*public))
     tasks = swarm.running(SERVICE)
@@ -129,7 +130,8 @@ def test_a_port_of_the_mesh_follows_its_addresses(served: RealSwarm):
 
 
 def test_a_port_of_mode_host_is_bound_on_the_matching_addresses(served: RealSwarm):
-    swarm, port = served, 8090
+    swarm = served
+    port = 8090
     update = ("service", "update", "--quiet", "--update-monitor=1s", SERVICE)
 
     def add(*addresses: str) -> list[str]:

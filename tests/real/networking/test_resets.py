@@ -29,7 +29,8 @@ class Clients:
     """Programs on the hosts, or in the networks of their containers."""
 
     def __init__(self, swarm: RealSwarm, stack: ExitStack) -> None:
-        self._swarm, self._stack = swarm, stack
+        self._swarm = swarm
+        self._stack = stack
 
     def start(self, number: int, *argv: str, container: str = "") -> "subprocess.Popen[str]":
         swarm = self._swarm
@@ -117,7 +118,8 @@ def test_a_dead_hosts_peers_are_reset_once_its_task_is_replaced(
     """The sticky task is spared until its host returns.  The entry node's firewall is closed."""
     web = (f"--publish=7001:{PORT}", f"--route=kept.test:{PORT}")
     serve_on_host_3(peers, {"web": web, "db": ("--sticky",)})
-    (old_web,), (old_db,) = peers.running("web"), peers.running("db")
+    (old_web,) = peers.running("web")
+    (old_db,) = peers.running("db")
     wall = "type filter hook input priority 0; tcp dport 7001 ct state new drop;"
     peers.lab.run(peers.host(1), ["nft", f"table ip wall {{ chain in {{ {wall} }}; }}"])
     published = f"{peers.ip(1)}:7001"

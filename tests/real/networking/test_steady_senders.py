@@ -12,7 +12,8 @@ from tools.lab.waits import Promised
 pytestmark = pytest.mark.real
 
 #: The target port of `steady.create_service`, and the port that these tests publish.
-INSIDE, PORT = 80, 5514
+INSIDE = 80
+PORT = 5514
 #: For each `ADDRESS,PORT` it keeps a file with the last answer, which is empty while none comes.
 SENDER = """
 import os, socket, sys, threading, time
@@ -40,7 +41,9 @@ class Senders:
     """Outside, on host 1, and in a container there.  The only task is on host 2."""
 
     def __init__(self, swarm, folder):
-        self.swarm, self.folder, self.processes = swarm, folder, []
+        self.swarm = swarm
+        self.folder = folder
+        self.processes = []
         entries = [f(number) for f in (swarm.ip, swarm.ipv6) for number in swarm.numbers]
         self.mesh = [f"{address},{PORT}" for address in (*entries, "127.0.0.1", "::1")]
         self.virtual = []

@@ -19,8 +19,11 @@ CA, ADDRESS = sys.argv[1:]
 TLS = ssl.create_default_context(cafile=CA)
 #: A lost SYN is repeated only after a second.  The kernel answers it, however busy the host is.
 CONNECT_TIMEOUT_S = 0.9
-done, lost, connected_at = threading.Event(), [], []
-progress, attempts = threading.Condition(), {}
+done = threading.Event()
+lost = []
+connected_at = []
+progress = threading.Condition()
+attempts = {}
 
 
 def repeat(name, request):

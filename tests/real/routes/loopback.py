@@ -29,7 +29,9 @@ from tools.lab.waits import stretch
 ROOT = Path(__file__).parents[3]
 BUILDS = ("installed", "debian-13")
 VERSIONS = ("--http1.1", "--http2")
-PORT, TLS_PORT, AUTH_PORT = 8000, 8443, 9091
+PORT = 8000
+TLS_PORT = 8443
+AUTH_PORT = 9091
 PAGE = b"a line of text\n" * 200
 
 
@@ -47,7 +49,8 @@ def enter_empty_network() -> Iterator[None]:
 
 @functools.cache
 def issue(host: str) -> SiteCertificate:
-    crypto, now = X509Crypto(), time.time_ns()
+    crypto = X509Crypto()
+    now = time.time_ns()
     pem = crypto.issue_site(host, crypto.new_site_root("swarm", now), now, now + 10**15)
     return SiteCertificate(host=host, pem=pem)
 
@@ -192,7 +195,8 @@ class _Server(ThreadingHTTPServer):
 @contextlib.contextmanager
 def run_tasks() -> Iterator[list[Received]]:
     """At the three ports of each address of the loopback.  TLS needs the server name a.test."""
-    received, tls = [], ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    received = []
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     with tempfile.NamedTemporaryFile("w") as file:
         print(issue("task.test").pem, file=file, flush=True)
         tls.load_cert_chain(file.name)

@@ -48,7 +48,8 @@ def pebble(hosts: RealSwarm, life_s: int):
     """The folder with the directory's TLS certificate and its log."""
     hosts.reset()
     hosts.form(managers=3)
-    outside, folder = hosts.ip(OUTSIDE), hosts.lab.host_folder(hosts.host(OUTSIDE))
+    outside = hosts.ip(OUTSIDE)
+    folder = hosts.lab.host_folder(hosts.host(OUTSIDE))
     request = "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=pebble -addext"
     files = ("-out", folder / "tls.pem", "-keyout", folder / "key.pem")
     subprocess.run([*request.split(), f"subjectAltName=IP:{outside}", *files], check=True)
@@ -108,7 +109,8 @@ def enable_acme(swarm: RealSwarm, folder: Path, port: int, *names: str) -> None:
 
 
 def test_one_order_serves_all_nodes_and_the_next_leader_renews_it(hosts: RealSwarm, folder: Path):
-    swarm, client = hosts, Client(hosts, folder / "tls.pem")
+    swarm = hosts
+    client = Client(hosts, folder / "tls.pem")
     # Its auth secret is missing, so the route is closed; and it has no task.
     routes = ("--route=shop.test:80", "--route=*.shop.test:80", "--route-auth=missing")
     create = ("service", "create", "-d", "--no-resolve-image", "--replicas=0")
@@ -128,7 +130,8 @@ def test_one_order_serves_all_nodes_and_the_next_leader_renews_it(hosts: RealSwa
 
     leader = swarm.leader(1)
     swarm.daemons[leader].end(signal.SIGKILL)
-    other, last = leader % 3 + 1, shown(swarm, leader)
+    other = leader % 3 + 1
+    last = shown(swarm, leader)
     swarm.eventually("it is renewed", lambda: shown(swarm, other) not in (None, first, last), 120)
     swarm.start(leader)
     common(swarm, unlike=last)
@@ -143,7 +146,8 @@ def test_one_order_serves_all_nodes_and_the_next_leader_renews_it(hosts: RealSwa
 def test_ten_hosts_get_certificates_from_a_ca_like_boulder_in_two_minutes(
     hosts: RealSwarm, folder: Path
 ):
-    swarm, names = hosts, [f"site{number}.test" for number in range(10)]
+    swarm = hosts
+    names = [f"site{number}.test" for number in range(10)]
     (log := folder / "boulder.log").write_text("")
     front = (sys.executable, "-m", "tests.real.routes.boulder", swarm.ip(OUTSIDE), "14001", "14000")
     spawn(swarm, log, *front, str(folder / "tls.pem"), str(folder / "key.pem"))
@@ -173,7 +177,8 @@ def packaged(hosts: RealSwarm, tmp_path: Path):
 def test_a_wildcard_comes_through_knot_and_the_next_leader_removes_the_records(
     hosts: RealSwarm, pebble: Path
 ):
-    swarm, outside = hosts, hosts.ip(OUTSIDE)
+    swarm = hosts
+    outside = hosts.ip(OUTSIDE)
     # No host has an address, so the CA cannot reach the swarm.
     zone = f"@ NS ns\nns A {outside}\n_acme-challenge.blog CNAME spare\n"
     names = {"shop.test": "shop.test", "any.shop.test": "*.shop.test"}
@@ -192,7 +197,8 @@ def test_a_wildcard_comes_through_knot_and_the_next_leader_removes_the_records(
         swarmd(
             swarm, *create, *(f"--route={name.replace('any', '*')}:80" for name in names), *SLEEP
         )
-        zone_file, leader = zones / "shop.test.zone", swarm.leader(1)
+        zone_file = zones / "shop.test.zone"
+        leader = swarm.leader(1)
         swarm.eventually("a record is added", lambda: "TXT" in zone_file.read_text())
         assert Path(f"/proc/{swarm.daemons[leader].pid()}/exe").resolve().name == "swarmd"
         swarm.daemons[leader].end(signal.SIGKILL)

@@ -11,7 +11,8 @@ from tools.lab.lab import Lab
 
 pytestmark = pytest.mark.real
 
-FIRST, SECOND = "127.0.0.1", "127.0.0.2"
+FIRST = "127.0.0.1"
+SECOND = "127.0.0.2"
 ZONES = {
     "shop.test": f"""\
 @ NS ns

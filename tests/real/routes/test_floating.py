@@ -27,7 +27,8 @@ FOLDER = "/run/swarmd-*-vrrp/keepalived"
 
 class Site:
     def __init__(self, swarm, ca):
-        self.swarm, self.client = swarm, Client(swarm, ca)
+        self.swarm = swarm
+        self.client = Client(swarm, ca)
         self.address = f"{swarm.ip(1).rpartition('.')[0]}.200"
 
     def shell(self, node, script):
@@ -76,7 +77,8 @@ class Site:
 
     @contextlib.contextmanager
     def asking(self):
-        script, seen = Path(__file__).with_name("floating_clients.py"), {}
+        script = Path(__file__).with_name("floating_clients.py")
+        seen = {}
         argv = [sys.executable, "-S", str(script), str(self.client.ca), self.address]
         command = self.swarm.lab.command(self.swarm.host(OUTSIDE), argv)
         with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as clients:
@@ -133,7 +135,8 @@ def test_an_address_that_another_machine_has_is_refused(site):
 
 
 def test_other_peers_and_restarts_of_swarmd_and_the_engine_move_nothing(site):
-    swarm, holder = site.swarm, site.await_holder()
+    swarm = site.swarm
+    holder = site.await_holder()
     with site.asking() as seen:
         site.update_node(1, "--label-rm=swarmd.proxy")
         site.await_ready(1)
@@ -152,7 +155,8 @@ def test_no_request_fails_when_the_holder_is_drained(site):
     with site.asking() as seen:
         for _ in range(2):
             old = site.await_holder()
-            (new,), before = {2, 3} - {old}, site.read_retention(old)
+            (new,) = {2, 3} - {old}
+            before = site.read_retention(old)
             swarmd(site.swarm, "node", "drain", site.swarm.host(old))
             assert (site.list_holders(), site.read_retention(old)) == ([new], before)
             site.await_health(old, 503)
@@ -164,7 +168,8 @@ def test_no_request_fails_when_the_holder_is_drained(site):
 
 
 def test_a_swarmd_that_is_killed_in_a_hand_over_attracts_no_client_and_cleans_up(site):
-    swarm, old = site.swarm, site.await_holder()
+    swarm = site.swarm
+    old = site.await_holder()
     before = site.read_retention(old)
     site.update_node(old, "--availability=drain")
     swarm.eventually("the hand-over begins", lambda: site.read(old, "fitness") == "1")
@@ -181,7 +186,8 @@ def test_a_swarmd_that_is_killed_in_a_hand_over_attracts_no_client_and_cleans_up
 
 
 def test_no_request_fails_when_the_holder_reboots(site):
-    swarm, old = site.swarm, site.await_holder()
+    swarm = site.swarm
+    old = site.await_holder()
     with site.asking() as seen:
         site.shell(old, f"{sys.executable} -m swarmd -H unix:///run/swarmd.sock node vacate")
         assert old not in site.list_holders()
@@ -262,7 +268,8 @@ def test_a_firewall_makes_two_holders_and_status_says_so(site):
 
 
 def test_without_a_leader_it_survives_its_host_within_two_seconds(site):
-    swarm, old = site.swarm, site.await_holder()
+    swarm = site.swarm
+    old = site.await_holder()
     swarm.daemons[1].end()
     with site.asking() as seen:
         swarm.lab.poweroff(swarm.host(old))
@@ -273,7 +280,8 @@ def test_without_a_leader_it_survives_its_host_within_two_seconds(site):
 
 
 def test_a_lone_holder_runs_its_program_and_releases_the_address_when_it_leaves(site):
-    swarm, holder = site.swarm, site.await_holder()
+    swarm = site.swarm
+    holder = site.await_holder()
     program = swarm.lab.host_folder(swarm.host(holder)) / "claim"
     program.write_text('#!/bin/sh\necho "$@" >/run/claimed\n')
     program.chmod(0o700)
@@ -281,7 +289,8 @@ def test_a_lone_holder_runs_its_program_and_releases_the_address_when_it_leaves(
     daemon.end()
     daemon.flags = ("--allow", f"floating-program={program}")
     swarm.start(holder)
-    daemon.flags, site.address = (), "192.0.2.10"
+    daemon.flags = ()
+    site.address = "192.0.2.10"
     swarm.eventually(
         "it is the only candidate",
         lambda: swarm.daemons[1].get("/swarmd/routes")["Floating"]["Candidates"] == [daemon.host],

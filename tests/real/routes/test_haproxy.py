@@ -88,7 +88,8 @@ def test_each_build_serves_guards_and_limits_the_checks_of_passwords(lua: Lua) -
 
 
 def test_a_task_is_reached_at_the_port_and_by_the_protocol_of_its_version() -> None:
-    servers, routes = {"a": {"127.0.0.1": None}}, (MOVED, MOVED_TO_H2C)
+    servers = {"a": {"127.0.0.1": None}}
+    routes = (MOVED, MOVED_TO_H2C)
     targets = {config.backend_name(route): route.find_targets({"127.0.0.1": 1}) for route in routes}
     with run_proxy() as folder:
 

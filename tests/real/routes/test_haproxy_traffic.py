@@ -26,7 +26,8 @@ SLOW = "/pause" * 15
 
 class Meter:
     def __init__(self, folder: Path) -> None:
-        self._folder, self._reader = folder, TrafficReader(self._ask)
+        self._folder = folder
+        self._reader = TrafficReader(self._ask)
         self.commands: list[str] = []
 
     async def _ask(self, commands: Sequence[str]) -> str:
@@ -184,7 +185,8 @@ def test_an_upload_that_fails_counts_against_the_side_that_stopped(
     routes = tuple(replace(route, timeout_s=min(3, route.timeout_s)) for route in ROUTES)
     monkeypatch.setattr("tests.real.routes.helpers.haproxy.ROUTES", routes)
     with run_proxy(lua, build) as folder:
-        meter, upload = Meter(folder), ("-HExpect:", "--data-binary", f"@{folder}/upload")
+        meter = Meter(folder)
+        upload = ("-HExpect:", "--data-binary", f"@{folder}/upload")
         meter.read()
         for route in ("/hasty", "/hasty/canary"):
             (status,) = post("-HContent-Length: 9000", f"{URL}{route}/read/200")

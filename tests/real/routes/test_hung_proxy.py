@@ -148,7 +148,8 @@ def test_an_old_worker_answers_until_its_last_client_leaves(root: Path, is_endin
     async def story() -> None:
         with contextlib.closing(process.HAProxy(LinuxKernel(), root)) as proxy:
             await proxy.start(TABLE, Serving("old", (80,)), {})
-            old, wanted = proxy._newest(), Serving("new", (80,))
+            old = proxy._newest()
+            wanted = Serving("new", (80,))
             _, writer = await asyncio.open_connection("127.0.0.1", 80)
             with contextlib.closing(writer):
                 writer.write(b"GET /")

@@ -25,7 +25,9 @@ from tools.lab.waits import stretch
 
 pytestmark = pytest.mark.real
 
-BALANCER, CDN, BODY_LIMIT = "127.0.0.2", "198.51.100.1", 100_000
+BALANCER = "127.0.0.2"
+CDN = "198.51.100.1"
+BODY_LIMIT = 100_000
 #: Each guards the path of its name.
 MIDDLEWARES = {
     "secure": {"redirectScheme.scheme": "https", "redirectScheme.permanent": "true"},
@@ -66,7 +68,8 @@ MIDDLEWARES = {
 #: The scheme and the port of the tasks, by path.
 TARGETS = dict.fromkeys(("", *MIDDLEWARES), ("http", PORT))
 TARGETS |= {"tls": ("https", TLS_PORT), "deaf": ("http", 9)}
-STREAM, FROM_BALANCER = ("-XPOST", "-T-", "-HExpect:"), ("--interface", BALANCER)
+STREAM = ("-XPOST", "-T-", "-HExpect:")
+FROM_BALANCER = ("--interface", BALANCER)
 FORGED = tuple(f"-HX-Forwarded-{header}" for header in ("Host: b.test", "Port: 81", "Proto: http"))
 #: A client that is still sending may see the connection end before it reads the refusal.
 ASK_FIRST = ("-HExpect: 100-continue", "--expect100-timeout", "30")
@@ -173,7 +176,8 @@ def observe(case: tuple, version: str, received: list[loopback.Received]) -> dic
     upload = b"x" * options.pop() if options and isinstance(options[-1], int) else b""
     received.clear()
     answer = curl(url, version, *options, upload=upload)
-    facts, headers = {"status": answer.status}, {"client": answer.headers}
+    facts = {"status": answer.status}
+    headers = {"client": answer.headers}
     if "answered-by" in answer.headers:
         facts["body"] = answer.body
     else:  # the proxies word their own pages differently

@@ -97,7 +97,8 @@ def test_no_request_fails_in_ten_moves_a_reload_and_a_restart_of_swarmd(client: 
 
 
 def test_an_update_lets_the_open_requests_of_all_nodes_finish(client: Client):
-    swarm, url = client.swarm, "https://slow.test"
+    swarm = client.swarm
+    url = "https://slow.test"
     create(swarm, "slow", "--route=slow.test:8000", "--stop-grace-period=30s")
     client.awaits(200, url)
     (task,) = swarm.running("slow")
@@ -117,7 +118,8 @@ def test_an_update_lets_the_open_requests_of_all_nodes_finish(client: Client):
 def test_a_post_that_its_task_drops_runs_once_and_counts_as_one_error(
     client: Client, tmp_path: Path
 ):
-    swarm, url = client.swarm, "https://pay.test"
+    swarm = client.swarm
+    url = "https://pay.test"
     create(swarm, "pay", "--route=pay.test:8000", "--route-timeout=3s")
     client.awaits(200, url)
     (tmp_path / "upload").write_text("x" * 2**20)
@@ -133,7 +135,8 @@ def test_a_post_that_its_task_drops_runs_once_and_counts_as_one_error(
         (row,) = (line for line in swarmd(swarm, "route", "ls").splitlines() if "pay:8000" in line)
         return int(row.split()[-2])
 
-    sent, errors_before = [], count_errors()
+    sent = []
+    errors_before = count_errors()
     for version in ("--http2", "--http1.1"):
         for path, (status, *options) in cases.items():
             sent.append(path + version)
@@ -145,7 +148,8 @@ def test_a_post_that_its_task_drops_runs_once_and_counts_as_one_error(
 
 
 def test_a_task_that_drops_requests_is_ejected_and_a_wrong_port_is_named(client: Client):
-    swarm, url = client.swarm, "https://odd.test"
+    swarm = client.swarm
+    url = "https://odd.test"
     create(swarm, "odd", "--replicas=2", "--route=odd.test:8000", "--route=deaf.test:81")
     swarm.settled("odd", 2)
     client.awaits(200, url)
@@ -174,12 +178,14 @@ def test_a_task_that_drops_requests_is_ejected_and_a_wrong_port_is_named(client:
 
 
 def test_slow_passwords_hold_up_neither_the_tasks_nor_the_requests_of_others(client: Client):
-    swarm, url = client.swarm, "https://slow.test/0"
+    swarm = client.swarm
+    url = "https://slow.test/0"
     for count in (20, 1000):
         users = "".join(f"user{number}:{SLOW_HASH}\n" for number in range(count))
         swarmd(swarm, "secret", "create", f"users{count}", "-", text=users)
     create(swarm, "slower", "--replicas=0", "--route=slower.test:80", "--route-auth=users1000")
-    paths, before = (f"--route=slow.test/{n}:80" for n in range(50)), set(swarm.running("web"))
+    paths = (f"--route=slow.test/{n}:80" for n in range(50))
+    before = set(swarm.running("web"))
     update = ("service", "update", "-d", "--update-order=start-first", "--update-parallelism=0")
     with asking(client) as seen:
         create(swarm, "slow", "--replicas=0", *paths, "--route-auth=users20")
@@ -200,7 +206,8 @@ def test_slow_passwords_hold_up_neither_the_tasks_nor_the_requests_of_others(cli
 
 
 def test_grpc_gets_its_answers_streams_and_trailers_through_an_h2c_route(client: Client):
-    swarm, packages = client.swarm, sysconfig.get_path("platlib")
+    swarm = client.swarm
+    packages = sysconfig.get_path("platlib")
     grpcio = (f"--mount=type=bind,src={packages},dst=/packages,ro", "--env=PYTHONPATH=/packages")
     route = ("--route=rpc.test:8000", "--route-protocol=h2c")
     create(swarm, "rpc", *grpcio, *route, server="route_grpc.py")
@@ -220,7 +227,9 @@ def test_grpc_gets_its_answers_streams_and_trailers_through_an_h2c_route(client:
 def test_options_guard_a_route_and_a_bad_one_leaves_the_others_alone(
     client: Client, tmp_path: Path
 ):
-    swarm, url, ann = client.swarm, "https://shop.test/api", ("-u", "ann:open")
+    swarm = client.swarm
+    url = "https://shop.test/api"
+    ann = ("-u", "ann:open")
     options = ("--route-auth=users", "--route-max-body=1k", "--route-certificate=tls")
     swarmd(swarm, "service", "update", "-d", *options, "api")
     client.awaits(503, url)
@@ -228,7 +237,8 @@ def test_options_guard_a_route_and_a_bad_one_leaves_the_others_alone(
     for command in (("route", "ls"), ("service", "explain", "api"), ("doctor",)):
         assert closed in " ".join(swarmd(swarm, *command).split())
     assert client.told("https://shop.test/")["name"] == "web"
-    (api,), web = swarm.running("api"), swarm.running("web")[0]
+    (api,) = swarm.running("api")
+    web = swarm.running("web")[0]
     address = "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}"
     address = swarm.engine_docker(api.place, "inspect", "-f", address, api.container_id).strip()
     direct = f"nc -w1 {address} 8000 </dev/null; echo $?"
@@ -243,7 +253,8 @@ def test_options_guard_a_route_and_a_bad_one_leaves_the_others_alone(
         == 413
     )
 
-    own, key = tmp_path / "own.pem", tmp_path / "key.pem"
+    own = tmp_path / "own.pem"
+    key = tmp_path / "key.pem"
     request = "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=own -addext"
     names = "subjectAltName=DNS:shop.test,DNS:*.shop.test"
     subprocess.run([*request.split(), names, "-out", own, "-keyout", key], check=True)
@@ -263,7 +274,8 @@ def test_options_guard_a_route_and_a_bad_one_leaves_the_others_alone(
 
 
 def test_a_task_does_not_pass_for_a_proxy_of_a_trusted_network(client: Client):
-    swarm, forged = client.swarm, "X-Forwarded-For: 192.0.2.7"
+    swarm = client.swarm
+    forged = "X-Forwarded-For: 192.0.2.7"
     create(swarm, "near", "--route=near.test:8000", "--route-http=serve", "--route-allow=192.0.2.7")
     swarmd(swarm, "swarm", "update", "--trusted-proxies=0.0.0.0/0")
     client.awaits(200, "http://near.test/", "-H", f"{forged}, 198.51.100.1")
@@ -276,7 +288,8 @@ def test_a_task_does_not_pass_for_a_proxy_of_a_trusted_network(client: Client):
 
 
 def test_forward_auth_wakes_its_service_and_follows_its_tasks(client: Client):
-    swarm, url = client.swarm, "https://admin.test/"
+    swarm = client.swarm
+    url = "https://admin.test/"
     scaling = ("--replicas=0", "--autoscale=requests=50", "--min=0", "--max=1")
     create(swarm, "sso", "--route=sso.test:8000", *scaling)
     auth = ("--route-forward-auth=sso:8000/verify", "--route-forward-auth-headers=Server")
@@ -294,7 +307,9 @@ def test_forward_auth_wakes_its_service_and_follows_its_tasks(client: Client):
 
 
 def test_traefiks_labels_become_routes_and_none_opens_a_guarded_path(client: Client):
-    swarm, url, host = client.swarm, "https://old.test", "Host(`old.test`)"
+    swarm = client.swarm
+    url = "https://old.test"
+    host = "Host(`old.test`)"
     labels = {
         "services.old.loadbalancer.server.port": "8000",
         "routers.all.rule": host,
@@ -337,7 +352,8 @@ def test_traefiks_labels_become_routes_and_none_opens_a_guarded_path(client: Cli
 
 
 def test_a_request_waits_for_a_service_at_zero(client: Client):
-    swarm, scaling = client.swarm, ("--autoscale=requests=50", "--min=0", "--max=2")
+    swarm = client.swarm
+    scaling = ("--autoscale=requests=50", "--min=0", "--max=2")
     create(swarm, "lazy", "--replicas=0", "--route=lazy.test:8000", *scaling)
     client.awaits(308, "http://lazy.test/")
     assert not swarm.running("lazy")
@@ -348,7 +364,8 @@ def test_a_request_waits_for_a_service_at_zero(client: Client):
 
 
 def test_a_websocket_reaches_the_task_of_an_h2c_route_by_http1(client: Client):
-    swarm, key = client.swarm, "Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ=="
+    swarm = client.swarm
+    key = "Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ=="
     create(swarm, "chat", "--route=chat.test:8000", "--route-protocol=h2c")  # it has no HTTP/2
     headers = ("Connection: Upgrade", "Upgrade: websocket", key)
     upgrade = ("--http1.1", "-m3", *(f"-H{one}" for one in headers))

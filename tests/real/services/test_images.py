@@ -35,7 +35,8 @@ def _push(swarm: RealSwarm, image: str, version: str) -> None:
 
 def _build(swarm: RealSwarm, number: int, version: str) -> None:
     """With BuildKit, through the engine's API: the command would need the buildx plugin."""
-    text, context = f"FROM busybox\nENV VERSION={version}\n".encode(), io.BytesIO()
+    text = f"FROM busybox\nENV VERSION={version}\n".encode()
+    context = io.BytesIO()
     with tarfile.open(fileobj=context, mode="w") as archive:
         member = tarfile.TarInfo("Dockerfile")
         member.size = len(text)
@@ -67,7 +68,8 @@ def test_a_rollback_of_a_tag_that_was_built_again_runs_the_former_image(
         swarm.docker(1, "commit", "-c", f"ENV VERSION={version}", *changes, made, image)
         swarm.docker(1, "rm", made)
 
-    image, file = _LOCAL, tmp_path / "built.yml"
+    image = _LOCAL
+    file = tmp_path / "built.yml"
     here = {"placement": {"constraints": [f"node.hostname=={swarm.host(1)}"]}}
     update = {"failure_action": "rollback", "monitor": "3s"}
     app = {"image": image, "deploy": {**here, "update_config": update}}
@@ -88,7 +90,8 @@ def test_a_rollback_of_a_tag_that_was_built_again_runs_the_former_image(
 @pytest.mark.parametrize("store", stores.STORES)
 def test_a_rollback_needs_no_registry(swarm: RealSwarm, tmp_path: Path, store: str) -> None:
     """When a tag moves, the containerd store forgets a pulled digest, and drops a built image."""
-    host, flags = swarm.host(3), ("--no-resolve-image", "--with-registry-auth", "--quiet")
+    host = swarm.host(3)
+    flags = ("--no-resolve-image", "--with-registry-auth", "--quiet")
     with image_store(swarm, host, store):
         with registry(swarm, tmp_path) as address:
             image = f"{address}/private/app:latest"
@@ -329,7 +332,8 @@ def test_the_swarm_pins_and_pulls_with_its_own_login(swarm: RealSwarm, tmp_path:
         return ended.stdout + ended.stderr
 
     with registry(swarm, tmp_path) as address:
-        image, login = f"{address}/team/app:1", ("login", "-u", USER, "--password-stdin")
+        image = f"{address}/team/app:1"
+        login = ("login", "-u", USER, "--password-stdin")
         swarm.docker(1, "login", "-u", USER, "-p", PASSWORD, address)
         _push(swarm, image, "1")
         swarm.docker(1, "logout", address)

@@ -36,7 +36,8 @@ def payloads(swarm: RealSwarm, tmp_path: Path) -> RealSwarm:
 def test_a_task_reads_its_secrets_and_configs_and_no_disk_of_a_worker_has_them(
     payloads: RealSwarm,
 ) -> None:
-    swarm, host = payloads, payloads.host(WORKER)
+    swarm = payloads
+    host = payloads.host(WORKER)
     files = (
         *("--secret", "source=password,target=login,uid=7,gid=8,mode=0400"),
         *("--secret", "source=password,target=/etc/deep/key"),

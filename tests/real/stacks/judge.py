@@ -20,7 +20,9 @@ class Runner(ABC):
     """One way to run the project in `folder`.  Steps and observations use only these methods."""
 
     def __init__(self, swarm: RealSwarm, folder: Path, engine_bin: Path) -> None:
-        self.swarm, self.folder, self._engine_bin = swarm, folder, engine_bin
+        self.swarm = swarm
+        self.folder = folder
+        self._engine_bin = engine_bin
         #: of all commands so far
         self.output = ""
 

@@ -73,7 +73,8 @@ def test_a_sidecar_follows_its_partner_with_volumes_and_host_access(swarm: RealS
     swarm.docker(1, "service", "update", "-d", "--label-add", "a=b", "p_site")
     swarm.docker(1, "service", "update", "-d", "--force", "p_vpn")
     swarm.eventually("the sidecar is replaced", lambda: first not in swarm.running("p_site"))
-    (site,), (vpn,) = swarm.settled("p_site", 1), swarm.settled("p_vpn", 1)
+    (site,) = swarm.settled("p_site", 1)
+    (vpn,) = swarm.settled("p_vpn", 1)
     swarm.eventually("it serves", lambda: "hello" in swarm.asked(4, swarm.ip(1), 8471))
     swarm.engine_docker(3, "exec", vpn.container_id, "test", "-c", "/dev/given")
     script = "! touch /www/x && mount -t tmpfs none /www && nslookup -type=a site."

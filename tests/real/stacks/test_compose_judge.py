@@ -114,7 +114,9 @@ def test_projects_behave_as_under_compose(
 ) -> None:
     assert all(case.actions.keys() <= STEPS.keys() for case in CASES.values())
     write_project(tmp_path)
-    runner, expected, failures = kind(swarm, tmp_path, engine_bin), {}, []
+    runner = kind(swarm, tmp_path, engine_bin)
+    expected = {}
+    failures = []
     try:
         for step, changes in list_expectations(kind).items():
             for case in CASES.values():

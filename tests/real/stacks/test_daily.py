@@ -47,7 +47,8 @@ class Laptop:
     """Runs a line with swarmd or with Compose."""
 
     def __init__(self, people: People, engine_bin: Path) -> None:
-        self.people, self.swarm = people, people.swarm
+        self.people = people
+        self.swarm = people.swarm
         self._compose = [str(engine_bin / "docker-compose"), "-p", "judge", "-f", "compose.yaml"]
         self.token = people.token("--role=deploy", "--stack=daily", "laptop")
 
@@ -237,7 +238,8 @@ def test_a_reader_may_only_look(laptop: Laptop) -> None:
 def test_root_builds_runs_and_forwards_on_its_own_node(
     laptop: Laptop, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    people, swarm = laptop.people, laptop.swarm
+    people = laptop.people
+    swarm = laptop.swarm
     folder = people.folder / "near"
     folder.mkdir()
     (folder / "Dockerfile").write_text("FROM busybox\nENV MADE=here\n")

@@ -18,7 +18,8 @@ pytestmark = [pytest.mark.real, pytest.mark.shares_swarm, pytest.mark.timeout(90
 
 class Project:
     def __init__(self, swarm: RealSwarm, folder: Path) -> None:
-        self.swarm, self.folder = swarm, folder
+        self.swarm = swarm
+        self.folder = folder
 
     def declare(self, **keys: object) -> None:
         app = {"image": "busybox", "stop_signal": "SIGKILL", "command": "sleep 1000", **keys}
@@ -54,7 +55,8 @@ def project(swarm: RealSwarm, tmp_path: Path) -> Iterator[Project]:
 
 
 def test_edits_and_writes_meet_through_a_rollback_and_a_move(project: Project) -> None:
-    folder, swarm = project.folder, project.swarm
+    folder = project.folder
+    swarm = project.swarm
     files = {"conf/main": "good\n", "pwfile": "ada\n", "app.db": SQLITE, "data/.gitkeep": ""}
     write(folder, files)
     (folder / "pwfile").chmod(0o600)

@@ -37,7 +37,9 @@ class Site:
     """The repository, and the stack as seen from a manager that does not lead."""
 
     def __init__(self, swarm: RealSwarm, folder: Path) -> None:
-        self.swarm, self.folder, self.leader = swarm, folder, swarm.leader(1)
+        self.swarm = swarm
+        self.folder = folder
+        self.leader = swarm.leader(1)
         self.node = 2 if self.leader == 1 else 1
 
     def run(self, line: str, status: int | None = 0, stdin: str = "") -> str:
@@ -69,7 +71,8 @@ class Site:
         return self.swarm.containers("site_web", [self.node])
 
     def publish_image(self, registry: str, tag: str = "latest") -> None:
-        image, config = f"{registry}/site:{tag}", str(self.folder / "config")
+        image = f"{registry}/site:{tag}"
+        config = str(self.folder / "config")
         login = f"login -u {USER} -p {PASSWORD} {registry}"
         for line in (login, f"tag busybox {image}", f"push -q {image}", f"rmi {image}"):
             self.swarm.engine_docker(self.leader, "--config", config, *line.split())
@@ -82,12 +85,11 @@ class Site:
     @contextlib.contextmanager
     def serve_https(self):
         """The server has the registry's certificate, which the leader trusts meanwhile."""
-        lab, outside, leader = (
-            self.swarm.lab,
-            self.swarm.host(OUTSIDE),
-            self.swarm.host(self.leader),
-        )
-        address, roots = self.swarm.ip(OUTSIDE), find_roots()
+        lab = self.swarm.lab
+        outside = self.swarm.host(OUTSIDE)
+        leader = self.swarm.host(self.leader)
+        address = self.swarm.ip(OUTSIDE)
+        roots = find_roots()
         with contextlib.ExitStack() as stack, (self.folder / "git.log").open("w") as log:
             lab.run(leader, ["mount", "--bind", str(self.folder / "ca.crt"), roots])
             stack.callback(lab.run, leader, ["umount", "--lazy", roots])

@@ -30,7 +30,8 @@ services:
 
 class Laptop:
     def __init__(self, hosts: RealSwarm, folder: Path) -> None:
-        self.hosts, self.folder = hosts, folder
+        self.hosts = hosts
+        self.folder = folder
 
     def run(self, *argv: str, given: str = "", code: int = 0, **variables: str) -> str:
         with outside(self.hosts) as thread:
@@ -50,7 +51,8 @@ class Laptop:
     def create_swarm(self, name: str) -> str:
         """Returns its token."""
         number = SWARMS[name]
-        address, root = self.hosts.ip(number), ("-H", self.hosts.daemons[number].url)
+        address = self.hosts.ip(number)
+        root = ("-H", self.hosts.daemons[number].url)
         self.hosts.docker(number, "swarm", "init", "--advertise-addr", address)
         self.run(*root, "swarm", "update", "--api-listen", ":2376")
         rights = ("--role=deploy", "--stack=shop", "--grant=managers")
@@ -72,7 +74,8 @@ def test_two_swarms_take_a_release_in_order(hosts: RealSwarm, tmp_path: Path) ->
     with subprocess.Popen(watch, stdout=subprocess.PIPE, text=True) as watcher:
         try:
             laptop.run("up", SWARMD_TOKEN=staging_token)
-            [staged], [released] = hosts.get(1, "/tasks"), hosts.get(2, "/tasks")
+            [staged] = hosts.get(1, "/tasks")
+            [released] = hosts.get(2, "/tasks")
             assert staged["Status"]["State"] == released["Status"]["State"] == "running"
             assert staged["Status"]["Timestamp"] < released["CreatedAt"]
 

@@ -107,7 +107,8 @@ def test_only_the_changed_layers_leave_the_engine(
 
         # Once the engine has pushed a layer, it offers it by its compressed digest, like a pulled one.
         (image,) = json.loads(swarm.engine_docker(3, "image", "inspect", f"{store}-web"))
-        layers, network = image["RootFS"]["Layers"], (f"/run/netns/{swarm.host(3)}", CLONE_NEWNET)
+        layers = image["RootFS"]["Layers"]
+        network = (f"/run/netns/{swarm.host(3)}", CLONE_NEWNET)
         with (
             ThreadPoolExecutor(1, initializer=setns, initargs=network) as laptop,
             contextlib.ExitStack() as cleanup,

@@ -44,7 +44,8 @@ def test_the_shop_takes_orders_on_every_host_as_soon_as_it_is_deployed(shop: Sho
 
 
 def test_a_good_release_fails_no_request_and_leaves_the_database_running(shop: Shop) -> None:
-    database, since = shop.swarm.containers("shop_db"), shop.load.mark()
+    database = shop.swarm.containers("shop_db")
+    since = shop.load.mark()
     shop.push("2")
     deployed = shop.deploy("2")
     assert deployed.returncode == 0, deployed.stdout
@@ -65,7 +66,8 @@ def serves_without_a_failure(shop: Shop, since: int, version: str) -> None:
 
 
 def test_a_broken_release_is_rolled_back_and_the_command_says_why(shop: Shop) -> None:
-    web, since = shop.swarm.containers("shop_web"), shop.load.mark()
+    web = shop.swarm.containers("shop_web")
+    since = shop.load.mark()
     shop.push("3", "crash")
     deployed = shop.deploy("3")
     assert deployed.returncode == 1
@@ -81,7 +83,8 @@ def test_a_broken_release_is_rolled_back_and_the_command_says_why(shop: Shop) ->
 
 
 def test_the_broken_release_twice_in_a_row_still_returns_to_the_one_that_works(shop: Shop) -> None:
-    web, since = shop.swarm.containers("shop_web"), shop.load.mark()
+    web = shop.swarm.containers("shop_web")
+    since = shop.load.mark()
     assert shop.deploy("3", "--detach").returncode == 0
     deployed = shop.deploy("3")
     assert deployed.returncode == 1
@@ -91,7 +94,8 @@ def test_the_broken_release_twice_in_a_row_still_returns_to_the_one_that_works(s
 
 
 def test_a_failed_migration_ends_the_deployment_and_a_killed_replica_heals(shop: Shop) -> None:
-    swarm, since = shop.swarm, shop.load.mark()
+    swarm = shop.swarm
+    since = shop.load.mark()
     victim = swarm.running("shop_web")[0]
     shop.push("4", "migration")
     with ThreadPoolExecutor(1) as pipeline:
@@ -120,8 +124,11 @@ def test_a_failed_migration_ends_the_deployment_and_a_killed_replica_heals(shop:
 
 
 def test_a_canary_that_takes_no_order_is_taken_back_by_itself(shop: Shop) -> None:
-    web, since, file = shop.swarm.containers("shop_web"), shop.load.mark(), shop.files / "stack.yml"
-    plain, labels = file.read_text(), "swarmd.canary: 60%\n        swarmd.canary-verdict: 10m"
+    web = shop.swarm.containers("shop_web")
+    since = shop.load.mark()
+    file = shop.files / "stack.yml"
+    plain = file.read_text()
+    labels = "swarmd.canary: 60%\n        swarmd.canary-verdict: 10m"
     file.write_text(plain.replace("swarmd.route:", f"{labels}\n        swarmd.route:"))
     shop.push("5", "orders")
     deployed = shop.deploy("5", "--atomic")
@@ -153,7 +160,9 @@ def without_the_database(shop: Shop) -> int:
 
 
 def test_a_drain_fails_no_request(shop: Shop) -> None:
-    swarm, since, place = shop.swarm, shop.load.mark(), without_the_database(shop)
+    swarm = shop.swarm
+    since = shop.load.mark()
+    place = without_the_database(shop)
     swarm.docker(1, "node", "update", "--availability", "drain", swarm.host(place))
     swarm.eventually("the host is empty", lambda: not swarm.containers("shop_web", [place]))
     serves_without_a_failure(shop, since, "2")
@@ -167,7 +176,8 @@ def errors(shop: Shop, *services: str) -> set[str]:
 
 def test_a_restart_of_each_swarmd_fails_no_request(shop: Shop) -> None:
     """The app looks its database up for each request, and that has one replica."""
-    swarm, since = shop.swarm, shop.load.mark()
+    swarm = shop.swarm
+    since = shop.load.mark()
     containers = swarm.containers("shop_web"), swarm.containers("shop_db")
     for number in swarm.numbers:
         swarm.daemons[number].end(signal.SIGTERM)
@@ -180,7 +190,9 @@ def test_a_restart_of_each_swarmd_fails_no_request(shop: Shop) -> None:
 
 def test_an_upgrade_of_an_engine_fails_no_request(shop: Shop) -> None:
     """The command is that of the package's drop-in for docker.service."""
-    swarm, since, place = shop.swarm, shop.load.mark(), without_the_database(shop)
+    swarm = shop.swarm
+    since = shop.load.mark()
+    place = without_the_database(shop)
     vacated = shop.swarmd("node", "vacate", "--engine", by=place).stdout
     assert re.match(r"Tasks of this node: [1-4] stopped.\n", vacated)
     swarm.lab.stop_engine(swarm.host(place))
@@ -192,7 +204,9 @@ def test_an_upgrade_of_an_engine_fails_no_request(shop: Shop) -> None:
 
 def test_a_reboot_fails_no_request_to_the_other_hosts(shop: Shop) -> None:
     """In the order in which systemd stops things."""
-    swarm, since, place = shop.swarm, shop.load.mark(), without_the_database(shop)
+    swarm = shop.swarm
+    since = shop.load.mark()
+    place = without_the_database(shop)
     other = next(number for number in swarm.numbers if number != place)
     assert shop.swarmd("node", "vacate", by=place).returncode == 0
     swarm.daemons[place].end(signal.SIGTERM)
@@ -304,7 +318,8 @@ def kill_the_leader(shop: Shop) -> None:
 def test_four_incidents_give_one_message_each_across_leaders(
     shop: Shop, inboxes: tuple[Inbox, Inbox]
 ) -> None:
-    swarm, (hook, mail) = shop.swarm, inboxes
+    swarm = shop.swarm
+    (hook, mail) = inboxes
     place = spare_host(shop)
     titles = [
         "the update of shop_web failed, and is rolled back",
@@ -333,7 +348,9 @@ def test_four_incidents_give_one_message_each_across_leaders(
 def test_each_incident_gives_one_all_clear_from_another_leader(
     shop: Shop, inboxes: tuple[Inbox, Inbox]
 ) -> None:
-    swarm, (hook, mail), place = shop.swarm, inboxes, spare_host(shop)
+    swarm = shop.swarm
+    (hook, mail) = inboxes
+    place = spare_host(shop)
     titles = hook.titles()
     swarm.lab.poweron(swarm.host(place))
     swarm.start(place)

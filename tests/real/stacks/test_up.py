@@ -176,7 +176,8 @@ def test_a_service_joins_the_namespaces_of_one_with_hooks_and_no_network(
     (tmp_path / "compose.yaml").write_text(SIDECARS)
     project = ("-p", "pod", "-f", str(tmp_path / "compose.yaml"))
     swarmd(swarm, "up", *project, "--pull", "never")
-    (box,), (side,) = swarm.settled("pod_box", 1), swarm.settled("pod_side", 1)
+    (box,) = swarm.settled("pod_box", 1)
+    (side,) = swarm.settled("pod_side", 1)
     assert box.place == side.place
     script = "ls /sys/class/net; cat /dev/shm/seen /proc/1/cmdline; grep shm /proc/mounts"
     seen = swarm.engine_docker(side.place, "exec", side.container_id, "sh", "-c", script)

@@ -21,7 +21,8 @@ def main() -> int:
         failure = run(args.first, args.rest or draw(args.first))
         sys.stdout.write(f"{failure or 'all rules hold'}\n")
         return int(bool(failure))
-    seeds, failed = range(args.first, int(args.rest[0]) + 1), 0
+    seeds = range(args.first, int(args.rest[0]) + 1)
+    failed = 0
     for seed in seeds:
         steps = draw(seed)
         try:

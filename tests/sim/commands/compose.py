@@ -28,7 +28,8 @@ def create(host: Machine) -> None:
     for name, service in json.loads(Path("compose.yaml").read_text())["services"].items():
         pairs = (volume.split(":") for volume in service["volumes"])
         mounts = tuple(ComposeMount(source=_SOURCES[key], target=target) for key, target in pairs)
-        image, key = service["image"], engine.new_id()
+        image = service["image"]
+        key = engine.new_id()
         names = {
             "id": key,
             "name": f"blog-{name}-1",

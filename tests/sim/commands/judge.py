@@ -13,7 +13,8 @@ from collections.abc import Iterator
 
 from swarmd.sim.world import Machine, World
 
-DATA, FILES = "blog_data", "blog_files"
+DATA = "blog_data"
+FILES = "blog_files"
 #: Where Compose has what the swarm has in `FILES`.
 FOLDER = "/srv/blog/files"
 DATABASE = "postgres:16"
@@ -28,7 +29,8 @@ def _locate_data(host: Machine, container) -> dict[str, str]:
 
 class Judge:
     def __init__(self, world: World) -> None:
-        self._world, self._numbers = world, itertools.count()
+        self._world = world
+        self._numbers = itertools.count()
         #: by volume, the rows that whatever serves must have, each with its time
         self.required: dict[str, dict[str, float]] = {DATA: {}, FILES: {}}
         #: by volume, the rows of which some copy must exist

@@ -162,7 +162,8 @@ def _draw_life(seed: int) -> list[str]:
 
 
 def _draw_project(seed: int) -> list[str]:
-    steps, chance = draw_commands(seed), random.Random(-seed)
+    steps = draw_commands(seed)
+    chance = random.Random(-seed)
     if seed % 2:
         for way in chance.sample(WAYS, 3):
             steps.insert(chance.randrange(len(steps)), way)
@@ -280,7 +281,8 @@ def _classify(failure: str) -> str:
 
 def shrink(seed: int, steps: Sequence[str], failure: str) -> list[str]:
     """Drop steps, many at first, for as long as the same rule breaks."""
-    steps, size = list(steps), len(steps) // 2
+    steps = list(steps)
+    size = len(steps) // 2
     while size:
         for start in reversed(range(0, len(steps), size)):
             kept = [step for step in steps[start : start + size] if step in _FRAME]

@@ -51,11 +51,15 @@ class InterruptibleTerminal(Terminal):
 
 class User:
     def __init__(self, terminal: InterruptibleTerminal, *, has_mirror: bool) -> None:
-        self._terminal, self._world = terminal, terminal.swarm.world
-        self._loop, self._manager = terminal.swarm.loop, terminal.swarm.first
+        self._terminal = terminal
+        self._world = terminal.swarm.world
+        self._loop = terminal.swarm.loop
+        self._manager = terminal.swarm.first
         self.judge = Judge(self._world)
         self._has_mirror = has_mirror
-        self._name, self._layout, self._edits = "db", "apart", 0
+        self._name = "db"
+        self._layout = "apart"
+        self._edits = 0
         self._constraint = "node.role==worker"
         self._dead: set[str] = set()
         self._unnoticed_prunes: set[str] = set()
@@ -85,7 +89,8 @@ class User:
     def begin(self, *, is_plain: bool = False) -> None:
         """A plain stack comes from the `docker` command, and is not protected yet."""
         for host in self._world.machines:
-            host.engine.missed_events, host.engine.copy_s = 0, 0.3
+            host.engine.missed_events = 0
+            host.engine.copy_s = 0.3
         for host in self._world.machines[1:]:
             self._join(host)
         self._loop.run_until_complete(set_up_backups(Client(self._world), self._manager))
@@ -165,7 +170,8 @@ class User:
 
     def _note_consent(self, command: str) -> None:
         """Tell the judge which loss the command accepts."""
-        judge, has_mirror = self.judge, self._has_mirror or self._was_protected
+        judge = self.judge
+        has_mirror = self._has_mirror or self._was_protected
         if "volume rm" in command and "--force" in command:
             self._may_delete = True
         self._may_delete |= "--volumes" in command
@@ -396,7 +402,8 @@ class User:
 
     def _join(self, host: Machine) -> None:
         """A pending Ctrl-C is meant for the step's own command."""
-        calls_left, self._terminal.calls_left = self._terminal.calls_left, None
+        calls_left = self._terminal.calls_left
+        self._terminal.calls_left = None
         (command,) = find_commands(
             self._terminal.ok(self._manager, "swarmd swarm join-token worker")
         )
@@ -441,7 +448,8 @@ class User:
         self.judge.note_death(host)
         self._terminal.swarm.cut_off(host)
         self._terminal.wait(60)
-        self._world.fabric.cut, self.judge.cut_off = set(), None
+        self._world.fabric.cut = set()
+        self.judge.cut_off = None
 
     def do_revive(self) -> None:
         for host in self._world.machines:
@@ -616,7 +624,8 @@ class User:
             self.take("take_over")
         if self._compose and not self._has_compose_last_row():
             compose.remove(self._compose[0])
-        self._name, self._layout = self._find_name(), "plain"
+        self._name = self._find_name()
+        self._layout = "plain"
         self._write_project()
         self.type("stop")
         for attempt in range(6):

@@ -61,7 +61,8 @@ def write_template() -> str:
 
 def install(stack: str, run: Callable[[str], Ran | None], flags: str) -> Ran | None:
     """Upgrade the app.  A stack that is none yet is taken down first, and keeps its data."""
-    template, listed = write_template(), run("app ls")
+    template = write_template()
+    listed = run("app ls")
     if listed and stack in listed.out:
         return run(f"app upgrade {flags} {stack}")
     run(f"down -p {stack}")

@@ -10,7 +10,8 @@ from tests.advice import terminal
 from tests.unit.daemon.swarm import Swarm
 
 HOST = "registry.test"
-TAG, RECEIVER = f"{HOST}/app:1", "json://ops.test"
+TAG = f"{HOST}/app:1"
+RECEIVER = "json://ops.test"
 PROJECT = {
     "name": "blog",
     "services": {"web": {"image": TAG, "deploy": {"labels": {"swarmd.follow-image": "* * * * *"}}}},
@@ -19,8 +20,11 @@ PROJECT = {
 
 class Site:
     def __init__(self, user):
-        self.user, self.swarm, self.world = user, user.swarm, user.swarm.world
-        self.registry, self.manager = self.world.registry, self.swarm.first
+        self.user = user
+        self.swarm = user.swarm
+        self.world = user.swarm.world
+        self.registry = self.world.registry
+        self.manager = self.swarm.first
         self.first_digest = self.registry.push(TAG)
         for machine in self.world.machines:
             machine.engine.missed_events = 0

@@ -94,7 +94,8 @@ def servers_not_counted(patch: pytest.MonkeyPatch) -> None:
     "lacks row",
 )
 def a_round_that_reports_without_copying(patch: pytest.MonkeyPatch) -> None:
-    fetch, received = mirror_keeper.fetch_snapshot, []
+    fetch = mirror_keeper.fetch_snapshot
+    received = []
 
     async def fetch_once(*args, **options):
         if not received:

@@ -24,7 +24,8 @@ from tests.unit.raft import transcripts as t
 @breaks("votes and acknowledgements are sent after the sync (D1)", Schedule(3, 2, "crash reads"))
 def promises_before_the_sync(patch: pytest.MonkeyPatch) -> None:
     """And the disk is slow, so that there is something to lose."""
-    early, sync = Guard.take_early, World.sync
+    early = Guard.take_early
+    sync = World.sync
 
     def at_once(guard: Guard) -> list[Post]:
         return early(guard) + guard.take_late()
@@ -191,7 +192,8 @@ def a_snapshot_over_a_newer_log(patch: pytest.MonkeyPatch) -> None:
     Schedule(5, 2, "crash compact reads"),
 )
 def a_snapshot_that_commits_the_tail(patch: pytest.MonkeyPatch) -> None:
-    deliver, receive = Translator.deliver_piece, Guard._on_chunk
+    deliver = Translator.deliver_piece
+    receive = Guard._on_chunk
     told: list[int] = []
 
     def remember(guard: Guard, peer: RaftID, message: m.Chunk) -> None:

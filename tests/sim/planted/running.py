@@ -94,7 +94,8 @@ def a_new_password_at_each_deployment(patch: pytest.MonkeyPatch) -> None:
     "has a secret's data on its disk, in swap",
 )
 def a_secret_that_is_swapped_out(patch: pytest.MonkeyPatch) -> None:
-    write, init = SimMemoryFiles.write, Host.__init__
+    write = SimMemoryFiles.write
+    init = Host.__init__
     disks: dict[int, DiskState] = {}
 
     def remembered(host: Host, *about: Any) -> None:

@@ -143,7 +143,8 @@ async def two_broken_releases_in_a_row(one: run._Run) -> None:
 
 @story(SHOP)
 async def a_task_lost_while_an_update_is_paused(one: run._Run) -> None:
-    one._workload._replicas, one._workload._most_per_node = 3, 0
+    one._workload._replicas = 3
+    one._workload._most_per_node = 0
     await one._workload._deploy("")
     await _wait(one, 15)
     await _release(one, WEB, f"{SICK}:1", "pause")
@@ -157,7 +158,8 @@ async def a_task_lost_while_an_update_is_paused(one: run._Run) -> None:
 
 @story(SHOP)
 async def a_broken_migration(one: run._Run) -> None:
-    one._workload._images[WEB], one._workload._needs = "busybox:1", 1
+    one._workload._images[WEB] = "busybox:1"
+    one._workload._needs = 1
     await _release(one, MIGRATE, f"{SICK}:1", "pause")
     await _wait(one, 30)
 
@@ -232,7 +234,8 @@ async def a_service_that_wants_each_host_once(one: run._Run) -> None:
 @story(Mix(only_managers=True))
 async def a_disk_lost_with_the_leader(one: Sitting) -> None:
     """The third manager has missed the last writes, and must not be elected."""
-    council, leader = one._council, one._members.leader()
+    council = one._council
+    leader = one._members.leader()
     first, second, third = sorted(council.machines, key=lambda m: m is not leader._machine)
     council.kill(third)
     await one._writers.run(council.loop.now + 2)
@@ -245,8 +248,10 @@ async def a_disk_lost_with_the_leader(one: Sitting) -> None:
 @story(Mix(application=True, managers=3, workers=0))
 async def a_power_cut_after_which_the_database_is_late(one: run._Run) -> None:
     """Three managers, so that the others elect a leader without the host of the database."""
-    world, shop = one._world, one._workload
-    shop._replicas, shop._most_per_node = 3, 0
+    world = one._world
+    shop = one._workload
+    shop._replicas = 3
+    shop._most_per_node = 0
     await shop._deploy("")
     await _wait(one, 10)
     last = next(

@@ -10,7 +10,8 @@ from swarmd.sim.fakes.engine_state import volume_path
 from swarmd.sim.fakes.trees import open_tree
 from swarmd.sim.world import Machine, World
 
-ROWS, MEDIA = "blog_rows", "blog_dir.media"
+ROWS = "blog_rows"
+MEDIA = "blog_dir.media"
 #: The volumes that each slot writes to.  `once` is a one-off command of `db`.
 VOLUMES = {
     "db.1": (ROWS, MEDIA, "blog_at.db.cache"),
@@ -20,7 +21,8 @@ VOLUMES = {
     "once.1": (ROWS, MEDIA),
 }
 #: `db` crashes if this file of the mounted folder has this text.
-SETTINGS, TYPO = "settings", "typo"
+SETTINGS = "settings"
+TYPO = "typo"
 _WRITE_INTERVAL_S = 1.0
 
 
@@ -43,7 +45,8 @@ def write_file(host: Machine, path: str, name: str, text: str) -> str:
 
 class Application:
     def __init__(self, world: World) -> None:
-        self._world, self._numbers = world, itertools.count()
+        self._world = world
+        self._numbers = itertools.count()
         #: by volume
         self.acknowledged = defaultdict[str, set[str]](set)
         self.is_writing = True
@@ -67,7 +70,8 @@ class Application:
         self._world.loop.call_later(_WRITE_INTERVAL_S, self._write_regularly)
 
     def _react(self, host: Machine, what: str, container: Container) -> None:
-        slot, loop = _get_slot(container), self._world.loop
+        slot = _get_slot(container)
+        loop = self._world.loop
         if slot in VOLUMES and what in ("start", "exit"):
             self._check_and_write(slot, host, container)
         if (what, slot) == ("start", "db.1") and read_file(host, SETTINGS) == TYPO:

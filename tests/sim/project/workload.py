@@ -43,19 +43,25 @@ _RECOVERY_S = 8.0
 
 class Workload:
     def __init__(self, site: Site, seed: int) -> None:
-        self._site, self._user, self._world = site, site.user, site.world
-        self._loop, self._chance = site.swarm.loop, random.Random(seed)
-        self._app, self._manager = Application(site.world), site.swarm.first
+        self._site = site
+        self._user = site.user
+        self._world = site.world
+        self._loop = site.swarm.loop
+        self._chance = random.Random(seed)
+        self._app = Application(site.world)
+        self._manager = site.swarm.first
         # Three managers take twice the time of a manager and a worker.
         self._managers = site.world.machines[: 3 if seed % 3 == 0 else 1]
         self._images = {"db": "busybox", "web": "app:1", "worker": "tool:1"}
         #: the project's files in the mounted folder; None for a deleted one
         self._files: dict[str, str | None] = {}
-        self._step, self._is_disturbed = 0, False
+        self._step = 0
+        self._is_disturbed = False
         #: by volume, the writes that were acknowledged before the last backup
         self._saved: dict[str, set[str]] = {}
         for host in self._world.machines:
-            host.engine.missed_events, host.engine.copy_s = 0, 0.3
+            host.engine.missed_events = 0
+            host.engine.copy_s = 0.3
             host.engine.registry.volumes = dict.fromkeys((*_IMAGES, _BROKEN, IMAGE_ID), ("/cache",))
 
     def run(self, patch: pytest.MonkeyPatch) -> None:

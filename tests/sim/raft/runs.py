@@ -109,8 +109,10 @@ def retire(world: World) -> None:
 
 
 def random_event(world: World) -> None:
-    rng, chance = world.rng, world.rng.random()
-    i, j = rng.choice(world.ids), rng.choice(world.ids)
+    rng = world.rng
+    chance = world.rng.random()
+    i = rng.choice(world.ids)
+    j = rng.choice(world.ids)
     if chance < 0.40:
         _step(world, i)
     elif chance < (0.93 if "storm" in world.faults else 0.86):
@@ -135,7 +137,8 @@ def heal(world: World, seconds: float = 20) -> None:
     for i in world.ids:
         if i not in world.cores:
             world.boot(i)
-    end, turn = world.now + seconds, 0
+    end = world.now + seconds
+    turn = 0
     while world.now < end:
         if turn % 10 == 0:
             world.connect_all()

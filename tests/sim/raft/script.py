@@ -57,7 +57,8 @@ def pump(
 
 def spin(world: World, names: str, seconds: float, keeping: Held = frozenset()) -> None:
     """Time passes among some."""
-    members, end = ids(names), world.now + seconds
+    members = ids(names)
+    end = world.now + seconds
     while world.now < end:
         world.now += 0.02
         for i in members:

@@ -44,7 +44,8 @@ class Machine:
     """Keeps every operation, in order."""
 
     def __init__(self, world: "World", me: RaftID) -> None:
-        self.world, self.me = world, me
+        self.world = world
+        self.me = me
         self.ops: list[int] = []
 
     def apply(self, index: int, command: bytes) -> bytes:
@@ -106,7 +107,8 @@ class World:
     def join(self, i: RaftID) -> None:
         """A new member with an empty disk."""
         self.ids.append(i)
-        self.disks[i], self.rates[i] = SimDisk([]), 1.0
+        self.disks[i] = SimDisk([])
+        self.rates[i] = 1.0
         self.boot(i)
 
     def boot(self, i: RaftID) -> None:
@@ -132,7 +134,8 @@ class World:
 
     def sync(self, i: RaftID) -> None:
         """What the member does between early and late: snapshot, then journal."""
-        core, disk = self.cores[i], self.disks[i]
+        core = self.cores[i]
+        disk = self.disks[i]
         unsaved = core.transfers.take_unsaved()
         if unsaved is not None:
             disk.image = unsaved
@@ -211,7 +214,8 @@ class World:
             self.disconnect(i, other)
 
     def deliver(self, a: RaftID, b: RaftID) -> bool:
-        queue, core = self.links.get((a, b)), self.cores.get(b)
+        queue = self.links.get((a, b))
+        core = self.cores.get(b)
         if not queue or core is None:
             return False
         if "loose" in self.faults and self.rng.random() < 0.2:
@@ -230,7 +234,8 @@ class World:
 
     def check(self, i: RaftID) -> None:
         core = self.cores[i]
-        syncobj, log = core.syncobj, core.log
+        syncobj = core.syncobj
+        log = core.log
         if syncobj.leads:
             other = self.leaders.setdefault(syncobj.term, i)
             if other != i:
@@ -271,7 +276,8 @@ class World:
         core = self.cores.get(i)
         if core is None:
             return
-        op, self.next_op = self.next_op, self.next_op + 1
+        op = self.next_op
+        self.next_op = self.next_op + 1
 
         def done(outcome: Outcome, _result: object) -> None:
             if outcome is Outcome.APPLIED:

@@ -14,7 +14,8 @@ from swarmd.sim.fakes.engine_state import volume_path
 from tests.unit.advice.conftest import Site
 
 TAKE_OVER = "swarmd up --take-over --detach"
-ID, ANONYMOUS = "c" * 64, "a" * 64
+ID = "c" * 64
+ANONYMOUS = "a" * 64
 _LAYER = b"a layer"
 _CONFIG = json.dumps({"rootfs": {"diff_ids": [digest_of(_LAYER)]}}).encode()
 IMAGE_ID = digest_of(_CONFIG)
@@ -38,7 +39,9 @@ class Blog:
         monkeypatch.chdir(site.folder)
         monkeypatch.setenv("DOCKER_CONFIG", str(site.folder))
         monkeypatch.setattr("swarmd.deploy.take_over._watch._POLL_INTERVAL_S", 0.02)
-        self.site, self.user, self._monkeypatch = site, site.user, monkeypatch
+        self.site = site
+        self.user = site.user
+        self._monkeypatch = monkeypatch
         self.manager, self.host, _ = site.world.machines
         self.engine = engine = self.host.engine
         self.rows: tuple[str, ...] = ()
@@ -51,7 +54,8 @@ class Blog:
         made = ComposeContainer(
             **names, service="db", hostname=ID[:12], mounts=mounts, endpoints={"blog_default": "{}"}
         )
-        engine.projects["blog"], engine.restart_policies[ID] = [made], ("on-failure", 3)
+        engine.projects["blog"] = [made]
+        engine.restart_policies[ID] = ("on-failure", 3)
         engine.containers[ID] = Container(**names, labels=labels, status="created")
         engine.sources[ID] = ("blog_rows", ANONYMOUS)
         engine.networks["n"] = EngineNetwork(

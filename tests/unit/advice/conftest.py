@@ -20,8 +20,10 @@ ROW = "a committed row"
 
 class Site:
     def __init__(self, user: Terminal, folder: Path) -> None:
-        self.user, self.folder = user, folder
-        self.swarm, self.world = user.swarm, user.swarm.world
+        self.user = user
+        self.folder = folder
+        self.swarm = user.swarm
+        self.world = user.swarm.world
         #: the hosts on which the database has started without its row
         self._empty_starts: list[str] = []
 

@@ -92,7 +92,8 @@ def list_backups(site: Site, name: str) -> list[str]:
 
 @pytest.mark.parametrize("labels", [{}, {"backup_command": "dump", "restore_command": "load"}])
 def test_backups_follow_each_rename(site: Site, labels: dict[str, str]) -> None:
-    second, keys = site.swarm.second, mount("data", backup="@yearly", **labels)
+    second = site.swarm.second
+    keys = mount("data", backup="@yearly", **labels)
     write(db=keys)
     run(site, UP)
     run(site, "swarmd volume backup blog_db")
@@ -173,7 +174,8 @@ def test_neither_another_stack_nor_a_reused_name_opens_a_repository(site: Site) 
     run(site, UP)
 
     def list_opened(action: Action) -> list[str]:
-        view, crypto = first.daemon.view(), first.daemon._ports.crypto
+        view = first.daemon.view()
+        crypto = first.daemon._ports.crypto
         operation = replace(view.operations()["blog_pg.1/backup"], action=action)
         former = _list_former_repositories(view, crypto, operation, view.node(second.node_id))
         return [repository.service for repository in former]

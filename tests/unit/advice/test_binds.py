@@ -31,7 +31,8 @@ def find_mount(blog: Blog) -> tuple[str, str]:
 
 @pytest.mark.parametrize("path", ["./consume", "../data/notes", "~/notes"])
 def test_a_path_stays_on_its_host_and_is_remembered(blog: Blog, path: str, monkeypatch) -> None:
-    user, manager = blog.user, blog.manager
+    user = blog.user
+    manager = blog.manager
     blog.write_file(volumes=["rows:/rows", f"{path}:/media"])
     if path == "./consume":
         line = "x-swarmd-bind: [./consume]"
@@ -52,7 +53,9 @@ def test_a_path_stays_on_its_host_and_is_remembered(blog: Blog, path: str, monke
 
 
 def test_a_folder_is_listed_after_its_take_over_and_a_label_chooses_no_path(blog: Blog) -> None:
-    user, manager, override = blog.user, blog.manager, Path("compose.override.yaml")
+    user = blog.user
+    manager = blog.manager
+    override = Path("compose.override.yaml")
     blog.take_over()
     manager.engine.images.add(IMAGE_ID)
     override.write_text("x-swarmd-bind: [./media]")
@@ -73,7 +76,8 @@ def test_a_folder_is_listed_after_its_take_over_and_a_label_chooses_no_path(blog
 
 
 def test_a_new_project_names_its_path_and_node(blog: Blog) -> None:
-    up, override = "swarmd up -p new", Path("compose.override.yaml")
+    up = "swarmd up -p new"
+    override = Path("compose.override.yaml")
     Path("other.yaml").write_text("x-swarmd-bind: [./media/in]\nservices: {}")
     blog.write_file(volumes=["./media:/media", "./media/in:/in"])
     for text, problem in {

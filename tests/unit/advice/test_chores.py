@@ -143,7 +143,8 @@ def test_up_asks_before_it_undoes_an_edit(site: Site) -> None:
 
 
 def test_a_pull_deploys_the_new_image_of_a_tag(site: Site) -> None:
-    before, digest = read_container(), "sha256:" + "7" * 64
+    before = read_container()
+    digest = "sha256:" + "7" * 64
     site.swarm.first.engine.registry.tags["busybox:1"] = digest
     assert [found["Name"] for found in do(site, "pull")["differences"]] == ["web"]
     assert read_container() == {**before, "Image": f"busybox:1@{digest}"}

@@ -130,7 +130,8 @@ def test_an_automatic_rollback_starts_no_stopped_service(site: Site) -> None:
 
 
 def test_an_exited_server_is_not_started_without_its_anonymous_volume(site: Site) -> None:
-    engine, (task,) = site.swarm.first.engine, list_tasks(site, "db")
+    engine = site.swarm.first.engine
+    (task,) = list_tasks(site, "db")
     engine.sources[task.status.container.container_id] += (engine.volume("a" * 64, {}).name,)
     run(site, "swarmd start")
     finish(site, "db")
@@ -344,7 +345,8 @@ def test_a_long_refusal_names_every_grant(site: Site, monkeypatch: pytest.Monkey
 
 def add_containers(monkeypatch: pytest.MonkeyPatch, *, is_running: bool, project="") -> list[str]:
     """Let a container have each name.  Returns the list of those that commands then reach."""
-    entered, find = [], HttpClient.find
+    entered = []
+    find = HttpClient.find
 
     def find_container(client: HttpClient, path: str) -> object:
         if "/containers/" not in path:

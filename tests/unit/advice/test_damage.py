@@ -32,7 +32,8 @@ def has_pruned(operations: Mapping[str, Operation]) -> bool:
 def test_damage_in_a_repository_is_a_problem_until_its_part_can_be_read(
     site: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    first, storage = site.world.machines[0], site.world.storage
+    first = site.world.machines[0]
+    storage = site.world.storage
     monkeypatch.setattr(schedule, "_needs_prune", follows_each_backup)
     site.swarm.loop.run_until_complete(set_up_backups(Client(site.world), first))
     site.form(managers=1, flags="--sticky --backup @yearly --backup-mode live")
@@ -65,7 +66,9 @@ def test_backups_without_a_schedule_are_checked_and_never_pruned(
     async def prune(_archive, _repository, host, _keep) -> None:
         pruned.append(host)
 
-    first, storage, pruned = site.world.machines[0], site.world.storage, []
+    first = site.world.machines[0]
+    storage = site.world.storage
+    pruned = []
     site.swarm.loop.run_until_complete(set_up_backups(Client(site.world), first))
     site.form(managers=1, flags="--sticky --backup-mode live")
     monkeypatch.setattr(type(first.daemon._ports.archive), "prune", prune)

@@ -51,7 +51,8 @@ def test_a_rotation_waits_for_a_lost_manager_with_data(
 def test_a_restore_with_a_new_ca_waits_for_a_lost_node_with_data(site: Site) -> None:
     first, second, _ = site.form(managers=1)
     site.back_up_volume()
-    file, lost = site.back_up_swarm(first), [first.node_id, second.node_id]
+    file = site.back_up_swarm(first)
+    lost = [first.node_id, second.node_id]
     site.stop(second, power=True)
     site.erase_state(first)
     text = site.user.ok(first, f"swarmd restore --new-ca {file}")
@@ -122,7 +123,8 @@ def test_data_moves_before_a_drain_and_a_reboot(site: Site) -> None:
     site.check(first, managers=1)
 
     (home,) = site.find_hosts()
-    node, homes = API.get(f"/nodes/{home.name}"), API.get(OPERATIONS)["Homes"]
+    node = API.get(f"/nodes/{home.name}")
+    homes = API.get(OPERATIONS)["Homes"]
     site.user.follow(first, stranded(node, {"Services": []}, homes)["db"])
     site.check(first, managers=1)
     assert site.find_hosts() != [home]
@@ -203,7 +205,8 @@ def test_a_rebuild_as_of_an_earlier_time_skips_later_backups(
     first, second, _ = site.form(managers=1, flags="--sticky --backup-mode live")
     site.back_up_volume()
     site.user.wait(2)
-    state, at = API.call("POST", "/swarmd/backup").read(), first.host.clock.wall()
+    state = API.call("POST", "/swarmd/backup").read()
+    at = first.host.clock.wall()
     monkeypatch.setattr("swarmd.cli.commands.rebuild.saved_state", lambda *_: state)
     site.user.wait(2)
     second.engine.directories[DATA] = ("what a bad migration left",)

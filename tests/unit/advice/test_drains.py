@@ -30,7 +30,9 @@ def is_drained(site: Site) -> bool:
 
 def interrupt(site: Site, monkeypatch: pytest.MonkeyPatch, queued_moves: int) -> str:
     """Press Ctrl-C at the request that follows so many queued moves."""
-    call, counter, is_due = Terminal._call, itertools.count(1), not queued_moves
+    call = Terminal._call
+    counter = itertools.count(1)
+    is_due = not queued_moves
 
     def strike(self, method, path, query=None, *rest, **options):
         nonlocal is_due

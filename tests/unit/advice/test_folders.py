@@ -108,11 +108,14 @@ def test_a_write_during_the_deployment_stays_and_is_reported(blog: Blog) -> None
 
 @pytest.mark.parametrize("seed", range(3))
 def test_any_sequence_keeps_both_sides(blog: Blog, seed: int) -> None:
-    chance, site, files = random.Random(seed), blog.site, {"a": "0"}
+    chance = random.Random(seed)
+    site = blog.site
+    files = {"a": "0"}
     blog.up(**files)
     steps = ["edit", "edit", "rollback", "move", "down", "power", "clone", "zero", "full"]
     for number, step in enumerate(chance.sample(steps, len(steps)), 1):
-        files[f"own{number}"], host = step, blog.host
+        files[f"own{number}"] = step
+        host = blog.host
         blog.write(f"own{number}", step)
         match step:
             case "rollback":
@@ -219,7 +222,8 @@ def test_replicas_that_outlast_a_failed_update_get_their_files_back(blog: Blog) 
     deploy = {"replicas": 2, "update_config": {"order": "start-first"}}
     write_project(app={"volumes": ["./conf:/conf:rw"], "deploy": deploy})
     blog.up(a="1")
-    tree, engine = blog.tree, blog.host.engine
+    tree = blog.tree
+    engine = blog.host.engine
     old = set(engine.containers)
 
     def crash(what: str, container: Any) -> None:
@@ -237,7 +241,8 @@ def test_a_token_that_could_not_mount_a_folder_gets_no_digest_of_its_files(
     blog: Blog, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     blog.up(a="1")
-    url, query = f"/swarmd/volumes/{VOLUME}/files", {"node": blog.host.name}
+    url = f"/swarmd/volumes/{VOLUME}/files"
+    query = {"node": blog.host.name}
     for stacks in ("blog", ""):
         limited = functools.partial(Request, caller=caller(stacks=stacks))
         monkeypatch.setattr("tests.advice.Request", limited)

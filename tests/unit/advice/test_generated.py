@@ -22,7 +22,8 @@ from tests.unit.advice.conftest import Site
 
 pytestmark = pytest.mark.slow
 
-UP, GENERATE = "up --pull never", "x-swarmd-generate"
+UP = "up --pull never"
+GENERATE = "x-swarmd-generate"
 
 
 def write_project(mounts=("data:/d",), **secrets: object) -> None:
@@ -39,7 +40,9 @@ def write_project(mounts=("data:/d",), **secrets: object) -> None:
 
 class Blog:
     def __init__(self, site: Site) -> None:
-        self.site, self.user, self.host = site, site.user, site.swarm.first
+        self.site = site
+        self.user = site.user
+        self.host = site.swarm.first
 
     def run(self, command: str, *, fails: bool = False) -> str:
         ran = self.user.run(self.host, f"swarmd {command}")
@@ -160,7 +163,9 @@ def test_it_stays_with_data_that_down_does_not_delete(blog: Blog, mount: str, be
 
 def test_no_volume_is_backed_up_before_its_password(blog: Blog, monkeypatch) -> None:
     blog.set_up_backups()
-    saved, save, is_full = [], SimArchive.save, True
+    saved = []
+    save = SimArchive.save
+    is_full = True
 
     async def record(archive, repository, content, progress, *, host, tags):
         if is_full and host == "swarm":

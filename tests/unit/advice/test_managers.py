@@ -75,7 +75,8 @@ def test_two_managers_become_three_and_one(site: Site) -> None:
 @pytest.mark.parametrize("name", ["h1", "h3"], ids=["leader", "follower"])
 def test_a_removed_manager_joins_again(site: Site, name: str) -> None:
     first, second, third = site.form(managers=3)
-    removed, remove = first if name == "h1" else third, f"swarmd node rm --force {name}"
+    removed = first if name == "h1" else third
+    remove = f"swarmd node rm --force {name}"
     assert "must be demoted to worker before removal" in site.user.refused(second, remove)
     site.user.ok(second, f"swarmd node demote {name}")
     site.user.ok(second, remove)
@@ -133,7 +134,8 @@ def test_a_worker_becomes_a_witness(site: Site) -> None:
 
 def test_a_witness_joins_drained_and_makes_three_managers_of_two_hosts(site: Site) -> None:
     first, second, third = site.world.machines
-    client, host = Client("unix:///unused"), Facts("h3", "debian 12")
+    client = Client("unix:///unused")
+    host = Facts("h3", "debian 12")
 
     def list_nodes() -> list[Json]:
         site.user.ok(first, "swarmd node ls")  # the client talks to that host from now on
@@ -144,7 +146,8 @@ def test_a_witness_joins_drained_and_makes_three_managers_of_two_hosts(site: Sit
             add._announce_witnesses(nodes, [host], 1, None)
     site.join(second, first, "worker")
     site.user.wait(3)
-    nodes, described = list_nodes(), client.get("/swarm")
+    nodes = list_nodes()
+    described = client.get("/swarm")
     add._announce_witnesses(nodes, [host], 1, None)
     site.user.run(third, "swarmd node ls")
     swarm = SimpleNamespace(get=lambda _: described, list=lambda _: nodes)

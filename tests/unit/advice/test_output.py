@@ -118,7 +118,8 @@ def screen(site: Site, monkeypatch: pytest.MonkeyPatch) -> Screen:
 
 
 def test_a_first_plan_is_short_and_verbose_has_the_rest(screen: Screen) -> None:
-    plan, verbose = screen.run("up --dry-run", 2), screen.run("up --dry-run --verbose", 2)
+    plan = screen.run("up --dry-run", 2)
+    verbose = screen.run("up --dry-run --verbose", 2)
     unset, writes = list_risks(plan)
     assert "SHOP_MAIL" in unset
     assert "writes to mounted folders stay in their volumes" in writes
@@ -138,7 +139,8 @@ def test_a_release_and_its_rollback_are_told_in_the_words_of_the_file(screen: Sc
     plan = screen.run("up --dry-run", 2)
     assert "~ service web\n  ~ image: shop:1 → shop:2\n  ~ depends_on: cache:started, db" in plan
     assert "  ~ file a.css: " in plan
-    second, back = screen.run("up"), screen.run("stack rollback --dry-run shop", 2)
+    second = screen.run("up")
+    back = screen.run("stack rollback --dry-run shop", 2)
     assert "~ service web\n  ~ image: shop:2 → shop:1\n" in back
     assert "web has started the new image shop:2 on ./media, and" in back
     assert "Updating file a.css\n" in second
@@ -191,7 +193,9 @@ def test_a_first_crash_shows_its_log_soon(screen: Screen, keys: str) -> None:
 def test_a_take_over_is_brief_and_its_count_only_grows(
     site: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    blog, counts, update = Blog(site, monkeypatch), list[int](), Copies._update_progress
+    blog = Blog(site, monkeypatch)
+    counts = list[int]()
+    update = Copies._update_progress
 
     def record(copies: Copies, offset: int, done: int) -> None:
         update(copies, offset, done)
@@ -225,7 +229,8 @@ def mirrored(site: Site, monkeypatch: pytest.MonkeyPatch) -> Screen:
 
 
 def test_up_waits_for_the_move_into_the_pool(mirrored: Screen) -> None:
-    before, text = mirrored.run("ps -q"), mirrored.run("up")
+    before = mirrored.run("ps -q")
+    text = mirrored.run("up")
     assert "db stops once" in list_risks(text)[0]
     assert "Moving the data of db.1 into the pool" in text
     after = mirrored.run("ps -q --status running")

@@ -44,7 +44,9 @@ class Blog:
     """A built service with a folder, and without a backup of its own, on the worker h2."""
 
     def __init__(self, site: Site) -> None:
-        self.site, self.user, self.storage = site, site.user, site.world.storage
+        self.site = site
+        self.user = site.user
+        self.storage = site.world.storage
         self.manager, self.worker, self.spare = site.world.machines
         self.complete = site.swarm.loop.run_until_complete
 
@@ -156,7 +158,8 @@ def blog(site: Site, monkeypatch: pytest.MonkeyPatch) -> Blog:
 
 
 def test_a_rebuild_and_then_a_rollback_need_no_sources(blog: Blog) -> None:
-    first, second = blog.deploy("1"), blog.deploy("2")
+    first = blog.deploy("1")
+    second = blog.deploy("2")
     assert blog.back_up().phase is Phase.DONE
     blog.rebuild()
     assert blog.read_release(blog.spare) == ([second], {"release": "2", "same": "always"})
@@ -301,7 +304,8 @@ def test_a_damaged_export_is_not_saved_and_the_rebuild_names_it(blog: Blog) -> N
 
 
 def test_what_only_a_rollback_needs_is_no_problem(blog: Blog) -> None:
-    first, _ = blog.deploy("1"), blog.deploy("2")
+    first = blog.deploy("1")
+    _ = blog.deploy("2")
     blog.forget_image(first)
     done = blog.back_up()
     assert done.phase is Phase.DONE
@@ -404,7 +408,8 @@ def test_a_node_that_stops_reading_holds_one_reader_and_not_for_long(
     async def stall() -> list[int]:
         link = await blog.worker.daemon.node.peers.to(f"{blog.manager.host.address}:2377")
         folder = pack(blog.list_saved(ArtifactKind.FOLDER)[0].split("/"))
-        streams, counts = [link.stream(methods.RESTORE_FOLDER, folder) for _ in range(2)], []
+        streams = [link.stream(methods.RESTORE_FOLDER, folder) for _ in range(2)]
+        counts = []
         for items in streams:
             await anext(items)
         for _ in range(3):
@@ -423,7 +428,8 @@ def test_a_node_that_stops_reading_holds_one_reader_and_not_for_long(
 
 
 def test_each_service_with_an_unsaved_image_is_named(blog: Blog) -> None:
-    first, second = blog.deploy("1"), blog.deploy("2")
+    first = blog.deploy("1")
+    second = blog.deploy("2")
     blog.run(f"swarmd service create -d --replicas 0 --no-resolve-image --name other {first}")
     blog.forget_image(first)
     blog.forget_image(second)

@@ -77,7 +77,8 @@ def test_up_asks_the_record_which_of_two_volumes_is_the_projects(
     run(site, "swarmd down")
     site.swarm.third.engine.volume("blog_data", {})
     if is_external:
-        project, external = site.folder / "compose.yaml", '{"name": "blog_data", "external": true}'
+        project = site.folder / "compose.yaml"
+        external = '{"name": "blog_data", "external": true}'
         project.write_text(project.read_text().replace('"data": {}', f'"data": {external}'))
         assert "h2 and h3 each have a volume blog_data" in run(site, UP, 1)
     else:
@@ -161,7 +162,8 @@ def test_a_task_from_before_its_service_was_sticky_is_fenced(site: Site) -> None
     run(site, f"{CREATE} --name db --constraint node.role==worker busybox")
     assert list_hosts(site) == ["h2"]
     run(site, "swarmd node update --availability active h3")
-    running, update = set(second.engine.containers), "swarmd service update -d --no-resolve-image"
+    running = set(second.engine.containers)
+    update = "swarmd service update -d --no-resolve-image"
     second.engine.directories[PATH] += (ROW,)
     run(site, f"{update} --sticky --backup @hourly --backup-mode live --failover-max-loss 2h db")
     run(site, "swarmd volume backup db")

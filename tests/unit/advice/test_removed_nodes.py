@@ -30,7 +30,8 @@ def test_no_command_fails_for_a_removed_node_or_shows_its_id(site: Site) -> None
     in_shop = "--label com.docker.stack.namespace=shop"
     site.user.ok(first, f"swarmd service create -d --name web --replicas 3 {in_shop} busybox")
     site.user.wait(5)
-    node_id, view = second.node_id, first.daemon.view()
+    node_id = second.node_id
+    view = first.daemon.view()
     (task,) = (t for t in view.tasks_on(node_id).values() if view.spec_of(t).name == "web")
     logs = ("service logs web", f"service logs web.{task.slot}", "stack logs shop", "-p shop logs")
     site.lose(second)

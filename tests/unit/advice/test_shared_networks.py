@@ -38,7 +38,9 @@ def test_nothing_stops_unless_the_containers_join_the_overlay(blog: Blog) -> Non
 
 
 def test_a_project_keeps_its_overlay_when_another_host_shares_that_name(blog: Blog) -> None:
-    user, manager, up = blog.user, blog.manager, "swarmd up --detach -p new"
+    user = blog.user
+    manager = blog.manager
+    up = "swarmd up --detach -p new"
     user.ok(manager, f"{extend(blog, 'h2')} second")
     assert "already: use it" in user.refused(manager, f"{extend(blog, 'h2')} again")
     blog.write_file(networks=["web"], volumes=[], labels={"traefik.enable": "true"})

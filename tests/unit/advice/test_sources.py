@@ -44,7 +44,9 @@ class Branch:
     """The follower of a branch whose commits are copies of the current directory."""
 
     def __init__(self, site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
-        self._site, self._commits, self.head = site, 0, ""
+        self._site = site
+        self._commits = 0
+        self.head = ""
         self._jobs: list[tuple[FollowerJob, asyncio.Future]] = []
         self._clone = site.folder.with_name(f"{site.folder.name}-clone")
         monkeypatch.setattr(git, "fetch", self._fetch)

@@ -82,7 +82,8 @@ def test_a_full_disk_names_what_fills_it_and_its_old_copies(site: Site, monkeypa
 
 
 def test_a_start_writes_no_entry_of_its_own(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
-    entries, apply = [], store.apply
+    entries = []
+    apply = store.apply
 
     def note(tables, index, entry):
         entries.append({type(change).__name__ for change in entry.changes})
@@ -138,7 +139,8 @@ def test_no_old_copy_is_deleted_before_the_current_one_was_seen(site: Site) -> N
 @pytest.mark.parametrize("content", [b"\0" * 200, None])
 def test_a_damaged_stamp_stops_nothing_that_runs(site: Site, content: bytes | None) -> None:
     engine = site.swarm.second.engine
-    running, stamp = set(engine.containers), engine.stamps[PATH]
+    running = set(engine.containers)
+    stamp = engine.stamps[PATH]
     engine.stamps[PATH] = content
     site.user.wait(70)
     assert (set(engine.containers), engine.stamps[PATH]) == (running, stamp)
@@ -271,7 +273,8 @@ def test_a_host_forgets_no_current_home() -> None:
 def test_a_node_gets_its_stamps_with_its_upgrade_and_restarts_nothing(
     site: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    third, view = site.swarm.third, site.swarm.first.daemon.view
+    third = site.swarm.third
+    view = site.swarm.first.daemon.view
     with monkeypatch.context() as patch:
         patch.setattr("swarmd.node.facts.FEATURE_LEVEL", STAMPS_LEVEL - 1)
         site.user.wait(30)

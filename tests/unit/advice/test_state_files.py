@@ -76,7 +76,8 @@ def test_the_only_manager_is_damaged_and_restored(site: Site) -> None:
 
 def test_a_backup_is_restored_on_a_worker_that_keeps_its_containers(site: Site) -> None:
     first, second, _ = site.form(managers=1)
-    file, containers = site.back_up_swarm(first), set(second.engine.containers)
+    file = site.back_up_swarm(first)
+    containers = set(second.engine.containers)
     site.stop(first, power=True)
     (restore,) = find_commands(site.user.refused(second, "swarmd recover"), FILE=file)
     text = site.user.refused(second, restore)
@@ -105,7 +106,8 @@ def test_a_clone_becomes_a_node_of_its_own(site: Site, caplog: pytest.LogCapture
 
 def test_a_manager_with_another_root_saves_its_swarm_before_it_leaves(site: Site) -> None:
     first, second, _ = site.form(managers=2)
-    file, old = site.back_up_swarm(first), second.node_id
+    file = site.back_up_swarm(first)
+    old = second.node_id
     site.user.ok(first, "swarmd swarm ca --rotate --detach")
     site.user.wait(30)
     site.user.ok(first, "swarmd secret create later -", typed="secret")

@@ -157,7 +157,8 @@ def test_a_way_back_that_fails_without_a_client_is_critical(
 def test_the_files_order_the_stop_if_the_labels_do_not(
     blog: Blog, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    stop, events = SimEngine.stop_container, []
+    stop = SimEngine.stop_container
+    events = []
 
     async def record_stop(engine: SimEngine, container_id: str) -> None:
         events.append(container_id)
@@ -245,7 +246,8 @@ def test_an_earlier_stack_and_its_volume_are_not_overwritten(blog: Blog) -> None
 
 
 def test_a_stopped_project_runs_the_digest_that_its_container_had(blog: Blog) -> None:
-    inspect, digest = SimEngine.inspect_image, "sha256:" + "0" * 64
+    inspect = SimEngine.inspect_image
+    digest = "sha256:" + "0" * 64
 
     async def inspect_pulled(engine: SimEngine, reference: str) -> EngineImage | None:
         pulled = EngineImage(
@@ -268,10 +270,8 @@ def test_a_stopped_project_runs_the_digest_that_its_container_had(blog: Blog) ->
 
 
 def test_only_the_next_up_follows_a_moved_tag(blog: Blog, monkeypatch: pytest.MonkeyPatch) -> None:
-    inspect, newer = (
-        SimEngine.inspect_image,
-        EngineImage(id="sha256:" + "2" * 64, volumes=("/cache",)),
-    )
+    inspect = SimEngine.inspect_image
+    newer = EngineImage(id="sha256:" + "2" * 64, volumes=("/cache",))
 
     async def inspect_moved(engine: SimEngine, reference: str) -> EngineImage | None:
         return newer if reference == "busybox:latest" else await inspect(engine, reference)

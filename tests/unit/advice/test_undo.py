@@ -116,7 +116,8 @@ class Blog(Site):
 def blog(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch) -> Iterator[Blog]:
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path))
-    swarm, means = Swarm(), getattr(request, "param", "mirror")
+    swarm = Swarm()
+    means = getattr(request, "param", "mirror")
     for machine in swarm.world.machines:
         machine.engine.has_pool = "mirror" in means or "pool" in means
         machine.engine.missed_events = 0
@@ -264,7 +265,8 @@ def test_the_question_names_each_service_that_loses_writes(blog: Blog) -> None:
 
 def fill_pool(blog: Blog) -> None:
     """The home's pool is full until it has deleted a save."""
-    engine, saved = blog.find_home().engine, blog.list_saved()
+    engine = blog.find_home().engine
+    saved = blog.list_saved()
     engine.is_full = True
     blog.user.wait_until(lambda: blog.list_saved() != saved)
     engine.is_full = False
@@ -598,7 +600,8 @@ def test_only_a_token_that_deploys_the_stack_undoes_its_release(blog: Blog, monk
 
 def test_a_save_is_given_up_after_a_week(blog: Blog) -> None:
     blog.release(2)
-    view, (save,) = blog.swarm.first.daemon.view(), blog.data.saves
+    view = blog.swarm.first.daemon.view()
+    (save,) = blog.data.saves
     end = save.since + 7 * 24 * 3600 * 10**9
     assert advance_saves(view, end - 1) == []
     assert find_data(forked(view, advance_saves(view, end), end), "blog").saves == ()

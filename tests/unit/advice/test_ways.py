@@ -26,7 +26,8 @@ from tests.unit.daemon.swarm import Swarm
 
 pytestmark = pytest.mark.data
 
-FIRST, SECOND = "registry.test/app:1", "registry.test/app:2"
+FIRST = "registry.test/app:1"
+SECOND = "registry.test/app:2"
 UP = "swarmd up -d --remove-orphans"
 
 
@@ -34,8 +35,11 @@ class Blog:
     """A database with a row on h2, a migration, and a guarded web server that waits for that."""
 
     def __init__(self, site: Site, way: str, patch: pytest.MonkeyPatch) -> None:
-        self.site, self._way, self.registry = site, way, site.world.registry
-        self.first_digest, self._is_broken = self.registry.push(FIRST), False
+        self.site = site
+        self._way = way
+        self.registry = site.world.registry
+        self.first_digest = self.registry.push(FIRST)
+        self._is_broken = False
         patch.setattr(engine_state, "fate_of", self._find_fate)
         site.join(site.swarm.second, site.swarm.first, "worker")
         labels = {FOLLOW_IMAGE: "* * * * *"} if way == "tag" else {}
@@ -71,7 +75,8 @@ class Blog:
 
     def release(self, *, volumes: tuple[str, ...] = (), is_broken: bool = False) -> None:
         """Publish a new image: under the followed tag, or else under one that the file names."""
-        tag, self._is_broken = FIRST if self._way == "tag" else SECOND, is_broken
+        tag = FIRST if self._way == "tag" else SECOND
+        self._is_broken = is_broken
         self.registry.volumes[self.registry.push(tag)] = volumes
         self.services["migrate"]["image"] = self.services["web"]["image"] = tag
 
@@ -92,7 +97,8 @@ class Blog:
         return self.site.user.run(self.site.swarm.first, f"swarmd {command}")
 
     def observe(self) -> dict[str, object]:
-        view, seen = self.site.swarm.first.daemon.view(), {}
+        view = self.site.swarm.first.daemon.view()
+        seen = {}
         for service in view.services().values():
             spec = view.spec(service)
             is_old = spec.image.startswith("postgres") or self.first_digest in spec.image
@@ -223,7 +229,8 @@ def read_state(site: Site) -> dict[str, object]:
 @pytest.mark.parametrize("command", [UP, "swarmd stack deploy -d --prune -c compose.yaml blog"])
 @pytest.mark.parametrize("death", [Killed, KeyboardInterrupt])
 def test_a_client_that_dies_leaves_all_or_nothing(blog: Blog, monkeypatch, command, death) -> None:
-    site, (send, left) = blog.site, (Client.call, [0])
+    site = blog.site
+    (send, left) = (Client.call, [0])
 
     def call(_client, *args, **options):
         left[0] -= 1
@@ -233,7 +240,8 @@ def test_a_client_that_dies_leaves_all_or_nothing(blog: Blog, monkeypatch, comma
 
     def write(password: str) -> None:
         Path("password").write_text(password)
-        volumes, secrets = {"data": {}}, {"password": {"file": "password"}}
+        volumes = {"data": {}}
+        secrets = {"password": {"file": "password"}}
         project = {"name": "blog", "services": blog.services, "volumes": volumes}
         project |= {"secrets": secrets, "networks": {"back": {}}}
         Path("compose.yaml").write_text(json.dumps(project))
@@ -276,7 +284,9 @@ def test_a_client_that_dies_leaves_all_or_nothing(blog: Blog, monkeypatch, comma
     ],
 )
 def test_a_plan_is_made_anew_if_its_premises_change(blog, monkeypatch, meanwhile, reason) -> None:
-    site, plan_again, pending = blog.site, Execution.plan_again, [meanwhile]
+    site = blog.site
+    plan_again = Execution.plan_again
+    pending = [meanwhile]
 
     def plan_slowly(*args, **options):
         while pending:
@@ -292,7 +302,8 @@ def test_a_plan_is_made_anew_if_its_premises_change(blog, monkeypatch, meanwhile
 
 
 def test_a_plan_that_is_always_outdated_changes_nothing(blog: Blog, monkeypatch) -> None:
-    plan_again, numbers = Execution.plan_again, itertools.count()
+    plan_again = Execution.plan_again
+    numbers = itertools.count()
 
     def plan_slowly(*args, **options):
         run(blog.site, f"swarmd service update -d --label-add n={next(numbers)} blog_db")

@@ -47,7 +47,8 @@ class Life:
     """Plays a task against a script of outcomes, as the worker does."""
 
     def __init__(self, one: Local, now: int = T0) -> None:
-        self.local, self.now = one, now
+        self.local = one
+        self.now = now
         self.messages: list[str] = []
         self.step = self._next()
 

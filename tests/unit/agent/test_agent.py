@@ -186,7 +186,8 @@ async def test_the_node_is_notified_each_time_the_engine_becomes_reachable() -> 
 @in_virtual_time
 async def test_a_hung_task_is_explained_by_the_check_that_it_failed_and_not_by_its_stop() -> None:
     world = World()
-    world.machine.health, world.machine.is_stubborn = "healthy", True
+    world.machine.health = "healthy"
+    world.machine.is_stubborn = True
     async with world.running():
         await until(lambda: world.sessions)
         world.manager.want(task(1))

@@ -220,7 +220,8 @@ async def test_a_variable_gets_a_secret_that_swarmd_writes_nowhere(
     value: str, data: bytes, expected: str, caplog
 ) -> None:
     caplog.set_level("DEBUG")
-    world, bodies = with_variable(value, data), []
+    world = with_variable(value, data)
+    bodies = []
     create = world.machine.create
     world.machine.create = lambda name, body: bodies.append(body) or create(name, body)
     async with world.running(task(1)):

@@ -67,7 +67,8 @@ async def test_a_restart_of_swarmd_changes_no_verdict(failure: str) -> None:
     async with world.running(task()):
         world.failures[80] = failure
         await asyncio.sleep(30)
-    before, reports = status(world), len(world.manager.reports)
+    before = status(world)
+    reports = len(world.manager.reports)
     world.failures[80] = OSError("too many open files")
     async with world.running():
         await asyncio.sleep(30)

@@ -253,8 +253,10 @@ def test_a_merge_interrupted_at_any_step_is_completed_or_reverted(
         return original(*args)
 
     for step in itertools.count():
-        site, calls = Site(tmp_path / str(step)), itertools.count()
-        first, second = site.up(FIRST), site.send({"a": "2", "d": "file", "e/f": "2"})
+        site = Site(tmp_path / str(step))
+        calls = itertools.count()
+        first = site.up(FIRST)
+        second = site.send({"a": "2", "d": "file", "e/f": "2"})
         with pytest.MonkeyPatch.context() as patch:
             patch.setattr(_HostTree, method, fail_later)
             try:

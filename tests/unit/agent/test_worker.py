@@ -54,7 +54,8 @@ def test_no_task_starts_twice_after_a_crash_at_any_action(
     """And while swarmd is down its containers end, and perhaps somebody removes them."""
     steps = 0
     while True:
-        machine, disk = Machine(), list[Saved]()
+        machine = Machine()
+        disk = list[Saved]()
         left = live(machine, disk, steps)
         for one in tuple(machine.containers.values()):
             if one.status == "running":
@@ -97,7 +98,8 @@ def test_a_deployment_costs_the_engine_three_calls_per_task() -> None:
 def test_the_event_of_an_own_start_causes_no_second_inspection(
     is_told_late: bool,
 ) -> None:
-    machine, worker = Machine(IMAGE), worker_with(task(1))
+    machine = Machine(IMAGE)
+    worker = worker_with(task(1))
     inspect = until(worker, machine, Inspect)
     if not is_told_late:
         worker.started(TaskID("t1"))
@@ -110,7 +112,8 @@ def test_the_event_of_an_own_start_causes_no_second_inspection(
 @pytest.mark.parametrize("is_told_late", [False, True])
 def test_a_start_that_an_inspection_missed_causes_another_inspection(is_told_late: bool) -> None:
     """Somebody starts the container of a task that has ended, while the agent looks at it."""
-    machine, worker = Machine(IMAGE), worker_with(task(1))
+    machine = Machine(IMAGE)
+    worker = worker_with(task(1))
     settle(worker, machine)
     machine.die("c1", 1)
     worker.look(TaskID("t1"))
@@ -168,7 +171,8 @@ def reported(worker: Worker) -> list[TaskState]:
 
 def test_a_task_that_was_reported_as_shut_down_does_not_start_after_a_crash() -> None:
     """The leader gives its place to another, so a job would run twice at once."""
-    worker, machine = stopped_before_its_start(), Machine(IMAGE)
+    worker = stopped_before_its_start()
+    machine = Machine(IMAGE)
     worker.assign(complete(task(1, TaskState.SHUTDOWN)), T0)
     assert (reported(worker), worker.is_save_urgent) == ([], True)
     revision, saved = worker.snapshot()

@@ -133,7 +133,8 @@ class Manager:
         self._end.set()
 
     def live(self, term: int) -> None:
-        self.is_here, self.term = True, term
+        self.is_here = True
+        self.term = term
 
     def state_of(self, number: int) -> str:
         status = self.statuses.get(TaskID(f"t{number}"))

@@ -112,7 +112,8 @@ class FakeCluster:
         self._tokens = first_token
         #: URL → how it answers
         self.external_cas: dict[str, Callable[[bytes], bytes]] = {}
-        self.registries, self.notifier = Registry(), SimNotifier()
+        self.registries = Registry()
+        self.notifier = SimNotifier()
 
     # ---- Cluster
 

@@ -25,7 +25,8 @@ async def test_the_cached_head_equals_the_built_one_and_keeps_the_connection(tmp
 
     trace = aiohttp.TraceConfig()
     trace.on_connection_create_end.append(note_connection)
-    connector, heads = aiohttp.UnixConnector(f"{tmp_path}/a"), []
+    connector = aiohttp.UnixConnector(f"{tmp_path}/a")
+    heads = []
     async with (
         serving("/none", [f"unix://{tmp_path}/a"], Swarm(), {"service_inspect": inspect}),
         aiohttp.ClientSession("http://d", connector=connector, trace_configs=[trace]) as http,

@@ -46,7 +46,8 @@ def test_links_are_not_followed(tmp_path, name):
 
 
 def test_a_repository_is_cached_and_an_app_keeps_its_commit(tmp_path):
-    folder, url = tmp_path / "all", f"file://{tmp_path}/all"
+    folder = tmp_path / "all"
+    url = f"file://{tmp_path}/all"
     entries = []
     for description in ("old", "new"):
         write_template(folder / "wiki", description)

@@ -181,8 +181,10 @@ def test_a_plain_export_needs_nothing_of_a_swarm(tmp_path):
     service = {"env_file": ".env", "command": "run $KEY", "volumes": ["../files/a:/a"]}
     export(make_app(toml, service, given="p@$s"), tmp_path, export_plain)
     project = find(Asked(directory=str(tmp_path)), {}, pytest.fail)
-    model, key = project.load()[0].model, project.variables["SECRET_KEY"]
-    web, [config] = model["services"]["web"], model["configs"].values()
+    model = project.load()[0].model
+    key = project.variables["SECRET_KEY"]
+    web = model["services"]["web"]
+    [config] = model["configs"].values()
     assert (len(key), web["environment"]["KEY"], web["command"]) == (16, key, ["run", key])
     assert web["environment"]["URL"] == "db://me:p%40%24s@db"
     assert web["environment"]["TOKEN"].count(".") == 2
@@ -239,10 +241,8 @@ def test_what_looks_like_a_password_is_not_remembered(setting):
 
 
 def test_a_password_that_only_the_compose_file_names_can_be_set():
-    toml, service = (
-        '[variables]\ndb_password = "${password}"',
-        {"environment": {"A": "$db_password"}},
-    )
+    toml = '[variables]\ndb_password = "${password}"'
+    service = {"environment": {"A": "$db_password"}}
     app = make_app(toml, service, db_password="chosen")
     assert get_web(app)["environment"] == {"A": '{{secret "db_password"}}'}
     assert list(app.passwords.values()) == ["chosen"]

@@ -205,7 +205,8 @@ def test_a_renamed_volume_needs_a_decision(shop, is_removed):
     shop.ok(install)
     if is_removed:
         shop.ok("down -p wiki")
-    command, before = install if is_removed else "app upgrade wiki", read_state(shop)
+    command = install if is_removed else "app upgrade wiki"
+    before = read_state(shop)
     write(shop, volumes=[])
     assert "would lose wiki_old at /data" in shop(f"{command} --dry-run").err
     write_with_volume(shop, "new")

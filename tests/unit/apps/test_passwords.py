@@ -84,7 +84,8 @@ def test_an_unused_password_leads_to_the_hash_that_counts():
 
 def test_both_spellings_of_a_password_set_all_its_uses():
     toml = "variables.db_pass = '${password}'\nconfig.env = ['DB_PASS=${db_pass}', 'MAIL=${db_pass}']\n"
-    toml, service = toml + with_file("${db_pass}"), {"env_file": ".env", **MOUNTS}
+    toml = toml + with_file("${db_pass}")
+    service = {"env_file": ".env", **MOUNTS}
     app = make_app(toml, service, DB_PASS="mine")
     assert (app.passwords, app.record.secrets) == ({"db_pass": "mine"}, ("db_pass",))
     with pytest.raises(InvalidArgumentError, match="under two names"):

@@ -41,7 +41,8 @@ def auto(replicas=1, endpoint=None, **settings):
 class Scaled(Cluster):
     def __init__(self, wanted):
         super().__init__()
-        self.id, self.scaler = self.ask(wanted).id, Scaler()
+        self.id = self.ask(wanted).id
+        self.scaler = Scaler()
         self.settle()
 
     @property
@@ -67,7 +68,8 @@ class Scaled(Cluster):
                 if i not in silent
             }
             usage = {i: Current(services={self.id: load}) for i, load in loads.items()}
-            view, service = self.tables, self.service
+            view = self.tables
+            service = self.service
             policy = read_policy(view.spec(service))
             demands = [*measured(view, service, policy, usage), *more]
             decided = self.scaler.decide(policy, current_scaling(view, service), demands, self.now)
@@ -277,7 +279,9 @@ def test_autoscaling_is_refused_while_a_manager_is_too_old():
 @pytest.mark.parametrize("claimed", [Load(cores=1000), Load(tasks=1000)])
 def test_a_node_without_a_task_of_the_service_does_not_affect_its_growth(claimed):
     cluster = Scaled(auto())
-    view, service, (host,) = cluster.tables, cluster.service, cluster.nodes_of()
+    view = cluster.tables
+    service = cluster.service
+    (host,) = cluster.nodes_of()
     loads = {**dict.fromkeys(view.nodes(), claimed), host: Load(tasks=1, cores=3)}
     usage = {i: Current(services={service.id: load}) for i, load in loads.items()}
     (demand,) = measured(view, service, read_policy(view.spec(service)), usage)

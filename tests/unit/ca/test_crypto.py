@@ -65,7 +65,8 @@ def test_it_passes_strict_verification_at_both_ends(server_role: str) -> None:
     span = facts(server_role, start=1_700_000_000 * SECOND, end=2_500_000_000 * SECOND)
     leaf = CRYPTO.issue(request, root, span)
     shown = Credentials(certificate=leaf, key=key, trusted=root[0])
-    client_in, server_in = ssl.MemoryBIO(), ssl.MemoryBIO()
+    client_in = ssl.MemoryBIO()
+    server_in = ssl.MemoryBIO()
     contexts = client_context(shown), server_context(shown)
     for context in contexts:
         context.verify_flags |= ssl.VERIFY_X509_STRICT
@@ -149,7 +150,8 @@ def test_what_is_no_certificate_is_refused() -> None:
 
 
 def test_a_seal_opens_with_its_key_and_nonce_only() -> None:
-    key, nonce = bytes(range(32)), bytes(12)
+    key = bytes(range(32))
+    nonce = bytes(12)
     sealed = CRYPTO.seal(key, nonce, b"secret")
     assert len(sealed) == len(b"secret") + 16
     assert CRYPTO.unseal(key, nonce, sealed) == b"secret"

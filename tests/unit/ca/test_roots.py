@@ -40,7 +40,8 @@ def certificate_of(root: Root, chain: str = "") -> Credentials:
 
 def believe(client: Credentials, server: Credentials) -> bool:
     """Whether both ends take one another for nodes of their swarm."""
-    to_client, to_server = ssl.MemoryBIO(), ssl.MemoryBIO()
+    to_client = ssl.MemoryBIO()
+    to_server = ssl.MemoryBIO()
     near = client_context(client).wrap_bio(to_client, to_server)
     far = server_context(server).wrap_bio(to_server, to_client, server_side=True)
     try:
@@ -58,9 +59,11 @@ def believe(client: Credentials, server: Credentials) -> bool:
 def test_during_a_rotation_old_and_new_certificates_are_believed_by_all_and_then_the_new_alone() -> (
     None
 ):
-    old, new = CRYPTO.new_root("cluster", NOW), CRYPTO.new_root("cluster", NOW)
+    old = CRYPTO.new_root("cluster", NOW)
+    new = CRYPTO.new_root("cluster", NOW)
     cross_signed = CRYPTO.cross_sign(new[0], old, NOW)
-    of_old, of_new = certificate_of(old), certificate_of(new, cross_signed)
+    of_old = certificate_of(old)
+    of_new = certificate_of(new, cross_signed)
 
     def trusting(shown: Credentials, trusted: str) -> Credentials:
         return msgspec.structs.replace(shown, trusted=trusted)
@@ -97,7 +100,8 @@ def test_a_node_sees_by_its_certificate_that_another_root_signs_now() -> None:
     ids=["p384", "rsa", "p256"],
 )
 def test_a_root_of_the_users_own_signs_nodes_and_follows_and_is_followed(key: Key | None) -> None:
-    old, brought = CRYPTO.new_root("cluster", NOW), own(key)
+    old = CRYPTO.new_root("cluster", NOW)
+    brought = own(key)
     root = CRYPTO.own_root("\n" + brought[0] + "\n", brought[1], NOW)
     assert root[0] == brought[0]
     for first, second in ((old, root), (root, old)):
@@ -146,7 +150,8 @@ def test_a_root_that_nodes_could_not_live_with_is_refused(root: Root, refusal: s
         CRYPTO.own_root(*root, NOW)
 
 
-_SERVER, _CLIENT = ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH
+_SERVER = ExtendedKeyUsageOID.SERVER_AUTH
+_CLIENT = ExtendedKeyUsageOID.CLIENT_AUTH
 _DOMAIN = x509.DNSName(".acme.example")
 _COMPANY = x509.DirectoryName(x509.Name([x509.NameAttribute(NameOID.ORGANIZATION_NAME, "Acme")]))
 

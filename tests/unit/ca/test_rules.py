@@ -24,7 +24,8 @@ from swarmd.ports import Peer, Timestamp
 
 NOW: Timestamp = 1_764_000_000 * 1_000_000_000
 RULES = {"ca.root": Access.ANYBODY, "session": Access.NODES, "raft.step": Access.MANAGERS}
-MANAGER_SECRET, WORKER_SECRET = new_secret(b"m" * 16), new_secret(b"w" * 16)
+MANAGER_SECRET = new_secret(b"m" * 16)
+WORKER_SECRET = new_secret(b"w" * 16)
 CLUSTER = Cluster(
     id=ClusterID("c1"),
     spec=ClusterSpec(name="default", labels={}),
@@ -81,7 +82,8 @@ def test_these_may_not_and_are_told_why(method: str, who: Peer, words: str) -> N
 
 def test_a_manager_that_was_demoted_is_one_no_more_though_its_certificate_says_so() -> None:
     """It keeps the old certificate if it likes, and would forward requests in anybody's name."""
-    worker, manager = Standing(role="worker", as_of=NOW), Standing(role="manager", as_of=NOW)
+    worker = Standing(role="worker", as_of=NOW)
+    manager = Standing(role="manager", as_of=NOW)
     with pytest.raises(NotPermittedError, match="node m is a worker now: it may not call raft"):
         authorize("raft.step", peer("m", "manager"), AUTHORITY, NOW, worker)
     authorize("raft.step", peer("m", "manager"), AUTHORITY, NOW, manager)

@@ -158,7 +158,8 @@ def test_a_mark_in_every_place_for_secrets_is_nowhere_in_the_report(
     # Nothing else is asked for: no secret, config, join token, unlock key, user, token or login.
     assert {one.line for one in cli.canned.asked} == {*marked, "GET /swarmd/versions"}
 
-    gist, log = "failed to mount … permission denied", files["nodes/host1-n1/swarmd.log"]
+    gist = "failed to mount … permission denied"
+    log = files["nodes/host1-n1/swarmd.log"]
     assert all(gist in text for text in (files["tasks.json"], files["history.json"], log))
     problems = {one["Kind"]: one for one in json.loads(files["problems.json"])}
     assert problems["replicas"]["Title"] == "db has 0 of 1 replicas"

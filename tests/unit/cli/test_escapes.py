@@ -10,7 +10,8 @@ from swarmd.cli.format.pretty import pretty_node, pretty_service
 from swarmd.cli.format.rows import rendered
 from swarmd.cli.format.tables import json_text
 
-RAW, SHOWN = "a\x1b[2K\x9b2K\r", r"a\x1b[2K\x9b2K\r"
+RAW = "a\x1b[2K\x9b2K\r"
+SHOWN = r"a\x1b[2K\x9b2K\r"
 
 
 def test_a_warning_is_one_line(capsys: pytest.CaptureFixture[str]) -> None:

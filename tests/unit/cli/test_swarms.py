@@ -29,7 +29,9 @@ PROJECT_COMMANDS = [
 
 class Laptop:
     def __init__(self, swarms, capture, monkeypatch):
-        self.swarms, self._capture, self._monkeypatch = swarms, capture, monkeypatch
+        self.swarms = swarms
+        self._capture = capture
+        self._monkeypatch = monkeypatch
 
     def __call__(self, line, stdin=""):
         """The line may begin with variables, and `{staging}` stands for that swarm's host."""

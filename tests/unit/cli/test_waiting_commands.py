@@ -88,7 +88,8 @@ class Outage:
     """
 
     def __init__(self, site: Site, write: str) -> None:
-        self._site, self._write = site, write
+        self._site = site
+        self._write = write
         self.leader = find_leader(site)
         self._has_written = False
         self._places: set[tuple[object, ...]] = set()
@@ -178,7 +179,8 @@ def test_a_look_at_a_folder_outlasts_the_leader(site: Site) -> None:
 def test_a_slow_first_pull_shows_progress_and_outlasts_a_late_outage(
     site: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    post, errors = Client.post, [ApiError(500, "nobody leads", "no-leader")]
+    post = Client.post
+    errors = [ApiError(500, "nobody leads", "no-leader")]
 
     def pull_slowly(client: Client, path: str, body: Any = None, *args: Any) -> object:
         if path.endswith("/pull") and body["Policy"] != "never" and errors:

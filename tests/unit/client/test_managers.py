@@ -47,7 +47,9 @@ class Laptop:
     def __init__(
         self, folder: Path, hosts: dict[str, Canned], capture: pytest.CaptureFixture[str]
     ) -> None:
-        self.folder, self.hosts, self._capture = folder, hosts, capture
+        self.folder = folder
+        self.hosts = hosts
+        self._capture = capture
         remembered.keep("swarm", {"Host": "ssh://h1"})
         remembered.keep("logins", {"n1": "h1", "n2": "h2", "n3": "h3"})
         for name in NAMES:
@@ -72,7 +74,8 @@ class Laptop:
 
     def dies_at(self, name: str, line: str, fail: Callable[[], object] = lambda: None) -> None:
         """From this request on, the daemon calls `fail` and then closes the connection."""
-        host, answer = self.hosts[name], self.hosts[name].answer
+        host = self.hosts[name]
+        answer = self.hosts[name].answer
 
         def die(asked: Asked) -> Answer:
             found = answer(asked)
@@ -259,7 +262,8 @@ def test_a_slow_answer_of_a_live_manager_is_awaited(
         return answer(asked)
 
     monkeypatch.setattr(managers, "_SILENCE_S", 0.01)
-    answer, laptop.hosts["h1"].answer = laptop.hosts["h1"].answer, delay
+    answer = laptop.hosts["h1"].answer
+    laptop.hosts["h1"].answer = delay
     assert (laptop("secret", "ls").err, laptop.receivers("GET /secrets")) == ("", ["h1"])
 
 

@@ -257,7 +257,8 @@ def test_a_check_takes_secrets_and_external_networks_to_exist() -> None:
     ],
 )
 def test_a_long_port_means_what_the_short_one_does(long: str, short: str) -> None:
-    ours, theirs = read(service(f"ports: [{long}]")), read(service(f"ports: ['{short}']"))
+    ours = read(service(f"ports: [{long}]"))
+    theirs = read(service(f"ports: ['{short}']"))
     assert (ours.model, ours.notes) == (theirs.model, theirs.notes)
     assert refusal(service(f"ports: [{long}]")).key == "ports.0.published"  # as Docker's stacks do
 

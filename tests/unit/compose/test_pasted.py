@@ -10,7 +10,8 @@ from swarmd.compose.reading.pasted import mended
 from swarmd.compose.render import render
 from tests.unit.compose.files import loaded, refusal
 
-NBSP, WIDTHLESS = "\u00a0", "\u200b"
+NBSP = "\u00a0"
+WIDTHLESS = "\u200b"
 TEXT = """\
 # A comment
 services:

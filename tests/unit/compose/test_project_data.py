@@ -63,7 +63,8 @@ def test_the_home_is_where_the_current_data_is(tmp_path: Path, there: Swarm, nod
 
 @pytest.mark.parametrize("copies", ["s_one@n1", "s_one@n1:left"])
 def test_no_copy_becomes_the_home_of_a_lost_slot(tmp_path: Path, copies: str) -> None:
-    there, mounts = swarm(copies), "volumes: [one:/d]"
+    there = swarm(copies)
+    mounts = "volumes: [one:/d]"
     there.volumes()["LostSlots"] = ["s_b.1"]
     (group,) = planned(tmp_path, there, a=mounts, b=mounts).groups
     assert (group.owner, group.node_id) == ("s_b", "")

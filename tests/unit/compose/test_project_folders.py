@@ -17,7 +17,8 @@ FILES = {
     "acme.json": b"",
     "broker/state": b"\0\xb5\0mosquitto db",
 }
-SPREAD, GLOBAL = "deploy: {replicas: 3}", "deploy: {mode: global}"
+SPREAD = "deploy: {replicas: 3}"
+GLOBAL = "deploy: {mode: global}"
 
 
 def plan(folder: Path, mounts: str, keys: str, engine: str = "28.5", **others: str) -> DataPlan:

@@ -24,7 +24,8 @@ async def daemon(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterat
 
 @contextlib.asynccontextmanager
 async def _console(daemon: Daemon, owner: str | None, **options) -> AsyncIterator[SimpleNamespace]:
-    listener, console = bind("127.0.0.1", 0), SimpleNamespace(now=0.0)
+    listener = bind("127.0.0.1", 0)
+    console = SimpleNamespace(now=0.0)
     async with (
         serving(
             daemon.host, listener, owner=owner, clock=lambda: console.now, **options

@@ -152,7 +152,8 @@ def has_problems(daemon: Daemon, *problems: Problem) -> None:
 
 
 async def add_token(daemon: Daemon, name: str, days: int = 90) -> None:
-    digest, lifetime = hashlib.sha256(name.encode()).hexdigest(), days * 86400 * 10**9
+    digest = hashlib.sha256(name.encode()).hexdigest()
+    lifetime = days * 86400 * 10**9
     body = {"Name": name, "Digest": digest, "Lifetime": lifetime, "Role": "read"}
     assert (await daemon.api.ask("token_create", body=body)).status == 201
 

@@ -24,7 +24,8 @@ from tests.unit.console.parts import Daemon, Page
 async def test_no_route_reaches_the_daemon_without_a_session(
     daemon: Daemon, local: SimpleNamespace
 ) -> None:
-    client, statuses = local.access._client, []
+    client = local.access._client
+    statuses = []
     console = Console(client, local.access, Feed(client), Volumes(client))
     for route in console.application().router.routes():
         path = route.resource.canonical.replace("slots/{id}", "slots/x.1").replace("{id}", "x")
@@ -56,7 +57,8 @@ async def test_some_users_cannot_log_in(
 
 
 async def test_a_link_works_once_and_expires(local: SimpleNamespace) -> None:
-    used, late = local.access.new_link(), local.access.new_link()
+    used = local.access.new_link()
+    late = local.access.new_link()
     assert [await local.page.status("/login", {"code": used}) for _ in "12"] == [200, 401]
     local.now += LINK_S
     assert await local.page.status("/login", {"code": late}) == 401
@@ -147,7 +149,8 @@ async def test_a_change_that_is_undone_still_ends_the_sessions(
 async def test_streams_close_if_the_user_cannot_be_confirmed(
     daemon: Daemon, shared: SimpleNamespace, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    page, answer = await logged_in(daemon, shared, "read"), daemon._answer
+    page = await logged_in(daemon, shared, "read")
+    answer = daemon._answer
     checks = itertools.count()
 
     async def without_users(name, request):
@@ -166,7 +169,8 @@ async def test_a_node_that_is_no_manager_says_so_at_login(
     daemon: Daemon, shared: SimpleNamespace
 ) -> None:
     await daemon.api.ask("user_create", body=account())
-    manager, daemon.cluster.said = daemon.cluster.said, Standing(state="active")
+    manager = daemon.cluster.said
+    daemon.cluster.said = Standing(state="active")
     for _ in range(MAX_ATTEMPTS):
         _, answer = await shared.page.call("/login", {"name": "bob", "password": PASSWORD})
         assert "not a swarm manager" in answer["message"]
@@ -176,7 +180,8 @@ async def test_a_node_that_is_no_manager_says_so_at_login(
 
 @pytest.mark.slow
 async def test_guessing_is_limited(daemon: Daemon, shared: SimpleNamespace) -> None:
-    page, right = await logged_in(daemon, shared, "read"), {"name": "bob", "password": PASSWORD}
+    page = await logged_in(daemon, shared, "read")
+    right = {"name": "bob", "password": PASSWORD}
     for guess in [{"name": "eve"}, *[{"password": "x"}] * (MAX_ATTEMPTS - 1)]:
         assert await page.status("/login", right | guess) == 401
     assert await page.status("/login", right) == 429

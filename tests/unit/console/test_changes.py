@@ -182,7 +182,8 @@ async def test_a_rollback_needs_its_images(daemon: Daemon, page: Page) -> None:
     daemon.engine_paths = {"/images/busybox:latest/json"}
     planned = await page.ok("/api/revert/plan", asked)
     assert "Only nodes that have it" in planned["notes"]
-    daemon.engine_paths, before = set(), daemon.cluster.view().index
+    daemon.engine_paths = set()
+    before = daemon.cluster.view().index
     for step in ("plan", "apply"):
         _, answer = await page.call(f"/api/revert/{step}", asked | {"version": planned["version"]})
         assert "busybox:latest is not available" in answer["message"]
@@ -215,7 +216,8 @@ async def test_a_terminal_is_recorded_and_changes_nothing(daemon: Daemon, page: 
         event = (await page.ok("/api/history?kind=service&object=web"))["Events"][-1]
         assert event["Text"] == "terminal opened in web.1 on host-n1"
         assert (event["Action"], event["Principal"]) == ("terminal", "bob via uid=0@unix")
-        then, rewound = {}, {}
+        then = {}
+        rewound = {}
         list(rewind(before, before.time, then))
         list(rewind(daemon.cluster.view(), before.time, rewound))
         assert rewound == then

@@ -47,7 +47,8 @@ async def test_mistakes(
 async def test_a_desktop_s_browser_gets_its_own_link_in_a_private_file(
     daemon: Daemon, tmp_path: Path
 ) -> None:
-    opener, opened = tmp_path / "xdg-open", tmp_path / "opened"
+    opener = tmp_path / "xdg-open"
+    opened = tmp_path / "opened"
     opener.write_text(f'#!/bin/sh\nprintf %s "$*" >{opened}.new; mv {opened}.new {opened}\n')
     opener.chmod(0o755)
     desktop = {**os.environ, "DISPLAY": ":0", "PATH": f"{tmp_path}:{os.environ['PATH']}"}

@@ -55,7 +55,8 @@ async def test_a_user_follows_only_so_many_logs(
 
 
 async def test_a_node_that_is_no_manager_says_so_until_it_is(daemon: Daemon, page: Page) -> None:
-    manager, daemon.cluster.said = daemon.cluster.said, Standing()
+    manager = daemon.cluster.said
+    daemon.cluster.said = Standing()
     async with page.stream("/state") as stream:
         assert "not a swarm manager" in (await stream.receive_json())["error"]
         daemon.cluster.said = manager
@@ -113,7 +114,8 @@ def test_log_lines_survive_any_split(has_frames: bool) -> None:
     line = (
         "T com.docker.swarm.service.id=s1,com.docker.swarm.task.id=t1,z=1 grüß  dich\r\n".encode()
     )
-    data, decoder = (frame(1, line) if has_frames else line) * 2, Decoder()
+    data = (frame(1, line) if has_frames else line) * 2
+    decoder = Decoder()
     found = [one for byte in data for one in decoder.feed(bytes([byte]))]
     assert found == [{"time": "T", "task": "t1", "service": "s1", "text": "grüß  dich"}] * 2
 

@@ -25,7 +25,8 @@ async def deploy(page: Page, text: str) -> None:
 async def test_the_feed_and_the_lists_show_only_the_own_stacks(
     daemon: Daemon, shared: SimpleNamespace, role: str, scope: str
 ) -> None:
-    own, other = await create(daemon, "shop"), await create(daemon, "bank")
+    own = await create(daemon, "shop")
+    other = await create(daemon, "bank")
     page = await limited(daemon, shared, role, scope)
     async with page.stream("/state") as stream:
         seen = [await stream.receive_json()]

@@ -23,7 +23,8 @@ from tests.unit.console.parts import Daemon, Page, has_problems
 async def test_a_problem_keeps_its_objects_id_and_leads_to_its_page(
     daemon: Daemon, page: Page
 ) -> None:
-    spec, node = service(replicas=1), worker("n2")
+    spec = service(replicas=1)
+    node = worker("n2")
     spec["TaskTemplate"]["Resources"] = {"Reservations": {"MemoryBytes": 9 << 30}}
     web = await daemon.api.create(spec)
     await daemon.cluster.settle()

@@ -34,7 +34,8 @@ async def test_a_task_that_is_gone_gets_no_shell(client: Client) -> None:
 async def test_a_low_feature_level_is_tolerated_only_with_an_old_manager(
     daemon: Daemon, client: Client, caplog: pytest.LogCaptureFixture
 ) -> None:
-    view, level = daemon.cluster.view(), TERMINALS_LEVEL - 1
+    view = daemon.cluster.view()
+    level = TERMINALS_LEVEL - 1
     await daemon.cluster.commit(PutCluster(record=replace(view.cluster, feature_level=level)))
     node = view.nodes()["n1"]
     member = Member(raft_id="r1", address="10.0.0.1:2377", feature_level=TERMINALS_LEVEL)

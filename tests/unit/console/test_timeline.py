@@ -42,7 +42,8 @@ async def test_the_history_fills_the_gaps_that_deleted_tasks_leave(
 ) -> None:
     await create_web(daemon)
     await end_first_slot(daemon, VACATED, *["exit 3"] * 4, VACATED)
-    past, stored = await page.ok(TIMELINE), await page.ok("/api/services/web/tasks")
+    past = await page.ok(TIMELINE)
+    stored = await page.ok("/api/services/web/tasks")
     assert len(past["tasks"]) == 2
     tasks = [task for task in past["tasks"] + stored if task["slot"] == 1]
     tasks.sort(key=lambda task: task["created"])
@@ -57,7 +58,8 @@ async def test_the_history_fills_the_gaps_that_deleted_tasks_leave(
 
 
 async def test_a_past_task_ends_when_its_node_went_down(daemon: Daemon, page: Page) -> None:
-    cluster, node = daemon.cluster, worker("n2")
+    cluster = daemon.cluster
+    node = worker("n2")
     await cluster.commit(PutNode(record=node))
     await create_web(daemon)
     (task_id,) = cluster.view().tasks_on("n2")

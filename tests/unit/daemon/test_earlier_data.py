@@ -32,7 +32,8 @@ def swarm(request, tmp_path_factory):
     folder = request.param / WITH_DATA
     said = json.loads((folder / SAID).read_text())
     state = unpacked(folder / STATE, tmp_path_factory.mktemp("state"))
-    manager, worker = FileDisk(state / "manager"), FileDisk(state / "worker")
+    manager = FileDisk(state / "manager")
+    worker = FileDisk(state / "worker")
     store = asyncio.run(replayed(manager, identity_on(manager), voters=1))
     api = Api(Reopened(store.glance(), said))
     api.cluster.now = api.cluster.view().time
@@ -54,9 +55,11 @@ async def test_the_api_gives_the_recorded_answer(swarm, path):
 
 
 async def test_the_mirror_has_its_node_and_its_copy(swarm):
-    then, now = swarm.said["swarmd/operations"], await get(swarm, "swarmd/operations")
+    then = swarm.said["swarmd/operations"]
+    now = await get(swarm, "swarmd/operations")
     assert changed(then["Operations"], now["Operations"]) == []
-    ((recorded,), (mirror,)) = then["Mirrors"], now["Mirrors"]
+    (recorded,) = then["Mirrors"]
+    (mirror,) = now["Mirrors"]
     assert (mirror["Slot"], mirror["Node"]) == ("db.1", recorded["Node"])
     assert find_mirror_copy(swarm.view, ("db", 1))
 
@@ -82,7 +85,8 @@ def test_old_copies_are_known_as_such(swarm):
 
 
 def test_the_app_keeps_its_parameters_and_its_password(swarm):
-    (config,), (secret,) = swarm.view.configs().values(), swarm.view.secrets().values()
+    (config,) = swarm.view.configs().values()
+    (secret,) = swarm.view.secrets().values()
     record = msgspec.json.decode(config.data, type=Record)
     assert changed(json.loads(config.data), json.loads(msgspec.json.encode(record))) == []
     assert (record.settings, record.secrets) == ({"title": "Notes"}, ("password",))

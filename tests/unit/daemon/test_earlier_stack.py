@@ -98,7 +98,8 @@ async def test_a_terminal_and_the_change_of_a_user_are_remembered(manager: Manag
     "manager", [LEVEL_8, LEVEL_9, LATEST], indirect=True, ids=lambda folder: folder.name
 )
 def test_logins_receivers_and_the_ca_of_routes_keep_their_secrets(manager: Manager) -> None:
-    view, crypto = manager.api.cluster.view(), X509Crypto()
+    view = manager.api.cluster.view()
+    crypto = X509Crypto()
     assert [account_of(crypto, login).password for login in view.logins().values()] == [PASSWORD]
     assert [address_of(crypto, receiver) for receiver in view.receivers().values()] == [RECEIVER]
     assert "PRIVATE KEY" in view.cluster.route_ca.key

@@ -52,7 +52,8 @@ def test_a_loop_that_keeps_crashing_shows_in_info_the_doctor_and_the_metrics(mon
 
     async def story() -> None:
         await swarm.found()
-        daemon, words = swarm.first.daemon, '"overlay" loop keeps crashing'
+        daemon = swarm.first.daemon
+        words = '"overlay" loop keeps crashing'
         assert await swarm.world.until(lambda: words in warnings(), WITHIN_S)
         examined = await daemon.node.checker.examine(())
         assert [one.severity for one in findings(examined.host) if words in one.text] == ["problem"]

@@ -177,7 +177,8 @@ async def test_the_daemon_knows_a_slow_engines_version_before_it_serves(
     async def serve(_config, _daemon, upstream: Upstream, *_, **_keywords) -> None:
         offered.append(str(upstream.facts.offered))
 
-    engine, offered = FakeEngine(api="1.45"), []
+    engine = FakeEngine(api="1.45")
+    offered = []
     engine.on("GET /version", lambda: slowly)
     monkeypatch.setattr(main.Daemon, "start", start)
     monkeypatch.setattr(main, "_serve", serve)

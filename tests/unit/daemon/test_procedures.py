@@ -85,7 +85,8 @@ def test_all_hosts_get_other_addresses_at_once() -> None:
     async def story() -> None:
         await swarm.found()
         await swarm.of_managers()
-        old, new = swarm.world.machines[:3], swarm.world.machines[3:]
+        old = swarm.world.machines[:3]
+        new = swarm.world.machines[3:]
         cluster_id = swarm.first.daemon.view().cluster.id
         for before, after in zip(old, new, strict=True):
             swarm.world.kill(before, power=True)
@@ -111,7 +112,8 @@ def test_a_locked_manager_can_be_reached_from_the_subnet_of_an_overlay(swarm: Sw
         await swarm.of_managers()
         await lock(swarm.first.daemon)
         await asyncio.sleep(5)
-        kernel, subnet = swarm.first.host.kernel, "10.77.0.0/24"
+        kernel = swarm.first.host.kernel
+        subnet = "10.77.0.0/24"
         swarm.world.kill(swarm.first)
         kernel.crash()
         # As the engine recreates it at boot.

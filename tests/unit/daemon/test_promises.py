@@ -117,7 +117,8 @@ def test_revoking_access_replaces_all_gossip_keys(swarm: Swarm, cause: str) -> N
         await swarm.join(swarm.second, Role.WORKER)
         await swarm.join(swarm.third, Role.WORKER)
         await asyncio.sleep(3)
-        leader, worker = swarm.first.daemon, node_of(swarm.second)
+        leader = swarm.first.daemon
+        worker = node_of(swarm.second)
         leaked = set(worker.identity.gossip_keys)
         await (remove(leader, swarm.node(swarm.third).id) if cause == "removal" else rotate(leader))
         assert not await swarm.world.until(
@@ -134,7 +135,8 @@ def test_a_description_changes_no_node_label_and_no_other_node(swarm: Swarm) -> 
     async def story() -> None:
         await swarm.join(swarm.second, Role.WORKER)
         await asyncio.sleep(2)
-        manager, before = swarm.node(swarm.first), swarm.node(swarm.second)
+        manager = swarm.node(swarm.first)
+        before = swarm.node(swarm.second)
         node = node_of(swarm.second)
         claim = pack(manager.description)
         await node.links.call(node.manager_picker.leader, methods.DESCRIBE, claim, timeout_s=5)
@@ -152,7 +154,8 @@ def test_a_node_that_missed_the_new_gossip_keys_gets_them_in_its_session(swarm: 
         await swarm.join(swarm.second, Role.WORKER)
         await swarm.join(swarm.third, Role.WORKER)
         await asyncio.sleep(3)
-        leader, worker = swarm.first.daemon, node_of(swarm.second)
+        leader = swarm.first.daemon
+        worker = node_of(swarm.second)
         swarm.cut_off(swarm.second)
         await remove(leader, swarm.node(swarm.third).id)
         await asyncio.sleep(4 * SPREAD_S)

@@ -109,7 +109,8 @@ def test_certificates_live_as_long_as_the_operator_says(scene: Scene) -> None:
     async def story() -> None:
         daemon = await scene.up()
         await daemon.init(INIT)
-        node, crypto = daemon.node, daemon._ports.crypto
+        node = daemon.node
+        crypto = daemon._ports.crypto
         assert node is not None
         before = node.identity.certificate
         await change(daemon, ca_config=CAConfig(node_cert_expiry=2 * HOUR))

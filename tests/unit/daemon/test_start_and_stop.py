@@ -253,7 +253,8 @@ def test_a_node_tells_the_root_that_it_trusts_and_its_data_path_address(scene: S
             return node.description
 
         assert await scene.world.until(lambda: description() is not None, 30)
-        told, cluster = description(), daemon.view().cluster
+        told = description()
+        cluster = daemon.view().cluster
         assert told is not None
         assert told.tls_info is not None
         assert cluster is not None

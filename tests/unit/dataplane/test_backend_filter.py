@@ -60,7 +60,8 @@ def test_the_best_backends_stay_and_those_that_may_run_keep_their_names(
     kept: set[TaskID],
     avoided: set[TaskID],
 ) -> None:
-    known, told = BackendFilter(THREE), plane()
+    known = BackendFilter(THREE)
+    told = plane()
     (service,) = told.services
     parts = tuple(
         replace(

@@ -25,7 +25,9 @@ from swarmd.model.task import Attachment
 from swarmd.ports import Container, ContainerEnd
 from swarmd.wire.task_networks import TaskNetworks
 
-OLD, NEW, VIP = "172.18.0.3", "172.18.0.4", "10.0.1.9"
+OLD = "172.18.0.3"
+NEW = "172.18.0.4"
+VIP = "10.0.1.9"
 NETWORK = PlaneNetwork(
     id="x",
     name="web-on-h1",
@@ -45,9 +47,12 @@ class Host:
     """An engine, a disk and a clock."""
 
     def __init__(self) -> None:
-        self.containers, self.now, files = {}, 1, {}
+        self.containers = {}
+        self.now = 1
+        files = {}
         self.network = b'{"Name": "web", "Driver": "bridge"}'
-        self.read, self.write = files.get, files.__setitem__
+        self.read = files.get
+        self.write = files.__setitem__
         self.start("proxy", "172.18.0.2")
         self.start("app", OLD)
         self.restart_daemon()
@@ -139,7 +144,8 @@ async def test_a_container_keeps_its_neighbours_names_and_a_task_asks_the_swarm(
     [("n1", "x", [("web", ("p_app", "app", "p-app-2"))]), ("n2", "x", []), ("n1", "y", [])],
 )
 async def test_only_the_overlays_tasks_on_that_node_join_the_bridge(node, network, joined) -> None:
-    host, attachments = Host(), [Attachment(network_id=network, addresses=())]
+    host = Host()
+    attachments = [Attachment(network_id=network, addresses=())]
     host.bridges.follow(replace(SERVED, node_id=node), ())
     task = SimpleNamespace(service_id="s", slot=2, attachments=attachments)
     networks = await host.bridges.add_to(task, TaskNetworks())
@@ -165,7 +171,8 @@ async def test_other_networks_are_not_extended(network) -> None:
 
 async def test_a_container_that_cannot_join_is_named_and_holds_up_no_other(monkeypatch) -> None:
     monkeypatch.setattr("swarmd.dataplane._bridges._RETRY_INTERVAL_S", 0.001)
-    host, joined = Host(), asyncio.Queue()
+    host = Host()
+    joined = asyncio.Queue()
 
     async def connect(container_id, _network_id, end) -> None:
         if container_id == "proxy":

@@ -26,11 +26,15 @@ class Node:
     """The pure parts of a node with one container."""
 
     def __init__(self, cluster):
-        self._mirror, self.serving = PlaneMirror(), BackendFilter(HERE)
-        self._zones, self._host, self._rules = Zones(), HostTables(), None
+        self._mirror = PlaneMirror()
+        self.serving = BackendFilter(HERE)
+        self._zones = Zones()
+        self._host = HostTables()
+        self._rules = None
         (self._task,) = attached_tasks([cluster.container(0, pid=8)])
         self._tables = (None,) * 4
-        self._prober, self._plane = Prober(None, self.serving.reach_all_but), None
+        self._prober = Prober(None, self.serving.reach_all_but)
+        self._plane = None
         self.take(cluster.parts(), is_complete=True, node_id=HERE)
 
     def take(self, parts, **more):
@@ -45,13 +49,15 @@ class Node:
         self._plane = plane
         self._rules = ContainerRules(plane, self._rules)
         host = *self._host.of(plane), self._host.ipv6(plane)
-        before, self._tables = self._tables, (*host, self._rules.of(self._task).rules)
+        before = self._tables
+        self._tables = (*host, self._rules.of(self._task).rules)
         return "".join(map(changes, before, self._tables))
 
 
 def lines_run(call):
     """How many lines of Python the call runs, and its result."""
-    count, before = 0, sys.gettrace()
+    count = 0
+    before = sys.gettrace()
 
     def trace(*_):
         nonlocal count
@@ -69,7 +75,8 @@ def lines_run(call):
 def costs(services, tasks):
     options = SimpleNamespace(services=services, tasks=tasks, nodes=10, containers=1)
     cluster = Cluster(options, (INGRESS, APP))
-    node, new = Node(cluster), cluster.all_tasks
+    node = Node(cluster)
+    new = cluster.all_tasks
 
     def withdraw():
         node.serving.withdraw(cluster.node_of(3), ["t3"])
@@ -104,7 +111,8 @@ async def test_a_join_costs_the_same_among_4000_nodes():
         node = Node(cluster)
         return lines_run(lambda: node.take(cluster.node(nodes)))
 
-    (small, _), (large, text) = cost(100), cost(4000)
+    (small, _) = cost(100)
+    (large, text) = cost(4000)
     assert large < 1.2 * small
     assert [line.split()[:2] for line in text.splitlines()] == [["add", "element"]] * 5
 
@@ -114,7 +122,8 @@ async def test_removed_services_leave_no_records_behind():
         return sum(isinstance(one, ServiceNetwork) for one in gc.get_objects())
 
     cluster = Cluster(SimpleNamespace(services=200, tasks=2, nodes=10, containers=1), (INGRESS,))
-    before, node = records(), Node(cluster)
+    before = records()
+    node = Node(cluster)
     for number in range(cluster.services):
         node.take(cluster.service(number, is_there=False))
     assert records() - before < 10

@@ -47,7 +47,9 @@ from tests.unit.dataplane.helpers.plane_changes import meaning
 
 pytestmark = pytest.mark.parametrize("seed", range(4))
 
-NODES, SERVICES, TASKS = 4, 5, 150
+NODES = 4
+SERVICES = 5
+TASKS = 150
 #: More nodes, which join and leave but have no tasks.
 IDLE = 12
 NETWORKS = ("0", "1")
@@ -73,7 +75,8 @@ def service(number, *, is_there, kind=0):
 
     Each `kind` has other settings.  Some have the port or the virtual address of another service.
     """
-    wakes, place = kind == 1, (number + (kind == 2)) % SERVICES
+    wakes = kind == 1
+    place = (number + (kind == 2)) % SERVICES
     port = PlanePort(
         protocol=("tcp", "udp")[place % 2], published_port=80 + place, target_port=1, wakes=wakes
     )
@@ -129,7 +132,8 @@ def planes(draw):
     parts += (p for make, count in kinds for n in range(count) for p in make(n, is_there=True))
     yield mirror.take(PlaneChange(parts=tuple(parts), is_complete=True, node_id="n0"))
     for _ in range(80):
-        parts, other = [], partial(service, kind=draw.randrange(4))
+        parts = []
+        other = partial(service, kind=draw.randrange(4))
         choices = [*kinds, (other, SERVICES), (tasks_of, SERVICES), (node, NODES + IDLE)]
         choices.append((partial(host, kind=draw.choice((0, 1, 1, 2, 2, 3))), NODES + IDLE))
         for make, count in draw.choices(
@@ -142,7 +146,8 @@ def planes(draw):
 
 
 def test_records_that_came_and_went_are_found_wherever_they_are(seed):
-    draw, records = random.Random(seed), [object() for _ in range(500)]
+    draw = random.Random(seed)
+    records = [object() for _ in range(500)]
     for share in (0, 0.1, 0.9, 0.999):
         old, new = (tuple(one for one in records if draw.random() < p) for p in (0.99, share))
         gone, come = differing(old, new)
@@ -154,9 +159,11 @@ def test_names_are_the_same(seed):
     titles = [f"{start}{n}" for start in ("s", "shop_s", "name", "pair") for n in range(7)]
     names = [*titles, *(f"tasks.{title}" for title in titles), *(f"10.1.2.{n}" for n in range(7))]
     names += (form.format(n) for form in ("t{}", "10.1.1.{}") for n in range(0, TASKS, 3))
-    zones, known = Zones(), set()
+    zones = Zones()
+    known = set()
     for plane in planes(random.Random(seed)):
-        zone, anew = zones.of(plane), Zones().of(plane)
+        zone = zones.of(plane)
+        anew = Zones().of(plane)
         found = answers(zone, names)
         assert (zone.askers, found) == (anew.askers, answers(anew, names))
         known.update(one.answer.addresses for one, _ in found)
@@ -201,10 +208,13 @@ def in_container():
 @pytest.mark.slow
 @pytest.mark.parametrize("place", [in_host, in_container])
 def test_the_kernel_has_the_same_rules(seed, place):
-    follow, before, kernel = place(), (None,) * 3, ""
+    follow = place()
+    before = (None,) * 3
+    kernel = ""
     for plane in planes(random.Random(seed)):
         tables = follow(plane)
-        before, kernel = tables, applied(kernel, "".join(map(changes, before, tables)))
+        kernel = applied(kernel, "".join(map(changes, before, tables)))
+        before = tables
         anew = applied("", "".join(changes(None, table) for table in place()(plane)))
         # Of two services with one port or address, either may get it.
         assert meaning(kernel) == meaning(anew) or has_clash(plane)
@@ -222,8 +232,12 @@ def test_the_same_routes_are_added_and_deleted(seed):
 @pytest.mark.parametrize("search_cost", [1, 50])
 def test_the_same_tasks_serve(seed, search_cost, monkeypatch):
     monkeypatch.setattr(filtered_plane, "_SEARCH_COST", search_cost)
-    draw, serving = random.Random(seed), BackendFilter("n0")
-    here, dead, withdrawn, unreached = set(), set(), set(), set()
+    draw = random.Random(seed)
+    serving = BackendFilter("n0")
+    here = set()
+    dead = set()
+    withdrawn = set()
+    unreached = set()
     serving.serve(here)
 
     def is_gone(backend):
@@ -252,7 +266,8 @@ def test_the_same_tasks_serve(seed, search_cost, monkeypatch):
         withdrawn &= {endpoint.task_id for endpoint in plane.ingress.endpoints}
         assert serving.plane() == expected(plane)
         number = draw.randrange(TASKS)
-        node_id, task_id = f"n{number % NODES}", f"t{number}"
+        node_id = f"n{number % NODES}"
+        task_id = f"t{number}"
         if node_id == "n0":
             here ^= {task_id}
             serving.serve(here)

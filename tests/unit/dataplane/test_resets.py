@@ -51,7 +51,9 @@ def test_only_the_last_event_resets_a_tasks_peers(labels, events):
     cluster.pass_time(60)
     (task,) = cluster.running()
     other = next(node_id for node_id in cluster.tables.nodes() if node_id != task.node_id)
-    follower, peers, resets = Follower(cluster, other), DeadPeers(), []
+    follower = Follower(cluster, other)
+    peers = DeadPeers()
+    resets = []
     peers.take(follower.next())
     for event in events:
         EVENTS[event](cluster, task)
@@ -82,7 +84,8 @@ def test_an_address_that_has_a_holder_again_is_left_alone():
 
 class Kernel:
     def __init__(self):
-        self.calls, self.refusal = [], None
+        self.calls = []
+        self.refusal = None
 
     async def reset_connections(self, own, peers, _vips=(), *, pid=0):
         self.calls.append((pid, *own, *peers))
@@ -91,7 +94,8 @@ class Kernel:
 
 
 def test_a_refusal_spares_no_other_container_and_is_reported_until_it_ends():
-    kernel, repairs = Kernel(), Repairs()
+    kernel = Kernel()
+    repairs = Repairs()
     addresses = {"net": ("10.0.1.9",)}
     client = LocalTask(task_id="t", service_id="s", container_id="c", pid=7, addresses=addresses)
 

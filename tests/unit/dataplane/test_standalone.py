@@ -33,7 +33,8 @@ from swarmd.wire.task_networks import TaskEndpoint, TaskNetworks
 from tests.beside import beside
 from tests.virtual import in_virtual_time, until
 
-HERE, NET = NodeID("node1"), NetworkID("net")
+HERE = NodeID("node1")
+NET = NetworkID("net")
 
 
 def plane(*addresses: str) -> DataPlane:
@@ -126,7 +127,8 @@ class Node:
             raise self.refusals.pop(0)
         if method == methods.CONTAINERS:
             self.told.append(unpack(payload, StandaloneContainers))
-            answer, self.misplaced = self.misplaced, Misplaced()
+            answer = self.misplaced
+            self.misplaced = Misplaced()
             return pack(answer)
         self.asked.append(unpack(payload, AttachRequest))
         return pack(Attached(id=TaskID("p1"), network_id=NET))

@@ -52,7 +52,8 @@ def planes(leader: Leader, repairs: Repairs) -> tuple[PlaneStream, list[DataPlan
 
 
 async def test_a_node_that_missed_a_change_asks_for_everything_anew() -> None:
-    leader, repairs = Leader(losses=1), Repairs()
+    leader = Leader(losses=1)
+    repairs = Repairs()
     stream, told = planes(leader, repairs)
     async with asyncio.timeout(5), beside(stream.run()):
         while len(leader.opened) < 2:

@@ -29,7 +29,8 @@ from tests.planes import NODES, WEB_1
 from tests.virtual import in_virtual_time
 
 ONE, TWO, THREE = NODES
-PRIVATE, ROUTER = "192.168.0.2", "192.0.2.1"
+PRIVATE = "192.168.0.2"
+ROUTER = "192.0.2.1"
 HIDDEN = PlaneNode(id=TWO, data_path=ROUTER, addresses=(ROUTER,))
 STOPS = Withdrawn(task_ids=(WEB_1,))
 APPLY_S = 0.2
@@ -39,7 +40,8 @@ class Node:
     """A node with its connections."""
 
     def __init__(self, node_id: NodeID, leader: Mailboxes) -> None:
-        self.peer, self.leader = Peer(node_id=node_id), leader
+        self.peer = Peer(node_id=node_id)
+        self.leader = leader
         self.applied: list[tuple[NodeID, Withdrawn]] = []
         self.calls: list[str] = []
         #: who gets the router's port
@@ -79,7 +81,8 @@ def pair() -> tuple[Node, Node]:
 @pytest.mark.parametrize("failures", [0, 1])
 @in_virtual_time
 async def test_the_sender_waits_until_the_receiver_has_applied_it(failures: int) -> None:
-    (sender, receiver), now = pair(), asyncio.get_running_loop().time
+    (sender, receiver) = pair()
+    now = asyncio.get_running_loop().time
     receiver.failures = failures
     async with beside(receiver.delivery.poll(receiver.apply)):
         await asyncio.sleep(2.5 * POLL_S)
@@ -103,7 +106,8 @@ async def test_more_notices_than_one_answer_holds_arrive_once_each() -> None:
 @in_virtual_time
 async def test_another_node_neither_reads_nor_confirms_a_notice() -> None:
     sender, receiver = pair()
-    leader, notices = sender.leader, pack([Notice(node_id=ONE, withdrawn=STOPS)])
+    leader = sender.leader
+    notices = pack([Notice(node_id=ONE, withdrawn=STOPS)])
     await leader.poll(receiver.peer, pack([]))
     async with beside(sender.delivery.tell(HIDDEN, STOPS)):
         await asyncio.sleep(1)
@@ -133,7 +137,8 @@ async def test_without_nat_no_manager_is_called() -> None:
 
 @in_virtual_time
 async def test_one_senders_backlog_does_not_delay_another() -> None:
-    (sender, receiver), now = pair(), asyncio.get_running_loop().time
+    (sender, receiver) = pair()
+    now = asyncio.get_running_loop().time
     busy = Node(THREE, sender.leader)
     async with beside(receiver.delivery.poll(receiver.apply)), asyncio.TaskGroup() as group:
         await asyncio.sleep(1)

@@ -94,7 +94,8 @@ async def test_a_task_that_nobody_was_told_of_is_not_waited_for() -> None:
 @in_virtual_time
 async def test_a_node_that_does_not_answer_keeps_no_task_from_being_stopped() -> None:
     peers = Peers()
-    peers.refusing, peers.silent = {TWO}, {THREE}
+    peers.refusing = {TWO}
+    peers.silent = {THREE}
     assert await _waited_s(peers) == pytest.approx(TOLD_S, abs=0.1)
     assert peers.told == []
 

@@ -49,9 +49,11 @@ def test_a_silent_server_is_given_up_without_showing_the_password(tmp_path: Path
 @pytest.mark.slow
 def test_a_password_reaches_the_server_but_no_command_line(tmp_path: Path, monkeypatch) -> None:
     monkeypatch.setitem(git._VARIABLES, "GIT_TRACE", str(tmp_path / "trace"))
-    head, environ = commit(tmp_path / "shop", {"file": "text"}), {"PATH": os.environ["PATH"]}
+    head = commit(tmp_path / "shop", {"file": "text"})
+    environ = {"PATH": os.environ["PATH"]}
     with TCPServer(("127.0.0.1", 0), Backend) as server:
-        server.folder, place = str(tmp_path), f"127.0.0.1:{server.server_address[1]}/shop"
+        server.folder = str(tmp_path)
+        place = f"127.0.0.1:{server.server_address[1]}/shop"
         threading.Thread(target=server.serve_forever, args=(0.02,)).start()
         try:
             with pytest.raises(git.LoginError, match="credential helper"):

@@ -217,7 +217,8 @@ def test_showing_a_plan_does_not_change_it() -> None:
     order = "deploy: {update_config: {order: start-first}}"
     known = Known(image={"Hostname": "n1", "ImageID": "i", "Volumes": ["/cache"]})
     made = plan(known, DB, f"web: {{image: web, {order}}}")
-    lines, (warning,) = list(made.describe()), made.list_warnings()
+    lines = list(made.describe())
+    (warning,) = made.list_warnings()
     assert "db starts empty at /data (volume s_data)" in lines
     assert (list(made.describe()), list(made.list_warnings())) == (lines, [warning])
     assert warning in made.keep_volume_warnings().list_kept_warnings()
@@ -225,8 +226,10 @@ def test_showing_a_plan_does_not_change_it() -> None:
 
 def test_what_a_pulled_image_declares_makes_a_new_plan() -> None:
     left = {**DATA, "Name": "s_at.web.cache"}
-    first, shown = plan(Known(volumes={"Volumes": [left]}), DB, WEB), []
-    steps, loaded = list_steps(first), first.data.files.loaded
+    first = plan(Known(volumes={"Volumes": [left]}), DB, WEB)
+    shown = []
+    steps = list_steps(first)
+    loaded = first.data.files.loaded
     messages = Messages(shown.append, shown.append)
     assert list_steps(first.plan_again(loaded, {"db": [], "web": []}, messages)) == steps
     assert shown == []

@@ -152,7 +152,8 @@ class Cluster:
     def batch(self) -> Iterator[None]:
         """Tell the watchers of these entries at once, as the store does of concurrent writes."""
         touched: list[Touched] = []
-        watchers, self.watchers = self.watchers, [touched.extend]
+        watchers = self.watchers
+        self.watchers = [touched.extend]
         yield
         self.watchers = watchers
         for watcher in watchers:

@@ -22,8 +22,10 @@ from swarmd.model.task import Task, TaskState
 from tests.unit.dispatcher.cluster import no_delay, spec
 from tests.unit.dispatcher.scheduler.helpers.relations import Checked
 
-PAUSE, ROLLBACK = FailureAction.PAUSE, FailureAction.ROLLBACK
-STOP_FIRST, START_FIRST = UpdateOrder.STOP_FIRST, UpdateOrder.START_FIRST
+PAUSE = FailureAction.PAUSE
+ROLLBACK = FailureAction.ROLLBACK
+STOP_FIRST = UpdateOrder.STOP_FIRST
+START_FIRST = UpdateOrder.START_FIRST
 
 
 def release(
@@ -124,7 +126,8 @@ class Scene(Checked):
     def power_cut(self, seconds: int) -> None:
         """All hosts are off for so long; then a leader is elected, to which no node has reported."""
         self.now += seconds * SECOND
-        self.leads_since, self.silent = self.now, set(self.tables.nodes())
+        self.leads_since = self.now
+        self.silent = set(self.tables.nodes())
         self.work_queue.everything(self.tables)
         self.think()
 

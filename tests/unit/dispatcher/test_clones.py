@@ -9,7 +9,8 @@ NODE = NodeID("n1")
 
 
 def test_two_hosts_that_replace_each_others_sessions_are_detected() -> None:
-    twins, hosts = Clones(), itertools.cycle(("10.0.0.1", "10.0.0.9"))
+    twins = Clones()
+    hosts = itertools.cycle(("10.0.0.1", "10.0.0.9"))
     told = [twins.came(NODE, next(hosts), 5.0 * number) for number in range(12)]
     assert [other for other in told if other] == ["10.0.0.9", "10.0.0.9"]
 

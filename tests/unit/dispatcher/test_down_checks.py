@@ -28,7 +28,8 @@ class Worker:
         self.knocks: Iterator[bool] = itertools.repeat(True)
         self.round_trip_s = 0.001
         self.at_its_port = Answer.SILENT
-        self.clock, self.sessions = LoopClock(), Sessions(5.0)
+        self.clock = LoopClock()
+        self.sessions = Sessions(5.0)
         self.checks = DownChecks(self.sessions, self, self.clock, self._ask_session)
         self.is_daemon_alive = False
 
@@ -137,14 +138,16 @@ async def test_a_host_that_dies_after_its_daemon_is_detected() -> None:
 @in_virtual_time
 async def test_another_node_at_its_address_does_not_keep_a_node_alive() -> None:
     async with joined() as worker:
-        worker.knocks, worker.at_its_port = itertools.repeat(True), Answer.ANOTHER
+        worker.knocks = itertools.repeat(True)
+        worker.at_its_port = Answer.ANOTHER
         assert await worker.down_after_s() == pytest.approx(SUSPICION_S + 1.1, abs=0.02)
 
 
 @in_virtual_time
 async def test_a_node_that_is_said_to_have_left_stays_if_its_session_answers() -> None:
     async with joined() as worker:
-        worker.knocks, worker.is_daemon_alive = iter([True]), True
+        worker.knocks = iter([True])
+        worker.is_daemon_alive = True
         worker.checks.hear(worker.node, Report.LEFT)
         assert not await worker.checks.found.wait(10.0)
 
@@ -156,7 +159,8 @@ async def test_a_mass_failure_is_doubted_even_while_its_checks_are_queued(
     cut_off: int, down: int
 ) -> None:
     async with joined() as worker:
-        sessions, expired = worker.sessions, []
+        sessions = worker.sessions
+        expired = []
         nodes = [msgspec.structs.replace(worker.node, id=f"w{n}") for n in range(1000)]
         for node in nodes:
             sessions.register(node.id, "session", worker.clock.monotonic())

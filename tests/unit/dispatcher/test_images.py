@@ -105,7 +105,8 @@ def test_the_result_for_an_older_spec_is_ignored() -> None:
 async def test_only_a_node_of_a_sharing_service_may_copy(share: str) -> None:
     cluster = deployed(replicas=1)
     service = updated(cluster, share=share)
-    view, key = cluster.tables.view(), (service.id, service.spec_version)
+    view = cluster.tables.view()
+    key = (service.id, service.spec_version)
     [planned] = await planned_nodes(view, service, cluster.now)
 
     async def plan(_key: object) -> list[str]:

@@ -32,7 +32,8 @@ async def test_an_idle_reader_gets_an_empty_batch_within_a_second() -> None:
 @in_virtual_time
 async def test_a_node_cannot_publish_logs_of_other_nodes_tasks() -> None:
     """Neither lines, nor that there will be no more, nor why they could not be read."""
-    cluster, broker = Cluster(nodes=2), LogBroker(lambda: None)
+    cluster = Cluster(nodes=2)
+    broker = LogBroker(lambda: None)
     cluster.deploy(spec(2))
     cluster.settle()
     one, other = sorted(cluster.running(), key=lambda task: task.node_id)
@@ -56,7 +57,8 @@ async def test_a_node_cannot_publish_logs_of_other_nodes_tasks() -> None:
 
 @in_virtual_time
 async def test_stalled_readers_share_one_budget_and_one_that_reads_loses_nothing() -> None:
-    cluster, broker = Cluster(nodes=1), LogBroker(lambda: None)
+    cluster = Cluster(nodes=1)
+    broker = LogBroker(lambda: None)
     cluster.deploy(spec(1))
     cluster.settle()
     (task,) = cluster.running()
@@ -103,7 +105,8 @@ async def test_one_reader_too_many_is_refused_until_another_leaves() -> None:
 
 @in_virtual_time
 async def test_a_node_that_does_not_wait_overfills_a_buffer_by_only_one_batch() -> None:
-    cluster, broker = Cluster(nodes=1), LogBroker(lambda: None)
+    cluster = Cluster(nodes=1)
+    broker = LogBroker(lambda: None)
     cluster.deploy(spec(1))
     cluster.settle()
     (task,) = cluster.running()

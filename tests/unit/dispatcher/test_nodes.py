@@ -122,7 +122,8 @@ def test_the_data_path_address_is_normalized_by_the_leader(told: str, kept: str)
     assert not any(set("%\n ") & set(subnet) for subnet in node.description.subnets)
 
 
-KEY, OTHER_KEY = "k" * 43 + "=", "o" * 43 + "="
+KEY = "k" * 43 + "="
+OTHER_KEY = "o" * 43 + "="
 
 
 @pytest.mark.parametrize(
@@ -184,7 +185,8 @@ def test_a_hostname_is_limited_to_one_line_of_bounded_length() -> None:
 
 @pytest.mark.parametrize(("host", "kept"), [("192.0.2.1", ""), ("192.0.2.2", KEY)])
 def test_only_the_same_host_may_announce_a_down_nodes_tunnel_key(host: str, kept: str) -> None:
-    cluster, owner = Cluster(nodes=2), NodeID("n2")
+    cluster = Cluster(nodes=2)
+    owner = NodeID("n2")
     request = SessionRequest(description=NodeDescription(tunnel_key=KEY), engine_reachable=True)
     cluster.commit(*registered(cluster.tables, owner, request, "192.0.2.2", cluster.now))
     cluster.commit(*down(cluster.tables, owner, "", cluster.now))

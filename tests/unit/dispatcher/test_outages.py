@@ -24,7 +24,9 @@ class Story:
     """`db` runs on the worker `home`.  Its clients are on the worker `client`."""
 
     def __init__(self, user: Terminal, flags: str) -> None:
-        self.user, self.swarm, self.world = user, user.swarm, user.swarm.world
+        self.user = user
+        self.swarm = user.swarm
+        self.world = user.swarm.world
         *self.managers, self.home, self.client = self.world.machines
         self.swarm.loop.run_until_complete(self._form())
         self.home_id = self.home.node_id
@@ -61,7 +63,8 @@ class Story:
         view = next(machine for machine in self.managers if machine.daemon).daemon.view()
         back = view.networks()[view.id_by_name("network", "back")]
         ingress = next(network for network in view.networks().values() if network.is_ingress)
-        kernel, wire = self.client.host.kernel, Wire(self.world.machines)
+        kernel = self.client.host.kernel
+        wire = Wire(self.world.machines)
         (app,) = self.list_containers(self.client, "app.")
         source = app.addresses[engine_name(back.id)]
         resolver = view.nodes()[self.client.node_id].address_in(back.id)

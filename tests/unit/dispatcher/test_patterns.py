@@ -17,7 +17,8 @@ PIECES = (
 
 @pytest.mark.slow
 def test_results_equal_those_of_re() -> None:
-    chance, matched = random.Random(0), 0
+    chance = random.Random(0)
+    matched = 0
     for _ in range(6000):
         pattern = "".join(chance.choices(PIECES.split(), k=chance.randint(1, 6)))
         try:
@@ -50,7 +51,8 @@ def test_expensive_patterns_are_rejected(pattern: str) -> None:
 @pytest.mark.filterwarnings("ignore::FutureWarning")
 def test_classes_are_read_and_refused_as_by_re() -> None:
     pieces = r"[ [ [^ ] ] a c Z - - ^ * ä \ \d \W \b \t \q \- \] \x61 \x6 \u00e4 \141 \7 \8 \777"
-    chance, valid = random.Random(0), 0
+    chance = random.Random(0)
+    valid = 0
     for _ in range(3000):
         inside = chance.choices([*pieces.split(), r"\N{DIGIT ONE}"], k=chance.randint(1, 4))
         pattern = f"[{''.join(inside)}]"

@@ -31,14 +31,16 @@ from tests.beside import beside
 from tests.unit.dispatcher.cluster import Cluster
 from tests.virtual import LoopClock, in_virtual_time, told
 
-N1, N2 = NodeID("n1"), NodeID("n2")
+N1 = NodeID("n1")
+N2 = NodeID("n2")
 
 
 class InstantLog:
     """A log whose every proposal is committed at once."""
 
     def __init__(self, store: Store) -> None:
-        self._store, self._index = store, 0
+        self._store = store
+        self._index = 0
 
     async def propose(self, command: bytes) -> bytes:
         self._index += 1
@@ -286,7 +288,8 @@ async def test_a_removed_node_is_not_logged_as_marked_down(
 async def test_a_node_that_said_goodbye_is_down_as_soon_as_its_host_stops_answering(
     first: tuple[bool, ...], then: bool, state: NodeState
 ) -> None:
-    gossip, node_id = Gossip(), NodeID("n2")
+    gossip = Gossip()
+    node_id = NodeID("n2")
     gossip.hosts = itertools.chain(first, itertools.repeat(then))
     async with leading(gossip, LoopClock(0)) as scene:
         await asyncio.sleep(1)

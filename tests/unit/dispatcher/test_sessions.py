@@ -3,7 +3,8 @@
 from swarmd.dispatcher.sessions import DISCONNECTED_S, DOUBT_S, TICK_S, Cause, Sessions
 from swarmd.model.ids import NodeID
 
-A, B = NodeID("a"), NodeID("b")
+A = NodeID("a")
+B = NodeID("b")
 MANY = [NodeID(f"n{number}") for number in range(9)]
 
 
@@ -16,7 +17,8 @@ def sessions(*nodes: NodeID, at: float = 0.0) -> Sessions:
 
 def tick(core: Sessions, start: float, end: float) -> list[tuple[NodeID, float]]:
     """Call `expire` in its rhythm; (node, when) of those that went."""
-    gone, now = [], start
+    gone = []
+    now = start
     while now <= end:
         gone += [(one.node_id, round(now, 2)) for one in core.expire(now)]
         core.check()

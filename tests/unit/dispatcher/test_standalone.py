@@ -298,7 +298,8 @@ def test_the_records_of_a_node_are_limited_over_all_its_calls(cluster: Cluster) 
 
 def test_the_names_of_a_container_count_in_each_of_its_networks(cluster: Cluster) -> None:
     add(cluster, "other", "10.8.0.0/24")
-    other, names = NetworkID("other"), ("x" * (1 << 20),)
+    other = NetworkID("other")
+    names = ("x" * (1 << 20),)
     cluster.think()
     tell(cluster, seen("c", (NET, "10.9.0.9"), names=names))
     with pytest.raises(InvalidArgumentError, match="exceed 2 MiB"):
@@ -307,7 +308,8 @@ def test_the_names_of_a_container_count_in_each_of_its_networks(cluster: Cluster
 
 def test_one_report_gives_no_address_twice(cluster: Cluster) -> None:
     """After one of the two had gone, the other's address would count as free."""
-    first, second = seen("c", (NET, "10.9.0.7")), seen("d", (NET, "10.9.0.7"))
+    first = seen("c", (NET, "10.9.0.7"))
+    second = seen("d", (NET, "10.9.0.7"))
     told = StandaloneContainers(session_id="s", containers=(first, second))
     cluster.commit(*followed(cluster.tables.view(), N1, told))
     assert places(cluster) == {"c": {NET: "10.9.0.7"}}

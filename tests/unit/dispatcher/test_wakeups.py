@@ -12,7 +12,8 @@ from tests.virtual import in_virtual_time
 
 
 async def test_many_streams_are_woken_in_batches():
-    wakeups, counts = Wakeups(), []
+    wakeups = Wakeups()
+    counts = []
     with ExitStack() as streams:
         events = [streams.enter_context(wakeups.event(f"n{n}")) for n in range(3 * TOGETHER)]
         async with beside(wakeups.run()):
@@ -38,7 +39,9 @@ async def test_a_change_during_a_round_wakes_earlier_streams_again():
 
 @in_virtual_time
 async def test_deferred_wakeups_are_rate_limited():
-    wakeups, count, woken = Wakeups(), 5 * TOGETHER, 0
+    wakeups = Wakeups()
+    count = 5 * TOGETHER
+    woken = 0
     with ExitStack() as streams:
         first, *_ = [streams.enter_context(wakeups.event(f"n{n}")) for n in range(count)]
         async with beside(wakeups.run()):
@@ -52,7 +55,8 @@ async def test_deferred_wakeups_are_rate_limited():
 
 @in_virtual_time
 async def test_urgent_wakeups_overtake_a_deferred_round():
-    wakeups, woken = Wakeups(), []
+    wakeups = Wakeups()
+    woken = []
     with ExitStack() as streams:
         *_, last = [streams.enter_context(wakeups.event(f"n{n}")) for n in range(5 * TOGETHER)]
         async with beside(wakeups.run()):

@@ -32,7 +32,8 @@ class FakeEngine:
     """Answers by method and path without version; anything else is 404 in Docker's form."""
 
     def __init__(self, api: str = "1.51", oldest: str = "1.24") -> None:
-        self.api, self.oldest = api, oldest
+        self.api = api
+        self.oldest = oldest
         self.answers: dict[str, Callable[[], Answer]] = {}
         self.asked: list[Asked] = []
 
@@ -52,7 +53,8 @@ class FakeEngine:
             path = "/" + "/".join(path.split("/")[2:])
         answer = self.answers.get(f"{request.method} {path}", lambda: self._default(path))()
         body = b"" if callable(answer) else await request.read()
-        query, headers = dict(request.query), dict(request.headers)
+        query = dict(request.query)
+        headers = dict(request.headers)
         self.asked.append(Asked(request.method, request.path, query, headers, body))
         return await answer(request) if callable(answer) else answer
 

@@ -70,7 +70,8 @@ def test_a_wrong_archive_is_refused(case: str) -> None:
 def test_the_best_variant_that_runs_is_loaded(
     machine: str, sent: str, chosen: str | None, is_in_index: bool
 ) -> None:
-    configs, entries = {}, []
+    configs = {}
+    entries = []
     for platform in sent.split():
         architecture, _, variant = platform.partition("/")
         fields = json.loads(config_of(LAYER, architecture))

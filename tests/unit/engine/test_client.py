@@ -350,7 +350,8 @@ async def test_a_full_disk_leaves_no_nameless_image(
     def describe() -> web.Response:
         return says(msgspec.json.encode({"Id": "sha256:ab", "RepoTags": names}))
 
-    names, removed = list(tags), []
+    names = list(tags)
+    removed = []
     for name in ("a:1", "sha256:ab"):
         fake.on(f"GET /images/{name}/json", describe)
         fake.on(f"DELETE /images/{name}", delete)

@@ -22,7 +22,8 @@ from swarmd.sim.fakes.meters import IdleMeters
 from tests.unit.engine.fake import FakeEngine, says
 
 SNAPSHOTTER = [["driver-type", "io.containerd.snapshotter.v1"]]
-OF_HOST, OF_ENGINE = "/run/containerd/containerd.sock", "/run/docker/containerd/containerd.sock"
+OF_HOST = "/run/containerd/containerd.sock"
+OF_ENGINE = "/run/docker/containerd/containerd.sock"
 
 
 class Meters(IdleMeters):
@@ -59,7 +60,8 @@ async def test_the_pruner_checks_the_disk_that_has_the_images(
 ) -> None:
     if text is not None:
         await asyncio.to_thread(config.write_text, text)
-    fake, socket = FakeEngine(), config.with_name("e.sock")
+    fake = FakeEngine()
+    socket = config.with_name("e.sock")
     info = {"DockerRootDir": "/data", "DriverStatus": status, "Containerd": {"Address": address}}
     fake.on("GET /info", lambda: says(json.dumps(info)))
     meters = Meters()
@@ -118,7 +120,8 @@ def test_manifests_are_found_under_a_moved_root(config: Path) -> None:
 async def test_a_cancelled_pull_does_not_stay_on_a_full_disk(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, status: object, is_full: bool, prunes: int
 ) -> None:
-    fake, has_begun = FakeEngine(), asyncio.Event()
+    fake = FakeEngine()
+    has_begun = asyncio.Event()
 
     async def stall(request: web.BaseRequest) -> web.StreamResponse:
         await (answer := web.StreamResponse()).prepare(request)

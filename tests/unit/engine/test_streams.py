@@ -60,7 +60,8 @@ def test_a_terminals_log_is_lines_of_one_stream() -> None:
 
 @pytest.mark.parametrize("details", [None, b" ", b"x=y "])
 def test_the_pieces_of_a_terminals_long_line_are_joined(details: bytes | None) -> None:
-    head, piece = STAMP + (details or b""), b"x" * 16384
+    head = STAMP + (details or b"")
+    piece = b"x" * 16384
     splitter = LogSplitter(is_tty=True, has_details=details is not None)
     quoted = STAMP.replace(b"20", b"19", 1)
     (line,) = splitter.feed(head + piece + head + piece + head + quoted + b"end\r\n")

@@ -12,7 +12,8 @@ from swarmd.engine.archive import digest_of
 from swarmd.engine.registries import EngineRegistries
 from swarmd.ports.registries import RegistryError
 
-DIGEST, ENGINE_DIGEST = "sha256:" + "a" * 64, "sha256:" + "b" * 64
+DIGEST = "sha256:" + "a" * 64
+ENGINE_DIGEST = "sha256:" + "b" * 64
 FOUND = {"Docker-Content-Digest": DIGEST}
 BASIC = "Basic dTpw"
 DATE = "Thu, 01 Jan 2026 00:0{}:00 GMT"
@@ -21,13 +22,16 @@ DATE = "Thu, 01 Jan 2026 00:0{}:00 GMT"
 @pytest.fixture
 async def engine(tmp_path_factory):
     async def answer(request):
-        status, body = 200, {"RegistryConfig": {"Mirrors": engine.mirrors}}
+        status = 200
+        body = {"RegistryConfig": {"Mirrors": engine.mirrors}}
         if "/distribution/" in request.path:
             found = {"Descriptor": {"digest": ENGINE_DIGEST}, "Platforms": engine.platforms}
-            status, body = engine.status, {**found, "message": "no"}
+            status = engine.status
+            body = {**found, "message": "no"}
         return web.json_response(body, status=status, headers={"Api-Version": "1.45"})
 
-    socket, runner = str(tmp_path_factory.mktemp("e") / "s"), web.ServerRunner(web.Server(answer))
+    socket = str(tmp_path_factory.mktemp("e") / "s")
+    runner = web.ServerRunner(web.Server(answer))
     engine = SimpleNamespace(registries=EngineRegistries(socket, ()), mirrors=None, status=200)
     engine.platforms = None
     await runner.setup()
@@ -127,7 +131,8 @@ async def test_an_engine_with_mirrors_answers_for_docker_hub(engine, monkeypatch
         return DIGEST
 
     monkeypatch.setattr("swarmd.engine.tags._ask_registry", ask_registry)
-    fetch, image = engine.registries.fetch_digest, "docker.io/library/app:1"
+    fetch = engine.registries.fetch_digest
+    image = "docker.io/library/app:1"
     assert await fetch(image, "") == DIGEST
     engine.mirrors = ["https://mirror.test"]
     assert await fetch(image, "") == ENGINE_DIGEST
@@ -163,5 +168,6 @@ async def test_an_index_names_the_manifest_of_each_platform(engine):
 
 @pytest.mark.parametrize("body", [b'{"layers": []}', b'{"manifests": 1}', b"<html>"])
 async def test_the_engine_names_the_platform_of_what_is_no_index(engine, body):
-    engine.platforms, digest = [{"os": "linux", "architecture": "arm64"}], digest_of(body)
+    engine.platforms = [{"os": "linux", "architecture": "arm64"}]
+    digest = digest_of(body)
     assert await read_manifests(engine, body, digest) == [("linux/arm64", digest)]

@@ -13,7 +13,8 @@ from swarmd.model.node import Availability, Node, NodeDescription, NodeSpec, Nod
 from swarmd.model.settings import FLOATING_ADDRESS
 from swarmd.ports.vrrp import VrrpConfig
 
-ADDRESS, LAN = "10.0.0.200", "10.0.0.0/24"
+ADDRESS = "10.0.0.200"
+LAN = "10.0.0.0/24"
 
 
 def make_node(address, *subnets, feature_level=FLOATING_LEVEL, **described):

@@ -109,7 +109,8 @@ def test_only_a_candidate_gets_a_relay_and_never_from_a_holder(shop, world):
 @pytest.mark.parametrize("has_balancer", [False, True])
 def test_vacating_waits_for_the_clients_to_leave_and_ends_by_itself(shop, world, has_balancer):
     do(shop, f"{SET} {ADDRESS}")
-    old, began = holder(world), world.loop.now
+    old = holder(world)
+    began = world.loop.now
     old.host.proxy.has_health_checks = has_balancer
     world.loop.run_until_complete(old.daemon.vacate(is_engine_only=False))
     assert (holder(world) is old, old.host.proxy.is_draining) == (False, True)
@@ -336,7 +337,8 @@ def test_an_updated_keepalived_restarts_last_on_the_holder_which_hands_over(shop
 def test_the_old_keepalived_runs_on_while_the_new_one_refuses_to_start(shop, world, caplog):
     do(shop, f"{SET} {ADDRESS}", wait_s=20)
     old = world.segment.routers[holder(world).name]
-    old.is_outdated, old.refusal = True, "a library is missing"
+    old.is_outdated = True
+    old.refusal = "a library is missing"
     shop.wait(60)
     assert (old.is_outdated, old.is_holder) == (True, True)
     assert caplog.text.count("the old one runs on") == 1

@@ -49,7 +49,8 @@ def asked(view: View, now: int, wanted: ServiceSpec) -> Sequence[Change]:
 
 def told(cluster: Cluster, *wanted: ServiceSpec | Change) -> dict[str, Difference]:
     """By name, what the changes would do; the cluster stays as it is."""
-    before, index = cluster.tables.view(), cluster.tables.index
+    before = cluster.tables.view()
+    index = cluster.tables.index
     forecast = Forecast(before, cluster.now)
     for one in wanted:
         changes = (
@@ -124,7 +125,8 @@ def test_tasks_stop_and_start_where_it_was_said(
 @pytest.mark.parametrize(("replicas", "task"), [(None, "web"), (1, "web.1")])
 def test_a_waiting_task_that_gets_room_is_told_to_start(replicas: int | None, task: str) -> None:
     """A global service's task has its node while it waits."""
-    cluster, large = Cluster(nodes=1), reserved(memory=5 * GIB)
+    cluster = Cluster(nodes=1)
+    large = reserved(memory=5 * GIB)
     for one in (spec(1, name="first", resources=large), spec(replicas, resources=large)):
         cluster.ask(one)
         cluster.pass_time(60)

@@ -97,7 +97,8 @@ def test_every_past_state_is_rebuilt_from_a_snapshot(cluster: Cluster, story: st
 
 
 def test_a_crash_loop_is_bounded_and_evicts_only_events_of_tasks(cluster: Cluster) -> None:
-    tables, start = cluster.tables, cluster.now
+    tables = cluster.tables
+    start = cluster.now
     tables.task_history = msgspec.structs.replace(tables.task_history, max_bytes=2_000)
     for _ in range(30):
         crash(cluster)

@@ -113,7 +113,8 @@ async def test_scheduled_runs_displace_no_other_change(api: Api) -> None:
     labels = {"swarmd.schedule": "* * * * *", "com.docker.stack.namespace": "shop", "a": "b"}
     job = await create_job(api, Labels=labels)
     await api.cluster.settle()
-    changes, start = api.cluster.view().object_history, api.cluster.now
+    changes = api.cluster.view().object_history
+    start = api.cluster.now
     for _ in range(7):
         api.cluster.now += 60 * SECOND
         await api.cluster.settle()

@@ -149,7 +149,8 @@ def test_failures_are_counted_with_the_last_place_and_running_services_have_none
     )
 
 
-ID, OTHER = "0123456789abcdefghijklmno", "ponmlkjihgfedcba987654321"
+ID = "0123456789abcdefghijklmno"
+OTHER = "ponmlkjihgfedcba987654321"
 
 
 @pytest.mark.parametrize(
@@ -276,7 +277,8 @@ def test_tasks_that_stay_in_starting_are_the_cause_and_not_an_error_that_was_men
     ],
 )
 def test_a_task_without_a_check_waits_for_its_port(test: tuple[str, ...], why: str) -> None:
-    cluster, labels = Cluster(nodes=1), {"swarmd.route": "a.test:80", "swarmd.port-wait": "1m"}
+    cluster = Cluster(nodes=1)
+    labels = {"swarmd.route": "a.test:80", "swarmd.port-wait": "1m"}
     container = ContainerSpec(image="app", healthcheck=Healthcheck(test=test))
     cluster.ask(spec(1, labels=labels, container_spec=container))
     starts(cluster, "")
@@ -325,7 +327,8 @@ def test_failures_of_a_replaced_version_stand_apart_with_their_age() -> None:
 
 
 def test_an_image_that_is_deployed_by_its_id_is_named_by_its_tag() -> None:
-    cluster, image_id = Cluster(nodes=1), "sha256:" + "f" * 64
+    cluster = Cluster(nodes=1)
+    image_id = "sha256:" + "f" * 64
     taken_over = spec(1, container_spec=ContainerSpec(image=image_id))
     cluster.ask(msgspec.structs.replace(taken_over, labels={STACK_IMAGE_LABEL: "mariadb:11"}))
     cluster.set_status(wanted(cluster)[0], TaskState.REJECTED, err=f"No such image: {image_id}")

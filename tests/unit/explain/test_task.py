@@ -97,7 +97,8 @@ def test_the_history_of_a_slot_is_printed_in_order():
     cluster.think()
     cluster.set_status(task(cluster), TaskState.RUNNING)
     cluster.down("n1")
-    old, new = first.id[:12], task(cluster).id[:12]
+    old = first.id[:12]
+    new = task(cluster).id[:12]
     found = msgspec.to_builtins(explained(cluster))
     assert list(task_lines(found, cluster.now / SECOND + 5.5)) == [
         f"web.1 ({new}): running on host-n1.",

@@ -16,7 +16,8 @@ from swarmd.ports import Address, Seconds
 T = TypeVar("T")
 
 #: What a router makes of the port of whoever is behind it, and how long it remembers that.
-NAT_PORT, NAT_S = "61000", 30.0
+NAT_PORT = "61000"
+NAT_S = 30.0
 #: Seconds since 1970 when a swarm's time is 0.
 BEGAN_S = 1_800_000_000
 

@@ -39,7 +39,8 @@ class Air:
 
 class Socket:
     def __init__(self, air: Air, address: Address) -> None:
-        self.air, self.address = air, address
+        self.air = air
+        self.address = address
 
     def send(self, data: bytes, to: Address) -> None:
         receive = self.air.bound.get(to)
@@ -98,7 +99,8 @@ async def test_nodes_find_each_other_and_notice_a_death() -> None:
 async def test_a_suspicion_is_reported_before_the_death() -> None:
     async with asyncio.TaskGroup() as group:
         hosts, tasks = await started(Air(), group, "a", "b", "c")
-        gossip, told = hosts[0].gossip, []
+        gossip = hosts[0].gossip
+        told = []
         gossip.on_suspicion = lambda node_id: told.append((node_id, node_id in gossip.alive()))
         tasks[2].cancel()
         await asyncio.sleep(2.0)

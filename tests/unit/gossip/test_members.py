@@ -52,7 +52,8 @@ class Bench:
 
     def wait(self, duration_s: float) -> list[tuple[str, Message]]:
         """What it says in that time, run when it wants to be."""
-        end, said = self.now + duration_s, []
+        end = self.now + duration_s
+        said = []
         while (timer := self.core.next_timer()) <= end:
             self.now = max(self.now, timer)
             said += self.take(self.core.tick(self.now))
@@ -259,7 +260,8 @@ def test_a_sender_that_is_marked_dead_is_notified_at_most_once_a_second() -> Non
 
 
 def test_equal_tables_need_one_datagram_and_different_ones_are_exchanged() -> None:
-    bench, twin = Bench("a", "b"), Bench("a", "b")
+    bench = Bench("a", "b")
+    twin = Bench("a", "b")
     digests = [m for _, m in bench.wait(8.0) if isinstance(m, Digest)]
     assert digests
     bench = Bench("a")

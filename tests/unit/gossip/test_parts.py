@@ -105,7 +105,10 @@ def test_a_stall_is_excluded_from_own_time_and_followed_by_a_grace_period() -> N
 
 def test_a_process_that_is_always_late_still_gets_something_done() -> None:
     """A starved machine: every timer is late, and the node must still gossip."""
-    patience, now, due, dones = StallClock(), 0.0, 1.0, 0
+    patience = StallClock()
+    now = 0.0
+    due = 1.0
+    dones = 0
     for _ in range(40):
         now = patience.clock(due) + 0.06
         if patience.own(now, due) >= due - 1e-6:
@@ -206,7 +209,8 @@ def test_tables_converge_whatever_the_order_of_updates(
 
 
 def test_two_tables_differ_in_their_digest_by_live_rows_only() -> None:
-    one, two = Table(member("me")), Table(member("me"))
+    one = Table(member("me"))
+    two = Table(member("me"))
     one.put(member("x", status=Status.DEAD))
     assert one.digest() == two.digest()
     one.put(member("x", incarnation=2))

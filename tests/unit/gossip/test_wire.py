@@ -78,7 +78,8 @@ def test_during_a_rotation_every_two_nodes_understand_each_other() -> None:
     """The new keys reach some nodes a moment earlier than others."""
     keys: tuple[bytes, ...] = (KEYS[0],)
     for new in KEYS[1:]:
-        before, after = keyring(keys), keyring(rotated(keys, new))
+        before = keyring(keys)
+        after = keyring(rotated(keys, new))
         for sealing, opening in ((before, after), (after, before)):
             datagram = wire.seal(b"packet", sealing, CRYPTO, RANDOM)
             assert wire.unseal(datagram, opening, CRYPTO) == b"packet"

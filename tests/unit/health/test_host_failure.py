@@ -61,7 +61,8 @@ async def ask(cluster: Cluster, **query: str) -> Json:
     cluster.settle()
     fake = FakeCluster()
     await fake.found()
-    fake.tables, fake.now = cluster.tables, cluster.now
+    fake.tables = cluster.tables
+    fake.now = cluster.now
     before = cluster.tables.index
     answer = await Api(fake).ask("whatif", query={"any-down": "1", **query})
     assert (answer.status, cluster.tables.index) == (200, before)
@@ -238,7 +239,10 @@ async def test_a_host_costs_only_its_own_services_and_the_leader_works_meanwhile
             turns += 1
             await asyncio.sleep(0)
 
-    cluster, examined, rounds, turns = Cluster(nodes=20), [], [], 0
+    cluster = Cluster(nodes=20)
+    examined = []
+    rounds = []
+    turns = 0
     for number in range(20):
         cluster.deploy(spec(1, name=f"web{number}"))
     monkeypatch.setattr(forecast, "control", count)

@@ -73,7 +73,8 @@ def test_paths_to_a_node_behind_nat_count_only_if_a_service_needs_them(
 def test_oom_kills_inside_a_task_are_counted_without_a_write(shop: Shop) -> None:
     shop.ok(f"{CREATE} web --limit-memory 384M --constraint node.hostname==h3 busybox")
     shop.wait(15)
-    engine, version = shop.swarm.third.engine, shop.view.index
+    engine = shop.swarm.third.engine
+    version = shop.view.index
     (container,) = engine.containers.values()
     engine.missed_events = 0
     for _ in range(3):

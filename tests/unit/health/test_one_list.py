@@ -38,7 +38,8 @@ def doctor(shop: Shop, monkeypatch: pytest.MonkeyPatch) -> Doctor:
 
 def examine(shop: Shop) -> list[str]:
     """The doctor's lines, which must be the problems of `status`, with the same exit status."""
-    status, report = shop("status --json"), shop("doctor --json")
+    status = shop("status --json")
+    report = shop("doctor --json")
     findings = json.loads(report.out)["Findings"]
     assert sorted(finding.get("Key", finding["Text"]) for finding in findings) == sorted(
         problem["Key"] for problem in json.loads(status.out)
@@ -95,7 +96,8 @@ def test_a_probe_and_the_list_share_a_key_whatever_their_words(shop: Shop) -> No
 
 @pytest.mark.usefixtures("doctor")
 def test_an_expired_certificate_is_named_and_the_network_is_not_blamed(shop: Shop) -> None:
-    world, third = shop.swarm.world, shop.swarm.third
+    world = shop.swarm.world
+    third = shop.swarm.third
     world.kill(third, power=True)
     shop.wait(8)
     assert titles(shop, 0)[0] == "h3 is down"

@@ -51,7 +51,8 @@ def test_the_leader_keeps_a_bounded_and_printable_report() -> None:
 
 
 def test_one_late_heartbeat_is_no_offset_of_the_clock() -> None:
-    reports, offsets = NodeReports(), []
+    reports = NodeReports()
+    offsets = []
     for wall in (100, 60, 100, 500, 500):
         reports.record("n", NodeHealth(wall=wall), 100)
         offsets.append(reports.by_node["n"].clock_offset)

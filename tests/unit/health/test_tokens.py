@@ -32,7 +32,8 @@ def test_a_token_in_use_is_listed_around_its_end(life, used, today, title) -> No
 
 
 def test_only_administrators_see_the_problems_of_credentials() -> None:
-    deployer, reader = Rights(role=UserRole.DEPLOY), Rights(role=UserRole.READ)
+    deployer = Rights(role=UserRole.DEPLOY)
+    reader = Rights(role=UserRole.READ)
     hidden = {topic for topic in Topic if not deployer.sees_problem(topic, "")}
     assert hidden == {Topic.LOGIN, Topic.RECEIVER, Topic.TOKEN}
     assert [rights.sees_cause(Topic.DEPLOYMENT, "") for rights in (deployer, reader)] == [

@@ -45,10 +45,12 @@ def test_the_least_useful_go_first(percent: int, thresholds: dict, disposable: l
 class SmallDisks(Shop):
     """Each built image takes a layer's room, beside `other_bytes`."""
 
-    total_bytes, other_bytes = 100 * LAYER_BYTES, 0
+    total_bytes = 100 * LAYER_BYTES
+    other_bytes = 0
 
     def ship(self, number: int, size: int = LAYER_BYTES, stack: str = "shop") -> str:
-        layer, client = Random(number).randbytes(size), Client(self.swarm.world)
+        layer = Random(number).randbytes(size)
+        client = Client(self.swarm.world)
         return self.swarm.loop.run_until_complete(client.ship(stack, "web", layer))
 
     def release(self, *images: str, label: str = "") -> None:
@@ -222,7 +224,8 @@ def test_status_names_only_former_images_without_a_record(shop: SmallDisks, monk
     async def usage(_engine: SimEngine) -> dict[str, int]:
         return {"images": shop.other_bytes}
 
-    engine, names = shop.swarm.first.engine, ("app:0", "app:1", "mine:1", "my/app:1")
+    engine = shop.swarm.first.engine
+    names = ("app:0", "app:1", "mine:1", "my/app:1")
     engine.images |= {*names, "app:built"}
     engine.digests |= {name: engine.registry.digest(name) for name in names}
     shop.release("app:1")
@@ -250,7 +253,8 @@ def test_a_service_is_not_rolled_back_to_a_lost_build(shop: SmallDisks) -> None:
 @pytest.mark.slow
 def test_an_expired_stack_takes_only_its_own_pulled_images(shop: SmallDisks, monkeypatch) -> None:
     serve_volumes(shop, monkeypatch)
-    shop.other_bytes, file = LAYER_BYTES, shop.folder / "compose.yaml"
+    shop.other_bytes = LAYER_BYTES
+    file = shop.folder / "compose.yaml"
     # The simulated engine would take a tag and its digest for two images.
     own, shared = images = [f"{name}:1@sha256:{name * 64}" for name in "ab"]
     services = {image[0]: {"image": image, "deploy": {"mode": "global"}} for image in images}

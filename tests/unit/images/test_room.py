@@ -12,7 +12,9 @@ from swarmd.ports import DiskSpace
 
 class Disk:
     def __init__(self, used: int, old: int) -> None:
-        self.used, self.old, self.written = used, old, 0
+        self.used = used
+        self.old = old
+        self.written = 0
         self.guard = PullGuard(self.measure, self.free)
 
     async def measure(self) -> DiskSpace:
@@ -21,7 +23,8 @@ class Disk:
     async def free(self) -> bool:
         if not self.old:
             return False
-        self.used, self.old = self.used - 50, self.old - 1
+        self.used = self.used - 50
+        self.old = self.old - 1
         return True
 
     async def pull(self) -> str:

@@ -43,8 +43,10 @@ def test_ports_are_mapped_and_a_conflict_gets_a_step() -> None:
     ],
 )
 def test_a_priority_class_applies_in_all_namespaces(name: str, priority: str | None) -> None:
-    one, other = app(priorityClassName=name), app("b")
-    one["metadata"]["namespace"], other["metadata"]["namespace"] = "one", "other"
+    one = app(priorityClassName=name)
+    other = app("b")
+    one["metadata"]["namespace"] = "one"
+    other["metadata"]["namespace"] = "other"
     classes = [
         manifest("PriorityClass", title, value=value, globalDefault=title == "usual")
         for title, value in {"high": 1000, "usual": 5, "low": -1}.items()

@@ -35,7 +35,8 @@ def imported(text: str) -> tuple[dict[str, Any], str]:
 
 def test_kubernetes_workloads_become_services() -> None:
     services, text = imported(SHOP)
-    web, db = services["web"], services["db"]
+    web = services["web"]
+    db = services["db"]
     assert web["entrypoint"][-1] == "/www"
     assert web["ports"] == [
         {"target": 80, "published": 30080, "protocol": "tcp", "mode": "ingress"}

@@ -18,7 +18,8 @@ def test_in_a_compose_file(digits: int) -> None:
 
 
 def test_in_an_imported_file(digits: int) -> None:
-    key, stack = "0x" + "F" * digits, Stack("files")
+    key = "0x" + "F" * digits
+    stack = Stack("files")
     text = f"{{id: a, container: {{docker: {{image: a}}}}, env: {{KEY: {key}}}}}"
     import_files(stack, [("f.yml", text)])
     assert key in stack_file(stack)

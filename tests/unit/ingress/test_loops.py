@@ -189,7 +189,8 @@ async def test_an_unreadable_firewall_is_logged_once(
 ) -> None:
     """The mesh does what it can without."""
     recorder = Recorder()
-    recorder.has_firewall, recorder.is_busy = False, True
+    recorder.has_firewall = False
+    recorder.is_busy = True
     mesh = MeshLoop(kernel(recorder), period_s=0.001)
     async with asyncio.timeout(5), beside(mesh.run()):
         mesh.follow(plane())
@@ -201,7 +202,8 @@ async def test_an_unreadable_firewall_is_logged_once(
 
 async def test_before_the_first_plane_nothing_is_written() -> None:
     recorder = Recorder()
-    mesh, vips = MeshLoop(kernel(recorder)), VipLoop(kernel(recorder))
+    mesh = MeshLoop(kernel(recorder))
+    vips = VipLoop(kernel(recorder))
     async with asyncio.timeout(5), asyncio.TaskGroup() as group:
         running = [group.create_task(loop.run()) for loop in (mesh, vips)]
         mesh.resync()

@@ -29,7 +29,8 @@ async def test_conntrack_is_swept_only_where_clients_connected_to_the_service_la
         async def forget_closed(self, backends):
             swept.extend(backends)
 
-    recorder, swept = Counting(), []
+    recorder = Counting()
+    swept = []
     mesh = MeshLoop(kernel(recorder))
     steps = [
         (10, 0, 0, False),  # no client has ever connected

@@ -30,7 +30,8 @@ class Host(Recorder):
 @pytest.mark.parametrize("has_bridge_gone", [False, True])
 @in_virtual_time
 async def test_dropping_the_guard_of_a_removed_bridge_is_no_repair(has_bridge_gone):
-    host, repairs = Host(), Repairs()
+    host = Host()
+    repairs = Repairs()
     mesh = MeshLoop(kernel(host), repairs=repairs)
     async with beside(mesh.run()):
         for wanted in (plane(), replace(plane(), networks=(plane().ingress,))):
@@ -103,7 +104,8 @@ class ConvergedHost(Recorder):
 )
 @in_virtual_time
 async def test_a_loss_is_reported_although_the_plane_has_changed(lost, repair):
-    host, changed = ConvergedHost(plane()), replace(plane(), services=())
+    host = ConvergedHost(plane())
+    changed = replace(plane(), services=())
     assert await repairs_during_change(host, plane(), changed, getattr(host, lost).pop) == [repair]
 
 

@@ -32,7 +32,8 @@ def host_rules(wanted, taken=NONE_TAKEN):
 
 
 def test_a_backend_that_leaves_changes_the_chain_of_its_port_and_nothing_else() -> None:
-    before, after = HostTables().of(plane()), HostTables().of(without_tasks(plane(), {WEB_2}))
+    before = HostTables().of(plane())
+    after = HostTables().of(without_tasks(plane(), {WEB_2}))
     text = "".join(map(changes, before, after))
     assert [" ".join(line.split()[:5]) for line in text.splitlines()] == [
         "flush chain ip swarmd tcp_8080",
@@ -131,7 +132,8 @@ def test_a_port_without_backends_is_left_to_the_host_which_refuses() -> None:
 
 
 def test_a_port_that_wakes_its_service_counts_and_drops_from_the_first_plane_on() -> None:
-    empty, change = without_tasks(plane(), {WEB_1, WEB_2}), msgspec.structs.replace
+    empty = without_tasks(plane(), {WEB_1, WEB_2})
+    change = msgspec.structs.replace
     port = PlanePort(protocol="udp", published_port=53, target_port=53, wakes=True)
     text = host_rules(change(empty, services=(change(empty.services[0], ports=(port,)),)))
     assert lines(text, "udp_53", "counter name")

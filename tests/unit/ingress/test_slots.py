@@ -15,7 +15,8 @@ from tests.planes import HostTables, backends_at, plane, with_replicas
 from tests.unit.ingress.helpers.loops import Recorder, kernel, task
 from tests.virtual import in_virtual_time
 
-BASE, PIDS = plane(3), (7, 8, 9)
+BASE = plane(3)
+PIDS = (7, 8, 9)
 ALL = with_replicas(BASE, range(10, 40))
 LESS = with_replicas(BASE, [n for n in range(10, 40) if n != 15])
 REPLACED = with_replicas(BASE, [n for n in range(10, 41) if n != 15])
@@ -24,9 +25,12 @@ REPLACED = with_replicas(BASE, [n for n in range(10, 41) if n != 15])
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(4))
 def test_each_backend_has_one_slot_and_the_fallback_gets_little_more_than_its_share(seed):
-    draw, targets, addresses = random.Random(seed), NO_TARGETS, set()
+    draw = random.Random(seed)
+    targets = NO_TARGETS
+    addresses = set()
     for _ in range(400):
-        share, step = draw.choice((0.2, 0.5, 0.8)), draw.choice((1, 1, 1, 5, 200))
+        share = draw.choice((0.2, 0.5, 0.8))
+        step = draw.choice((1, 1, 1, 5, 200))
         for _ in range(step):
             number = draw.randrange(draw.choice((15, 250)))
             (addresses.add if draw.random() < share else addresses.discard)(f"10.0.0.{number}")
@@ -49,7 +53,8 @@ def test_each_backend_has_one_slot_and_the_fallback_gets_little_more_than_its_sh
 def test_a_large_service_grows_and_is_updated_with_few_new_rules():
     """A new rule makes the kernel read the whole map."""
     backends = backends_at([f"10.0.{n // 200}.{n % 200}" for n in range(2200)])
-    targets, rules = NO_TARGETS, set()
+    targets = NO_TARGETS
+    rules = set()
     grown = (backends[:end] for end in range(1000, 1200))
     for some in (*grown, *(backends[start : start + 1200] for start in range(1000))):
         targets = targets.following(some, IPV4)
@@ -84,7 +89,8 @@ class Batching(Recorder):
 
     def __init__(self, spoil=lambda done: done):
         super().__init__()
-        self.batches, self._spoil = [], spoil
+        self.batches = []
+        self._spoil = spoil
 
     async def nft_each(self, text, pids, table=""):
         self.batches.append((text, list(pids)))
@@ -137,7 +143,8 @@ async def test_only_the_container_that_sent_udp_gets_its_flows_moved():
 
 
 def test_a_failed_build_of_rules_is_not_cached():
-    rules, broken = HostTables(), with_replicas(BASE, [*range(10, 20), 256])
+    rules = HostTables()
+    broken = with_replicas(BASE, [*range(10, 20), 256])
     rules.of(ALL)
     for _ in range(2):
         with pytest.raises(ValueError, match=r"10\.0\.0\.256"):

@@ -16,7 +16,8 @@ from tests.unit.ingress.helpers.rules import CLIENT
 from tests.unit.ingress.helpers.udp_flows import UDP, with_udp
 from tests.virtual import in_virtual_time
 
-EARLY, LOOPBACK = UdpFlow("192.0.2.1", 8053), UdpFlow("127.0.0.53", 8053)
+EARLY = UdpFlow("192.0.2.1", 8053)
+LOOPBACK = UdpFlow("127.0.0.53", 8053)
 SERVED = UdpFlow("192.0.2.1", 8053, "10.0.0.101")
 #: To another host, to another port, and to a port that the engine publishes.
 FOREIGN = {UdpFlow("192.0.2.7", 8053), UdpFlow("192.0.2.1", 9), UdpFlow("192.0.2.1", 9, "10.0.0.9")}
@@ -48,7 +49,8 @@ async def deleted(steps, flows, family=IPV4):
 
 
 async def test_untranslated_flows_go_once_when_their_port_begins_to_be_served():
-    flows, served = {EARLY, LOOPBACK, SERVED, *FOREIGN}, (with_udp(), NONE_TAKEN)
+    flows = {EARLY, LOOPBACK, SERVED, *FOREIGN}
+    served = (with_udp(), NONE_TAKEN)
     unserved = without_tasks(with_udp(), {WEB_1, WEB_2}), NONE_TAKEN
     for before in ([], [(plane(), NONE_TAKEN)], [served, unserved], [(with_udp(), Taken(PORT))]):
         assert await deleted([*before, served], flows) == {EARLY, LOOPBACK}
@@ -75,7 +77,8 @@ async def test_translated_flows_go_with_their_port():
 async def test_a_containers_flows_go_if_they_missed_a_virtual_address_or_outlast_its_backends():
     host = Host()
     (vip,) = plane().services[0].networks[-1].virtual_ips
-    served, outside = UdpFlow(vip, 53, "10.0.1.101"), UdpFlow("192.0.2.7", 53)
+    served = UdpFlow(vip, 53, "10.0.1.101")
+    outside = UdpFlow("192.0.2.7", 53)
     vips = VipLoop(host)
     vips.follow_tasks([CLIENT])
     async with beside(vips.run()):

@@ -25,7 +25,8 @@ def test_only_ports_that_are_published_by_udp_count() -> None:
 
 
 def test_adding_a_backend_moves_no_flow() -> None:
-    all_, one = published_ways(with_udp()), published_ways(without_tasks(with_udp(), {WEB_2}))
+    all_ = published_ways(with_udp())
+    one = published_ways(without_tasks(with_udp(), {WEB_2}))
     assert has_lost(all_, one)
     assert has_lost(all_, {})
     assert not has_lost(one, all_)

@@ -8,7 +8,8 @@ from swarmd.model.ids import TaskID
 from swarmd.model.networking.dataplane import Endpoint
 from tests.planes import NODES, HostTables, plane
 
-OLD, NEW = "10.0.0.101", "10.0.0.103"
+OLD = "10.0.0.101"
+NEW = "10.0.0.103"
 ZONES = Set("zones", "typeof ether saddr : ct original zone", frozenset())
 
 

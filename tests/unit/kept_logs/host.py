@@ -37,7 +37,9 @@ class Host:
     """Also the engine and the clock."""
 
     def __init__(self, folder: Path) -> None:
-        self.folder, self.files, self.now = folder, Files(folder), NOW
+        self.folder = folder
+        self.files = Files(folder)
+        self.now = NOW
         self.tasks: dict[str, Local] = {}
         #: by container; an error is raised when the reading gets there, and None hangs
         self.written: dict[str, list[LogChunk | EngineError | None]] = {}

@@ -142,7 +142,8 @@ def test_a_node_cannot_speak_for_another(shop: Shop) -> None:
         third_sends(shop, lambda: [Batch(origins=(origin,), lines=((0, line),))])
         return shop(SEARCH)
 
-    own, foreign = origin_on(shop, "h3"), origin_on(shop, "h1")
+    own = origin_on(shop, "h3")
+    foreign = origin_on(shop, "h1")
     for ran in (
         search(foreign),
         search(own, LINE + b"\nweb.0.x@h1    | broken"),

@@ -286,7 +286,8 @@ async def test_logs_give_way_after_images_and_only_on_their_disk(host: Host, mon
     freed = asyncio.Event()
     host.ran("t1", {0: "crash"})
     await host.remove("t1")
-    host.files.free_bytes, host.keeper.free_images = 0, free_images
+    host.files.free_bytes = 0
+    host.keeper.free_images = free_images
     async with asyncio.TaskGroup() as group:
         running = group.create_task(host.keeper.run())
         await freed.wait()

@@ -205,7 +205,9 @@ def test_only_a_new_swarm_rotates_logs_and_only_where_nobody_chose_otherwise(
     flags: str,
     wanted: object,
 ) -> None:
-    info, create, options = SimEngine.info, SimEngine.create_container, []
+    info = SimEngine.info
+    create = SimEngine.create_container
+    options = []
 
     async def described(engine: SimEngine) -> EngineInfo:
         return msgspec.structs.replace(await info(engine), has_endless_logs=is_endless)

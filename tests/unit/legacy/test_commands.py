@@ -45,7 +45,8 @@ def test_a_service_is_pinned_updated_and_removed(tmp_path, capsys):
         "DELETE /services/s1": Answer({"message": "busy"}, 500),
     }
     with serving(tmp_path, answers) as canned:
-        client, spec = Client(canned.host), {"TaskTemplate": {"ContainerSpec": {"Image": "web:1"}}}
+        client = Client(canned.host)
+        spec = {"TaskTemplate": {"ContainerSpec": {"Image": "web:1"}}}
         spec, warning = old("cli.registry:pinned")(client, spec, {})
         assert (spec["TaskTemplate"]["ContainerSpec"]["Image"], warning) == (f"web:1@{DIGEST}", "")
         old("cli.service:post_update")(client, SERVICE, spec, warning="ours")
@@ -88,7 +89,8 @@ def test_the_list_of_tasks_is_returned_and_not_printed(capsys):
 
 
 def test_a_compose_file_is_loaded_through_the_old_forms(monkeypatch, tmp_path):
-    reader, translate = old("compose.reader:Reader"), old("compose.legacy:translate_single_host")
+    reader = old("compose.reader:Reader")
+    translate = old("compose.legacy:translate_single_host")
 
     def make_reader(**fields):
         del fields["extended"]
@@ -107,7 +109,8 @@ def test_a_compose_file_is_loaded_through_the_old_forms(monkeypatch, tmp_path):
 
 
 def test_imports_make_checks_and_match_selectors():
-    stack, source = old("importing.stack:Stack"), Field({}, "file")
+    stack = old("importing.stack:Stack")
+    source = Field({}, "file")
     assert stack(".").network_check(source, "tcp", 80, "") is None
     command = stack(".", has_network_checks=True).network_check(source, "http", 80, "up", ["A: b"])
     assert "--header 'A: b' http://127.0.0.1:80/up" in command[1]

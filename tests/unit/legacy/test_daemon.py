@@ -107,7 +107,8 @@ def test_renamed_members_lead_to_their_successors(swarm):
 
 
 def test_handlers_answer_for_a_daemon(swarm):
-    daemon, run = swarm.second.daemon, swarm.loop.run_until_complete
+    daemon = swarm.second.daemon
+    run = swarm.loop.run_until_complete
     request = Request(method="POST", target="/", version=API)
     answer = run(old("api.swarm:SwarmHandlers")(daemon).init(request))
     assert json.loads(answer.body) == daemon.own_id()
@@ -116,7 +117,8 @@ def test_handlers_answer_for_a_daemon(swarm):
 
 
 async def test_the_loops_of_a_node_are_run_without_their_later_arguments():
-    stores, manager = [], SimpleNamespace(store="store")
+    stores = []
+    manager = SimpleNamespace(store="store")
 
     async def follow_role(on_manager):
         on_manager(manager)
@@ -142,7 +144,8 @@ async def test_the_loops_of_a_node_are_run_without_their_later_arguments():
 
 
 async def test_real_ports_are_completed_from_the_disk_and_the_engine(tmp_path):
-    disk, engine = FileDisk(tmp_path), DockerEngine(str(tmp_path / "engine.sock"))
+    disk = FileDisk(tmp_path)
+    engine = DockerEngine(str(tmp_path / "engine.sock"))
     ports = old("daemon.ports:Ports")(
         **dict.fromkeys(PORTS.split()) | {"disk": disk, "engine": engine}
     )

@@ -16,10 +16,12 @@ from tests.unit.legacy.paths import old
 
 
 def test_a_rollback_goes_to_the_previous_spec():
-    scene, rollback = Scene(release("v1")), old("dispatcher.control.rollback")
+    scene = Scene(release("v1"))
+    rollback = old("dispatcher.control.rollback")
     assert rollback.obstacle(scene.tables, scene.service()) == "no previous spec is available"
     scene.ship(release("v2"))
-    view, service = scene.tables, scene.service()
+    view = scene.tables
+    service = scene.service()
     assert rollback.obstacle(view, service) == ""
     service = rollback.rolled_back(view, service, view.time, "why", is_manual=True)
     assert (view.spec(service).image, service.update_status.message) == ("v1", "why")
@@ -27,11 +29,9 @@ def test_a_rollback_goes_to_the_previous_spec():
 
 def test_passes_need_no_time():
     scene = Scene(release("v1", labels={"swarmd.sticky": "yes"}))
-    view, service, revisions = (
-        scene.tables,
-        scene.service(),
-        old("dispatcher.control.revisions"),
-    )
+    view = scene.tables
+    service = scene.service()
+    revisions = old("dispatcher.control.revisions")
     assert list(old("dispatcher.control.homes:bind_homes")(view, service)) == []
     _, put = revisions.renewed(view, service, {"old": SimpleNamespace(id="new")})
     assert put.record.previous_spec_version == service.spec_version
@@ -50,7 +50,8 @@ def test_explanations_are_made_without_their_later_fields():
 
 @pytest.mark.parametrize("has_survived", [False, True])
 def test_a_signalled_task_is_cut_off_when_the_engine_falls_silent(has_survived):
-    worker, machine = worker_with(task(1), task(2)), Machine(IMAGE)
+    worker = worker_with(task(1), task(2))
+    machine = Machine(IMAGE)
     settle(worker, machine)
     worker.signalled("t1")
     assert [local.is_signalled for local in worker.tasks()] == [True, False]

@@ -65,7 +65,8 @@ def test_a_module_that_was_split_lists_all_its_names():
 def test_swarmd_and_other_programs_get_the_same_object():
     for path in (*KEYWORDS, *ADAPTERS):
         module, name = re.match(r"(.+):(\w+)", path).groups()
-        own, other = {"__name__": "swarmd.own"}, {"__name__": "other"}
+        own = {"__name__": "swarmd.own"}
+        other = {"__name__": "other"}
         for importer in (own, other):
             exec(f"from swarmd.{module} import {name}", importer)  # noqa: S102
         assert own[name] is other[name], path

@@ -15,8 +15,10 @@ MAC = "02:00:00:00:00:01"
 
 
 async def test_the_simulated_listings_are_parsed_back_into_the_kernels_state():
-    state, observe = old("sim.kernel:KernelState")("192.0.2.1"), old("overlay.observe")
-    bridge, port = bridge_name(plane().ingress.vni), vxlan_name(plane().ingress.vni)
+    state = old("sim.kernel:KernelState")("192.0.2.1")
+    observe = old("overlay.observe")
+    bridge = bridge_name(plane().ingress.vni)
+    port = vxlan_name(plane().ingress.vni)
     state.add_bridge(bridge, {})
     for line in (
         f"link add {port} mtu 1450 type vxlan id 7 local 192.0.2.1 dstport 4789 nolearning",
@@ -39,7 +41,8 @@ async def test_the_simulated_listings_are_parsed_back_into_the_kernels_state():
         port
     ]
     assert {route.dev for route in observe.read_routes(await output(*observe.ROUTES))} == {bridge}
-    mesh, addresses = old("ingress.routes"), old("daemon.addresses")
+    mesh = old("ingress.routes")
+    addresses = old("daemon.addresses")
     assert mesh.read_routes(await output(*mesh.ROUTES), await output(*mesh.RULES)) == wanted_routes(
         plane()
     )
@@ -65,7 +68,8 @@ def test_links_and_routes_have_their_old_fields():
 
 
 def test_a_task_is_attached_by_the_listing_of_its_links():
-    ends, task = old("overlay.ends"), SimpleNamespace(pid=42, addresses={"n": ("10.0.0.2",)})
+    ends = old("overlay.ends")
+    task = SimpleNamespace(pid=42, addresses={"n": ("10.0.0.2",)})
     assert ends.ends_command(task)[:3] == ("nsenter", "-t", "42")
     listed = json.dumps([{"address": ends.mac_of(("10.0.0.2",)), "link_index": 5}])
     links = {"veth": old("overlay.observe:Link")(name="veth", index=5)}
@@ -75,7 +79,8 @@ def test_a_task_is_attached_by_the_listing_of_its_links():
 def test_listeners_are_read_from_the_output_of_ss():
     listed = 'LISTEN 0 9 127.0.0.1:80 *:* users:(("nginx",pid=7,fd=3))\nLISTEN 0 9 [::]:80 *:*\n'
     listeners = old("ingress.reserve:listeners")
-    (ipv4,), (ipv6,) = listeners(listed, ()), listeners(listed, (), is_ipv6=True)
+    (ipv4,) = listeners(listed, ())
+    (ipv6,) = listeners(listed, (), is_ipv6=True)
     assert (str(ipv4), ipv4.is_inside) == ("nginx (pid 7) on 127.0.0.1", True)
     assert (str(ipv6), ipv6.is_inside) == ("a program on ::", False)
     assert listeners(listed, {"127.0.0.1"}) == []
@@ -93,7 +98,8 @@ def test_ports_are_on_all_addresses_of_a_family():
 
 
 def test_a_full_quota_refuses_instead_of_evicting():
-    quota, entry = old("net.guests:Quota")("guests", 3, 3), old("net.guests:QuotaEntry")()
+    quota = old("net.guests:Quota")("guests", 3, 3)
+    entry = old("net.guests:QuotaEntry")()
     assert [quota.enter("192.0.2.1") for _ in range(4)] == [True, True, True, False]
     assert not entry.take(quota, "192.0.2.2")
     quota.leave("192.0.2.1")
@@ -102,7 +108,8 @@ def test_a_full_quota_refuses_instead_of_evicting():
 
 @pytest.mark.parametrize("kind", [tuple, Revised])
 def test_a_noted_difference_is_returned(kind):
-    before, after = kind([1, 2]), kind([1, 3])
+    before = kind([1, 2])
+    after = kind([1, 3])
     old("model.planechanges:note_difference")(before, after, ((2,), (3,)))
     assert differing(before, after) == ((2,), (3,))
 

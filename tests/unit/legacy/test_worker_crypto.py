@@ -17,7 +17,8 @@ from swarmd.ports import SINCE
 from tests.fuzz.certificates import with_byte
 from tests.unit.ca.helpers.crypto import CRYPTO, DAY, NOW, ROOT, facts
 
-KEY, NONCE = bytes(range(32)), bytes(range(12))
+KEY = bytes(range(32))
+NONCE = bytes(range(12))
 NEXT_ROOT = CRYPTO.new_root("cluster", NOW)
 
 
@@ -47,7 +48,8 @@ def test_both_encrypt_alike(size, kind):
 @pytest.mark.parametrize("data", [b"", b"alive"])
 def test_any_changed_bit_and_any_cut_is_refused_and_loads_nothing(port, caplog, data):
     whole = KEY + NONCE + CRYPTO.seal(KEY, NONCE, data)
-    number, size = int.from_bytes(whole), len(whole)
+    number = int.from_bytes(whole)
+    size = len(whole)
     changed = [(number ^ 1 << bit).to_bytes(size) for bit in range(8 * size)]
     for text in changed + [whole[:end] for end in range(len(KEY), size)]:
         with pytest.raises(WireError):
@@ -87,14 +89,16 @@ def test_both_read_the_same_facts(fields):
 
 
 def test_both_find_the_same_issuer_at_each_step_of_a_rotation():
-    old, new = ROOT[0], NEXT_ROOT[0]
+    old = ROOT[0]
+    new = NEXT_ROOT[0]
     for certificate in (issue(), issue(NEXT_ROOT) + CRYPTO.cross_sign(new, ROOT, NOW), old):
         for trusted in (old, new, old + new, new + old):
             assert certificates.issuer(certificate, trusted) == CRYPTO.issuer(certificate, trusted)
 
 
 def test_a_changed_certificate_has_no_issuer():
-    certificate, choices = issue(), random.Random(1)
+    certificate = issue()
+    choices = random.Random(1)
     for position in range(400):
         text = with_byte(certificate, position, choices.randrange(256)).decode()
         with contextlib.suppress(libcrypto.NeedsFallbackError):

@@ -10,7 +10,8 @@ from tests.virtual import in_virtual_time
 
 @in_virtual_time
 async def test_a_bell_rung_while_nobody_waits_wakes_the_next_wait() -> None:
-    loop, bell = asyncio.get_running_loop(), Bell()
+    loop = asyncio.get_running_loop()
+    bell = Bell()
     bell.ring()
     await bell.wait(10)
     assert loop.time() == 0
@@ -20,7 +21,8 @@ async def test_a_bell_rung_while_nobody_waits_wakes_the_next_wait() -> None:
 
 @in_virtual_time
 async def test_a_timed_event_keeps_its_timer_until_it_fires_or_is_cancelled() -> None:
-    loop, event = asyncio.get_running_loop(), TimedEvent()
+    loop = asyncio.get_running_loop()
+    event = TimedEvent()
     event.start_timer(1)
     event.start_timer(2)
     await event.wait()

@@ -12,11 +12,13 @@ from swarmd.lib.layered import Layered, Members, changed_keys, edited, fork
 def test_every_fork_has_the_content_and_order_of_a_copied_dict(seed, monkeypatch):
     monkeypatch.setattr(layered, "PLAIN_SIZE", 8)
     monkeypatch.setattr(layered, "LAYER_SIZE", 12)
-    chance, keys = random.Random(seed), range(20)
+    chance = random.Random(seed)
+    keys = range(20)
     versions = [(dict.fromkeys(keys, 0), dict.fromkeys(keys, 0))]
     for number in range(200):
         source, content = chance.choice(versions[-3:])
-        table, expected = fork(source), dict(content)
+        table = fork(source)
+        expected = dict(content)
         for key in chance.choices(keys, k=4):
             if chance.random() < 0.4:
                 assert table.pop(key, None) == expected.pop(key, None)
@@ -38,7 +40,8 @@ def test_every_fork_has_the_content_and_order_of_a_copied_dict(seed, monkeypatch
 def test_edited_tables_and_sets_differ_as_plain_ones_do(seed, monkeypatch):
     monkeypatch.setattr(layered, "COMPARED_SIZE", 4)
     monkeypatch.setattr(layered, "LAYER_SIZE", 12)
-    chance, keys = random.Random(seed), range(20)
+    chance = random.Random(seed)
+    keys = range(20)
     versions = [({}, Members(), {})]
     for _ in range(200):
         table, members, content = chance.choice(versions[-3:])
@@ -47,7 +50,8 @@ def test_edited_tables_and_sets_differ_as_plain_ones_do(seed, monkeypatch):
             key: chance.choice((None, 1)) for key in chance.choices(keys, k=chance.randrange(4))
         }
         expected = {key: value for key, value in content.items() if key not in gone} | come
-        new, more = edited(table, gone, come), members.edited(gone, come)
+        new = edited(table, gone, come)
+        more = members.edited(gone, come)
         assert (new is table) == (expected == content)
         other, others, theirs = chance.choice(versions[-5:])
         differing = {key for key, _ in theirs.items() ^ expected.items()}
@@ -64,9 +68,11 @@ def test_edited_tables_and_sets_differ_as_plain_ones_do(seed, monkeypatch):
 
 
 def test_a_large_table_that_is_written_in_batches_is_seldom_copied_whole():
-    table, merges = fork(dict.fromkeys(range(50_000))), 0
+    table = fork(dict.fromkeys(range(50_000)))
+    merges = 0
     for batch in range(60):
-        base, table = table.layers[0], fork(table)
+        base = table.layers[0]
+        table = fork(table)
         merges += table.layers[0] is not base
         table.update(dict.fromkeys(range(300 * batch, 300 * batch + 300), batch))
     assert 1 <= merges <= 4

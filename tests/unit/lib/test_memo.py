@@ -30,7 +30,8 @@ def test_something_is_made_once_of_each_object_however_many_there_are() -> None:
 def test_equal_objects_are_two() -> None:
     make = Counted()
     remembered = Memo(make)
-    first, second = Thing("a"), Thing("a")
+    first = Thing("a")
+    second = Thing("a")
     assert (remembered(first), remembered(second)) == ("A", "A")
     assert make.made == ["a", "a"]
 

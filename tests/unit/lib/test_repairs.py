@@ -45,7 +45,8 @@ def test_checks_that_are_always_slow_run_less_often_until_one_is_quick():
 
 
 def test_only_a_repeated_failure_becomes_a_warning_and_none_is_said_twice() -> None:
-    repairs, known = Repairs(), ["WARNING: no VXLAN"]
+    repairs = Repairs()
+    known = ["WARNING: no VXLAN"]
     for expected in ((), ("WARNING: no NAT",)):
         repairs.ended("ports", "no NAT")
         repairs.ended("networks", "no VXLAN")

@@ -4,7 +4,10 @@ import struct
 
 from swarmd.linux.networking.netlink import deleted, touched
 
-NEWLINK, DELLINK, NEWRULE, DELRULE = 16, 17, 32, 33
+NEWLINK = 16
+DELLINK = 17
+NEWRULE = 32
+DELRULE = 33
 
 
 def message(kind: int, name: bytes | None) -> bytes:

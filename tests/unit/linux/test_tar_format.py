@@ -80,8 +80,10 @@ async def test_a_time_around_1970_is_kept(tmp_path: Path, file: Path, time_ns: i
 def test_an_acl_that_would_be_lost_is_refused(
     tmp_path: Path, headers: dict[str, str], size: int, *, is_refused: bool
 ) -> None:
-    first, second = tarfile.TarInfo("first"), tarfile.TarInfo("second")
-    first.size, second.pax_headers = size, {f"SCHILY.{key}": headers[key] for key in headers}
+    first = tarfile.TarInfo("first")
+    second = tarfile.TarInfo("second")
+    first.size = size
+    second.pax_headers = {f"SCHILY.{key}": headers[key] for key in headers}
     with tarfile.open(inner := tmp_path / "inner.tar", "w") as archive:
         archive.addfile(first, io.BytesIO(b"x" * size))
         archive.addfile(second)

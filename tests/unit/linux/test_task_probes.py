@@ -83,7 +83,8 @@ async def test_a_server_that_hangs_passes_only_a_tcp_probe() -> None:
 
 @pytest.mark.usefixtures("here")
 async def test_https_takes_any_certificate_and_names_its_host(tmp_path: Path) -> None:
-    key, name = ec.generate_private_key(ec.SECP256R1()), x509.Name.from_rfc4514_string("CN=other")
+    key = ec.generate_private_key(ec.SECP256R1())
+    name = x509.Name.from_rfc4514_string("CN=other")
     past = datetime(2020, 1, 1, tzinfo=UTC)
     expired = x509.CertificateBuilder(name, name, key.public_key(), 1, past, past)
     (pem := tmp_path / "pem").write_bytes(

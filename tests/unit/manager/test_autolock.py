@@ -235,7 +235,8 @@ def test_a_crash_after_a_full_disk_leaves_raft_files_that_the_identity_opens(
     scene: Scene, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Nothing is sealed with a key that is in memory alone; and the one that lay open is replaced."""
-    write, has_room = SimDisk.write, True
+    write = SimDisk.write
+    has_room = True
 
     def written(disk: SimDisk, name: str, data: bytes) -> None:
         if name == "node.json" and not has_room:
@@ -322,7 +323,8 @@ def test_the_key_from_before_the_lock_does_not_open_the_raft_files(scene: Scene)
 def test_the_first_manager_unlocked_after_a_power_cut_shows_the_key(swarm: Swarm) -> None:
     async def story() -> None:
         await swarm.of_managers()
-        world, first = swarm.world, swarm.first
+        world = swarm.world
+        first = swarm.first
         assert first.daemon is not None
         key = await lock(first.daemon)
         await asyncio.sleep(5)

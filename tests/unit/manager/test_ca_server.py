@@ -43,8 +43,10 @@ class Desk:
         cluster = daemon.view().cluster
         assert manager is not None
         assert cluster is not None
-        self.daemon, self.authority = daemon, manager.authority
-        secrets, root = cluster.join_secrets, cluster.root_certificate
+        self.daemon = daemon
+        self.authority = manager.authority
+        secrets = cluster.join_secrets
+        root = cluster.root_certificate
         self.tokens = {
             Role.MANAGER: join_token(root, secrets.manager),
             Role.WORKER: join_token(root, secrets.worker),

@@ -88,8 +88,10 @@ def test_fields_that_an_older_manager_dropped_are_back_when_the_level_rises(swar
     async def story() -> None:
         await swarm.of_managers()
         await asyncio.sleep(5)
-        leader, follower = manager_of(swarm.first).store, manager_of(swarm.second).store
-        node, cluster = swarm.node(swarm.first), leader.view().cluster
+        leader = manager_of(swarm.first).store
+        follower = manager_of(swarm.second).store
+        node = swarm.node(swarm.first)
+        cluster = leader.view().cluster
         assert node.description is not None
         assert cluster is not None
         replace = msgspec.structs.replace

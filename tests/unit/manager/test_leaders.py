@@ -80,7 +80,8 @@ async def test_a_new_certificate_leaves_no_idle_connection_behind() -> None:
 
 async def test_a_certificate_that_is_renewed_during_a_handshake_is_not_used_on() -> None:
     """A promoted node would go on calling as a worker."""
-    certificates, shown = ["worker"], []
+    certificates = ["worker"]
+    shown = []
 
     class Renewing(_Deaf):
         async def connect(self, address: Address, credentials: Credentials) -> Connection:

@@ -29,7 +29,8 @@ def find_leader(shop: Shop):
 
 
 def test_a_lone_manager_tells_once_across_its_restarts_and_says_when_it_is_over(shop):
-    world, (first, second, third) = shop.swarm.world, shop.swarm.world.machines
+    world = shop.swarm.world
+    (first, second, third) = shop.swarm.world.machines
     add(shop, "team", "--stack other")
     add(shop, "muted")
     shop.ok("notify mute --for 1h muted")
@@ -81,7 +82,8 @@ def test_a_manager_that_lacks_only_the_leader_leaves_the_report_to_it(shop):
 
 
 def test_a_short_loss_is_not_told(shop):
-    world, (first, _, third) = shop.swarm.world, shop.swarm.world.machines
+    world = shop.swarm.world
+    (first, _, third) = shop.swarm.world.machines
     for machine in (first, third):
         world.kill(machine)
     shop.wait(15)

@@ -47,7 +47,8 @@ def test_a_leader_that_was_cut_off_tells_nobody_what_was_before(seed: int) -> No
     async def story() -> None:
         await swarm.found()
         await swarm.of_managers()
-        old, others = swarm.first, (swarm.second, swarm.third)
+        old = swarm.first
+        others = (swarm.second, swarm.third)
         swarm.cut_off(old)
         assert await swarm.world.until(lambda: any(map(leads, others)), WITHIN_S)
         new = next(filter(leads, others))

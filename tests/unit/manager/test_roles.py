@@ -37,7 +37,8 @@ def test_a_manager_demoted_and_promoted_while_it_was_cut_off_is_one_again(swarm:
 
     async def story() -> None:
         await swarm.of_managers()
-        world, third = swarm.world, swarm.third
+        world = swarm.world
+        third = swarm.third
         swarm.cut_off(third)
         await swarm.give(third, Role.WORKER)
         assert await world.until(lambda: swarm.node(third).member is None, WITHIN_S)
@@ -53,7 +54,8 @@ def test_a_manager_demoted_and_promoted_while_it_was_cut_off_is_one_again(swarm:
 
 def test_a_worker_promoted_on_a_full_disk_works_on_until_there_is_room(swarm: Swarm) -> None:
     async def story() -> None:
-        second, daemon = swarm.second, swarm.second.daemon
+        second = swarm.second
+        daemon = swarm.second.daemon
         await swarm.join(second, Role.WORKER)
         second.host.disk.is_full = True
         await swarm.give(second, Role.MANAGER)
@@ -73,7 +75,9 @@ def test_a_manager_demoted_while_its_disk_was_full_starts_again(swarm: Swarm) ->
 
     async def story() -> None:
         await swarm.of_managers()
-        world, second, disk = swarm.world, swarm.second, swarm.second.host.disk
+        world = swarm.world
+        second = swarm.second
+        disk = swarm.second.host.disk
         disk.is_full = True
         await swarm.give(second, Role.WORKER)
         assert await world.until(lambda: "raft/id" not in disk.files, WITHIN_S)
@@ -99,7 +103,8 @@ def test_a_manager_that_has_not_heard_of_its_demotion_does_not_enlist_again(swar
 
     async def story() -> None:
         await swarm.of_managers()
-        world, third = swarm.world, swarm.third
+        world = swarm.world
+        third = swarm.third
         world.kill(third)
         await swarm.give(third, Role.WORKER)
         assert await world.until(lambda: swarm.node(third).role is Role.WORKER, WITHIN_S)
@@ -119,7 +124,9 @@ def test_a_worker_that_was_cut_off_while_another_manager_came_to_lead_finds_it(
     """None of the managers that it knows leads, and the one that leads it does not know (seed 6)."""
 
     async def story() -> None:
-        world, first, third = swarm.world, swarm.first, swarm.third
+        world = swarm.world
+        first = swarm.first
+        third = swarm.third
         await swarm.join(third, Role.WORKER)
         swarm.cut_off(third)
         await swarm.join(swarm.second, Role.MANAGER)
@@ -143,7 +150,8 @@ def test_a_worker_gets_another_certificate_before_its_own_has_ended(swarm: Swarm
     """After five sixths of its life; until then nobody refused the one that it had."""
 
     async def story() -> None:
-        world, third = swarm.world, swarm.third
+        world = swarm.world
+        third = swarm.third
         await swarm.join(third, Role.WORKER)
         assert await world.until(lambda: swarm.node(third).status.state is NodeState.READY, 30)
         before = swarm.node(third)
@@ -170,7 +178,8 @@ def test_a_node_that_was_away_until_its_certificate_ended_says_how_to_come_back(
     swarm: Swarm, role: Role
 ) -> None:
     async def story() -> None:
-        world, third = swarm.world, swarm.third
+        world = swarm.world
+        third = swarm.third
         await swarm.join(third, role)
         assert await world.until(lambda: swarm.node(third).status.state is NodeState.READY, 30)
         world.kill(third)

@@ -47,7 +47,8 @@ def test_all_nodes_get_another_root_and_nothing_of_the_former_one_counts(swarm: 
         manager = swarm.first.daemon.node.manager
         assert manager is not None
         await asyncio.sleep(5)
-        old, term = cluster_of(swarm.first), manager.raft.leading_term()
+        old = cluster_of(swarm.first)
+        term = manager.raft.leading_term()
         before = await inspected(swarm.first.daemon)
         await rotate(swarm.first.daemon)
         during = await inspected(swarm.first.daemon)
@@ -181,7 +182,8 @@ def test_a_root_that_was_made_after_the_last_change_is_valid(
         daemon = swarm.first.daemon
         assert daemon is not None
         await asyncio.sleep(10)
-        crypto, made = daemon._ports.crypto, daemon._ports.clock.wall()
+        crypto = daemon._ports.crypto
+        made = daemon._ports.clock.wall()
         await asyncio.sleep(1)  # cluster time follows the clock, but not to the nanosecond
         assert daemon.view().time < made
         root = crypto.new_root("acme", made)
@@ -212,7 +214,8 @@ async def _with_external_ca(swarm: Swarm) -> tuple[str, str]:
     for machine in (swarm.second, swarm.third):
         await swarm.join(machine, Role.WORKER)
     await asyncio.sleep(5)
-    daemon, old = swarm.first.daemon, cluster_of(swarm.first)
+    daemon = swarm.first.daemon
+    old = cluster_of(swarm.first)
     assert daemon is not None
     crypto = daemon._ports.crypto
     root = crypto.new_root("acme", daemon._ports.clock.wall())
@@ -239,7 +242,8 @@ def test_an_external_ca_signs_for_all_nodes_and_the_swarm_has_no_key(swarm: Swar
 def test_a_swarm_leaves_its_external_ca_by_its_signature_or_with_its_key(swarm: Swarm) -> None:
     async def story() -> None:
         root = await _with_external_ca(swarm)
-        daemon, old = swarm.first.daemon, cluster_of(swarm.first)
+        daemon = swarm.first.daemon
+        old = cluster_of(swarm.first)
         assert daemon is not None
         await rotate(daemon)
         assert await swarm.world.until(lambda: is_over(swarm, old), WITHIN_S)

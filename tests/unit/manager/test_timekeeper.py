@@ -77,9 +77,14 @@ def test_one_wrong_clock_moves_nothing_and_is_named(site: Site) -> None:
 
 def test_a_reset_corrects_all_that_was_stored_while_the_time_was_ahead(site: Site) -> None:
     first, second, third = machines = site.form(managers=3, flags="--sticky --route a.test:80")
-    user, view = site.user, lambda: first.daemon.view()  # noqa: PLW0108 - the daemon changes
+    user = site.user
+
+    def view():
+        return first.daemon.view()  # the daemon changes
+
     user.ok(first, "swarmd token create --role read --ttl 8h old")
-    (old,), founded_at = view().cluster.tokens, view().cluster.meta.created_at
+    (old,) = view().cluster.tokens
+    founded_at = view().cluster.meta.created_at
     restart(site, dict.fromkeys(machines, 9 * DAY_S))
     user.ok(first, "swarmd token create --role read --ttl 1h new")
     user.ok(
@@ -99,7 +104,8 @@ def test_a_reset_corrects_all_that_was_stored_while_the_time_was_ahead(site: Sit
     site.check(third, managers=3)
 
     assert measure_error_s(site) < 1.5
-    now, tokens = first.host.clock.wall(), {token.name: token for token in view().cluster.tokens}
+    now = first.host.clock.wall()
+    tokens = {token.name: token for token in view().cluster.tokens}
     assert (tokens["old"], view().cluster.meta.created_at) == (old, founded_at)
     assert now < tokens["new"].expires_at < now + HOUR
     records = [list(row.each(view())) for row in ROWS]
@@ -119,13 +125,15 @@ def test_a_reset_corrects_all_that_was_stored_while_the_time_was_ahead(site: Sit
 
 def test_what_follows_a_reset_overrules_what_nodes_kept_from_before(site: Site) -> None:
     first, second, third = site.form(managers=1)
-    user, label = site.user, home_label("db", 1)
+    user = site.user
+    label = home_label("db", 1)
     restart(site, {first: 30 * DAY_S})
     user.ok(first, "swarmd swarm init --force-new-cluster")
     user.ok(first, "swarmd node promote h3")
     site.check(first, managers=2)
     user.ok(first, "swarmd volume move db.1 h3")
-    before, node = first.daemon.view(), third.daemon.node
+    before = first.daemon.view()
+    node = third.daemon.node
     issued_at = node._ports.crypto.facts(node.identity.certificate).not_before + BACK_DATE
 
     user.ok(first, RESET)
@@ -154,11 +162,13 @@ def test_a_step_forward_ends_no_lease(site: Site) -> None:
 
 
 def test_a_ca_of_routes_that_is_dated_in_the_future_is_replaced(site: Site) -> None:
-    first, user = site.swarm.first, site.user
+    first = site.swarm.first
+    user = site.user
     restart(site, {first: DAY_S})
     user.ok(first, "swarmd service create -d --replicas 0 --route a.test:80 busybox")
     user.wait(3)
-    old_ca, old_table = user.ok(first, "swarmd route ca"), first.host.proxy.table
+    old_ca = user.ok(first, "swarmd route ca")
+    old_table = first.host.proxy.table
     warning = user.run(first, RESET).err
     user.wait_until(lambda: first.host.proxy.table.certificates != old_table.certificates, 10)
     assert user.follow(first, warning) != old_ca

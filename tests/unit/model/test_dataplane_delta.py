@@ -28,8 +28,12 @@ from swarmd.model.networking.dataplane_delta import (
 from swarmd.model.networking.dataplane_diff import differing
 from swarmd.wire.packed import pack, unpack
 
-N1, N2, T1, T2 = NodeID("n1"), NodeID("n2"), TaskID("t1"), TaskID("t2")
-OLD, NEW = NetworkID("z-old"), NetworkID("a-new")
+N1 = NodeID("n1")
+N2 = NodeID("n2")
+T1 = TaskID("t1")
+T2 = TaskID("t2")
+OLD = NetworkID("z-old")
+NEW = NetworkID("a-new")
 WEB = ServiceID("web")
 PORT = PlanePort(protocol="tcp", published_port=80, target_port=8080)
 

@@ -53,6 +53,8 @@ class Pipe:
 
 def pipe(*, client: Peer, server: Peer) -> tuple[Pipe, Pipe]:
     """(the client's end, the server's end); each `peer` is who is at the other."""
-    left, right = Pipe(server), Pipe(client)
-    left.other, right.other = right, left
+    left = Pipe(server)
+    right = Pipe(client)
+    left.other = right
+    right.other = left
     return left, right

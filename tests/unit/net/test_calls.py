@@ -349,7 +349,8 @@ async def test_it_works_over_tls_too() -> None:
         await serve(connection, desk.handlers().get, anybody)
 
     network = TLSNetwork()
-    manager, worker = credentials("node-1", "manager"), credentials("node-2", "worker")
+    manager = credentials("node-1", "manager")
+    worker = credentials("node-2", "worker")
     listener = await network.listen(Address("127.0.0.1:0"), lambda: manager, accept)
     address = Address(f"127.0.0.1:{listener.port}")
     async with RpcConnection(await network.connect(address, worker)) as rpc:

@@ -13,7 +13,9 @@ class Port:
     """Numbers its connections, and notes those that had to make room."""
 
     def __init__(self, quota: Quota) -> None:
-        self.quota, self.closed, self._numbers = quota, [], itertools.count()
+        self.quota = quota
+        self.closed = []
+        self._numbers = itertools.count()
 
     def connect(self, who: str) -> bool:
         number = next(self._numbers)

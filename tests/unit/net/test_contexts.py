@@ -19,13 +19,15 @@ from swarmd.net.contexts import client_context, peer_of, server_context
 from swarmd.ports import Credentials
 from tests.unit.net.pki import anonymous, credentials, root
 
-MANAGER, WORKER = credentials("node-1", "manager"), credentials("node-2", "worker")
+MANAGER = credentials("node-1", "manager")
+WORKER = credentials("node-2", "worker")
 STRANGER = credentials("node-3", "worker", cluster_id="another")
 
 
 def shaken(server: ssl.SSLContext, client: ssl.SSLContext) -> tuple[ssl.SSLObject, ssl.SSLObject]:
     """(server's end, client's end) after the handshake.  Raises SSLError if one end refused it."""
-    to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
+    to_server = ssl.MemoryBIO()
+    to_client = ssl.MemoryBIO()
     near = server.wrap_bio(to_server, to_client, server_side=True)
     far = client.wrap_bio(to_client, to_server)
     done: set[ssl.SSLObject] = set()
@@ -43,7 +45,8 @@ def shaken(server: ssl.SSLContext, client: ssl.SSLContext) -> tuple[ssl.SSLObjec
 def only(version: ssl.TLSVersion) -> ssl.SSLContext:
     """A client that was not updated for years."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    context.check_hostname = False
+    context.verify_mode = ssl.CERT_NONE
     context.maximum_version = version
     return context
 

@@ -17,12 +17,16 @@ def test_frames_come_out_as_they_went_in_however_the_stream_is_cut(
     frames: list[bytes], cuts: list[int]
 ) -> None:
     """TCP knows no frames: any cut may arrive, one byte at a time included."""
-    decoder, out = FrameDecoder(), []
-    stream, at, turn = encoded(frames), 0, 0
+    decoder = FrameDecoder()
+    out = []
+    stream = encoded(frames)
+    at = 0
+    turn = 0
     while at < len(stream):
         size = cuts[turn % len(cuts)]
         out += decoder.feed(stream[at : at + size])
-        at, turn = at + size, turn + 1
+        at = at + size
+        turn = turn + 1
     assert out == frames
 
 

@@ -120,7 +120,8 @@ async def test_a_ca_gets_no_request_that_asks_for_more_than_a_key(
     if wish != "name":
         built = built.add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
     signed = built.sign(ec.generate_private_key(ec.SECP256R1()), SHA256())
-    plain, request = CRYPTO.new_request()[0], signed.public_bytes(Encoding.PEM).decode()
+    plain = CRYPTO.new_request()[0]
+    request = signed.public_bytes(Encoding.PEM).decode()
     ports = SimpleNamespace(crypto=CRYPTO, signers=HTTPSigners(), clock=SystemClock())
     issuing = Signer(ports, lambda: SHOWN)
     with serving(ROOT, OWN.trusted, tmp_path) as (url, asked):
@@ -142,7 +143,8 @@ async def test_a_ca_gets_no_request_that_asks_for_more_than_a_key(
 
 def test_only_a_ca_certificate_with_the_roots_name_and_key_counts_as_cross_signed() -> None:
     """Cfssl signs with its default profile if it lacks the requested one."""
-    old, new = CRYPTO.new_root("cluster", 0), CRYPTO.new_root("cluster", 0)
+    old = CRYPTO.new_root("cluster", 0)
+    new = CRYPTO.new_root("cluster", 0)
     body = cross_sign_request(CRYPTO.root_request(new), *CRYPTO.root_name(new[0]))
     bodies = (body, body.replace(b'"CA"', b'""'), body.replace(b"swarm-ca", b"other"))
     signed = [certificate_in(CA(old).answer(one)) for one in bodies]

@@ -191,7 +191,8 @@ def test_a_payload_that_fits_no_frame_is_refused_before_it_is_a_call() -> None:
 
 
 def test_a_stream_stops_at_its_window_and_goes_on_with_credit() -> None:
-    window, most = Window(), MAX_PAYLOAD_BYTES
+    window = Window()
+    most = MAX_PAYLOAD_BYTES
     steps = [
         (window.sent, STREAM_WINDOW_BYTES - 1, True),
         (window.sent, most, False),
@@ -211,7 +212,8 @@ def test_no_peer_can_grant_more_than_one_window() -> None:
 
 def test_credit_is_granted_in_quarters_and_nothing_is_lost() -> None:
     """One credit per item would double the frames of a log stream."""
-    reading, window = Reading(9), Window()
+    reading = Reading(9)
+    window = Window()
     credits_sent = 0
     for _ in range(10_000):
         assert window.is_open

@@ -213,7 +213,8 @@ async def test_a_slow_reader_stops_the_sender() -> None:
 
 async def settled(items: list[int]) -> list[int]:
     """The items once none was added for many rounds of the loop."""
-    count, quiet = -1, 0
+    count = -1
+    quiet = 0
     while quiet < 50:
         quiet = quiet + 1 if len(items) == count else 0
         count = len(items)
@@ -331,7 +332,8 @@ async def test_who_comes_too_often_is_refused_and_others_get_in(
 ) -> None:
     """Until one of the connections has ended."""
     async with serving(echo, limits=limits) as address:
-        first, _second = await let_in(address, crowd), await let_in(address, crowd)
+        first = await let_in(address, crowd)
+        _second = await let_in(address, crowd)
         for _ in range(2):
             with pytest.raises(ConnectionError):
                 await let_in(address, crowd)

@@ -72,9 +72,11 @@ async def pair(server: Recorder, client: Recorder) -> AsyncIterator[socket.socke
 
 async def test_a_side_that_has_ended_still_gets_the_whole_answer() -> None:
     """`docker exec -i c sha256sum < file`: stdin ends, the answer comes after."""
-    server, client = Recorder(), Recorder(stays=False)
+    server = Recorder()
+    client = Recorder(stays=False)
     async with pair(server, client):
-        question, answer = b"q" * 1_000_000, b"a" * 1_000_000
+        question = b"q" * 1_000_000
+        answer = b"a" * 1_000_000
         client.transport.write(question)
         client.transport.write_eof()
         await server.ended.wait()
@@ -87,7 +89,8 @@ async def test_a_side_that_has_ended_still_gets_the_whole_answer() -> None:
 
 
 async def test_the_server_may_end_first() -> None:
-    server, client = Recorder(), Recorder()
+    server = Recorder()
+    client = Recorder()
     async with pair(server, client):
         server.transport.write(b"hello")
         server.transport.write_eof()
@@ -99,7 +102,8 @@ async def test_the_server_may_end_first() -> None:
 
 
 async def test_after_its_end_a_side_writes_nothing_more() -> None:
-    server, client = Recorder(), Recorder()
+    server = Recorder()
+    client = Recorder()
     async with pair(server, client):
         client.transport.write_eof()
         client.transport.write(b"too late")
@@ -110,7 +114,8 @@ async def test_after_its_end_a_side_writes_nothing_more() -> None:
 
 async def test_a_cut_is_not_an_end() -> None:
     """Whoever can send a FIN in the peer's name must not be able to shorten an answer."""
-    server, client = Recorder(), Recorder()
+    server = Recorder()
+    client = Recorder()
     async with pair(server, client) as wire:
         client.transport.write(b"half of")
         wire.shutdown(socket.SHUT_WR)
@@ -122,7 +127,8 @@ async def test_a_cut_is_not_an_end() -> None:
 
 
 async def test_a_paused_application_gets_nothing_until_it_resumes() -> None:
-    server, client = Recorder(), Recorder()
+    server = Recorder()
+    client = Recorder()
     async with pair(server, client):
         server.transport.pause_reading()
         client.transport.write(b"x" * 500_000)
@@ -145,7 +151,8 @@ class PausesAtOnce(Recorder):
 
 async def test_ending_while_received_data_are_unread_loses_none_of_them() -> None:
     """OpenSSL's shutdown fails for good if it meets data: it has to wait for the reader."""
-    server, client = PausesAtOnce(), Recorder(stays=False)
+    server = PausesAtOnce()
+    client = Recorder(stays=False)
     async with pair(server, client):
         client.transport.write(b"x" * 200_000)
         await server.arrived.wait()
@@ -159,7 +166,8 @@ async def test_ending_while_received_data_are_unread_loses_none_of_them() -> Non
 
 
 async def test_the_transport_answers_asyncios_questions() -> None:
-    server, client = Recorder(), Recorder()
+    server = Recorder()
+    client = Recorder()
     async with pair(server, client):
         assert server.transport.get_extra_info("cipher")[1] == "TLSv1.3"
         assert server.transport.get_extra_info("sslcontext") is SERVER
@@ -182,7 +190,8 @@ async def test_a_peer_that_reads_nothing_cannot_hold_a_closed_connection(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr("swarmd.net.tls.SHUTDOWN_TIMEOUT_S", 0.05)
-    server, client = Recorder(), Recorder()
+    server = Recorder()
+    client = Recorder()
     async with pair(server, client):
         client.transport.pause_reading()
         server.transport.write(b"x" * 10_000_000)

@@ -47,7 +47,8 @@ def test_a_clock_that_is_set_while_the_daemon_runs_leaves_no_certificate_that_ha
         daemon = await scene.up()
         await daemon.init(INIT)
         scene.machine.host.clock.jump(180 * DAY_S)
-        node, ports = daemon.node, daemon._ports
+        node = daemon.node
+        ports = daemon._ports
         assert node is not None
 
         def left_days() -> float:
@@ -91,7 +92,8 @@ def test_a_node_joins_a_leader_whose_clock_is_two_hours_ahead(swarm: Swarm, role
         await asyncio.sleep(10)
         await swarm.join(swarm.second, role)
         await asyncio.sleep(30)
-        node, ports = swarm.second.daemon.node, swarm.second.daemon._ports
+        node = swarm.second.daemon.node
+        ports = swarm.second.daemon._ports
         assert ports.crypto.facts(node.identity.certificate).not_before > ports.clock.wall()
         assert node.session is not None
         assert swarm.is_voter(swarm.node(swarm.second)) is (role is Role.MANAGER)

@@ -25,7 +25,9 @@ class Host:
     def __init__(self) -> None:
         self.names: dict[str, str] = {}
         self.source = InventorySource(self)
-        self.calls, self.delay_s, self.is_lost = 0, 0, False
+        self.calls = 0
+        self.delay_s = 0
+        self.is_lost = False
 
     async def list_names(self, _without_label: str) -> dict[str, str]:
         await asyncio.sleep(self.delay_s)
@@ -40,7 +42,8 @@ class Host:
 
 @contextlib.asynccontextmanager
 async def polling(count: int) -> AsyncIterator[tuple[InventoryCache, Tables, dict[str, Host]]]:
-    hosts, view = {f"n{n}": Host() for n in range(count)}, Tables()
+    hosts = {f"n{n}": Host() for n in range(count)}
+    view = Tables()
     apply(view, Version(1), entry(*(PutNode(record=worker(name)) for name in hosts)))
 
     async def connect(node: Node, _own: str) -> Host:

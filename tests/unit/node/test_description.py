@@ -13,7 +13,8 @@ def test_a_node_opens_no_session_before_it_knows_its_wireguard_key(
     scene: Scene, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Without the key in its record, the other nodes would close their tunnels to it."""
-    told, facts = [], Node._facts
+    told = []
+    facts = Node._facts
 
     async def slowly(_tunnel: Tunnel) -> bool:
         await asyncio.sleep(2)

@@ -20,7 +20,8 @@ def test_repeated_reports_of_a_death_are_verified(swarm, role, lie):
         await swarm.join(swarm.second, Role.WORKER)
         await swarm.join(swarm.third, role)
         await asyncio.sleep(3)
-        hearer, victim = node_of(swarm.second), node_of(swarm.third)
+        hearer = node_of(swarm.second)
+        victim = node_of(swarm.third)
         (row,) = (m for m in hearer.gossip.members() if m.node_id == victim.identity.node_id)
 
         async def is_believed():
@@ -45,7 +46,8 @@ def test_a_reported_address_counts_only_once_the_manager_answers_there(swarm):
         await swarm.join(swarm.second, Role.WORKER)
         await swarm.join(swarm.third, Role.WORKER)
         await asyncio.sleep(3)
-        hearer, other = node_of(swarm.second), swarm.third.host.address
+        hearer = node_of(swarm.second)
+        other = swarm.third.host.address
         (right,) = hearer.identity.managers
         (row,) = (m for m in hearer.gossip.members() if m.node_id == right.node_id)
 

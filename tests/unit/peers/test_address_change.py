@@ -23,7 +23,8 @@ class Machine(TLSNetwork):
 
     def __init__(self, *own: str, ways: dict[str, str] | None = None) -> None:
         super().__init__()
-        self.own, self.ways = own, ways or {}
+        self.own = own
+        self.ways = ways or {}
 
     def is_own(self, host: str) -> bool:
         return host in self.own

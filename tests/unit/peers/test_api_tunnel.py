@@ -44,8 +44,10 @@ class End:
 
 
 def pair() -> tuple[End, End]:
-    one, other = End(), End()
-    one.other, other.other = other, one
+    one = End()
+    other = End()
+    one.other = other
+    other.other = one
     return one, other
 
 

@@ -17,7 +17,9 @@ from swarmd.peers.manager_picker import ROUNDS_OF_LIVING, ManagerPicker
 from swarmd.peers.pool import ConnectionPool
 from swarmd.ports import Address, Connection, Credentials, Datagrams, Listener
 
-M1, M2, M3 = NodeID("m1"), NodeID("m2"), NodeID("m3")
+M1 = NodeID("m1")
+M2 = NodeID("m2")
+M3 = NodeID("m3")
 IDENTITY = Identity(
     node_id=NodeID("me"),
     cluster_id=ClusterID("c"),
@@ -71,7 +73,8 @@ class Half:
     """The manager half of a node."""
 
     def __init__(self, leader: str) -> None:
-        self.leader, self.is_heard = leader, True
+        self.leader = leader
+        self.is_heard = True
 
     def is_leader(self) -> bool:
         return self.leader == IDENTITY.advertise_address

@@ -64,7 +64,8 @@ class Drawer:
 def records() -> View:
     """A manager's, of this moment."""
     tables = Tables()
-    tables.cluster, tables.time = CLUSTER, NOW
+    tables.cluster = CLUSTER
+    tables.time = NOW
     for name, role in RECORDS.items():
         spec = NodeSpec(labels={}, role=Role(role), availability=Availability.ACTIVE)
         tables.put_node(Node(id=NodeID(name), spec=spec, role=Role(role)))
@@ -113,7 +114,8 @@ def test_a_manager_lets_each_call_what_its_role_may(who: Peer, may: tuple[str, .
 
 
 def test_the_calls_that_give_keys_or_control_are_for_managers() -> None:
-    judge, worker = trust(records()), shown("w", "worker")
+    judge = trust(records())
+    worker = shown("w", "worker")
     assert {method for method in methods.RULES if not is_permitted(judge, method, worker)} >= {
         *(methods.LOCK, methods.EXAMINE, methods.USAGE, methods.SUMMON, methods.ENLIST),
         methods.SEARCH_LOGS,
@@ -186,7 +188,9 @@ def test_a_worker_remembers_which_managers_were_demoted(swarm: Swarm) -> None:
     """Whoever has an old copy of the state directory would give it containers to run."""
 
     async def story() -> None:
-        world, second, third = swarm.world, swarm.second, swarm.third
+        world = swarm.world
+        second = swarm.second
+        third = swarm.third
         await swarm.join(second, Role.WORKER)
         await swarm.join(third, Role.MANAGER)
         assert await world.until(lambda: swarm.is_voter(swarm.node(third)), WITHIN_S)

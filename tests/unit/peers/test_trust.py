@@ -129,7 +129,8 @@ class _Electing:
     group: asyncio.TaskGroup
 
     def __init__(self, root: str, refusals: int) -> None:
-        self._root, self._refusals = root, refusals
+        self._root = root
+        self._refusals = refusals
         #: requests to join, in order
         self.asked: list[bytes] = []
 

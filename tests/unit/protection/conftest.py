@@ -67,7 +67,8 @@ class Blog(Site):
         return engine.directories[engine.locate(f"blog_{volume}")]
 
     def write(self, name: str, volume: str, row: str) -> None:
-        rows, engine = self.read(name, volume), self.find_host(name).engine
+        rows = self.read(name, volume)
+        engine = self.find_host(name).engine
         engine.directories[engine.locate(f"blog_{volume}")] = (*rows, row)
 
     def survive(self, db: str = "db") -> None:

@@ -10,7 +10,8 @@ from tests.unit.protection.conftest import Blog
 
 pytestmark = pytest.mark.data
 
-OLD, NEW = "registry.test/store:1", "registry.test/store:2"
+OLD = "registry.test/store:1"
+NEW = "registry.test/store:2"
 WARNING = "goes back to its former image store:1, but"
 RISK = "has started the new image store:2 on"
 

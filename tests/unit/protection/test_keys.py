@@ -122,7 +122,8 @@ def test_a_rebuild_with_other_keys_leaves_working_ones(
 def test_keys_that_are_not_meant_or_do_not_work_change_nothing(
     alone: Blog, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    blog, storage = alone, alone.world.storage
+    blog = alone
+    storage = alone.world.storage
     before = read_stored(blog)
     storage.revoke_keys(keep={name: before[name] for name in LASTING_KEYS})
     keys = export(storage.issue_keys())
@@ -193,7 +194,9 @@ def test_an_interrupted_change_is_finished_by_the_next_run(
     alone: Blog, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Each run ends before or after the first request at which none has ended yet."""
-    blog, post, seen = alone, Client.post, set()
+    blog = alone
+    post = Client.post
+    seen = set()
     password = read_file(blog)[PASSWORD]
     locate_file(blog).unlink()
     blog.world.storage.revoke_keys()
@@ -221,7 +224,8 @@ def test_an_interrupted_change_is_finished_by_the_next_run(
 
 def test_each_host_that_is_up_checks_the_keys(blog: Blog, monkeypatch: pytest.MonkeyPatch) -> None:
     blog.run(PROTECT)
-    before, snapshots = read_stored(blog), SimArchive.snapshots
+    before = read_stored(blog)
+    snapshots = SimArchive.snapshots
     _, home, third = blog.world.machines
 
     async def refuse_on_third(archive, repository, **flags):

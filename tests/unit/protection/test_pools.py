@@ -45,7 +45,8 @@ def follow_status(blog: Blog) -> None:
 def test_data_outgrows_its_first_pool_tenfold_and_returns_from_a_dead_host(blog: Blog) -> None:
     assert "It leaves a fifth of its disk free" in blog.run(PROTECT)
     assert {host.engine.pool_bytes for host in blog.world.machines} == {3 * GIB}
-    home, mirror = blog.find_host("db"), find_mirror(blog)
+    home = blog.find_host("db")
+    mirror = find_mirror(blog)
     (third,) = (host for host in blog.world.machines if host not in (home, mirror))
     rows = add_rows(blog, 30)
     assert "Nothing is wrong" in read_status(blog)

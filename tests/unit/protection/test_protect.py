@@ -178,7 +178,9 @@ def test_an_interrupted_run_is_finished_by_the_next(
     blog: Blog, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Each run ends after the first of its changes."""
-    post, passwords, seen = protect.Client.post, set(), []
+    post = protect.Client.post
+    passwords = set()
+    seen = []
 
     def post_and_die(client, target, body=None, *args):
         answer = post(client, target, body, *args)

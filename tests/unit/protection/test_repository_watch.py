@@ -77,8 +77,10 @@ def test_a_vanished_location_is_named_until_each_backup_is_made_anew(alone: Blog
 def test_probes_are_few_and_only_news_is_written(
     alone: Blog, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    blog, storage = alone, alone.world.storage
-    probe, passwords_tried = SimArchive.probe, []
+    blog = alone
+    storage = alone.world.storage
+    probe = SimArchive.probe
+    passwords_tried = []
 
     async def count(archive, repository, *, tries_password):
         passwords_tried.append(tries_password)

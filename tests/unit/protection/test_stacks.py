@@ -89,7 +89,8 @@ def test_a_stack_is_protected_from_any_folder_and_keeps_that(stack: Blog) -> Non
     assert blog.run("swarmd protect --trial blog").count("works.") == 2
     assert blog.run("swarmd protect blog").startswith("If h")
 
-    specs, tasks = list_specs(blog), {task.id for task in blog.view.tasks() if task.is_wanted}
+    specs = list_specs(blog)
+    tasks = {task.id for task in blog.view.tasks() if task.is_wanted}
     warnings = deploy(blog, db=DB, web=WEB)
     assert list_specs(blog) == specs
     assert {task.id for task in blog.view.tasks() if task.is_wanted} == tasks
@@ -284,7 +285,9 @@ def test_the_anonymous_volume_of_a_database_gets_a_name(
             raise KeyboardInterrupt
         return post(client, target, *args)
 
-    blog, post, name = hosts, Client.post, "blog_at.db.var.lib.mysql"
+    blog = hosts
+    post = Client.post
+    name = "blog_at.db.var.lib.mysql"
     services = {"db": {"image": "mariadb:1"}, "web": {"image": "app:1"}}
     blog.world.registry.volumes["app:1"] = ("/cache",)
     blog.world.registry.volumes["mariadb:1"] = ("/var/lib/mysql",)
@@ -427,7 +430,8 @@ def test_the_advice_against_start_first_leads_to_a_protection(hosts: Blog) -> No
 
 
 def test_an_older_client_or_manager_is_refused(stack: Blog, monkeypatch) -> None:
-    blog, specs = stack, list_specs(stack)
+    blog = stack
+    specs = list_specs(stack)
     with monkeypatch.context() as patch:
         patch.setattr(protect, "_encode", protect.msgspec.to_builtins)
         assert "upgrade it to protect blog" in blog.run(PROTECT, 1)

@@ -13,7 +13,8 @@ UNDO = "swarmd stack rollback --with-data --yes blog"
 
 
 def test_only_what_was_saved_since_the_homes_were_joined_goes_back(one_host: Blog) -> None:
-    blog, db = one_host, DB | {"deploy": {"labels": {SAVE_BEFORE_RELEASE: "yes"}}}
+    blog = one_host
+    db = DB | {"deploy": {"labels": {SAVE_BEFORE_RELEASE: "yes"}}}
     for machine in blog.world.machines:
         machine.engine.has_pool = True
     blog.grow()
@@ -75,7 +76,8 @@ def test_each_way_of_a_release_saves_the_data(one_host: Blog, way: str) -> None:
 
 @pytest.mark.parametrize("redos", [0, 1])
 def test_a_plain_up_does_not_deploy_the_undone_image_again(one_host: Blog, redos: int) -> None:
-    blog, registry = one_host, one_host.world.registry
+    blog = one_host
+    registry = one_host.world.registry
 
     def find_digest() -> str:
         return blog.view.current(blog.view.service_named("blog_db")).image_digest

@@ -55,14 +55,17 @@ class Ledger:
         return iter(list(self.commands))
 
     def install(self, index: int, chunks: Iterable[bytes]) -> None:
-        self.commands, self.installed = list(chunks), index
+        self.commands = list(chunks)
+        self.installed = index
 
 
 class Node:
     """One machine: its disk lives longer than its member."""
 
     def __init__(self, cluster: "Cluster", me: RaftID, disk: MemoryDisk, seed: int) -> None:
-        self.cluster, self.me, self.disk = cluster, me, disk
+        self.cluster = cluster
+        self.me = me
+        self.disk = disk
         self.random = SeededRandom(seed)
         self.start()
 
@@ -97,7 +100,8 @@ class Cluster:
     def __init__(
         self, config: RaftConfig = CONFIG, seed: int = 1, sealer: Sealer | None = None
     ) -> None:
-        self.config, self.seed = config, seed
+        self.config = config
+        self.seed = seed
         #: of members that start from now on
         self.sealer = sealer or PlainSealer()
         self.nodes: dict[RaftID, Node] = {}
@@ -133,12 +137,14 @@ class Cluster:
     # ---- members ----------------------------------------------------------------------------------
 
     def found(self) -> Node:
-        disk, random = MemoryDisk(), SeededRandom(self.seed)
+        disk = MemoryDisk()
+        random = SeededRandom(self.seed)
         return self._add(identity.bootstrap(disk, self.sealer, random, self.config), disk)
 
     def join(self) -> Node:
         self.seed += 1
-        disk, random = MemoryDisk(), SeededRandom(self.seed)
+        disk = MemoryDisk()
+        random = SeededRandom(self.seed)
         return self._add(identity.join(disk, self.sealer, random, self.config), disk)
 
     def _add(self, me: RaftID, disk: MemoryDisk) -> Node:

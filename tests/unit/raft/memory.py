@@ -101,7 +101,8 @@ class MemoryDisk:
 
 class MemoryFile:
     def __init__(self, disk: MemoryDisk, name: str) -> None:
-        self._disk, self._name = disk, name
+        self._disk = disk
+        self._name = name
 
     def size(self) -> int:
         return len(self._disk.files[self._name])
@@ -185,8 +186,10 @@ class MemoryConnection:
 
 
 def pair(delay_s: float = 0.001) -> tuple[MemoryConnection, MemoryConnection]:
-    a, b = MemoryConnection(delay_s), MemoryConnection(delay_s)
-    a.other, b.other = b, a
+    a = MemoryConnection(delay_s)
+    b = MemoryConnection(delay_s)
+    a.other = b
+    b.other = a
     return a, b
 
 

@@ -70,7 +70,9 @@ async def test_a_full_disk_stops_no_member_on_any_file_system(
     await until(lambda: node.leads)
     await node.member.propose(b"before")
     disk = node.disk
-    disk.full_errno, disk.copies_on_write, disk.is_full = reason, copies_on_write, True
+    disk.full_errno = reason
+    disk.copies_on_write = copies_on_write
+    disk.is_full = True
     loop = asyncio.get_running_loop()
     waiting = [loop.create_task(outcome(node.member.propose(bytes(3000)))) for _ in range(3)]
     await asyncio.sleep(5)

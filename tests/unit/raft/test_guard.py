@@ -49,7 +49,8 @@ def test_a_conflict_with_a_committed_entry_stops_the_member() -> None:
     """D3: somewhere a promise was broken."""
     world = _led()
     core = world.cores[N1]
-    last, term = core.syncobj.commit, core.syncobj.term
+    last = core.syncobj.commit
+    term = core.syncobj.term
     assert last == core.log.last_index
     leader_term = term + 1
     for index in (last, last - 1):
@@ -80,7 +81,8 @@ def test_a_snapshot_piece_does_not_commit_the_unverified_tail() -> None:
     world.propose(N0)
     world.step(N0)  # a tail that exists nowhere else
     core = world.cores[N0]
-    commit, term = core.syncobj.commit, core.syncobj.term + 1
+    commit = core.syncobj.commit
+    term = core.syncobj.term + 1
     world.connect(N0, N2)
     for piece in (None, m.Piece(500, term, 10_000, bytes(32), 0, bytes(300))):
         core.receive(world.time(N0), N2, m.Chunk(term, 10_000, 1, piece))
@@ -138,7 +140,9 @@ def test_a_second_reset_for_the_same_loss_is_ignored() -> None:
     """D7: it was caused before the first one was handled."""
     world = _led()
     core = world.cores[N0]
-    number, term, last = core.guard._last_sent_number[N1], core.syncobj.term, core.log.last_index
+    number = core.guard._last_sent_number[N1]
+    term = core.syncobj.term
+    last = core.log.last_index
     world.propose(N0)
     world.step(N0)
     now = world.time(N0)

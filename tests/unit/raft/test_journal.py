@@ -153,7 +153,8 @@ def test_nothing_of_a_command_is_readable_on_a_sealed_disk() -> None:
 @pytest.mark.parametrize("seed", range(8))
 def test_any_history_of_a_log_is_read_back(sealer: Sealer, seed: int) -> None:
     """Appends, cuts, trims, new terms and restarts, against a plain list."""
-    rng, disk = random.Random(seed), MemoryDisk()
+    rng = random.Random(seed)
+    disk = MemoryDisk()
     writer = Writer(disk, sealer, segment_bytes=1500)
     model: list[tuple[bytes, int, int]] = []
     for step in range(150):

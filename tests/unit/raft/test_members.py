@@ -39,7 +39,8 @@ def _now() -> float:
 
 @in_virtual_time
 async def test_a_single_member_leads_within_an_election_timeout() -> None:
-    began, node = _now(), Cluster().found()
+    began = _now()
+    node = Cluster().found()
     await until(lambda: node.leads)
     assert _now() - began < CONFIG.election_max_s + 0.1
     assert await node.member.propose(b"first") == b"1:first"
@@ -162,7 +163,8 @@ async def test_oversized_commands_and_a_full_queue_are_refused() -> None:
 @in_virtual_time
 async def test_a_joiner_does_nothing_until_it_is_added() -> None:
     cluster = Cluster()
-    founder, joiner = cluster.found(), cluster.join()
+    founder = cluster.found()
+    joiner = cluster.join()
     await until(lambda: founder.leads)
     await asyncio.sleep(5)
     assert joiner.member.status().term == 0
@@ -187,7 +189,8 @@ async def test_a_learner_gets_the_log_and_a_vote_only_when_it_has_caught_up() ->
 @in_virtual_time
 async def test_a_dead_learner_delays_nothing_and_gets_no_vote() -> None:
     cluster = Cluster()
-    founder, learner = cluster.found(), cluster.join()
+    founder = cluster.found()
+    learner = cluster.join()
     await until(lambda: founder.leads)
     await founder.member.add_learner(learner.me)
     await learner.stop()
@@ -389,7 +392,8 @@ async def test_a_stopped_member_refuses_connections_and_proposals() -> None:
 
 @in_virtual_time
 async def test_subscribers_are_notified_of_leadership_and_progress() -> None:
-    node, heard = Cluster().found(), []
+    node = Cluster().found()
+    heard = []
     end = node.member.subscribe(lambda: heard.append(node.member.status()))
     await until(lambda: node.leads)
     await node.member.propose(b"x")
@@ -417,7 +421,8 @@ async def test_a_follower_applies_a_commit_without_waiting_for_a_heartbeat() -> 
 @in_virtual_time
 async def test_writes_in_a_row_cost_one_round_trip_each(monkeypatch) -> None:
     leader, follower, _ = await Cluster().grow(3)
-    sent, encode = [], m.encode
+    sent = []
+    encode = m.encode
     monkeypatch.setattr(m, "encode", lambda message: sent.append(message) or encode(message))
     for number in range(10):
         await leader.member.propose(b"%d" % number)
@@ -430,7 +435,8 @@ async def test_writes_in_a_row_cost_one_round_trip_each(monkeypatch) -> None:
 
 
 def test_a_disk_keeps_its_id_until_wiped_and_then_gets_a_new_one() -> None:
-    disk, random = MemoryDisk(), SeededRandom(1)
+    disk = MemoryDisk()
+    random = SeededRandom(1)
     me = identity.join(disk, PlainSealer(), random, CONFIG)
     assert identity.read_id(disk) == me
     assert 0 < int(me) < 1 << 63

@@ -7,7 +7,9 @@ from swarmd.raft.interface import RaftID
 from swarmd.raft.links import to_dial
 from swarmd.raft.membership import Change, Configuration, Tracker, founding_entries, parse_change
 
-A, B, C = RaftID("1"), RaftID("2"), RaftID("3")
+A = RaftID("1")
+B = RaftID("2")
+C = RaftID("3")
 VERBS = ("add", "rem", "learn", "forget")
 
 
@@ -29,9 +31,11 @@ def test_a_majority_is_more_than_half_of_the_voters() -> None:
 
 def test_the_configuration_is_a_function_of_snapshot_and_log() -> None:
     """However entries were appended, cut and compacted (D12)."""
-    rng, tracker = random.Random(1), Tracker()
+    rng = random.Random(1)
+    tracker = Tracker()
     log: list[tuple[bytes, int]] = []
-    base, base_index = Configuration(), 0
+    base = Configuration()
+    base_index = 0
     for _ in range(2000):
         chance = rng.random()
         index = log[-1][1] if log else base_index

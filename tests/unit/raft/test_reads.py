@@ -38,7 +38,8 @@ async def test_nobody_else_confirms_the_leader():
 async def test_frequent_reads_ask_only_a_majority(monkeypatch):
     leader, _ = await grown(5)
     await leader.barrier()
-    sent, encode = [], m.encode
+    sent = []
+    encode = m.encode
     monkeypatch.setattr(m, "encode", lambda message: sent.append(type(message)) or encode(message))
     await leader.barrier()
     assert sent.count(m.Read) == 2

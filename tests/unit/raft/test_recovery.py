@@ -88,7 +88,8 @@ async def test_a_non_voter_cannot_force_a_new_cluster() -> None:
 async def test_a_state_is_restored_onto_an_empty_disk() -> None:
     """It goes on behind the last entry of that state, and others can join."""
     cluster = Cluster()
-    disk, random = MemoryDisk(), SeededRandom(7)
+    disk = MemoryDisk()
+    random = SeededRandom(7)
     storage = Storage(disk, PlainSealer(), random, cluster.config)
     me = await begin_with([b"one", b"two"], 500, TERM, disk, storage, random)
     node = cluster.nodes[me] = Node(cluster, me, disk, 8)

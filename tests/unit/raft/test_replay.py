@@ -24,7 +24,8 @@ async def _restart(node: Node, takes_s: float) -> None:
 
 async def _longest_wait(node: Node, count: int) -> float:
     """For how long the loop was held at most, until so many commands were applied."""
-    loop, longest = asyncio.get_running_loop(), 0.0
+    loop = asyncio.get_running_loop()
+    longest = 0.0
     while len(node.ledger.commands) < count:
         before = loop.time()
         await asyncio.sleep(0.001)

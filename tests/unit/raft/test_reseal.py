@@ -13,7 +13,8 @@ from tests.unit.raft.helpers.members import SMALL
 from tests.virtual import in_virtual_time, until
 
 CRYPTO = X509Crypto()
-OLD, NEW = bytes(range(32)), bytes(range(1, 33))
+OLD = bytes(range(32))
+NEW = bytes(range(1, 33))
 BOTH = KeySealer(CRYPTO, NEW, OLD)
 
 

@@ -158,7 +158,8 @@ def test_pieces_are_reassembled_into_the_snapshot() -> None:
 
 @pytest.mark.parametrize("seed", range(30))
 def test_pieces_lost_doubled_or_of_another_snapshot_install_nothing_wrong(seed: int) -> None:
-    rng, sent = random.Random(seed), pieces()
+    rng = random.Random(seed)
+    sent = pieces()
     other = [Piece(p.index, p.term + 1, p.size_bytes, p.sha256, p.offset, p.data) for p in sent]
     receiver = Transfers(RaftConfig(), None, lambda _: True)
     for _ in range(60):
@@ -243,7 +244,8 @@ async def test_few_large_entries_leave_the_log_too() -> None:
     node = Cluster(RaftConfig()).found()
     await until(lambda: node.leads)
     node.ledger.snapshot = lambda: [b"small"]  # type: ignore[method-assign]  # a fake
-    sizes, snapshots = [], set()
+    sizes = []
+    snapshots = set()
     for _ in range(36):
         await node.member.propose(bytes(1 << 20))
         await asyncio.sleep(0.1)

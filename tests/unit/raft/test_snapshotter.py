@@ -28,7 +28,8 @@ async def test_a_snapshot_on_a_full_disk_is_a_warning(caplog) -> None:
         return call()
 
     writer = SimpleNamespace(begin=begin, abort=lambda: None)
-    storage, disk = SimpleNamespace(snapshot_writer=lambda: writer), SimpleNamespace(run=run)
+    storage = SimpleNamespace(snapshot_writer=lambda: writer)
+    disk = SimpleNamespace(run=run)
     snapshotter = Snapshotter(core, storage, disk, config, lambda: None)
     async with beside(snapshotter.run()):
         snapshotter.turn(0.0)

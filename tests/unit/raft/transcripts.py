@@ -116,7 +116,8 @@ def _is_reset(data: bytes) -> bool:
 
 def a_learner_catches_up_without_a_vote_and_then_gets_one() -> World:
     """It is silent, and not waited for; a second change at once is refused."""
-    world, m1 = World(1, 7), RaftID("m1")
+    world = World(1, 7)
+    m1 = RaftID("m1")
     spin(world, "n0", 2)
     for _ in range(50):
         world.propose(N0)
@@ -249,7 +250,8 @@ def no_membership_change_before_the_first_entry_of_a_term() -> World:
 
     n0 adds m4 and is killed; n1 removes n0 at once, with n2; n0 comes back with n3 and m4.
     """
-    world, m4 = World(4, 1), RaftID("m4")
+    world = World(4, 1)
+    m4 = RaftID("m4")
     elect(world, "n0", "n1 n2 n3")
     rounds(world, "n0", "n1 n2 n3", 4)
     world.join(m4)
@@ -339,7 +341,8 @@ def a_removed_member_that_comes_back_disturbs_nobody() -> World:
 
 def a_membership_change_in_the_log_is_in_force_after_a_restart() -> World:
     """It was appended and not committed (D12)."""
-    world, m1 = _three(), RaftID("m1")
+    world = _three()
+    m1 = RaftID("m1")
     world.change(N0, "add", m1, [])
     world.step(N0)
     drain(world, N0, N1)
@@ -387,7 +390,8 @@ def a_leader_counts_its_own_entries_after_their_sync() -> World:
 
 def a_joiner_with_an_empty_log_does_not_campaign() -> World:
     """Nor does it know anybody who would vote for it (D13)."""
-    world, m1 = World(1, 1), RaftID("m1")
+    world = World(1, 1)
+    m1 = RaftID("m1")
     world.join(m1)
     spin(world, "n0 m1", 5)
     if world.cores[m1].syncobj.leads:

@@ -24,7 +24,9 @@ LIMITED = json.dumps({"type": "urn:ietf:params:acme:error:rateLimited", "detail"
 
 class Server:
     def __init__(self) -> None:
-        self.status, self.text, self.headers = 200, "", {}
+        self.status = 200
+        self.text = ""
+        self.headers = {}
         #: by path, instead of `text`
         self.texts: dict[str, str] = {}
         #: by path, (status, JSON) of its next answers
@@ -86,7 +88,9 @@ async def test_a_refusal_is_a_clause_with_the_time_to_wait(
 ):
     status, text, retry_after = answer
     retry_after = retry_after.replace("date", format_datetime(from_now(days=1), usegmt=True))
-    server.status, server.text, server.headers = status, text, {"Retry-After": retry_after}
+    server.status = status
+    server.text = text
+    server.headers = {"Retry-After": retry_after}
     account = await server.account()
     with pytest.raises(AcmeError, match=words) as caught:
         await AcmeClient().order(account, "shop.test", account.key)
@@ -94,7 +98,8 @@ async def test_a_refusal_is_a_clause_with_the_time_to_wait(
 
 
 async def test_an_order_whose_authorization_has_expired_is_given_up(server: Server):
-    url, account = f"http://127.0.0.1:{server.port}/", await server.account()
+    url = f"http://127.0.0.1:{server.port}/"
+    account = await server.account()
     order = {"status": "invalid", "authorizations": [f"{url}authorization"]}
     server.texts = {"/order": json.dumps(order), "/authorization": '{"status": "expired"}'}
     server.headers = {"Replay-Nonce": "AAAA"}
@@ -114,7 +119,8 @@ async def test_a_name_that_the_ca_leaves_pending_holds_up_no_other(
     server: Server, answered, words, monkeypatch
 ):
     monkeypatch.setattr(acme_calls, "_FINISH_S", 1.0)
-    url, account = f"http://127.0.0.1:{server.port}/", await server.account()
+    url = f"http://127.0.0.1:{server.port}/"
+    account = await server.account()
     challenge = {"type": "http-01", "url": f"{url}challenge", "token": "A" * 22}
     answers = {
         "/order": {"status": "pending", "authorizations": [f"{url}authorization"]},
@@ -141,10 +147,12 @@ async def test_a_known_account_gets_the_address_but_no_binding_again(server: Ser
 
 
 async def test_the_hint_is_a_time_in_the_cas_window(server: Server):
-    crypto, now = X509Crypto(), int(from_now().timestamp()) * 10**9
+    crypto = X509Crypto()
+    now = int(from_now().timestamp()) * 10**9
     chain = crypto.issue_site("shop.test", crypto.new_site_root("id", now), now, now + 10**15)
     window = {"start": from_now(days=2).isoformat(), "end": from_now(days=3).isoformat()}
-    server.text, server.headers = json.dumps({"suggestedWindow": window}), {"Retry-After": "86400"}
+    server.text = json.dumps({"suggestedWindow": window})
+    server.headers = {"Retry-After": "86400"}
     renew_s, again_s = await AcmeClient().hint(await server.account(), chain)
     assert 1.9 < renew_s / 86_400 < 3
     assert again_s == pytest.approx(86_400, rel=0.1)
@@ -155,14 +163,16 @@ async def test_the_hint_is_a_time_in_the_cas_window(server: Server):
     [(200, "TOKEN.print", True), (200, "TOKEN.other", False), (200, "", False), (404, "", False)],
 )
 async def test_only_the_accounts_answer_shows_that_a_name_leads_here(server, status, text, is_ours):
-    server.status, server.text = status, text
+    server.status = status
+    server.text = text
     problem = await AcmeClient(server.port).check("shop.test", "print", "127.0.0.1")
     assert problem == ("" if is_ours else "another server answers at an address of its name")
 
 
 @pytest.mark.parametrize("port", ["", ":443"])
 async def test_a_load_balancers_redirect_to_https_is_followed(port: str, monkeypatch):
-    asked, get = [], aiohttp.ClientSession.get
+    asked = []
+    get = aiohttp.ClientSession.get
 
     async def answer(request: web.BaseRequest) -> web.Response:
         if len(asked) == 1:
@@ -185,7 +195,9 @@ async def test_an_order_outlasts_a_pending_challenge_and_lagging_replicas(
     server: Server, challenge_status: int, monkeypatch
 ):
     monkeypatch.setattr(acme_calls, "time", SimpleNamespace(sleep=lambda _: None))
-    url, account, crypto = f"http://127.0.0.1:{server.port}/", await server.account(), X509Crypto()
+    url = f"http://127.0.0.1:{server.port}/"
+    account = await server.account()
+    crypto = X509Crypto()
     now = int(from_now().timestamp()) * 10**9
     challenge = {"type": "http-01", "url": f"{url}challenge", "token": "A" * 22}
     order = {
@@ -193,10 +205,8 @@ async def test_an_order_outlasts_a_pending_challenge_and_lagging_replicas(
         "finalize": f"{url}finalize",
         "certificate": f"{url}chain",
     }
-    missing, states = (
-        (404, {"detail": "not found"}),
-        ("pending", "pending", "ready", "ready", "ready", "valid"),
-    )
+    missing = (404, {"detail": "not found"})
+    states = ("pending", "pending", "ready", "ready", "ready", "valid")
     server.queued = {
         "/order": [missing, *((200, order | {"status": state}) for state in states)],
         "/authorization": [missing, *[(200, {"status": "pending", "challenges": [challenge]})] * 2],
@@ -221,6 +231,7 @@ async def test_a_silent_address_passes_the_check_but_is_found(server: Server, mo
         return ["127.0.0.1", "127.0.0.2"]
 
     monkeypatch.setattr(acme, "_addresses", resolve)
-    server.text, client = "TOKEN.print", AcmeClient(server.port)
+    server.text = "TOKEN.print"
+    client = AcmeClient(server.port)
     assert await client.check("shop.test", "print") == ""
     assert await client.find_silent_addresses("shop.test") == ["127.0.0.2"]

@@ -33,7 +33,9 @@ class Visitor:
     """Asks the nodes in turn, from now on."""
 
     def __init__(self, shop: Shop, interval_s: float = 1, **options: str) -> None:
-        self._shop, self._interval_s, self._options = shop, interval_s, options
+        self._shop = shop
+        self._interval_s = interval_s
+        self._options = options
         self._proxies = itertools.cycle(proxies(shop))
         self.respond: Callable[[str], int | Ending | None] = lambda _: 200
         self.statuses: list[int] = []
@@ -52,7 +54,8 @@ def find_leader(shop: Shop):
 
 
 def test_the_leader_counts_each_request_once_and_writes_nothing(shop: Shop):
-    manager, visitor = find_leader(shop).daemon.node.manager, Visitor(shop)
+    manager = find_leader(shop).daemon.node.manager
+    visitor = Visitor(shop)
     writes = []
     manager.store.watch(writes.append)
     shop.wait(40)
@@ -159,7 +162,8 @@ def test_the_rollback_of_a_reported_outage_gives_only_its_all_clear(shop: Shop):
 
 def test_a_failing_task_loses_its_traffic_on_all_nodes_until_it_works_again(shop: Shop):
     add(shop)
-    visitor, (bad, *good) = Visitor(shop, interval_s=0.25), list_addresses(shop)[0]
+    visitor = Visitor(shop, interval_s=0.25)
+    (bad, *good) = list_addresses(shop)[0]
     visitor.respond = lambda address: 500 if address == bad else 200
     shop.wait(15)
     assert list_addresses(shop) == [good] * 3
@@ -227,7 +231,8 @@ def test_route_logs_shows_the_last_failures_of_all_nodes(shop: Shop):
 
 
 def test_a_wrong_clock_pushes_no_request_out_of_route_logs(shop: Shop):
-    store, key = find_leader(shop).daemon.node.manager.store, proxies(shop)[0].table.routes[0].key
+    store = find_leader(shop).daemon.node.manager.store
+    key = proxies(shop)[0].table.routes[0].key
     Visitor(shop)
     for number, (node, hours) in enumerate(((0, 1), (0, 1), (0, 0), (1, 0), (2, -1))):
         shop.wait(10)

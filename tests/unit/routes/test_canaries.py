@@ -12,7 +12,8 @@ from tests.unit.stacks.simulated import Shop, simulated
 
 pytestmark = pytest.mark.slow
 
-OLD, NEW = "busybox:1", "busybox:2"
+OLD = "busybox:1"
+NEW = "busybox:2"
 UPDATE = f"service update --no-resolve-image --image {NEW} shop_web"
 LABELS = {"swarmd.route": "shop.test:80", "swarmd.canary": "10%", "swarmd.canary-verdict": "1m"}
 
@@ -50,7 +51,8 @@ def status(shop: Shop) -> UpdateStatus:
 
 def test_a_good_canary_is_promoted_after_its_time_without_a_reload(shop: Shop):
     send_requests(shop)
-    began, starts = shop.swarm.loop.now, [proxy.starts for proxy in proxies(shop)]
+    began = shop.swarm.loop.now
+    starts = [proxy.starts for proxy in proxies(shop)]
     said = shop.ok(UPDATE)
     assert "canary gets 10% of requests for 1m0s, until its verdict" in said
     assert shop.swarm.loop.now - began > 60
@@ -62,7 +64,8 @@ def test_a_good_canary_is_promoted_after_its_time_without_a_reload(shop: Shop):
 @pytest.mark.parametrize("options", ["", "--atomic"])
 def test_a_deployment_fails_early_with_a_bad_canary(shop: Shop, options: str):
     send_requests(shop, errors=1)
-    began, ran = shop.swarm.loop.now, deploy(shop, web(NEW), options)
+    began = shop.swarm.loop.now
+    ran = deploy(shop, web(NEW), options)
     assert (ran.code, shop.swarm.loop.now - began < 90) == (1, True)
     assert "the canaries failed more often" in ran.out + ran.err
     assert "canary aborted, because the canaries failed more often" in shop.ok("history")
@@ -127,7 +130,8 @@ def test_a_paused_canary_gets_no_verdict(shop: Shop):
 def test_a_new_leader_goes_on_with_the_figures_and_the_time(shop: Shop):
     send_requests(shop)
     do(shop, f"{UPDATE} -d", wait_s=40)
-    before, world = status(shop), shop.swarm.world
+    before = status(shop)
+    world = shop.swarm.world
     assert (before.awaits, before.trial.new.requests > 100) == (Awaited.VERDICT, True)
     leader = next(one for one in world.machines if one.daemon.node.manager.leading)
     world.kill(leader)

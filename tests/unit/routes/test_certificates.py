@@ -64,7 +64,8 @@ def test_the_renewals_of_an_hour_share_a_moment_that_differs_between_swarms():
 
 
 def test_a_refused_host_fails_less_than_five_times_an_hour_until_the_settings_change():
-    record, times = Certificate(host="a", url="order"), [0]
+    record = Certificate(host="a", url="order")
+    times = [0]
     for _ in range(30):
         record = failed(record, wish(), AcmeError("no"), times[-1])
         times.append(paused_until(record, wish()))

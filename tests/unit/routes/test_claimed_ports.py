@@ -78,7 +78,8 @@ def test_the_port_outlasts_every_gap_between_the_tasks(shop: Shop):
 @pytest.mark.parametrize("power", [False, True], ids=["swarmd", "host"])
 def test_the_port_outlasts_a_restart(shop: Shop, power: bool):
     do(shop, create("edge", f"-p {HTTP} --constraint node.hostname==h3"), ROUTED, wait_s=10)
-    world, machine = shop.swarm.world, shop.swarm.third
+    world = shop.swarm.world
+    machine = shop.swarm.third
     world.kill(machine, power=power)
     shop.wait(1)
     shop.swarm.loop.call_soon(world.revive, machine)

@@ -90,7 +90,8 @@ def test_such_a_provider_of_an_earlier_version_is_named_and_not_called(
         earlier.delitem(REWRITES_ZONE, "namecheap")
         shop.ok(f"{ON} --acme-dns a.test=namecheap --acme-dns-secret dns")
         do(shop, WEB, wait_s=40 if moment == "issued" else 4)
-    zone, issued = dict(ca.dns.records), len(ca.issued)
+    zone = dict(ca.dns.records)
+    issued = len(ca.issued)
     assert (len(zone), issued) == ((0, 1) if moment == "issued" else (1, 0))
     replace_leader(shop)
     assert "renewed by the provider of a.test" in shop("status").out

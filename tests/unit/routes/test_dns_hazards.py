@@ -48,11 +48,13 @@ def serve(monkeypatch):
 
     def use(answer):
         def send(_session, request, **_):
-            url, response = urlsplit(request.url), requests.Response()
+            url = urlsplit(request.url)
+            response = requests.Response()
             body = json.loads(request.body) if request.body else None
             reply = answer(request.method, url.path, dict(parse_qsl(url.query)), body)
             text = reply if isinstance(reply, str) else json.dumps(reply)
-            response.status_code, response.raw = 200, io.BytesIO(text.encode())
+            response.status_code = 200
+            response.raw = io.BytesIO(text.encode())
             return response
 
         monkeypatch.setattr(requests.Session, "send", send)

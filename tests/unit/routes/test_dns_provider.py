@@ -132,7 +132,8 @@ def test_an_outage_is_told_from_a_refusal(monkeypatch, name, status, words):
     zones = {"result": [{"name": RECORD.zone, "id": "1"}], "result_info": {"total_pages": 1}}
 
     def send(_session, request, **_):
-        response, is_login = requests.Response(), "/v4/zones?" in request.url
+        response = requests.Response()
+        is_login = "/v4/zones?" in request.url
         response.status_code = 200 if is_login else status
         response.raw = io.BytesIO(json.dumps(zones).encode() if is_login else b"<html>")
         return response

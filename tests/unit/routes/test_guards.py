@@ -379,7 +379,8 @@ def test_a_new_route_may_not_drop_a_guard_of_traefik(shop, monkeypatch, is_on_co
             return up(shop, labels, labels=ADMIN, **keys)
         return up(shop, ADMIN | labels, **keys)
 
-    before, refusal = shop.state(), deploy(OPEN)
+    before = shop.state()
+    refusal = deploy(OPEN)
     assert (refusal.code, f"middleware office: set {ALLOW}" in refusal.err) == (1, True), refusal
     assert shop.state() == before
 
@@ -398,7 +399,8 @@ def test_a_new_route_may_not_drop_a_guard_of_traefik(shop, monkeypatch, is_on_co
 
 @pytest.mark.slow
 def test_a_port_that_bypasses_a_guard_is_named_until_it_is_closed_or_accepted(shop):
-    guarded, gap = OPEN | {ALLOW: "192.0.2.7"}, "admin without the guards"
+    guarded = OPEN | {ALLOW: "192.0.2.7"}
+    gap = "admin without the guards"
     write(shop, guarded, ports=["8080:80"])
     plan = shop(f"up --dry-run --pull never -p shop -f {shop.folder}/shop.yml")
     assert f"port 8080 reaches {gap}" in plan.err

@@ -82,7 +82,8 @@ def test_passwords_that_are_unsafe_or_too_costly_are_refused(text: str):
 
 
 def test_a_certificate_needs_its_own_key_in_any_order():
-    crypto, now = X509Crypto(), time.time_ns()
+    crypto = X509Crypto()
+    now = time.time_ns()
     root = crypto.new_site_root("swarm", now)
     pem = crypto.issue_site("*.shop.test", root, now, now + 10**15)
     certificate, begin, rest = pem.partition("-----BEGIN PRIVATE")
@@ -106,7 +107,9 @@ def test_a_file_of_passwords_has_room_for_a_thousand_users_but_not_for_any_numbe
 
 
 def _with_certificate(key: rsa.RSAPrivateKey, public: rsa.RSAPublicKey) -> str:
-    name, now, pem = x509.Name([]), datetime(2026, 1, 1, tzinfo=UTC), serialization.Encoding.PEM
+    name = x509.Name([])
+    now = datetime(2026, 1, 1, tzinfo=UTC)
+    pem = serialization.Encoding.PEM
     builder = x509.CertificateBuilder(name, name, public, 1, now, now)
     certificate = builder.sign(ec.generate_private_key(ec.SECP256R1()), hashes.SHA256())
     private = key.private_bytes(
@@ -117,13 +120,15 @@ def _with_certificate(key: rsa.RSAPrivateKey, public: rsa.RSAPublicKey) -> str:
 
 def _without_primes(bits: int) -> rsa.RSAPrivateKey:
     """Its validation would call it damaged."""
-    p, q = (1 << bits // 2) - 1, (1 << bits // 2) - 7
+    p = (1 << bits // 2) - 1
+    q = (1 << bits // 2) - 7
     numbers = rsa.RSAPrivateNumbers(p, q, 3, 3, 3, 3, rsa.RSAPublicNumbers(65537, p * q))
     return numbers.private_key(unsafe_skip_rsa_key_validation=True)
 
 
 def test_an_rsa_key_must_have_a_usual_size_and_be_the_certificates():
-    crypto, good = X509Crypto(), rsa.generate_private_key(65537, 2048)
+    crypto = X509Crypto()
+    good = rsa.generate_private_key(65537, 2048)
     text = _with_certificate(good, good.public_key())
     assert crypto.site_facts(text).pem == text
     with pytest.raises(InvalidArgumentError, match="not that of the first certificate"):

@@ -23,7 +23,9 @@ class SlowProxy:
         self.readings = 0
 
     async def pop_traffic(self, _routes):
-        log, self.log, self.readings = self.log, [], self.readings + 1
+        log = self.log
+        self.log = []
+        self.readings = self.readings + 1
         await asyncio.sleep(READING_S)
         return [(ROUTE.key, Traffic(log=log))]
 
@@ -41,7 +43,8 @@ async def list_failures(meter: TrafficMeter, tail: int = 50) -> list[FailedReque
 
 @in_virtual_time
 async def test_many_users_do_not_hold_up_the_leader():
-    proxy, clock = SlowProxy(), asyncio.get_running_loop().time
+    proxy = SlowProxy()
+    clock = asyncio.get_running_loop().time
     loop = ProxyLoop(proxy, None, None)
     meter = loop.traffic = TrafficMeter(proxy, lambda: [ROUTE])
     async with asyncio.TaskGroup() as users:

@@ -209,7 +209,8 @@ def test_forward_auth_is_closed_until_its_service_consents_and_can_be_reached(sh
         )
         assert said in shop.ok("route ls")
     do(shop, "service update -d --route sso.test:9091 auth")
-    web, sso = routes(shop)["a.test"], routes(shop)["sso.test"]
+    web = routes(shop)["a.test"]
+    sso = routes(shop)["sso.test"]
     assert (web.is_closed, web.forward_auth.route, sso.is_auth_server) == (False, sso.key, True)
 
     shop.deploy(services | {"auth": {"deploy": {"labels": {"swarmd.route": "own.test:9091"}}}})

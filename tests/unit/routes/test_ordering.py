@@ -79,7 +79,8 @@ def test_the_pause_that_the_ca_asks_for_outlasts_the_leader_and_spares_other_hos
 def test_the_old_certificate_goes_on_while_the_ca_is_down(shop: Shop, ca: SimAcme):
     ca.life = 60 * SECOND
     do(shop, ON, WEB, wait_s=35)
-    ca.errors[""], ca.life = AcmeError("the CA cannot be reached", is_down=True), 3600 * SECOND
+    ca.errors[""] = AcmeError("the CA cannot be reached", is_down=True)
+    ca.life = 3600 * SECOND
     shop.wait(15)
     assert shown(shop) == {"order0"}
     assert "its certificate is not renewed: the CA cannot be reached" in shop.ok("route ls")
@@ -91,7 +92,8 @@ def test_the_old_certificate_goes_on_while_the_ca_is_down(shop: Shop, ca: SimAcm
 
 
 def test_the_cas_hint_brings_a_renewal_forward(shop: Shop, ca: SimAcme):
-    ca.life, ca.renew_s = 180 * SECOND, 0
+    ca.life = 180 * SECOND
+    ca.renew_s = 0
     do(shop, ON, WEB, wait_s=75)
     assert shown(shop) == {"order1"}
 
@@ -172,7 +174,8 @@ def test_the_secrets_of_the_settings_must_exist_and_stay(shop: Shop):
 
 
 def test_slow_validations_overlap_and_a_failed_one_names_the_silent_address(shop, ca):
-    ca.validation_s, ca.silent["h0.test"] = 10, "2001:db8::1"
+    ca.validation_s = 10
+    ca.silent["h0.test"] = "2001:db8::1"
     routes = ",".join(f"h{number}.test:80" for number in range(10))
     do(shop, ON, create("web", f"--replicas 0 --route {routes}"), wait_s=30)
     listed = shop.ok("route ls")

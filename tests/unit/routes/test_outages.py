@@ -17,7 +17,8 @@ from swarmd.routes.windows import MAX_REPORT_BYTES, Cause, Report, Summary, Wind
 from swarmd.sim.fakes.traffic import TrafficLog
 from swarmd.wire.packed import pack, unpack
 
-KEY, HANGS = ("web", "shop.test"), 0
+KEY = ("web", "shop.test")
+HANGS = 0
 
 
 class Client(NamedTuple):
@@ -35,13 +36,16 @@ class Run:
     def __init__(
         self, *clients: Client, tasks: str = "abc", seconds: int = 120, is_sticky: bool = False
     ) -> None:
-        self.windows, turns = Windows(), itertools.cycle(tasks)
-        outages, ejections = Outages(self.windows), Ejections(self.windows)
+        self.windows = Windows()
+        turns = itertools.cycle(tasks)
+        outages = Outages(self.windows)
+        ejections = Ejections(self.windows)
         #: the times of the readings with an outage, and those at which each task was out
         self.alarms: list[int] = []
         self.ejected: dict[str, list[int]] = {}
         for now in range(-27, seconds + 1, 3):
-            log, ejected = TrafficLog(), ejections.list_ejected()
+            log = TrafficLog()
+            ejected = ejections.list_ejected()
             for number, client in enumerate(clients):
                 first, last = (-(-at * client.per_minute // 60) for at in (now - 3, now))
                 for index in range(int(first), int(last)) if now > 0 or not client.is_new else ():

@@ -10,13 +10,16 @@ from swarmd.ports.traffic import Tally
 from swarmd.routes.release_watch import Reading, ReleaseWatch, is_scan, is_silence_usual
 from swarmd.routes.windows import Summary
 
-NONE, GOOD, BAD = Tally(), Tally(requests=12), Tally(requests=12, errors=12)
+NONE = Tally()
+GOOD = Tally(requests=12)
+BAD = Tally(requests=12, errors=12)
 REFUSED = Tally(requests=12, errors=12, unreachable=12)
 REJECTED = Tally(requests=12, client_errors=12)
 LOCKED = Tally(requests=12, client_errors=12, unauthorized=12)
 #: The states of a version that fails for a minute.
 FAILS = "d" * 19 + "f"
-ONE, ONE_BAD = Tally(requests=1), Tally(requests=1, errors=1)
+ONE = Tally(requests=1)
+ONE_BAD = Tally(requests=1, errors=1)
 
 
 def read(count: int, new: Tally, old: Tally | None = None, **options: bool) -> list[Reading]:
@@ -26,7 +29,8 @@ def read(count: int, new: Tally, old: Tally | None = None, **options: bool) -> l
 def judge(readings: list[Reading], usual: int = 240, errors: int = 0, monitor_s: int = 0) -> str:
     """The first letter of the state after each reading."""
     check = AnswerCheck(state=CheckState.AWAITED, baseline=Figures(requests=usual, errors=errors))
-    watch, states = ReleaseWatch(check, monitor_s * SECOND), ""
+    watch = ReleaseWatch(check, monitor_s * SECOND)
+    states = ""
     for reading in readings:
         watch.add(reading)
         states += watch.check.state[0]

@@ -17,7 +17,10 @@ from tests.unit.stacks.simulated import Shop, simulated
 
 pytestmark = pytest.mark.slow
 
-OLD, NEW, BAD, LOCKED = "app:1", "app:2", "app:bad", "app:locked"
+OLD = "app:1"
+NEW = "app:2"
+BAD = "app:bad"
+LOCKED = "app:locked"
 FAULT = "its new tasks failed"
 UPDATE = "service update --no-resolve-image"
 

@@ -105,7 +105,8 @@ def test_a_route_that_the_proxy_refuses_is_closed_alone_until_an_upgrade(shop: S
     assert [one.is_closed for one in routes(shop).values()] == [False, True, False]
     assert "b.test: it is closed: the proxy refuses it" in shop.ok("service explain b")
 
-    world, machine = shop.swarm.world, shop.swarm.third
+    world = shop.swarm.world
+    machine = shop.swarm.third
     starts = machine.host.proxy.starts
     world.kill(machine)
     shop.wait(1)
@@ -169,7 +170,8 @@ def test_requests_wake_a_service_and_scale_it(shop: Shop):
         shop,
         create("web", "--replicas 0 --route a.test:80 --autoscale requests=10 --min 0 --max 9"),
     )
-    proxy, key = proxies(shop)[1], routes(shop)["a.test"].key
+    proxy = proxies(shop)[1]
+    key = routes(shop)["a.test"].key
     proxy.counts[key] = Counts(requests=1, retries=1)
     shop.wait(1)
     assert len(list(shop.view.tasks())) == 1

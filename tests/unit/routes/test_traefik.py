@@ -17,7 +17,8 @@ from tests.unit.routes.helpers.swarm import USER, create, do, proxies, routes, t
 from tests.unit.routes.helpers.traefik import HOST, labels
 from tests.unit.stacks.simulated import Shop, simulated
 
-ON, OFF = "swarm update --traefik-labels", "swarm update --traefik-labels=false"
+ON = "swarm update --traefik-labels"
+OFF = "swarm update --traefik-labels=false"
 COMMON = ProxyRoute(service_id="s", host="a.test", port=80, redirects=True)
 
 
@@ -66,7 +67,8 @@ def test_a_rule_names_hosts_and_paths(rule: str, addresses: str):
 
 
 PLAIN = (f"p.rule={HOST}", "p.entryPoints=web")
-USES, ANN = "r.middlewares=m@swarm", {"users": (tuple(USER.split(":")),)}
+USES = "r.middlewares=m@swarm"
+ANN = {"users": (tuple(USER.split(":")),)}
 
 
 def regex(pattern: str, replacement: str) -> tuple[str, ...]:

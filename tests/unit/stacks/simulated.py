@@ -34,7 +34,8 @@ class Shop:
     """A user who deploys the stack `shop` through a follower."""
 
     def __init__(self, seed: int, folder: Path) -> None:
-        self.swarm, self.folder = Swarm(seed), folder
+        self.swarm = Swarm(seed)
+        self.folder = folder
         self.swarm.loop.run_until_complete(self.swarm.found())
         self.swarm.loop.run_until_complete(self.swarm.of_managers())
         #: images that neither a registry nor the engine has
@@ -203,7 +204,8 @@ async def _whole(response: message.Response) -> message.Response:
 
 @contextlib.contextmanager
 def simulated(seed: int, folder: Path) -> Iterator[Shop]:
-    shop, send_whole = Shop(seed, folder), Commit.send_whole
+    shop = Shop(seed, folder)
+    send_whole = Commit.send_whole
 
     def send(*args):
         return (Commit.send_in_parts if shop.sends_parts or shop.is_docker else send_whole)(*args)

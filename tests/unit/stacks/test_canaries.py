@@ -10,7 +10,8 @@ from tests.unit.stacks.simulated import Shop
 
 pytestmark = pytest.mark.slow
 
-OLD, NEW = "busybox:1", "busybox:2"
+OLD = "busybox:1"
+NEW = "busybox:2"
 
 
 def web(image: str) -> dict[str, Any]:
@@ -54,7 +55,8 @@ def test_an_atomic_deployment_that_nobody_promotes_in_time_is_taken_back(running
 
 def test_a_stack_is_not_back_before_the_leader_has_stopped_its_canary(running: Shop) -> None:
     deploy(running, web(NEW))
-    store, stopping = running.swarm.first.daemon.node.manager.store, []
+    store = running.swarm.first.daemon.node.manager.store
+    stopping = []
     assert not list_stopping_services(store.view(), "shop")
     store.watch(lambda _: stopping.append(list_stopping_services(store.glance(), "shop")))
     running.ok("stack rollback --no-resolve-image shop")

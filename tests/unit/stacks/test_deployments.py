@@ -194,7 +194,8 @@ def test_the_leader_rolls_back_without_the_client_and_after_an_election(running:
 def test_a_client_killed_while_sending_leaves_no_partial_release(
     running: Shop, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    before, running.sends_parts = running.state(), True
+    before = running.state()
+    running.sends_parts = True
     monkeypatch.setattr(DeploymentClient, "_report", lambda *_: None)
     running.ok(f"stack deploy --atomic --detach {running.write(stack('busybox:2'))}")
     running.wait(ABANDONED / SECOND + 10)
@@ -204,7 +205,8 @@ def test_a_client_killed_while_sending_leaves_no_partial_release(
 
 def test_a_deployment_refused_half_way_is_rolled_back(running: Shop) -> None:
     running.sends_parts = True
-    before, port = running.state(), {"ports": ["80:80"]}
+    before = running.state()
+    port = {"ports": ["80:80"]}
     assert deploy(running, stack(a=port, b=port), "--atomic").code == 1
     running.wait(10)
     assert running.state() == before

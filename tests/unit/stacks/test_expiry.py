@@ -122,7 +122,8 @@ def test_a_failed_first_deployment_expires_too(shop: Shop) -> None:
 
 
 def test_volumes_that_are_not_its_alone_stay_with_the_generated_secret(shop: Shop) -> None:
-    engine, node = shop.swarm.first.engine, f"--node {shop.swarm.first.name}"
+    engine = shop.swarm.first.engine
+    node = f"--node {shop.swarm.first.name}"
     volumes = {"lent": {}, "held": {}, "given": {}, "named": {"name": "cache"}}
     up(shop, f"--ttl 1h {node}", **volumes)
     copies = [f"{name}-before-20260101T000000Z" for name in ("manual", "lent", "data")]
@@ -193,7 +194,8 @@ def test_the_next_leader_waits_for_the_node_with_the_data(shop: Shop, is_rescued
 
 
 def test_a_restore_suspends_the_ttl_until_it_is_given_again(shop: Shop) -> None:
-    swarm, run = shop.swarm, shop.swarm.loop.run_until_complete
+    swarm = shop.swarm
+    run = shop.swarm.loop.run_until_complete
     up(shop, f"--ttl 20s --node {swarm.second.name}")
     backup = run(taken(swarm.second))
     shop.ok("stack ttl shop none")
@@ -211,7 +213,8 @@ def test_a_restore_suspends_the_ttl_until_it_is_given_again(shop: Shop) -> None:
 
 def test_only_time_that_has_really_passed_counts(shop: Shop) -> None:
     up(shop, "--ttl 3d")
-    view, expiry = shop.view, shop.view.expiries()["shop"]
+    view = shop.view
+    expiry = shop.view.expiries()["shop"]
     start = expiry.counted_at
     for step, counted in ((601 * SECOND, 601 * SECOND), (YEAR, 0), (-YEAR, 0)):
         (change,) = count_down("shop", view, start + step)
@@ -243,7 +246,8 @@ def test_the_revisions_of_an_earlier_stack_outlive_an_expiry(shop: Shop) -> None
 
 
 def test_a_copy_waits_for_the_node_that_has_its_original(shop: Shop) -> None:
-    home, copy = shop.swarm.third, "shop_manual-before-20260101T000000Z"
+    home = shop.swarm.third
+    copy = "shop_manual-before-20260101T000000Z"
     up(shop, f"--ttl 1h --node {home.name}")
     home.engine.volume("shop_manual", {})
     shop.swarm.first.engine.volume(copy, {})

@@ -35,7 +35,8 @@ def select_kept(old: list[ServiceSpec], new: list[ServiceSpec], program: str = "
         return make(f"{program}:{tag}", DATA, *mount_folder(tag), name="app", after="db")
 
     former = {spec.name: spec for spec in (make("db:1", name="db"), make_app("1"), *old)}
-    scene, after = Scene(*former.values()), Scene(*former.values())
+    scene = Scene(*former.values())
+    after = Scene(*former.values())
     scene.ship(make_app("2"), *new)
     scene.pass_time(10)
     return PartialRollback(scene.tables, after.tables, "shop", scene.now).select_kept(["app"])

@@ -183,7 +183,8 @@ def test_bad_arguments(shop: Shop, line: str, error: str) -> None:
 async def test_a_stack_gets_revisions_only_after_the_last_manager_is_upgraded() -> None:
     cluster = FakeCluster()
     await cluster.found()
-    api, upgraded = Api(cluster), cluster.tables.cluster
+    api = Api(cluster)
+    upgraded = cluster.tables.cluster
     assert upgraded is not None
     await cluster.commit(PutCluster(record=replace(upgraded, feature_level=STACKS_LEVEL - 1)))
     await api.create(service("old", Labels={NAMESPACE_LABEL: "shop"}))

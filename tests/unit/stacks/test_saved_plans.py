@@ -46,7 +46,8 @@ def test_a_refusal_says_what_has_changed(shop: Shop, change: str, reason: str) -
     shop.deploy({"web": {}})
     apply = shop.plan(THREE)
     shop.ok(change)
-    before, ran = shop.state(), shop(apply)
+    before = shop.state()
+    ran = shop(apply)
     assert ran.code == 1
     assert reason in ran.err
     assert shop.state() == before

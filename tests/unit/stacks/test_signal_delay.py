@@ -26,8 +26,10 @@ pytestmark = pytest.mark.slow
     ],
 )
 def test_the_time_from_withdrawal_to_signal(shop, monkeypatch, settings, is_idle, waits):
-    withdrawn_at, signalled_at = {}, {}
-    announce, kill = Withdrawals.announce, SimEngine.kill_container
+    withdrawn_at = {}
+    signalled_at = {}
+    announce = Withdrawals.announce
+    kill = SimEngine.kill_container
 
     def record_withdrawal(self, task_ids, plane):
         for task_id in task_ids:

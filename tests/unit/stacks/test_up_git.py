@@ -28,7 +28,8 @@ def test_a_revision_names_its_commit_and_an_unchanged_project_restarts_nothing(
     shop: Shop, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("OWN", "of the laptop")
-    repository, variables = shop.folder / "shop.git", shop.folder / "variables"
+    repository = shop.folder / "shop.git"
+    variables = shop.folder / "variables"
     variables.write_text("B=given")
     files = project(
         {"name": "bank"},
@@ -64,7 +65,8 @@ def test_a_revision_names_its_commit_and_an_unchanged_project_restarts_nothing(
     ],
 )
 def test_the_given_variables_are_mounted_as_a_secret(shop: Shop, top, keys, target) -> None:
-    repository, variables = shop.folder / "shop.git", shop.folder / "variables"
+    repository = shop.folder / "shop.git"
+    variables = shop.folder / "variables"
     variables.write_text("KEY=marker12345")
     commit(repository, project(top, **keys))
     ran = shop(f"up --git {repository}#main --env-file {variables}")
@@ -77,7 +79,8 @@ def test_the_given_variables_are_mounted_as_a_secret(shop: Shop, top, keys, targ
 
 
 def deploy_variables(shop: Shop, mode: str):
-    repository, variables = shop.folder / "shop.git", shop.folder / "variables"
+    repository = shop.folder / "shop.git"
+    variables = shop.folder / "variables"
     variables.write_text("KEY=marker12345")
     mounts = [f"./.env:/app/.env{mode}", "storage:/app/storage"]
     commit(repository, project(STORAGE, volumes=mounts))
@@ -90,7 +93,8 @@ def list_mounted(shop: Shop) -> list[str]:
 
 def test_the_given_variables_take_no_writes(shop: Shop) -> None:
     for _ in ("new", "deployed"):
-        before, ran = shop.state(), deploy_variables(shop, ":rw")
+        before = shop.state()
+        ran = deploy_variables(shop, ":rw")
         assert (ran.code, "cannot take writes: write :ro" in ran.err) == (1, True), ran
         assert shop.state() == before
         assert deploy_variables(shop, ":ro").code == 0

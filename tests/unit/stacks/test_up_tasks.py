@@ -94,10 +94,12 @@ def test_volumes_share_a_node_and_the_project_stays_on_a_named_one(shop: Shop) -
         "web": {"volumes": ["/var/run/docker.sock:/docker.sock"]},
     }
     assert "add --node NAME" in up(shop, **services).err
-    (app,), (db,) = running(shop, "app"), running(shop, "db")
+    (app,) = running(shop, "app")
+    (db,) = running(shop, "db")
     assert app.node_id == db.node_id
     hostnames = {node.id: node.hostname for node in shop.swarm.first.daemon.view().nodes().values()}
-    home, other = hostnames.pop(db.node_id), min(hostnames.values())
+    home = hostnames.pop(db.node_id)
+    other = min(hostnames.values())
     assert (
         f"its data is on {home}: give --node {home}" in up(shop, f"--node {other}", **services).err
     )
@@ -131,7 +133,8 @@ def test_an_invalid_request_is_refused_before_anything_changes(shop: Shop) -> No
 
 
 def test_a_route_beside_port_80_is_refused_or_reported(shop: Shop) -> None:
-    port, route = {"ports": ["80:80"]}, {"deploy": {"labels": {"swarmd.route": "blog.test:80"}}}
+    port = {"ports": ["80:80"]}
+    route = {"deploy": {"labels": {"swarmd.route": "blog.test:80"}}}
     assert up(shop, web=port).code == 0
     ran = up(shop, web=port | route)
     assert (ran.code, "shop_web: a route needs port 80/tcp" in ran.err) == (1, True), ran

@@ -9,7 +9,8 @@ from tests.unit.stacks.simulated import Shop
 
 pytestmark = pytest.mark.slow
 
-ADDRESS, WATCHING = ":8080 → 8000/tcp", "Watching them"
+ADDRESS = ":8080 → 8000/tcp"
+WATCHING = "Watching them"
 
 
 def test_the_address_is_printed_once_when_the_tasks_are_ready(shop: Shop) -> None:
@@ -48,10 +49,12 @@ def test_a_sleeping_service_keeps_its_address_unless_it_is_stopped(shop: Shop) -
 
 
 def test_the_leader_holds_its_answer_until_something_changes(shop: Shop) -> None:
-    client, target = Client("unix:///simulated"), "/swarmd/stacks/shop/progress"
+    client = Client("unix:///simulated")
+    target = "/swarmd/stacks/shop/progress"
 
     def wait_for_change() -> tuple[bool, float]:
-        index, began = client.get(target)["Index"], shop.swarm.loop.now
+        index = client.get(target)["Index"]
+        began = shop.swarm.loop.now
         newer = client.get(target, {"after": str(index)})["Index"]
         return newer > index, shop.swarm.loop.now - began
 

@@ -27,7 +27,8 @@ def running(shop: Shop) -> int:
 
 def test_the_autoscaler_and_deployments_do_not_disturb_each_other(shop: Shop) -> None:
     shop.deploy(autoscaled())
-    first, apply = shop.specs(), shop.plan(autoscaled(user="new"))
+    first = shop.specs()
+    apply = shop.plan(autoscaled(user="new"))
     shop.wait(2)
     before = shop.view.time
     shop.swarm.world.prometheus.results["load"] = 3

@@ -30,14 +30,16 @@ def test_how_long_a_batch_waits(before, waiting, after_s, wait_s):
 
 async def written(*pauses_s):
     """Commits and seconds for one writer per pause, which writes ten times."""
-    scene, loop = Scene(), asyncio.get_running_loop()
+    scene = Scene()
+    loop = asyncio.get_running_loop()
 
     async def writer(pause_s):
         for number in range(10):
             await scene.create(f"{pause_s}-{number}")
             await asyncio.sleep(pause_s)
 
-    running, began = loop.create_task(scene.store.run(scene.log)), loop.time()
+    running = loop.create_task(scene.store.run(scene.log))
+    began = loop.time()
     async with asyncio.TaskGroup() as group:
         for pause_s in pauses_s:
             group.create_task(writer(pause_s))

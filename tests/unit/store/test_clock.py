@@ -21,9 +21,11 @@ events = st.lists(
 
 @given(events)
 def test_cluster_time_is_monotonic_and_its_rate_is_bounded(plan: list[tuple[str, int]]) -> None:
-    wall, monotonic = 1000 * SECOND, 0
+    wall = 1000 * SECOND
+    monotonic = 0
     clock = ClusterTime(wall, 0.0)
-    last, last_at = clock.now(0.0), 0
+    last = clock.now(0.0)
+    last_at = 0
     for what, amount in plan:
         jumped_ahead = 0
         match what:
@@ -42,7 +44,8 @@ def test_cluster_time_is_monotonic_and_its_rate_is_bounded(plan: list[tuple[str,
         # A few nanoseconds are lost in floating point.
         assert now >= last - 1000
         assert now - last <= (monotonic - last_at) * (1 + SLEW) + jumped_ahead + 1000
-        last, last_at = now, monotonic
+        last = now
+        last_at = monotonic
 
 
 def test_a_leader_whose_wall_clock_is_ahead_catches_up_slowly_and_then_stays() -> None:

@@ -79,7 +79,8 @@ def test_an_exact_name_matches_second(tables: Tables) -> None:
 
 
 def test_a_secret_s_name_leads_to_its_newest_revision_and_an_id_to_any(tables: Tables) -> None:
-    old, new = secret("s1", revision=1), secret("s2", revision=2)
+    old = secret("s1", revision=1)
+    new = secret("s2", revision=2)
     apply(tables, Version(2), entry(PutSecret(record=old), PutSecret(record=new)))
     assert find_payload(tables, Kind.SECRET, "pw").id == "s2"
     assert find_payload(tables, Kind.SECRET, "s1").id == "s1"

@@ -41,7 +41,9 @@ _KINDS: Mapping[type[Records], Kind] = {
     Task: Kind.TASK,
 }
 
-NODES, SERVICES, NETWORKS = ("n1", "n2"), ("s1", "s2", "s3"), ("w1", "w2")
+NODES = ("n1", "n2")
+SERVICES = ("s1", "s2", "s3")
+NETWORKS = ("w1", "w2")
 TASKS = tuple(f"t{i}0" for i in range(6))
 STATES = (TaskState.NEW, TaskState.ASSIGNED, TaskState.RUNNING, TaskState.FAILED)
 
@@ -55,7 +57,8 @@ class Model:
 
     def copy(self) -> "Model":
         other = Model()
-        other.records, other.specs = dict(self.records), dict(self.specs)
+        other.records = dict(self.records)
+        other.specs = dict(self.specs)
         return other
 
     def of(self, kind: Kind) -> dict[str, Records]:
@@ -292,7 +295,8 @@ def test_tables_and_views_match_a_naive_model(
     plan: list[tuple[int, int, bool]],
 ) -> None:
     """Also the old views, after everything that was written since."""
-    tables, model = Tables(), Model()
+    tables = Tables()
+    model = Model()
     seen: list[tuple[View, Model]] = []
     for number, kind, looks in BASE + plan:
         change = make_change(model, number, kind)
@@ -317,9 +321,11 @@ def test_a_fork_is_isolated_from_its_origin(
     before: list[tuple[int, int, bool]], after: list[tuple[int, int, bool]]
 ) -> None:
     """A plan that is tried on a fork leaves no trace, whatever happens to either."""
-    tables, model = Tables(), Model()
+    tables = Tables()
+    model = Model()
     run(tables, model, BASE + before)
-    fork, forked = Tables.of(tables), model.copy()
+    fork = Tables.of(tables)
+    forked = model.copy()
     run(fork, forked, after)
     run(tables, model, [(number + 1, kind, looks) for number, kind, looks in after])
     check(tables, model)

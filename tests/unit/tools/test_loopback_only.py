@@ -86,7 +86,8 @@ def test_uvloop_is_guarded(log: Path) -> None:
             self.transport = transport
 
     async def attempt_all() -> None:
-        loop, closed = asyncio.get_running_loop(), make_closed_socket("")
+        loop = asyncio.get_running_loop()
+        closed = make_closed_socket("")
         transport, receiver = await loop.create_datagram_endpoint(Receiver, ("127.0.0.1", 0))
         transport.abort()
         await asyncio.sleep(0)

@@ -32,7 +32,9 @@ CHANGES = [
 
 
 def test_only_changes_that_break_a_caller_are_reported(tmp_path):
-    old, new, expected = tmp_path / "old", tmp_path / "new", []
+    old = tmp_path / "old"
+    new = tmp_path / "new"
+    expected = []
     for number, (before, after, report) in enumerate(CHANGES):
         for root, source in ((old, before), (new, after)):
             root.mkdir(exist_ok=True)

@@ -14,7 +14,8 @@ PROBE_TIMEOUT_S = 5.0
 
 def simulate_orders(orders_per_s: float) -> list[float]:
     """How long each of 500 orders takes in a shop that serves them in turn."""
-    now, orders = 0.0, []
+    now = 0.0
+    orders = []
     for _ in range(500):
         now += choose_pause([ended - began for began, ended in orders if ended <= now])
         free_at = max(now, orders[-1][1]) if orders else now

@@ -82,7 +82,8 @@ def test_the_tiers_and_shards_together_select_each_test_once(tmp_path):
         output = subprocess.check_output(command, cwd=tmp_path, text=True)
         return [line for line in output.splitlines() if "::" in line]
 
-    quick, smoke = collect(), collect("--tier=smoke")
+    quick = collect()
+    smoke = collect("--tier=smoke")
     assert quick == ["tests/unit/test_a.py::test_plain"]
     assert smoke == ["tests/real/test_b.py::test_smoke"]
     slow = [test for shard in SHARDS for test in collect("--tier=slow", f"--shard={shard}")]

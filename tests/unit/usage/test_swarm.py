@@ -16,14 +16,16 @@ def test_each_answer_and_kill_is_counted_once(tmp_path: Path) -> None:
     with simulated(1, tmp_path) as shop:
         assert deploy(shop, {"web": web}).code == 0
         shop.wait(15)
-        loop, engine = shop.swarm.loop, shop.swarm.third.engine
+        loop = shop.swarm.loop
+        engine = shop.swarm.third.engine
         for proxy in proxies(shop):
             loop.call_soon(proxy.request, "a.test", lambda _: 200)
             loop.call_soon(proxy.request, "a.test", lambda _: 500)
         engine.missed_events = 0
         loop.call_soon(engine.tell, *engine.containers.values(), "oom")
         shop.wait(15)
-        collector, view = shop.swarm.second.daemon.node.collector, shop.view
+        collector = shop.swarm.second.daemon.node.collector
+        view = shop.view
         work = collector.series(view, view.service_named("shop_web").id)
         series, _ = loop.run_until_complete(answer(shop.swarm.second, work))
     assert (sum(series.answers), sum(series.errors), sum(series.oom_kills)) == (6, 3, 1)

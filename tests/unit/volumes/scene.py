@@ -26,7 +26,8 @@ class Scene:
 
     def __init__(self, managers: int = 1, seed: int = 1, spares: int = 0) -> None:
         self.swarm = Swarm(seed, hosts=managers + spares + 2)
-        self.world, self.client = self.swarm.world, Client(self.swarm.world)
+        self.world = self.swarm.world
+        self.client = Client(self.swarm.world)
         self.managers = self.world.machines[:managers]
         self.home, self.other, *self.spares = self.world.machines[managers:]
         self.checks = DataChecks(self.world, "db", "data")

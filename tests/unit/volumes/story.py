@@ -16,12 +16,16 @@ class Story:
     """The slot may run on the workers."""
 
     def __init__(self, scene: Scene, user: Terminal, labels: dict[str, str]) -> None:
-        self.scene, self.user, self.world = scene, user, scene.world
-        self.home, self.other = scene.home, scene.other
+        self.scene = scene
+        self.user = user
+        self.world = scene.world
+        self.home = scene.home
+        self.other = scene.other
         self.complete = scene.swarm.loop.run_until_complete
         self.saved: tuple[str, ...] = ()
         self.complete(scene._begin(labels))
-        self._check_data, self.world.on_act = self.world.on_act, self._acted
+        self._check_data = self.world.on_act
+        self.world.on_act = self._acted
 
     def _acted(self, machine: Machine, what: str, container: Container) -> None:
         self._check_data(machine, what, container)

@@ -22,7 +22,8 @@ def test_a_worker_gets_the_password_of_one_service_and_only_while_it_works() -> 
     scene = Scene()
 
     async def story() -> None:
-        crypto, node_id = scene.swarm.first.daemon._ports.crypto, scene.home.node_id
+        crypto = scene.swarm.first.daemon._ports.crypto
+        node_id = scene.home.node_id
         await scene.ask("backup")
         asked = report_of(await scene.reaches("backup", Phase.ONLINE))
         repository = order_for(scene.view, crypto, node_id, asked).repository
@@ -65,10 +66,8 @@ def test_a_node_sends_only_the_moving_volumes_and_only_to_their_new_node() -> No
 
         async def fetch(machine: Machine, volume: str, *, is_final: bool = False) -> None:
             ask = Ask(run=move.run, volume=volume, is_final=is_final)
-            address, transfers = (
-                f"{scene.home.host.address}:2377",
-                machine.daemon.node._runner.transfers,
-            )
+            address = f"{scene.home.host.address}:2377"
+            transfers = machine.daemon.node._runner.transfers
             await answer(machine, transfers.receive(move, address, ask, "", lambda _: None))
 
         with pytest.raises(PreconditionError, match="has not told it of this move"):

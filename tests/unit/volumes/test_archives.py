@@ -50,7 +50,8 @@ def test_replaced_data_can_be_exported_and_an_export_has_the_last_write() -> Non
     scene = Scene()
 
     async def story() -> None:
-        before, manager = scene.writes(scene.home), scene.swarm.first
+        before = scene.writes(scene.home)
+        manager = scene.swarm.first
         done = await import_(scene, Replace=True)
         await scene.runs_on(scene.home)
         assert (imported := scene.writes(scene.home))[:-1] == list_imported_writes(done.run)
@@ -135,7 +136,8 @@ def test_a_request_that_could_not_work_is_refused() -> None:
         ):
             with pytest.raises(SwarmError, match=text):
                 await scene.ask("import", **more)
-        view, node = Tables.of(scene.view), scene.view.nodes()[scene.home.node_id]
+        view = Tables.of(scene.view)
+        node = scene.view.nodes()[scene.home.node_id]
         description = replace(node.description, feature_level=ARCHIVES_LEVEL - 1)
         view.put_node(replace(node, description=description))
         with pytest.raises(PreconditionError, match="h2 runs an older swarmd"):

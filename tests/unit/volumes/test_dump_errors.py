@@ -53,7 +53,8 @@ async def deploy(scene: Scene) -> None:
 
 @pytest.mark.parametrize(("action", "method"), [("backup", "save"), ("restore", "load")])
 def test_a_failed_command_hides_the_secret(monkeypatch, caplog, action, method):
-    scene, original = Scene(), getattr(SimArchive, method)
+    scene = Scene()
+    original = getattr(SimArchive, method)
 
     async def fail(*args, **keys):
         if not any(isinstance(arg, Command) for arg in args):

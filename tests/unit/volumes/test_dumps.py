@@ -270,7 +270,8 @@ def test_a_home_with_a_host_bound_volume_is_saved_and_restored(labels: dict[str,
 
 
 def test_the_dump_of_a_host_directory_is_restored_once_a_volume_replaces_that() -> None:
-    scene, labels = Scene(), DUMPS | {DUMP_COVERS: "/d,/bound"}
+    scene = Scene()
+    labels = DUMPS | {DUMP_COVERS: "/d,/bound"}
 
     async def story() -> None:
         await mount_beside_data(scene, labels, BOUND)

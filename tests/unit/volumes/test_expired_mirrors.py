@@ -20,7 +20,8 @@ def test_a_mirrored_preview_leaves_nothing(shop: Shop, monkeypatch) -> None:  # 
         await asyncio.sleep(20)
         await end(retention, superseded)
 
-    end, machines = Retention.end, shop.swarm.world.machines
+    end = Retention.end
+    machines = shop.swarm.world.machines
     monkeypatch.setattr(Retention, "end", end_late)
     for host in machines:
         host.engine.has_pool = True

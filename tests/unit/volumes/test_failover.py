@@ -175,7 +175,8 @@ def test_a_failed_restore_is_tried_again_and_a_cancelled_one_is_not(story: Story
 def test_a_restore_warns_when_the_last_backup_is_damaged(story: Story) -> None:
     story.back_up()
     story.back_up()
-    manager, restore = story.scene.managers[0], "swarmd volume restore --dry-run db.1"
+    manager = story.scene.managers[0]
+    restore = "swarmd volume restore --dry-run db.1"
     assert not story.user.run(manager, restore).err
     story.world.storage.unreadable.add(story.scene.last("backup").backup.id)
     assert "is damaged or missing" in story.user.run(manager, restore).err
@@ -330,7 +331,8 @@ def test_a_project_with_a_shared_home_fails_over_as_a_whole(story: Story, tmp_pa
 )
 def test_an_interrupted_failover_leaves_one_writer_with_data(story: Story, phase: Phase) -> None:
     """The leader dies, and then the old home returns or the new one restarts."""
-    scene, chance = story.scene, Random(f"{story.world.seed} {phase}")
+    scene = story.scene
+    chance = Random(f"{story.world.seed} {phase}")
     scene.cut_off(story.home)
     story.complete(scene.reaches("restore", phase, Phase.DONE))
     leader = next(m for m in scene.managers if m.manager and m.manager.is_leader())

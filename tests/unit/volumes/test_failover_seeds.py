@@ -22,7 +22,9 @@ _OPEN_FOR = re.compile(r"ipv4 timeout (\d+)s")
 
 class Faults:
     def __init__(self, story: MirrorStory, seed: int, patch: pytest.MonkeyPatch) -> None:
-        self._story, self._world, self._chance = story, story.world, random.Random(seed)
+        self._story = story
+        self._world = story.world
+        self._chance = random.Random(seed)
         self._cuts: list[set[tuple[str, str]]] = []
         #: by host and pid, when the container's fence closes
         self._closes_at: dict[tuple[str, int], float] = {}

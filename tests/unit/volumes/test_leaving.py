@@ -80,7 +80,8 @@ def test_a_slot_does_not_fail_over_from_its_backup_when_its_home_has_left(
 ) -> None:
     story.back_up()
     story.write("last row")
-    node_id, left = story.home.node_id, story.user.run(story.home, f"{LEAVE} --force")
+    node_id = story.home.node_id
+    left = story.user.run(story.home, f"{LEAVE} --force")
     assert left.code == 0
     assert "the data of db.1 stays in this host's volumes" in left.err
     story.check_waits(600, "h2 has left the swarm with its newest data")
@@ -126,7 +127,8 @@ def test_the_lost_writes_of_a_host_that_has_left_are_found_on_that_host(story: M
 @given(spares=1)
 def test_a_mirror_is_replaced_at_once_when_its_node_leaves(story: MirrorStory) -> None:
     story.user.wait(30)
-    target, spare = story.other, story.scene.spares[0]
+    target = story.other
+    spare = story.scene.spares[0]
     if story.mirror.target != target.node_id:
         target, spare = spare, target
     story.await_copy(target)
@@ -202,7 +204,8 @@ def test_the_entry_that_a_reboot_skips_is_removed_without_a_loss(
     story: MirrorStory, monkeypatch: pytest.MonkeyPatch, tmp_path
 ) -> None:
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
-    swarm, old_id = story.scene.swarm, story.home.node_id
+    swarm = story.scene.swarm
+    old_id = story.home.node_id
     story.run("swarmd node update --availability pause h3")
     story.write("last row")
     story.user.run(story.home, f"{LEAVE} --force")

@@ -63,7 +63,8 @@ def test_a_cut_within_the_lease_keeps_the_container(story: MirrorStory, cut_s: i
 @given(managers=3)
 @pytest.mark.parametrize("is_one_way", [False, True])
 def test_a_manager_relays_the_renewals(story: MirrorStory, is_one_way: bool) -> None:
-    before, node_id = settle(story), story.home.node_id
+    before = settle(story)
+    node_id = story.home.node_id
     cut(story, find_leader(story), is_one_way=is_one_way)
     for _ in range(30):
         story.user.wait(5)
@@ -189,7 +190,8 @@ def test_a_task_that_a_frozen_pool_holds_is_cut_off(story: MirrorStory, monkeypa
 
 def test_a_dead_disk_fails_over_although_it_holds_the_state_too(story: MirrorStory) -> None:
     settle(story)
-    story.home.engine.pool_fault, story.home.host.disk.is_full = "read-only", True
+    story.home.engine.pool_fault = "read-only"
+    story.home.host.disk.is_full = True
     assert await_failover(story) < 60
 
 
@@ -207,7 +209,8 @@ def test_a_slow_disk_and_a_short_freeze_are_no_failure(story: MirrorStory, monke
     monkeypatch.setattr(SnapshotSender, "is_struggling", lambda _: True)
     story.home.engine.pool_delay_s = 100
     story.user.wait(120)
-    story.home.engine.pool_delay_s, story.home.engine.pool_fault = 0, "frozen"
+    story.home.engine.pool_delay_s = 0
+    story.home.engine.pool_fault = "frozen"
     story.user.wait(8)
     story.home.engine.pool_fault = ""
     story.user.wait(60)
@@ -379,7 +382,8 @@ def test_a_shutdown_waits_half_a_minute_for_a_slow_copy(story: MirrorStory, monk
 def test_a_shutdown_outwaits_an_election_once_a_move_has_begun(
     story: MirrorStory, monkeypatch
 ) -> None:
-    see_off, calls = Operations._see_off, itertools.count()
+    see_off = Operations._see_off
+    calls = itertools.count()
 
     async def stutter(*args) -> bytes:
         if 1 <= next(calls) <= 2:

@@ -20,7 +20,8 @@ class Story:
     """The slot has moved from h2, which keeps an old copy, to h3.  It may not run on h1."""
 
     def __init__(self, scene: Scene, user: Terminal) -> None:
-        self.scene, self.user = scene, user
+        self.scene = scene
+        self.user = user
         self.manager, self.old, self.home = scene.world.machines
         self.complete = scene.swarm.loop.run_until_complete
         self.complete(scene._begin(DUMPS))

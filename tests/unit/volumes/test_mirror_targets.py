@@ -46,7 +46,9 @@ def test_a_change_that_fills_the_pool_is_followed_by_one_full_copy(
     story: MirrorStory, monkeypatch: pytest.MonkeyPatch, does_fit: bool
 ) -> None:
     story.await_copy(story.other)
-    send, receive, parents = SimPool.send, SimPool.receive, list[str]()
+    send = SimPool.send
+    receive = SimPool.receive
+    parents = list[str]()
 
     async def note_parent(pool: SimPool, snapshot: str, parent: str, *args: object) -> None:
         parents.append(parent)

@@ -71,7 +71,8 @@ def test_the_mirror_keeps_the_image_so_that_a_fail_over_needs_no_registry(
     engine = story.other.engine
     assert engine.images
     engine.images.clear()
-    usual, engine.pulling = engine.pulling, registry
+    usual = engine.pulling
+    engine.pulling = registry
     story.user.wait(20)
     assert "db.1 could not start on its mirror: on h3: " in story.read_problems()
     assert "It may not come back, because on h3" in story.run("swarmd whatif --down h2")
@@ -382,7 +383,8 @@ def test_settings_that_could_not_work_are_refused(
     "story", [{"managers": 3, "seed": seed} for seed in range(8)], indirect=True, ids=str
 )
 def test_a_fail_over_survives_an_interruption_of_any_step(story: MirrorStory) -> None:
-    chance, scene = Random(story.world.seed), story.scene
+    chance = Random(story.world.seed)
+    scene = story.scene
     story.write("row")
     story.await_copy(story.other)
     story.user.wait(chance.uniform(0, 10))
@@ -413,12 +415,14 @@ def test_new_slots_get_homes_with_a_pool(story: MirrorStory) -> None:
 
 def test_only_its_target_gets_a_snapshot_or_reports_a_round(story: MirrorStory) -> None:
     story.await_copy(story.other)
-    mirror, stranger = story.mirror, story.scene.managers[0]
+    mirror = story.mirror
+    stranger = story.scene.managers[0]
     node = stranger.daemon.node
     source = Source("db.1", mirror.run, mirror.source, mirror.source_address, mirror.volumes)
     with pytest.raises(RefusedError, match="has not told it of this copy"):
         story.complete(answer(stranger, fetch_snapshot(node._ports, node.peers, source, print)))
-    report, view = Round(id=mirror.id, run=mirror.run, problem="a lie"), story.scene.view
+    report = Round(id=mirror.id, run=mirror.run, problem="a lie")
+    view = story.scene.view
     assert not accept_round(view, stranger.node_id, report, view.time)
     assert accept_round(view, story.other.node_id, report, view.time)
     assert not make_mirror_order(view, node._ports.crypto, stranger.node_id, mirror.id).images

@@ -18,7 +18,8 @@ def test_a_move_stops_nothing_until_the_new_node_has_the_image() -> None:
 
     async def story() -> None:
         before = {task.id for task in scene.view.tasks() if task.is_wanted}
-        usual, engine.pulling = engine.pulling, "refuses"
+        usual = engine.pulling
+        engine.pulling = "refuses"
         move = await scene.outcome("move")
         assert (move.phase, "could not be fetched" in move.problem) == (Phase.FAILED, True)
         assert {task.id for task in scene.view.tasks() if task.is_wanted} == before

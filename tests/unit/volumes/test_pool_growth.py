@@ -63,7 +63,8 @@ def test_the_size_of_a_file(pool: PoolInfo, incoming: int, size: int) -> None:
 def test_a_growth_leaves_the_reserve_and_needs_no_second(
     used: int, free: int, other: int, disk_free: int, incoming: int
 ) -> None:
-    size, disk_bytes = used + free, used + free + other + disk_free
+    size = used + free
+    disk_bytes = used + free + other + disk_free
 
     def choose(size: int, used: int, incoming: int) -> int:
         disk = DiskSpace(used_bytes=other + size, total_bytes=disk_bytes)

@@ -32,7 +32,8 @@ def test_an_operation_does_not_name_the_service_that_it_waits_for() -> None:
 def test_a_hanging_dump_holds_another_service_up_only_briefly(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    scene, save = Scene(), SimArchive.save
+    scene = Scene()
+    save = SimArchive.save
 
     async def hang(archive: SimArchive, *args: object, host: str, tags: list[str]) -> object:
         await asyncio.sleep(1e9 if host == "db.1" else 0)

@@ -42,7 +42,8 @@ def test_all_tasks_run_on_one_node_and_move_and_are_saved_together(seed: int) ->
 
 
 def test_a_copy_that_a_move_leaves_is_marked_until_the_data_returns() -> None:
-    scene, home = Scene(), settings.home_label("app", 1)
+    scene = Scene()
+    home = settings.home_label("app", 1)
 
     def marked() -> list[str]:
         found = scene.view.nodes().values()

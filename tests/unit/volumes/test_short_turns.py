@@ -43,7 +43,8 @@ def run_beside(work: Coroutine, on_turn: Callable[[], None]):
     ("work", "most"), [(ClusterLeader.pass_over_leases, 3), (ClusterLeader.search, 1)]
 )
 def test_a_turn_has_few_forecasts(cluster: ProtectedCluster, work, most, monkeypatch) -> None:
-    forecast, counts = failover.forecast, [0]
+    forecast = failover.forecast
+    counts = [0]
 
     def count(*args):
         counts[-1] += 1
@@ -59,7 +60,8 @@ def test_the_plans_of_single_slots_add_up_to_that_of_all(cluster: ProtectedClust
     cluster.commit(Delete(kind=Kind.FAILOVER, id=home_label("p2_db", 1)))
     cluster.remove("p3_db")
     cluster.down("n4")
-    view, now = cluster.tables.view(), cluster.now + 10**11
+    view = cluster.tables.view()
+    now = cluster.now + 10**11
     whole = failover.plan_failovers(view, now).changes
     parts = [failover.plan_failovers(view, now, labels=[label]).changes for label in labels]
     assert {type(change).__name__ for change in whole} == {"Delete", "PutFailover", "PutOperation"}

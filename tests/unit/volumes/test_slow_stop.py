@@ -15,7 +15,8 @@ pytestmark = pytest.mark.slow
 def test_a_vacated_home_keeps_its_lease_for_a_slow_stop_only_while_it_is_up(
     story, monkeypatch, trouble
 ) -> None:
-    kill, signals = SimEngine.kill_container, []
+    kill = SimEngine.kill_container
+    signals = []
 
     async def ignore_stop_signal(engine, container_id, signal):
         signals.append((signal, story.world.loop.now))

@@ -71,7 +71,8 @@ def list_running(user: Terminal) -> set[str]:
 
 
 def test_up_refuses_until_the_writer_is_gone_and_a_later_one_is_critical(user: Terminal) -> None:
-    manager, engine = user.swarm.first, user.swarm.second.engine
+    manager = user.swarm.first
+    engine = user.swarm.second.engine
     foreign = start_foreign(user, OF_COMPOSE)
     for command in (f"{UP} --dry-run", UP):
         text = user.refused(manager, command)
@@ -118,7 +119,8 @@ def test_a_worker_that_cannot_be_asked_reports_a_later_writer(
 
 
 def test_a_sticky_task_waits_without_using_up_its_restarts(user: Terminal) -> None:
-    manager, foreign = user.swarm.first, start_foreign(user, {})
+    manager = user.swarm.first
+    foreign = start_foreign(user, {})
     user.ok(manager, f"{CREATE} --name db --sticky --restart-condition none busybox")
     user.ok(manager, f"{CREATE},readonly --name reader --sticky busybox")
     user.ok(manager, f"{CREATE} --name plain busybox")
@@ -218,7 +220,8 @@ def test_up_refuses_any_user_of_the_volume_on_an_older_node(
 
 @pytest.mark.slow
 def test_a_stopped_container_is_removed_before_its_volume(user: Terminal) -> None:
-    manager, engine = user.swarm.first, user.swarm.second.engine
+    manager = user.swarm.first
+    engine = user.swarm.second.engine
     Path("compose.yaml").write_text(FILE.replace("==h2", "!=h3"))
     engine.exited(start_foreign(user, OF_COMPOSE), 0)
     assert "docker rm blog-db-1" in user.refused(manager, "swarmd volume rm --force blog_data")
@@ -234,7 +237,8 @@ def test_a_stopped_container_is_removed_before_its_volume(user: Terminal) -> Non
 
 @pytest.mark.slow
 def test_down_says_how_to_delete_each_volume_that_it_leaves(user: Terminal) -> None:
-    manager, engine = user.swarm.first, user.swarm.second.engine
+    manager = user.swarm.first
+    engine = user.swarm.second.engine
     user.ok(manager, UP)
     start_foreign(user, {SIDECAR_LABEL: "yes"})
     engine.volume("blog_data-before-20260101T000000Z", {})

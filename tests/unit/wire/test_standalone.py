@@ -18,7 +18,8 @@ BACK = TaskEndpoint(network="swarmd-n1", addresses=("10.0.1.5",), mac="02:42:0a:
 NETWORKS = TaskNetworks(
     endpoints=(BACK,), resolver="10.0.1.3", upstreams=("192.0.2.53",), names=("web",)
 )
-NEW, OLD = (1, 51), (1, 41)
+NEW = (1, 51)
+OLD = (1, 41)
 
 
 def created(body: dict[str, Any], version: tuple[int, int] = NEW) -> dict[str, Any]:

@@ -26,8 +26,11 @@ class OneOff:
     """One run.  `flags` are those of `swarmd run`."""
 
     def __init__(self, target: Target, service: Json, name: str, flags: Mapping[str, Any]) -> None:
-        self._target, self._client, self._flags = target, target.client, flags
-        self._service, self._name = service, name
+        self._target = target
+        self._client = target.client
+        self._flags = flags
+        self._service = service
+        self._name = name
         self._was_started = self._has_ended = self._is_gone = False
         self._shown_error = ""
         self._removes: bool = flags["rm"]
@@ -64,7 +67,8 @@ class OneOff:
             click.echo(self._name)
             return 0
         base = path("swarmd", "tasks", task["ID"])
-        has_tty, has_input = self._flags["tty"], self._flags["interactive"]
+        has_tty = self._flags["tty"]
+        has_input = self._flags["interactive"]
         query = {"stream": "1", "stdout": "1", "stderr": "1", "stdin": str(int(has_input))}
         with contextlib.ExitStack() as stack:
             duplex, output = stack.enter_context(self._client.upgrade(f"{base}/attach", query))
@@ -116,7 +120,8 @@ class OneOff:
         return self._target.list_tasks([self._service])
 
     def _check(self, task: Json) -> None:
-        state, error = task["Status"]["State"], task["Status"].get("Err", "")
+        state = task["Status"]["State"]
+        error = task["Status"].get("Err", "")
         self._has_ended = has_ended(task)
         if state == "orphaned":
             raise UnavailableError(_NODE_IS_GONE)

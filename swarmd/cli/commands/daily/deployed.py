@@ -48,7 +48,8 @@ def derive_from_deployed(
 def fetch_running_image(client: Client, service: str) -> str:
     """The image of a deployed service, with its digest if that is known: its tag may have moved."""
     current = client.get(path("swarmd", "services", service, "versions"))["Current"]
-    image, digest = current["Image"], current["Digest"]
+    image = current["Image"]
+    digest = current["Digest"]
     return str(image if "@" in image or not digest else f"{image}@{digest}")
 
 

@@ -19,7 +19,8 @@ from swarmd.client.polling import poll
 from swarmd.errors import InvalidArgumentError, UnavailableError
 
 #: The engine may store the exit code a moment after the output has ended.
-_EXIT_TIMEOUT_S, _POLL_INTERVAL_S = 5.0, 0.05
+_EXIT_TIMEOUT_S = 5.0
+_POLL_INTERVAL_S = 0.05
 
 
 @command("exec", "SERVICE|CONTAINER COMMAND [ARG...]", count=(2, None), is_interspersed=False)
@@ -86,7 +87,9 @@ def _build_body(argv: list[str], flags: Mapping[str, Any]) -> Json:
 def _execute(client: Client, container: str, body: Json) -> int:
     created = client.post(path("containers", container, "exec"), body)
     assert isinstance(created, dict)
-    base, has_tty, has_input = path("exec", created["Id"]), body["Tty"], body["AttachStdin"]
+    base = path("exec", created["Id"])
+    has_tty = body["Tty"]
+    has_input = body["AttachStdin"]
     if not body["AttachStdout"]:
         client.post(f"{base}/start", {"Detach": True, "Tty": has_tty})
         return 0

@@ -25,7 +25,9 @@ def forward(session: Session, args: list[str], *, index: int) -> None:
 
     The ports need not be published.  With 0 as LOCAL, a free port is chosen.
     """
-    name, pairs, target = args[0], list(map(_parse_ports, args[1:])), Target(session)
+    name = args[0]
+    pairs = list(map(_parse_ports, args[1:]))
+    target = Target(session)
     with contextlib.ExitStack() as stack:
         ports = {stack.enter_context(_listen(local, remote)): remote for local, remote in pairs}
         for listener, port in ports.items():

@@ -17,7 +17,8 @@ from swarmd.errors import InvalidArgumentError, PreconditionError, UnavailableEr
 from swarmd.lib.printable import one_line
 from swarmd.model.labels import SERVICE_ID_LABEL, TASK_ID_LABEL
 
-_SYSTEM_ERROR, _WARNING = 3, 4
+_SYSTEM_ERROR = 3
+_WARNING = 4
 _COLORS = ("cyan", "yellow", "green", "magenta", "blue")
 
 
@@ -69,7 +70,9 @@ class _Printer:
     """Prints the lines of some services.  As in Compose, both streams go to standard output."""
 
     def __init__(self, target: Target, services: list[Json], flags: Mapping[str, Any]) -> None:
-        self._client, self._flags, self._nodes = target.client, flags, Names(target.client)
+        self._client = target.client
+        self._flags = flags
+        self._nodes = Names(target.client)
         self._names = {service["ID"]: target.shorten(service) for service in services}
         self._width = max(map(len, self._names.values())) + len("-1 ")
         self._is_terminal = sys.stdout.isatty()
@@ -87,7 +90,8 @@ class _Printer:
     def write(self, line: bytes) -> None:
         *stamp, encoded, text = line.split(b" ", 2 if self._flags["timestamps"] else 1)
         details = parsed_details(encoded.decode())
-        name, task_id = self._names.get(details[SERVICE_ID_LABEL]), details[TASK_ID_LABEL]
+        name = self._names.get(details[SERVICE_ID_LABEL])
+        task_id = details[TASK_ID_LABEL]
         if name is None or task_id in self._outdated:
             return
         if task_id not in self._prefixes:

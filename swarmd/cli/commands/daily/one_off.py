@@ -73,6 +73,7 @@ def _apply_flags(container: Json, argv: Sequence[str], flags: Mapping[str, Any])
     container |= {
         key: flags[flag] for key, flag in (("User", "user"), ("Dir", "workdir")) if flags[flag]
     }
-    added, dropped = capabilities(flags["cap_add"]), capabilities(flags["cap_drop"])
+    added = capabilities(flags["cap_add"])
+    dropped = capabilities(flags["cap_drop"])
     for key, more, fewer in (("CapabilityAdd", added, dropped), ("CapabilityDrop", dropped, added)):
         container[key] = sorted({*capabilities(container.get(key, ()))} - {*fewer} | {*more})

@@ -77,7 +77,8 @@ def _build_rows(
     target: Target, services: Sequence[Json], *, is_whole: bool
 ) -> Iterator[tuple[Json, Json]]:
     """Yield each row with its task."""
-    by_id, names = {service["ID"]: service for service in services}, Names(target.client)
+    by_id = {service["ID"]: service for service in services}
+    names = Names(target.client)
     slots: dict[tuple[str, object], list[Json]] = {}
     for task in sorted(
         target.list_tasks(services), key=lambda t: tables.parse_time(t["CreatedAt"])
@@ -89,7 +90,8 @@ def _build_rows(
         service = by_id[service_id]
         serving = [task for task in tasks[:-1] if task["DesiredState"] == "running"]
         for task in (*filter(is_running, serving), tasks[-1]):
-            container, container_id = task["Spec"]["ContainerSpec"], get_container_id(task)
+            container = task["Spec"]["ContainerSpec"]
+            container_id = get_container_id(task)
             state, status = _describe_state(task, tasks[:-1])
             row = {
                 "ID": container_id if is_whole else tables.short_id(container_id),
@@ -111,7 +113,8 @@ def _build_rows(
 
 def _name_image(service: Json, task: Json) -> str:
     """A take-over may deploy an image by its id, and keeps its name in a label."""
-    image, spec = task["Spec"]["ContainerSpec"]["Image"], service["Spec"]
+    image = task["Spec"]["ContainerSpec"]["Image"]
+    spec = service["Spec"]
     if image.startswith("sha256:") and image == spec["TaskTemplate"]["ContainerSpec"]["Image"]:
         image = spec["Labels"].get(IMAGE_LABEL, image)
     return short_image(image) if image.startswith("sha256:") else tables.image_name(image)

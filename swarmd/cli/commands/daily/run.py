@@ -90,7 +90,8 @@ def run(session: Session, args: list[str], /, **flags: Any) -> int:
         raise PreconditionError("`swarmd run` needs swarmd 0.4: upgrade all managers")
     if flags["name"] and target.find(flags["name"]):
         raise PreconditionError(f"the project has a service {flags['name']}: choose another --name")
-    suffix, stack = f"-run-{os.urandom(4).hex()}", target.project.name
+    suffix = f"-run-{os.urandom(4).hex()}"
+    stack = target.project.name
     name = name_in(stack, args[0])[: MAX_DNS_NAME - len(suffix)] + suffix
     name = name_in(stack, flags["name"]) if flags["name"] else name
     # Standard output is the command's alone.
@@ -161,7 +162,8 @@ def _check_data(
     target: Target, spec: Spec, args: Sequence[str], flags: Mapping[str, Any], *, is_new: bool
 ) -> None:
     """Refuse a second server on the data of a single one, and warn of another image on that data."""
-    name, container = args[0], spec["TaskTemplate"]["ContainerSpec"]
+    name = args[0]
+    container = spec["TaskTemplate"]["ContainerSpec"]
     mounts = (mount for mount in container.get("Mounts", ()) if not mount.get("ReadOnly"))
     data = ", ".join(mount["Source"] for mount in mounts if "Source" in mount)
     if not (data and SHARED_HOME in spec["Labels"] and (service := target.find(name))):

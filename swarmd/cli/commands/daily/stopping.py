@@ -236,7 +236,8 @@ def _wait_until_stopped(target: Target, service: Json) -> None:
 
 def _wait_until_started(target: Target, services: Sequence[Json], timeout_s: int) -> None:
     """Print each change of the leader's verdict.  Raises PreconditionError if that is a failure."""
-    waiting, shown = {service["ID"]: target.shorten(service) for service in services}, set()
+    waiting = {service["ID"]: target.shorten(service) for service in services}
+    shown = set()
     deadline = Deadline(timeout_s or math.inf)
     answers = poll(
         lambda: target.client.get(path("swarmd", "stacks", target.project.name, "progress")),

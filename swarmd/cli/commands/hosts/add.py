@@ -69,7 +69,8 @@ def add(session: Session, args: list[str], /, **flags: Any) -> int:
     new = [host for host in hosts if host.node_id not in members]
     first = next((host for host in hosts if host.members), hosts[0])
     swarm = manager or Client(remote.url(first.name))
-    nodes, is_witness = swarm.list("/nodes") if members else [], flags.get("witness", False)
+    nodes = swarm.list("/nodes") if members else []
+    is_witness = flags.get("witness", False)
     if is_witness:
         _announce_witnesses(nodes, hosts, len(new), flags["managers"])
     chosen = _addresses(hosts, new, nodes, flags["subnet"])
@@ -147,7 +148,8 @@ def _checked(
     takers = [host for host in hosts if flags["package"] or host.lacks_swarmd]
     found = remote.packages(flags["package"], takers)
     packages = {host.name: found if host in takers else [] for host in hosts}
-    members, seen = _members(manager, hosts), dict[str, str]()
+    members = _members(manager, hosts)
+    seen = dict[str, str]()
     for host in hosts:
         if (other := seen.setdefault(host.boot, host.name)) != host.name:
             problems.append(f"{other} and {host.name} are the same host: name it once.")
@@ -232,7 +234,8 @@ def _settle(
     swarm: Client, ids: Mapping[str, str], wanted: int | None, *, is_witness: bool = False
 ) -> None:
     """Wait for the nodes, and promote some, one at a time."""
-    through, names = resolve_host(swarm.host), dict(ids)
+    through = resolve_host(swarm.host)
+    names = dict(ids)
 
     def trouble() -> str:
         well = {node["ID"] for node in swarm.list("/nodes") if turns.is_well(node)}

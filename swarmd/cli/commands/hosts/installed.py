@@ -24,7 +24,8 @@ def is_package() -> bool:
 def package() -> bytes:
     """The .deb.  It needs no root.  Raises ProgramError."""
     with tempfile.TemporaryDirectory(prefix="swarmd-", dir=choose_large_temp_dir()) as folder:
-        tree, file = Path(folder, "tree"), Path(folder, "swarmd.deb")
+        tree = Path(folder, "tree")
+        file = Path(folder, "swarmd.deb")
         for name in _query("--listfiles").splitlines():
             _copy(name, tree)
         _describe(tree)
@@ -35,7 +36,8 @@ def package() -> bytes:
 def _copy(name: str, tree: Path) -> None:
     if not name.startswith("/"):
         return  # a remark on a diversion
-    source, target = Path(name), tree / name.lstrip("/")
+    source = Path(name)
+    target = tree / name.lstrip("/")
     try:
         if source.is_dir() and not (source.is_symlink() and name.startswith("/usr/lib/swarmd/")):
             _make(target)

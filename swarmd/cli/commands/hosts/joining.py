@@ -189,7 +189,8 @@ def addresses(
     has_one_node: bool = False,
 ) -> dict[str, str]:
     """For each new host, its best address that all others reach.  Raises PreconditionError."""
-    chosen, problems = {}, []
+    chosen = {}
+    problems = []
     remedy = "open 2377/tcp, 7946/udp and 4789/udp between the hosts"
     for name, own in offered.items():
         others = [other for other in reached if other != name]

@@ -80,7 +80,8 @@ _REMEDIES = {
     "Host key verification failed": "its host key is unknown or has changed: run `ssh {}` once",
     "Permission denied": "it refuses your key: run `ssh-copy-id {}`",
 }
-_SSH_FAILED, _POLL_S = 255, 0.5
+_SSH_FAILED = 255
+_POLL_S = 0.5
 #: `ufw limit ssh` rejects the sixth connection in 30 seconds, and counts the rejected ones too.
 _LOGIN_INTERVAL_S = 10.0
 #: A wait is silent for so long at its start, and after each line.
@@ -108,7 +109,8 @@ def run(name: str, script: str, data: bytes = b"") -> str:
     done = subprocess.run(build_argv(name, script), input=data, capture_output=True, check=False)
     said = done.stderr.decode(errors="replace").strip()
     if done.returncode == _SSH_FAILED:
-        last, login = said.rpartition("\n")[2], " ".join((*destination[:-1], target))
+        last = said.rpartition("\n")[2]
+        login = " ".join((*destination[:-1], target))
         remedies = (text for words, text in _REMEDIES.items() if words in last)
         remedy = next(remedies, "check that `ssh {}` works").format(login)
         raise ssh.LoginError(f"cannot log in to {name} ({last.rstrip('.')}): {remedy}.")
@@ -130,7 +132,8 @@ def survey(name: str) -> Facts:
 
 def survey_all(names: Sequence[str]) -> tuple[list[Facts], list[str]]:
     """The hosts that answer, and why the others do not.  One at a time, since ssh may ask the user."""
-    found, problems = [], []
+    found = []
+    problems = []
     for name in names:
         try:
             found.append(survey(name))

@@ -58,7 +58,8 @@ def upgrade(session: Session, args: list[str], /, **flags: Any) -> None:
     fleet = _Fleet(session, args, flags)
     hosts = fleet.hosts()
     packages = remote.packages(flags["package"], [host for _, host in hosts])
-    due, problems = [], []
+    due = []
+    problems = []
     for node, host in hosts:
         if not host.architecture:
             problems.append(f"{host.name} has no dpkg: upgrade it by hand, and name the others.")
@@ -99,7 +100,8 @@ def reboot(session: Session, args: list[str], /, **flags: Any) -> None:
 
     Mirrored slots move first.  It stops at the first trouble.  Run it again to go on.
     """
-    fleet, notes = _Fleet(session, args, flags), remembered.read("reboots")
+    fleet = _Fleet(session, args, flags)
+    notes = remembered.read("reboots")
     hosts = fleet.hosts(begun=list(notes))
     own_boot = _OWN_BOOT.read_text(encoding="ascii").strip() if _OWN_BOOT.exists() else None
     problems = []
@@ -176,7 +178,8 @@ class _Fleet:
         if bool(names) == flags["all"]:
             raise InvalidArgumentError("name some nodes, or give --all")
         self._client = Client(session.host, _ANSWER_S)
-        self._names, self._flags = names, flags
+        self._names = names
+        self._flags = flags
         self.allows_outage: bool = flags["allow_outage"]
 
     def hosts(self, begun: Sequence[str] = ()) -> list[tuple[Json, Facts]]:
@@ -224,7 +227,8 @@ class _Fleet:
     def stranded(self, node: Json, *, are_mirrors_moved: bool = False) -> dict[str, str]:
         """The services that would wait for the node, each with the trouble."""
         forecast = self._client.get("/swarmd/whatif", {"drain": node["ID"]})
-        operations, excused = self._client.get(OPERATIONS), set(self._flags["ignore"])
+        operations = self._client.get(OPERATIONS)
+        excused = set(self._flags["ignore"])
         found = turns.stranded(node, forecast, operations["Homes"], self._refer_to(node))
         if are_mirrors_moved and found:
             owners = {slot.rpartition(".")[0] for slot in turns.find_mirrors(node, operations)}

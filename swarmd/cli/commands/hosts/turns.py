@@ -77,7 +77,8 @@ def quorum_trouble(node: Json, nodes: Sequence[Json], *, allows_outage: bool) ->
 def service_trouble(services: Sequence[Json], excused: Collection[str]) -> str:
     """Names a service that lacks tasks or is being updated; empty if there is none."""
     for service in services:
-        name, status = service["Spec"]["Name"], service.get("ServiceStatus") or {}
+        name = service["Spec"]["Name"]
+        status = service.get("ServiceStatus") or {}
         is_job = {"ReplicatedJob", "GlobalJob"} & set(service["Spec"]["Mode"])
         is_one_shot = (service["Spec"].get("Labels") or {}).get(ONE_SHOT) == "yes"
         if name in excused or is_job or is_one_shot:

@@ -58,7 +58,8 @@ def update(ctx: click.Context, session: Session, args: list[str], /, **flags: An
     """Update a service."""
     if flags["rollback"] and is_other_flag_given(given_names(ctx)):
         raise InvalidArgumentError("other flags may not be combined with --rollback")
-    client, reference = session.client, args[0]
+    client = session.client
+    reference = args[0]
     service = client.get(path("services", reference))
     spec = _roll_back(client, service) if flags["rollback"] else _update(client, service, flags)
     click.echo(reference)

@@ -35,7 +35,9 @@ from swarmd.model.labels import (
 )
 from swarmd.model.names import NAMESPACE_LABEL
 
-_STDERR, _SYSTEM_ERROR, _WARNING = 2, 3, 4
+_STDERR = 2
+_SYSTEM_ERROR = 3
+_WARNING = 4
 _IDS = (NODE_ID_LABEL, SERVICE_ID_LABEL, TASK_ID_LABEL)
 _ENDED = ("complete", "shutdown", "failed", "orphaned")
 _WHOLE_ID = re.compile(r"\b[0-9a-z]{25}\b")
@@ -89,14 +91,21 @@ def logs(session: Session, args: list[str], **flags: Any) -> None:
     With --since, --until or --grep, it also shows tasks that are gone, and merges the lines by
     time.  So it does for a removed service or task.
     """
-    client, target, query = session.client, args[0], _query(flags)
+    client = session.client
+    target = args[0]
+    query = _query(flags)
     if service := client.find(path("services", target)):
-        kind, template = "service", service["Spec"]["TaskTemplate"]
+        kind = "service"
+        template = service["Spec"]["TaskTemplate"]
         slots = {service["ID"]: _highest_slot(service)}
     elif task := client.find(path("tasks", target)):
-        kind, template, slots = "task", task["Spec"], {}
+        kind = "task"
+        template = task["Spec"]
+        slots = {}
     else:
-        kind, template, slots = "task", None, {}
+        kind = "task"
+        template = None
+        slots = {}
     name, *places = target.split(".")
     is_dotted = bool(name and places)
     is_slot = (
@@ -125,7 +134,9 @@ def logs(session: Session, args: list[str], **flags: Any) -> None:
 @_with_flags
 def stack_logs(session: Session, args: list[str], **flags: Any) -> None:
     """Fetch the logs of all services in the stack."""
-    client, stack, query = session.client, valid_name(args[0]), _query(flags)
+    client = session.client
+    stack = valid_name(args[0])
+    query = _query(flags)
     services = client.list("/services", filters({"label": [f"{NAMESPACE_LABEL}={stack}"]}))
     slots = {service["ID"]: _highest_slot(service) for service in services}
     count = _search(client, {**query, "stack": stack}, slots, flags, is_past=not services)
@@ -218,7 +229,8 @@ def _print(
     origins = _Origins(client, names, style, width)
     #: stream → the origin of the line that it has left without an end
     unfinished: dict[int, bytes] = {}
-    count, is_terminal = 0, (sys.stdout.isatty(), sys.stderr.isatty())
+    count = 0
+    is_terminal = (sys.stdout.isatty(), sys.stderr.isatty())
     for stream, line in lines:
         if stream in (_SYSTEM_ERROR, _WARNING):
             message = format_remark(line, names)

@@ -107,7 +107,8 @@ def _update_note(service: Json) -> str:
 
 def _replicas(service: Json, mode: Json, *, has_state: bool) -> str:
     status = service.get("ServiceStatus") or {}
-    running, desired = status.get("RunningTasks", 0), status.get("DesiredTasks", 0)
+    running = status.get("RunningTasks", 0)
+    desired = status.get("DesiredTasks", 0)
     completed = status.get("CompletedTasks", 0)
     state = f", {status['JobState']}" if has_state and "JobState" in status else ""
     if "ReplicatedJob" in mode:
@@ -163,7 +164,8 @@ def _continues(
 
 
 def _range_text(group: Sequence[tuple[int, int, str]]) -> str:
-    (published, target, protocol), (last_published, last_target, _) = group[0], group[-1]
+    (published, target, protocol) = group[0]
+    (last_published, last_target, _) = group[-1]
     shown = str(published) if published == last_published else f"{published}-{last_published}"
     behind = str(target) if target == last_target else f"{target}-{last_target}"
     return f"{shown}->{behind}/{protocol}"

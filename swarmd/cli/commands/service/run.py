@@ -26,7 +26,8 @@ def run(session: Session, args: list[str], *, detach: bool, quiet: bool) -> None
     ARGs replace what follows the image in `service create`, for this run only.  An active run is
     stopped first, unless the job has --concurrency allow.  The job's schedule does not change.
     """
-    client, reference = session.client, args[0]
+    client = session.client
+    reference = args[0]
     service = client.get(path("services", reference))
     if not any(mode in service["Spec"]["Mode"] for mode in JOB_MODES):
         raise PreconditionError(
@@ -68,13 +69,15 @@ def runs(session: Session, args: list[str]) -> None:
         )
     tasks = client.list("/tasks", filters({"service": [service["ID"]]}))
     tasks = sorted(tasks, key=lambda task: (run_of(task), task["CreatedAt"]), reverse=True)
-    names, now = Names(client), utc_now()
+    names = Names(client)
+    now = utc_now()
     headings = ["RUN", "TASK", "NODE", "CREATED", "STATE", "EXIT CODE", "ARGS"]
     click.echo(table([headings, *(_row(task, names, now) for task in tasks)]), nl=False)
 
 
 def _row(task: Json, names: Names, now: float) -> list[str]:
-    state, container = task["Status"]["State"], task["Status"].get("ContainerStatus")
+    state = task["Status"]["State"]
+    container = task["Status"].get("ContainerStatus")
     has_exited = container and state in ("complete", "failed", "shutdown")
     return [
         str(run_of(task)),

@@ -99,7 +99,8 @@ def service_mode(flags: Flags) -> Json:
     Raises:
         InvalidArgumentError: a count does not go with the mode.
     """
-    mode, replicas = flags.get("mode") or "replicated", flags.get("replicas")
+    mode = flags.get("mode") or "replicated"
+    replicas = flags.get("replicas")
     concurrent = flags.get("max_concurrent")
     if mode in ("global", "global-job"):
         if replicas is not None:

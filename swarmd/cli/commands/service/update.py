@@ -174,7 +174,8 @@ def _update_dns(container: Json, flags: Flags) -> None:
 
 
 def _update_health(container: Json, flags: Flags) -> None:
-    wanted, command = asked(flags, HEALTH_FLAGS), flags.get("health_cmd")
+    wanted = asked(flags, HEALTH_FLAGS)
+    command = flags.get("health_cmd")
     if flags.get("no_healthcheck"):
         if wanted or command is not None:
             raise InvalidArgumentError("--no-healthcheck conflicts with --health-* options")
@@ -192,7 +193,8 @@ def _update_health(container: Json, flags: Flags) -> None:
 
 def _update_capabilities(container: Json, flags: Flags) -> None:
     """Adding a dropped capability only takes it off that list, and the other way round."""
-    to_add, to_drop = capabilities(flags["cap_add"]), capabilities(flags["cap_drop"])
+    to_add = capabilities(flags["cap_add"])
+    to_drop = capabilities(flags["cap_drop"])
     if not to_add and not to_drop:
         return
     added = set() if "RESET" in to_add else set(container.get("CapabilityAdd") or ())
@@ -293,7 +295,8 @@ def _update_networks(spec: Json, flags: Flags) -> None:
 
 def _update_mode(spec: Json, flags: Flags) -> None:
     """How many tasks; Docker takes --max-concurrent here and forgets it."""
-    replicas, concurrent = flags.get("replicas"), flags.get("max_concurrent")
+    replicas = flags.get("replicas")
+    concurrent = flags.get("max_concurrent")
     mode = spec["Mode"]
     if concurrent is not None:
         if "ReplicatedJob" not in mode:
@@ -356,7 +359,8 @@ def list_port_warnings(spec: Json, flags: Flags) -> Iterator[str]:
     ports = (spec.get("EndpointSpec") or {}).get("Ports") or ()
     current = from_label(ports, spec.get("Labels") or {})
     for removed in (port for ports in flags["publish_rm"] for port in ports):
-        found, number = _match_ports(removed, current), removed.get("PublishedPort")
+        found = _match_ports(removed, current)
+        number = removed.get("PublishedPort")
         problem = f"--publish-rm {_format_port(removed)} matches no published port"
         if not found:
             choices = " or ".join(map(_format_port, current))

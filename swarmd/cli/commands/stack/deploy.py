@@ -76,7 +76,8 @@ def _add_flags(function: Function) -> Function:
 @click.pass_context
 def deploy(ctx: click.Context, session: Session, args: list[str], /, **flags: Any) -> None:
     """Deploy a new stack or update an existing stack."""
-    stack, timeout = valid_name(args[0]), flags["timeout"] or 0
+    stack = valid_name(args[0])
+    timeout = flags["timeout"] or 0
     if flags["detach"] is None and (flags["atomic"] or timeout):
         flags["detach"] = False
     if flags["detach"] and timeout and not flags["atomic"]:
@@ -87,7 +88,8 @@ def deploy(ctx: click.Context, session: Session, args: list[str], /, **flags: An
         raise PreconditionError(
             "--atomic, --timeout and --message need a current swarmd on all managers: upgrade them"
         )
-    client, warnings = session.client, list[str]()
+    client = session.client
+    warnings = list[str]()
     copies = None
     if loaded is not None:
         if flags["build"]:
@@ -122,7 +124,8 @@ def plan(session: Session, args: list[str], **flags: Any) -> int:
     """
     from swarmd.cli.plan.run import record, show  # noqa: PLC0415 - deploying needs none of it
 
-    stack, asked = valid_name(args[0]), {**flags, "detach": True}
+    stack = valid_name(args[0])
+    asked = {**flags, "detach": True}
     loaded, files = _load(session, flags)
     loaded = _build(session.client, stack, loaded, flags, Messages(PRINTED.warn, PRINTED.warn))
     client = record(
@@ -158,7 +161,8 @@ def _build(
     if flags["build"]:
         from swarmd.deploy.ship import build_and_ship  # noqa: PLC0415 - slow to import
 
-        folder, is_quiet = folder_of(flags["compose_file"]), flags.get("quiet", False)
+        folder = folder_of(flags["compose_file"])
+        is_quiet = flags.get("quiet", False)
         loaded = build_and_ship(
             client, stack, loaded, folder, messages, is_quiet=is_quiet, copies=copies
         )

@@ -33,7 +33,8 @@ def follow(session: Session, args: list[str], *, suspend: bool, resume: bool, st
     """
     if suspend + resume + stop > 1:
         raise InvalidArgumentError("give only one of --suspend, --resume and --stop")
-    client, stack = session.client, args[0]
+    client = session.client
+    stack = args[0]
     if suspend or resume:
         client.post(f"{branch_path(stack)}/{'suspend' if suspend else 'resume'}")
     branch = client.get(branch_path(stack))
@@ -54,7 +55,8 @@ def branch_path(stack: str) -> str:
 
 def describe_branch(stack: str, branch: Json) -> str:
     """Say what a stack follows, and with which rights."""
-    spec, grants = branch["Spec"], ", ".join(branch["Grants"]) or "none"
+    spec = branch["Spec"]
+    grants = ", ".join(branch["Grants"]) or "none"
     return one_line(
         f"Stack {stack} follows branch {spec['Branch']} of {spec['URL']}, as token "
         f"{branch['Token']} (grants: {grants})."
@@ -73,7 +75,8 @@ def stop_following(client: Client, stack: str) -> None:
 
 def wait_for_commit(client: Client, stack: str, timeout: int = 0) -> None:
     """Return when the newest commit is deployed.  Raises PreconditionError otherwise."""
-    advice, shown = f"To see how far it is: swarmd stack follow {stack}", ""
+    advice = f"To see how far it is: swarmd stack follow {stack}"
+    shown = ""
     for branch in poll(
         lambda: client.get(branch_path(stack)),
         interval_s=0.5,

@@ -50,7 +50,8 @@ def fetch_commit(folder: Path, flags: Mapping[str, Any]) -> dict[str, Any]:
 
 def follow_branch(session: Session, flags: Mapping[str, Any]) -> None:
     """Have the swarm follow the branch, and wait for its first commit."""
-    client, asked = session.client, Asked.from_flags(flags)
+    client = session.client
+    asked = Asked.from_flags(flags)
     stack = name_project(flags["git"], asked.name)
     spec = BranchSpec(
         url=flags["git"],

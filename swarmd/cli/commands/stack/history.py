@@ -131,7 +131,8 @@ def rollback(session: Session, args: list[str], /, **flags: Any) -> int:
     """
     if flags["json"] and not flags["dry_run"]:
         raise InvalidArgumentError("--json requires --dry-run")
-    client, stack = session.client, valid_name(args[0])
+    client = session.client
+    stack = valid_name(args[0])
     target = path("swarmd", "stacks", stack, "rollback")
     query = {"to": "".join(args[1:]), "keep-secrets": str(int(flags["keep_secrets"]))}
     query |= {"with-data": "1"} if flags["with_data"] else {}

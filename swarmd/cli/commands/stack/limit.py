@@ -42,7 +42,8 @@ def _amount(name: str, read: Callable[[str], int]) -> Parsed:
     return Parsed(name, amount)
 
 
-_CPUS, _MEMORY = _amount("decimal", parse.nano_cpus), _amount("bytes", parse.memory)
+_CPUS = _amount("decimal", parse.nano_cpus)
+_MEMORY = _amount("bytes", parse.memory)
 
 
 @command("limit", "[STACK]", count=(0, 1))
@@ -83,7 +84,8 @@ def limit(
 def _table(found: Json) -> str:
     rows = [("RESOURCE", "BOOKED", "QUOTA", "DEFAULT LIMIT")]
     for field, (name, text) in _RESOURCES.items():
-        bound, default = found["Quota"][field], found["Quota"].get(f"Default{field}")
+        bound = found["Quota"][field]
+        default = found["Quota"].get(f"Default{field}")
         row = (text(bound) if bound else _NONE, text(default) if default else "-")
         rows.append((name, text(found["Booked"][field]), *row))
     return table(rows).rstrip()
@@ -101,7 +103,8 @@ def _listed(quotas: list[Json]) -> str:
 
 
 def _notes(found: Json) -> Iterator[str]:
-    stack, quota = found["Stack"], found["Quota"]
+    stack = found["Stack"]
+    quota = found["Quota"]
     if stack.endswith("*"):
         yield f"All stacks that match {stack} share this quota."
     elif not found["Services"]:

@@ -32,7 +32,9 @@ def ttl(session: Session, args: list[str]) -> None:
 
     The duration counts from now.  "none" makes the stack permanent, which cannot be undone.
     """
-    client, stack, duration = session.client, args[0], _parse_ttl(args[1])
+    client = session.client
+    stack = args[0]
+    duration = _parse_ttl(args[1])
     if stack not in fetch_expiries(client):
         raise PreconditionError(f"no stack {stack} has a TTL: `swarmd stack ls` shows which do")
     send_ttl(client, stack, duration)
@@ -55,7 +57,8 @@ class TtlPlan:
     def __init__(
         self, client: Client, stack: str, requested: int | None, *, is_deployed: bool
     ) -> None:
-        self._client, self._stack = client, stack
+        self._client = client
+        self._stack = stack
         self._old = fetch_expiries(client).get(stack)
         #: as `send_ttl` takes it
         self._requested = requested

@@ -26,9 +26,12 @@ from swarmd.lib.golang import duration_text
 from swarmd.lib.printable import one_line
 from swarmd.model.deployment.rollout import PREPARING
 
-_LOG_LINES, _LOG_CHARS, _LOG_S = 10, 300, 5.0
+_LOG_LINES = 10
+_LOG_CHARS = 300
+_LOG_S = 5.0
 #: Pauses between requests.  A leader before 0.4 answers at once, without waiting for a change.
-_LONG_POLL_PAUSE_S, _OLD_LEADER_PAUSE_S = 0.02, 0.1
+_LONG_POLL_PAUSE_S = 0.02
+_OLD_LEADER_PAUSE_S = 0.1
 _COLOUR = re.compile(r"\x1b\[[0-9;]*m")
 _COUNT = re.compile(r"\w+, \d+/\d+ ")
 _FAILED = ("recovering", "failed")
@@ -109,8 +112,11 @@ class _Wait:
         is_start_enough: bool,
         pause_s: float,
     ) -> None:
-        self._client, self._sent, self._timeout = client, sent, timeout
-        self._is_start_enough, self._pause_s = is_start_enough, pause_s
+        self._client = client
+        self._sent = sent
+        self._timeout = timeout
+        self._is_start_enough = is_start_enough
+        self._pause_s = pause_s
         self._until = Deadline(timeout / 1e9 or math.inf)
         self._revision = sent.revision
         self._services: list[Json] = []
@@ -178,7 +184,8 @@ class _Wait:
     def _poll(
         self, has_ended: Callable[[], bool], on_started: Callable[[], None] | None = None
     ) -> None:
-        self._index, self._texts = "", {}
+        self._index = ""
+        self._texts = {}
         for _ in poll(self._look, interval_s=self._pause_s, advice=self.goes_on()):
             if has_ended():
                 return
@@ -213,7 +220,8 @@ class _Wait:
         if self._index:
             query["after"] = self._index
         found = self._client.get(path("swarmd", "stacks", self._sent.stack, "progress"), query)
-        self._revision, self._index = found["Revision"], str(found.get("Index", ""))
+        self._revision = found["Revision"]
+        self._index = str(found.get("Index", ""))
         self._way_back = found.get("WayBack", self._way_back)
         by_id = {service["ID"]: service for service in found["Services"]}
         self._services = [self._keep_ahead(by_id[i]) for i in self._sent.service_ids if i in by_id]
@@ -239,7 +247,8 @@ class _Wait:
         if self.names is None or service["State"] != "working":
             self._texts.pop(service["ID"], None)
             return service
-        text, earlier = service["Text"], self._texts.setdefault(service["ID"], [])
+        text = service["Text"]
+        earlier = self._texts.setdefault(service["ID"], [])
         is_repeated = text in earlier and _COUNT.match(text) and _COUNT.match(earlier[-1])
         if not earlier or not (is_repeated or text in (PREPARING, earlier[-1])):
             earlier.append(text)
@@ -289,7 +298,8 @@ class _Wait:
 
     def _follow_rollback(self) -> None:
         assert self._revision is not None
-        outcome, to = self._revision["Outcome"], self._revision["Atomic"]["To"]
+        outcome = self._revision["Outcome"]
+        to = self._revision["Atomic"]["To"]
         self._board.keep()  # the last look shows the rollback already
         _echo_error(self._failure_lines())
         more = self._next_command()

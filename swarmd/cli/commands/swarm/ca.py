@@ -92,7 +92,8 @@ def start_rotation(client: Client, swarm: Json, flags: Any) -> None:
 
 def rotated_spec(spec: Json, flags: Any) -> Json:
     """The spec that asks for another root: the one given, or a new one."""
-    certificate, key = flags.get("ca_cert") or "", flags.get("ca_key") or ""
+    certificate = flags.get("ca_cert") or ""
+    key = flags.get("ca_key") or ""
     external = [{"CACert": certificate, **item} for item in flags.get("external_ca", ())]
     new = merged_spec(spec, {**flags, "external_ca": external or None})
     config = {**(new.get("CAConfig") or {}), "SigningCACert": certificate, "SigningCAKey": key}
@@ -145,7 +146,8 @@ def _describe_outages(client: Client, node_ids: set[str]) -> list[str]:
 
 
 def _wait(client: Client, *, is_quiet: bool) -> None:
-    display, reported = Display(is_quiet=is_quiet), set[str]()
+    display = Display(is_quiet=is_quiet)
+    reported = set[str]()
     try:
         for swarm, nodes in poll(
             lambda: (client.get("/swarm"), client.list("/nodes")),

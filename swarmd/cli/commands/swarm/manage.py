@@ -151,7 +151,8 @@ def join(session: Session, args: list[str], **flags: str | None) -> None:
 @switch("-q", "--quiet", text="Only display token")
 def join_token(session: Session, args: list[str], *, rotate: bool, quiet: bool) -> None:
     """Manage join tokens."""
-    role, client = args[0], session.client
+    role = args[0]
+    client = session.client
     if role not in ("worker", "manager"):
         raise InvalidArgumentError(f"unknown role {role}")
     if rotate:

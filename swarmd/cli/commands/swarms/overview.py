@@ -27,7 +27,8 @@ def show_all_swarms(*, is_whole: bool, is_json: bool) -> int:
     names = list_names(with_default=not _is_default_redundant())
     if not names:
         raise PreconditionError("this machine knows no swarm: see `swarmd remote add --help`")
-    reports, width = [], max(map(len, names))
+    reports = []
+    width = max(map(len, names))
     for name in names:  # one at a time, since ssh may ask the user
         address_advice(name)
         reports.append(report := _fetch_report(name))

@@ -23,7 +23,8 @@ def deploy_in_order(
     if len(sessions) == 1:
         return deploy(sessions[0])
     _check_flags(flags)
-    names, status = [session.swarm for session in sessions], 0
+    names = [session.swarm for session in sessions]
+    status = 0
     for index, session in enumerate(sessions):
         address_advice(session.swarm)
         click.echo(("\n" if index else "") + f"Swarm {session.swarm} ({index + 1} of {len(names)})")

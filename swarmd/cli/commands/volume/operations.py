@@ -87,7 +87,8 @@ def restore(session: Session, args: list[str], /, *, at: str, node: str, **how: 
     The backup is read into new volumes.  Then the task stops, and starts on those.  The data that it
     had stays in volumes named NAME-before-TIME.
     """
-    is_lost, is_trial = how.pop("lost"), how.pop("trial")
+    is_lost = how.pop("lost")
+    is_trial = how.pop("trial")
     if is_lost == bool(args) or (is_lost and is_trial):
         raise InvalidArgumentError("name one slot, such as db.1, or give --lost without --trial")
     if (from_mirror := how.pop("mirror")) and (is_lost or is_trial or at):
@@ -180,7 +181,8 @@ def restore_lost(client: Client, at: str, node: str = "", **how: bool) -> None:
     )
     for warning in warnings:
         click.echo(one_line(f"WARNING: {warning}"), err=True)
-    requests, problems = [], []
+    requests = []
+    problems = []
     mirrors = {m["Slot"]: m for m in listed.get("Mirrors", ()) if m["Time"] and not at}
     for slot in sorted(down | {loss["Slot"] for loss in losses if loss["IsWaiting"]}):
         try:
@@ -285,7 +287,8 @@ def cancel(session: Session, args: list[str]) -> None:
 
 def _concerns(operation: Json, reference: str) -> bool:
     """Whether the reference is the operation's slot or service, or one that shares its home."""
-    slot, sharers = operation["Slot"], operation.get("Sharers", ())
+    slot = operation["Slot"]
+    sharers = operation.get("Sharers", ())
     return reference in (slot, slot.rpartition(".")[0]) or reference.partition(".")[0] in sharers
 
 
@@ -468,7 +471,9 @@ def report_outcomes(client: Client, ended: Sequence[Json]) -> None:
 
 
 def _outcome(client: Client, operation: Json, *, has_started: bool) -> Iterator[str]:
-    slot, node, volumes = operation["Slot"], operation["Node"], " ".join(operation["Volumes"])
+    slot = operation["Slot"]
+    node = operation["Node"]
+    volumes = " ".join(operation["Volumes"])
     match operation["Action"]:
         case "move":
             yield from _describe_move(client, operation, has_started=has_started)
@@ -488,7 +493,9 @@ def _outcome(client: Client, operation: Json, *, has_started: bool) -> Iterator[
 
 
 def _describe_move(client: Client, move: Json, *, has_started: bool) -> Iterator[str]:
-    slot, source, volumes = move["Slot"], move["Source"], " ".join(move["Volumes"])
+    slot = move["Slot"]
+    source = move["Source"]
+    volumes = " ".join(move["Volumes"])
     if source == move["Node"]:
         yield f"{slot} runs on its new volumes now."
         return
@@ -522,7 +529,8 @@ def _start_problem(client: Client, slot: str) -> str:
     """Wait until the slot runs again; returns why it does not."""
     service, _, number = slot.rpartition(".")
     wanted = filters({"service": [service], "desired-state": ["running", "ready"]})
-    first, advice = "", f"see `swarmd service explain {service}`"
+    first = ""
+    advice = f"see `swarmd service explain {service}`"
     for listed in poll(
         lambda: client.list("/tasks", wanted),
         timeout_s=_START_S,

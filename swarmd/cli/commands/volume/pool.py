@@ -144,7 +144,8 @@ def _grow_on_node(client: http.Client, node: str, size: int | None) -> None:
             ) from error
         raise
     grown = cast("http.Json", answer)
-    free, total = size_text(grown["FreeBytes"]), size_text(grown["TotalBytes"])
+    free = size_text(grown["FreeBytes"])
+    total = size_text(grown["TotalBytes"])
     click.echo(one_line(f"In the pool of {grown['Hostname']}, {free} of {total} are free."))
     if size is None and not grown["HasGrown"]:
         click.echo(_HAS_ROOM)
@@ -170,7 +171,8 @@ def _print_state(root: Path) -> None:
         pool_setup.check_programs()
         raise PreconditionError("this host has no pool: run `swarmd volume pool create --size 20G`")
     _check_usable(info)
-    used, total = info.space.used_bytes, info.space.total_bytes
+    used = info.space.used_bytes
+    total = info.space.total_bytes
     place = info.path if info.is_separate else f"{info.path}, on the engine's own disk"
     click.echo(
         one_line(f"The pool is {place}: {size_text(total - used)} of {size_text(total)} are free.")

@@ -13,7 +13,9 @@ from swarmd.model.storage.data_labels import old_copy_label
 from swarmd.model.storage.operation import KEPT_SUFFIX
 from swarmd.model.storage.writers import describe_holders
 
-_OLD_COPY, _ORPHAN, _IDLE = "old copy", "orphan", "idle"
+_OLD_COPY = "old copy"
+_ORPHAN = "orphan"
+_IDLE = "idle"
 
 
 @command("rm", "[VOLUME...]", count=(0, None))
@@ -32,7 +34,8 @@ def rm(session: Session, names: list[str], /, *, node: str, **flags: bool) -> No
     client = session.client
     # Only a leader answers these.  A manager that is cut off may take the current copy for an old one.
     nodes = [client.get(path("nodes", node))] if node else client.list("/nodes")
-    node_ids, listed = {found["ID"] for found in nodes}, client.get("/swarmd/volumes")
+    node_ids = {found["ID"] for found in nodes}
+    listed = client.get("/swarmd/volumes")
     volumes = [volume for volume in listed["Volumes"] if volume["NodeID"] in node_ids]
     problems = [
         f"the volumes on {_get_node_name(missing)} stay, because {missing['Error']}: try again later"
@@ -108,7 +111,8 @@ def _check_superseded(copy: Json, volumes: Sequence[Json]) -> None:
 
 
 def _remove(client: Client, volume: Json) -> None:
-    node_id, label = volume["NodeID"], old_copy_label(volume["Name"])
+    node_id = volume["NodeID"]
+    label = old_copy_label(volume["Name"])
     query = {"node": node_id, "ended-tasks": "1"}
     client.delete(path("swarmd", "volumes", volume["Name"]), query)
     if label in client.get(path("nodes", node_id))["Spec"]["Labels"]:

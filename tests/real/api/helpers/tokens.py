@@ -16,7 +16,8 @@ class People:
     """Root on the first manager, and everybody else outside."""
 
     def __init__(self, swarm: RealSwarm, folder: Path) -> None:
-        self.swarm, self.folder = swarm, folder
+        self.swarm = swarm
+        self.folder = folder
         self.address = f"{swarm.ip(2)}:2376"
         (folder / "docker").symlink_to(swarm.docker_command(1)[0])
         self._environment = {

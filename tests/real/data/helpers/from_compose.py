@@ -27,7 +27,8 @@ class Operator:
     """Types commands into a shell on any host, in the project's folder, with that host's swarmd."""
 
     def __init__(self, swarm: RealSwarm, folder: Path, engine_bin: Path) -> None:
-        self.swarm, self._folder = swarm, folder
+        self.swarm = swarm
+        self._folder = folder
         self._path = f"{engine_bin}:{os.environ['PATH']}"
         (folder / "compose.yaml").write_text(COMPOSE)
         (folder / "cli-plugins").mkdir()

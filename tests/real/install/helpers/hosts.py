@@ -29,7 +29,10 @@ class Outside:
     """The fourth host: it has an engine, a link to each host, and a user whose ssh knows them."""
 
     def __init__(self, folder: Path, switch: int, own: Booted, hosts: list[Booted]) -> None:
-        self.own, self.hosts, self._switch, self._folder = own, hosts, switch, folder
+        self.own = own
+        self.hosts = hosts
+        self._switch = switch
+        self._folder = folder
         #: the Python whose swarmd is the command
         self.python = sys.executable
         #: where commands run
@@ -59,7 +62,9 @@ class Outside:
 
     def _plug(self, number: int) -> None:
         """Link a host that has just booted, and start its sshd."""
-        host, link, own = self.hosts[number], LINKS[number], f"to{number}"
+        host = self.hosts[number]
+        link = LINKS[number]
+        own = f"to{number}"
         host.plug(self._switch, ADDRESSES[number])
         self.own.tried("ip", "link", "del", own)
         sh(*self._enter, *f"ip link add {own} type veth peer name ssh0 netns {host.init()}".split())

@@ -15,7 +15,8 @@ class Namespace(LinuxKernel):
 
     def __init__(self, pid):
         super().__init__()
-        self.pid, self.transactions = pid, []
+        self.pid = pid
+        self.transactions = []
 
     async def nft(self, text, *, pid=0):
         await super().nft(text, pid=pid)

@@ -24,7 +24,8 @@ class Host:
     """An engine's directory with a pool in a file."""
 
     def __init__(self, root: Path) -> None:
-        self.root, self.pool = root, root / "volumes-pool"
+        self.root = root
+        self.pool = root / "volumes-pool"
         (root / "volumes").mkdir(parents=True)
         self.tree = self.pool / "live" / TREE
         self.data = self.tree / "data/_data"
@@ -55,8 +56,12 @@ async def transfer(
     hosts: tuple[Host, Host], name: str, parent: str = "", *, most: int = 1 << 60, reserve: int = 0
 ) -> int:
     """Take a snapshot and copy it.  Returns the bytes that were sent."""
-    (home, other), sender, receiver, sizes = hosts, End(), End(most), [0]
-    sender.other, receiver.other = receiver, sender
+    (home, other) = hosts
+    sender = End()
+    receiver = End(most)
+    sizes = [0]
+    sender.other = receiver
+    receiver.other = sender
     await POOL.take_snapshot(str(home.tree), home.locate(name))
 
     async def send() -> None:

@@ -27,6 +27,7 @@ def make_archive(*members: tuple[str, bytes, str]) -> bytes:
     with tarfile.open(fileobj=data, mode="w") as archive:
         for name, kind, target in members:
             header = tarfile.TarInfo(name)
-            header.type, header.linkname = kind, target
+            header.type = kind
+            header.linkname = target
             archive.addfile(header)
     return data.getvalue()

@@ -35,7 +35,8 @@ def own_network() -> Iterator[None]:
 
 def list_rsyncs() -> dict[int, str]:
     """The command lines of the rsync processes in the test's network namespace."""
-    network, found = Path("/proc/thread-self/ns/net").readlink(), {}
+    network = Path("/proc/thread-self/ns/net").readlink()
+    found = {}
     for process in Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):
             is_here = (process / "ns/net").readlink() == network
@@ -59,7 +60,8 @@ class End:
 
     def __init__(self, most: int = 1 << 60) -> None:
         self.frames: asyncio.Queue[bytes | None] = asyncio.Queue()
-        self.other, self.left = self, most
+        self.other = self
+        self.left = most
 
     def send(self, frame: bytes) -> None:
         self.other.frames.put_nowait(frame)
@@ -81,8 +83,10 @@ class End:
 
 
 async def copy(source: Path, target: Path, *, is_live: bool = False, most: int = 1 << 60) -> None:
-    sender, receiver = End(), End(most)
-    sender.other, receiver.other = receiver, sender
+    sender = End()
+    receiver = End(most)
+    sender.other = receiver
+    receiver.other = sender
     since = time.time_ns() if is_live else None
     async with asyncio.timeout(30):
         await FILES.sync(str(source))

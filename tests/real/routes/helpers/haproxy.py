@@ -18,7 +18,8 @@ from swarmd.routes.haproxy.build import Lua
 from tests.real.routes.helpers.routes import SLOW_HASH
 from tests.real.routes.loopback import run_haproxy
 
-URL, PORT = "https://a.test", 8000
+URL = "https://a.test"
+PORT = 8000
 VERSIONS = ("--http2", "--http1.1")
 #: The task is of version 1.
 MOVED = ProxyRoute(
@@ -91,7 +92,8 @@ def post(*arguments: str) -> list[int]:
 def run_proxy(lua: Lua = Lua.FILTERS, build: str = "installed") -> Iterator[Path]:
     """Yields its folder, which has a large file `upload`.  No stream may be left in the end."""
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
-    table, servers = ProxyTable(routes=ROUTES), {"a": {"127.0.0.1": None}}
+    table = ProxyTable(routes=ROUTES)
+    servers = {"a": {"127.0.0.1": None}}
     requests.clear()
     with contextlib.ExitStack() as stack:
         server = stack.enter_context(ThreadingHTTPServer(("127.0.0.1", PORT), Task))

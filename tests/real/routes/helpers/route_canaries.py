@@ -8,7 +8,8 @@ from typing import Any
 from tests.real.routed import Client, create, swarmd
 from tests.real.swarm import RealSwarm
 
-URL, PREVIEW = "https://shop.test/", "https://next.test/"
+URL = "https://shop.test/"
+PREVIEW = "https://next.test/"
 
 
 def started(swarm: RealSwarm, folder: Path, *options: str) -> Client:

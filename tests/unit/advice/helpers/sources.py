@@ -7,7 +7,8 @@ from pathlib import Path
 from swarmd.model.spec import ServiceSpec
 from tests.unit.advice.conftest import Site
 
-URL, HOST = "https://git.test/blog", "unix:///simulated"
+URL = "https://git.test/blog"
+HOST = "unix:///simulated"
 UPDATE = "swarmd service update -d --no-resolve-image"
 
 

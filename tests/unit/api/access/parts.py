@@ -47,7 +47,8 @@ class Client:
     """Requests below HTTP, as one caller or as the socket's owner."""
 
     def __init__(self, api: Api, who: Caller | None = None) -> None:
-        self.api, self._who = api, who
+        self.api = api
+        self._who = who
 
     def of(self, *rights: str, **more: str) -> "Client":
         return Client(self.api, caller(*rights, **more))

@@ -15,7 +15,8 @@ from swarmd.store.entry import Delete, Kind, PutCluster, PutLoss, PutNode
 from tests.unit.api.access.parts import Client, owned, spec
 from tests.unit.api.fake_cluster import worker
 
-CREATE, UPDATE = "POST /services/create", "POST /services/shop_web/update"
+CREATE = "POST /services/create"
+UPDATE = "POST /services/shop_web/update"
 BIND = {"Mounts": [{"Type": "bind", "Source": "/etc", "Target": "/host"}]}
 
 
@@ -134,7 +135,8 @@ async def test_a_door_opens_only_with_its_grant(
 
 @pytest.mark.parametrize("kind", ["secret", "config"])
 async def test_a_file_of_another_stack_needs_its_grant(root: Client, kind: str) -> None:
-    name, noun = f"bank_{'key' if kind == 'secret' else 'conf'}", kind.capitalize()
+    name = f"bank_{'key' if kind == 'secret' else 'conf'}"
+    noun = kind.capitalize()
     identity = (await root.ok(f"GET /{kind}s/{name}"))["ID"]
     body = _with(
         **{f"{noun}s": [{f"{noun}ID": identity, f"{noun}Name": name, "File": {"Name": "f"}}]}
@@ -185,7 +187,8 @@ async def test_uploads_have_a_limit_of_their_own(
 ) -> None:
     monkeypatch.setitem(MOST_OBJECTS, Kind.CONFIG, 0)
     monkeypatch.setattr("swarmd.api.access.writes.MAX_UPLOADS", 1)
-    create, body = "POST /configs/create", {"Data": "aGk=", "Labels": {NAMESPACE_LABEL: "shop"}}
+    create = "POST /configs/create"
+    body = {"Data": "aGk=", "Labels": {NAMESPACE_LABEL: "shop"}}
     await root.of().ok(create, body | {"Name": "shop_file.a.0123abcd"})
     assert "over 1" in await root.of().refused(create, body | {"Name": "shop_file.b.0123abcd"})
     assert "over 0" in await root.of().refused(create, body | {"Name": "shop_other"})
@@ -250,7 +253,8 @@ async def test_a_rollback_to_before_the_quota_gets_its_default_limits(root: Clie
 
 
 async def test_a_removed_secret_of_an_earlier_spec_does_not_close_the_stack(root: Client) -> None:
-    ci, identity = root.of(), (await root.ok("GET /secrets/shop_key"))["ID"]
+    ci = root.of()
+    identity = (await root.ok("GET /secrets/shop_key"))["ID"]
     secret = {"SecretID": identity, "SecretName": "shop_key", "File": {"Name": "key"}}
     await ci.ok(CREATE, _with(Secrets=[secret]))
     await root.api.cluster.settle()
@@ -260,7 +264,8 @@ async def test_a_removed_secret_of_an_earlier_spec_does_not_close_the_stack(root
 
 
 async def test_removing_its_own_secret_gives_a_route_no_other_of_that_name(root: Client) -> None:
-    ci, remove = root.of(), "DELETE /secrets/shop_bank_key"
+    ci = root.of()
+    remove = "DELETE /secrets/shop_bank_key"
     await ci.ok("POST /secrets/create", owned("shop_x", Data="eA==") | {"Name": "shop_bank_key"})
     await ci.ok(CREATE, spec(labels={"swarmd.route-certificate": "bank_key,key"}))
     assert "needs the grant secret=bank_key" in await ci.refused(remove)
@@ -276,12 +281,15 @@ async def test_removing_its_own_secret_gives_a_route_no_other_of_that_name(root:
 async def test_a_secret_of_another_stacks_route_is_not_the_callers_to_change(
     root: Client, label: str
 ) -> None:
-    ci, create, said = root.of(), "POST /secrets/create", "service bank_web is not in it"
+    ci = root.of()
+    create = "POST /secrets/create"
+    said = "service bank_web is not in it"
     await root.ok(CREATE, spec("bank_web", labels={label: "shop_users"}))
     body = owned("shop_users", Data="eA==")
     assert said in await ci.refused(create, body)
     await root.ok(create, body)
-    update, new = "POST /secrets/shop_users/update", body | {"Data": "eQ=="}
+    update = "POST /secrets/shop_users/update"
+    new = body | {"Data": "eQ=="}
     assert said in await ci.refused(update, new, version=ci.version)
     assert said in await ci.refused("DELETE /secrets/shop_users")
     await ci.ok(create, owned("shop_other", Data="eA=="))
@@ -295,7 +303,9 @@ async def test_a_secret_of_another_stacks_route_is_not_the_callers_to_change(
 async def test_a_secret_that_the_swarms_settings_name_is_not_the_callers_to_change(
     root: Client, setting: str
 ) -> None:
-    ci, create, said = root.of(), "POST /secrets/create", "which the swarm's settings name"
+    ci = root.of()
+    create = "POST /secrets/create"
+    said = "which the swarm's settings name"
     cluster = root.api.cluster.view().cluster
     named = replace(cluster.spec, labels={f"swarmd.{setting}": "shop_swarm"})
     await root.api.cluster.commit(PutCluster(record=replace(cluster, spec=named)))
@@ -330,7 +340,8 @@ async def test_what_root_deployed_can_be_scaled_and_restarted_but_not_changed(
 ) -> None:
     await root.ok(CREATE, _in("shop_net", container=BIND))
     stored = (await root.ok("GET /services/shop_web"))["Spec"]
-    ci, template = root.of(role), stored["TaskTemplate"]
+    ci = root.of(role)
+    template = stored["TaskTemplate"]
     await ci.ok(UPDATE, {**stored, "Mode": {"Replicated": {"Replicas": 0}}}, version=ci.version)
     restarted = {**template, "ForceUpdate": 1, "Resources": {"Limits": {}}, "Placement": {}}
     await ci.ok(UPDATE, {**stored, "TaskTemplate": restarted}, version=ci.version)
@@ -348,7 +359,8 @@ async def test_what_root_deployed_can_be_scaled_and_restarted_but_not_changed(
 
 
 async def test_operate_changes_only_the_availability_of_a_node(root: Client) -> None:
-    operator, stored = root.of("operate", ""), (await root.ok("GET /nodes/n2"))["Spec"]
+    operator = root.of("operate", "")
+    stored = (await root.ok("GET /nodes/n2"))["Spec"]
     line = "POST /nodes/n2/update"
     for change in ({"Role": "manager"}, {"Labels": {}}):
         await operator.refused(line, {**stored, **change}, version=root.version)
@@ -375,7 +387,9 @@ async def test_a_saved_plan_is_checked_for_its_author_and_for_who_applies_it(roo
             "Requests": [{"Method": "POST", "Path": "/services/create", "Body": body}],
         }
 
-    ci, save, apply = root.of(), "POST /swarmd/stacks/shop/plan", "POST /swarmd/stacks/shop/apply"
+    ci = root.of()
+    save = "POST /swarmd/stacks/shop/plan"
+    apply = "POST /swarmd/stacks/shop/apply"
     assert "bind=/etc" in await ci.refused(save, plan(_with(**BIND)))
     (answer,) = (await ci.ok("POST /swarmd/plan", plan(_with(**BIND))))["Answers"]
     assert answer["Status"] == 403
@@ -393,7 +407,8 @@ async def test_nothing_runs_in_a_task_that_the_caller_could_not_have_deployed(ro
     await root.ok(CREATE, spec(container=container, labels={"swarmd.sticky": "yes"}))
     await root.ok(CREATE, spec("shop_job", container=BIND, Mode={"ReplicatedJob": {}}))
     await root.api.cluster.settle()
-    ci, dump = root.of(grants="managers"), {"swarmd.sticky": "yes", "swarmd.backup-command": "sh"}
+    ci = root.of(grants="managers")
+    dump = {"swarmd.sticky": "yes", "swarmd.backup-command": "sh"}
     partner = spec("shop_x", container={"Labels": {"swarmd.volumes-from": "shop_web"}})
     for line, body in (
         ("POST /swarmd/services/shop_job/run", {"Args": ["sh"]}),
@@ -411,7 +426,8 @@ async def test_only_its_own_stack_sees_and_accepts_a_loss(root: Client) -> None:
         service="shop_db", slot=2, hostname="h", lost_at=1, node_id="gone", awaits_restore=True
     )
     await root.api.cluster.commit(PutLoss(record=loss))
-    line, bank = "DELETE /swarmd/losses/shop_db.2", root.of(stacks="bank")
+    line = "DELETE /swarmd/losses/shop_db.2"
+    bank = root.of(stacks="bank")
     assert (await bank.ok("GET /swarmd/operations"))["Losses"] == []
     assert (await bank.ask(line)).status == 404
     assert len((await root.of().ok("GET /swarmd/operations"))["Losses"]) == 1
@@ -424,7 +440,8 @@ async def test_data_is_moved_only_for_the_callers_stack_and_not_to_a_manager(roo
     stored["TaskTemplate"]["Placement"] = {}
     await root.ok("POST /services/shop_db/update", stored, version=root.version)
     await root.api.cluster.settle()
-    line, move = "POST /swarmd/operations", {"Action": "move", "Node": "n1"}
+    line = "POST /swarmd/operations"
+    move = {"Action": "move", "Node": "n1"}
     for slot in ("bank_db.1", "bank_data"):
         assert (await root.of().ask(line, {**move, "Slot": slot})).status == 404
     assert "grant managers" in await root.of().refused(line, {**move, "Slot": "shop_db.1"})
@@ -485,7 +502,8 @@ async def test_one_stack_cannot_take_what_all_share(root: Client, monkeypatch) -
 
 
 async def test_no_object_leaves_or_enters_a_stack_by_its_label(root: Client) -> None:
-    ci, moved = root.of(), {"Name": "shop_key", "Labels": {NAMESPACE_LABEL: "bank"}}
+    ci = root.of()
+    moved = {"Name": "shop_key", "Labels": {NAMESPACE_LABEL: "bank"}}
     await ci.refused("POST /secrets/shop_key/update", moved, version=ci.version)
     moved = spec("shop_db", labels={NAMESPACE_LABEL: "bank"})
     await ci.refused("POST /services/shop_db/update", moved, version=ci.version)

@@ -8,7 +8,8 @@ from swarmd.store.entry import PutCluster
 from tests.unit.api.access.parts import Client, owned, spec
 from tests.unit.api.fake_cluster import request
 
-CREATE, REVEAL = "POST /secrets/create", "POST /swarmd/secrets/shop_pw/reveal"
+CREATE = "POST /secrets/create"
+REVEAL = "POST /swarmd/secrets/shop_pw/reveal"
 PASSWORD = owned("shop_pw", Generator="password")
 IN_COMMANDS = {"Labels": {"swarmd.command-secrets": "yes"}}
 
@@ -84,7 +85,8 @@ async def test_older_managers_must_be_upgraded_first(root: Client, line: str, bo
 async def test_a_deployer_does_not_destroy_a_value_that_has_outlasted_its_services(
     root: Client,
 ) -> None:
-    ci, update = root.of(), ("POST /secrets/shop_pw/update", {**PASSWORD, "Data": "bmV3"})
+    ci = root.of()
+    update = ("POST /secrets/shop_pw/update", {**PASSWORD, "Data": "bmV3"})
     secret_id = (await root.ok(CREATE, PASSWORD))["ID"]
     value = await root.ok(REVEAL)
     assert "an administrator can" in (await ci.ask("DELETE /secrets/shop_pw", force=1)).text

@@ -42,7 +42,8 @@ def test_a_grant_that_means_nothing_is_refused(text: str) -> None:
 async def test_the_exact_label_grant_allows_a_namespace_of_the_host_and_no_more(
     root: Client, label: str
 ) -> None:
-    create, body = "POST /services/create", spec(container={"Labels": {label: "host"}})
+    create = "POST /services/create"
+    body = spec(container={"Labels": {label: "host"}})
     for pattern in ("label=*", f"label={label}*"):
         assert "grant privileged" in await root.of(grants=pattern).refused(create, body)
     ci = root.of(grants=f"label={label}")

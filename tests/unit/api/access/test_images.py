@@ -33,7 +33,8 @@ async def test_an_image_behind_a_login_needs_a_grant(
     await root.ok(LOGINS, login(scope))
     message = await root.of("deploy").refused("POST /services/create", using(image))
     assert f"Image needs the grant {grant}\n" in message
-    view, given = root.api.cluster.view(), caller(grants=grant[:-2] + "*")
+    view = root.api.cluster.view()
+    given = caller(grants=grant[:-2] + "*")
     assert usable_login(view, caller().rights, image) is None
     assert usable_login(view, given.rights, image) is usable_login(view, ROOT, image) is not None
     await Client(root.api, given).ok("POST /services/create", using(image))

@@ -99,7 +99,8 @@ async def test_all_matches_share_one_quota(root: Client) -> None:
 
 
 async def test_a_ttl_needs_the_rights_to_remove_the_stack(root: Client) -> None:
-    ci, line = root.of(stacks="pr-*"), "POST /swarmd/stacks/pr-1/expiry"
+    ci = root.of(stacks="pr-*")
+    line = "POST /swarmd/stacks/pr-1/expiry"
     await root.ok(CREATE, spec("pr-2_web"))
     assert "grant managers" in await ci.refused("POST /swarmd/stacks/pr-2/expiry", TTL)
     await root.of("operate", "pr-*").refused(line, TTL)

@@ -45,7 +45,8 @@ async def test_a_projects_login_looks_up_only_its_repository_for_its_deployers(
     body = spec(container={"Image": "r.test/shop:1"})
     body["Labels"] |= {"swarmd.compose": "yes"}
     await root.api.create(body, {"x-registry-auth": "e30="})
-    view, own = root.api.cluster.view(), caller().rights
+    view = root.api.cluster.view()
+    own = caller().rights
     assert find_project_auth(view, own, "r.test/shop:2") == "e30="
     assert not find_project_auth(view, own, "r.test/bank:2")
     assert not find_project_auth(view, replace(own, stacks=("bank",)), "r.test/shop:2")

@@ -161,7 +161,8 @@ async def test_a_grant_shows_a_shared_secret_and_lets_nobody_change_it(root: Cli
 
 @pytest.mark.parametrize("verb", ["promote", "abort"])
 async def test_an_operator_of_the_stack_decides_on_its_canary(root: Client, verb: str) -> None:
-    cluster, labels = root.api.cluster, {"swarmd.canary": "10%"}
+    cluster = root.api.cluster
+    labels = {"swarmd.canary": "10%"}
     await root.of().ok("POST /services/create", spec(labels=labels))
     good = cluster.view().current(cluster.view().service_named("shop_web"))
     await cluster.commit(PutSpec(record=msgspec.structs.replace(good, proven_at=1)))

@@ -104,7 +104,8 @@ def test_a_stack_that_would_slow_each_start_loses_its_newest_hosts(
 
 @pytest.mark.parametrize("options", [{"is_tls": True}, {"identity_headers": ("x" * 60,) * 50}])
 def test_costly_options_count_for_the_time_of_a_start(options: dict) -> None:
-    plain, bank = build_route("shop"), ("bank", build_route("bank"))
+    plain = build_route("shop")
+    bank = ("bank", build_route("bank"))
     for route, excess in ((plain, set()), (replace(plain, **options), {"shop"})):
         assert find_excess([*[("shop", route)] * 20_000, bank]) == (excess, set())
 

@@ -52,7 +52,8 @@ async def test_a_stop_keeps_the_spec_and_the_history_and_is_no_problem(
     root: Client, kind: str
 ) -> None:
     await root.ok("POST /services/create", SPECS[kind])
-    first, before = await settle(root), await root.ok("GET /services/shop_web")
+    first = await settle(root)
+    before = await root.ok("GET /services/shop_web")
     assert len(first) == 2
     assert await order(root, "start") == first
     assert await order(root, "stop") == set()

@@ -57,8 +57,10 @@ class Worker:
     """A node with a task that has the socket."""
 
     def __init__(self, api: Api, upstream: Upstream, path: Path) -> None:
-        self.path, self.is_cut_off = path, False
-        self.swarm, there = Swarm(), Swarm()
+        self.path = path
+        self.is_cut_off = False
+        self.swarm = Swarm()
+        there = Swarm()
         self.cluster_events: EventLog = there.events
         (task,) = api.cluster.view().tasks()
         self.peer: Any = SimpleNamespace(node_id=task.node_id)
@@ -112,7 +114,8 @@ async def worker(api: Api, engine: FakeEngine, tmp_path: Path) -> AsyncIterator[
     engine.on("GET /networks", lambda: says('[{"Id":"b1","Name":"bridge","Scope":"local"}]'))
     await api.create(service("proxy", 1, TaskTemplate={"ContainerSpec": CONTAINER}))
     await api.cluster.settle()
-    upstream, folder = Upstream(str(tmp_path / "engine.sock")), tmp_path / "t" / "api"
+    upstream = Upstream(str(tmp_path / "engine.sock"))
+    folder = tmp_path / "t" / "api"
     await upstream.open()
     made = Worker(api, upstream, folder / "docker.sock")
     with task_socket.bind(folder) as listener:
@@ -138,7 +141,8 @@ async def test_without_a_manager_lists_fail_and_the_node_stays_active(
 ) -> None:
     """A proxy would drop its routes for a shorter list, and Caddy for a pending node."""
     engine.on("GET /info", lambda: says('{"HttpProxy":"hunter2"}'))
-    worker.is_cut_off, worker.swarm.said = True, "pending"
+    worker.is_cut_off = True
+    worker.swarm.said = "pending"
     for target in ("/services", "/networks", "/events"):
         assert await worker.get(target, 503) == {"message": "no manager"}
     assert (await worker.get("/info"))["Swarm"]["LocalNodeState"] == "active"
@@ -239,7 +243,8 @@ def test_a_client_that_asks_too_much_waits(count: int, size: int, seconds: int) 
     answer = Response(body=bytes(size * pacing.REQUEST_BYTES))
 
     async def elapsed() -> float:
-        pacer, loop = pacing.Pacer(), asyncio.get_running_loop()
+        pacer = pacing.Pacer()
+        loop = asyncio.get_running_loop()
         began = loop.time()
         for _ in range(count):
             await pacer.answer(lambda: asyncio.sleep(0, answer))

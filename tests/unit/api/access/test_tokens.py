@@ -102,7 +102,8 @@ async def test_a_certificate_has_its_users_rights_and_goes_with_her(
 
 def _shake_hands(server: Credentials, client: Credentials) -> None:
     """As two nodes do."""
-    up, down = ssl.MemoryBIO(), ssl.MemoryBIO()
+    up = ssl.MemoryBIO()
+    down = ssl.MemoryBIO()
     ends = (
         client_context(client).wrap_bio(down, up),
         server_context(server).wrap_bio(up, down, server_side=True),

@@ -70,7 +70,8 @@ async def ask(api: Api, name: str, body: Any) -> Response:
             return respond.refusal(error)
     api.cluster.said = Standing() if name in OUTSIDE else api.cluster.said
     view = api.cluster.view()
-    node, cluster = view.node("n1"), view.cluster
+    node = view.node("n1")
+    cluster = view.cluster
     assert node is not None
     assert cluster is not None
     service = view.service(view.id_by_name("service", "web") or "")

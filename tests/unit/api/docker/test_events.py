@@ -179,7 +179,8 @@ def test_after_a_snapshot_updates_are_told_from_there() -> None:
 
 
 def test_a_node_that_joins_another_swarm_is_told_of_that_one_alone() -> None:
-    old, new = FakeStore(), FakeStore()
+    old = FakeStore()
+    new = FakeStore()
     log, heard = followed(old)
     log.follow(new)
     assert old.watchers == []

@@ -233,7 +233,8 @@ async def test_former_nodes_are_forgotten_when_their_certificates_end_but_never_
     api: Api, add, field: str
 ) -> None:
     """Cluster time may be months ahead of the clocks by which peers check certificates."""
-    record, now = api.cluster.tables.cluster, api.cluster.now
+    record = api.cluster.tables.cluster
+    now = api.cluster.now
     for number in range(60):
         node = msgspec.structs.replace(worker(f"n{number}"), certificate_expires_at=now + 1000)
         record = add(record, node, now)

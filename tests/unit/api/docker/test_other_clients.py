@@ -106,8 +106,10 @@ async def test_settings_of_swap_are_refused_and_not_dropped(
     cluster = msgspec.structs.replace(_cluster(api), feature_level=level)
     follower = Api(FakeCluster())
     await follower.cluster.commit(PutCluster(record=cluster))
-    follower.cluster.said, follower.cluster.leads = api.cluster.said, False
-    body, version = _with_resources(**{field: 0}), ApiVersion(1, minor)
+    follower.cluster.said = api.cluster.said
+    follower.cluster.leads = False
+    body = _with_resources(**{field: 0})
+    version = ApiVersion(1, minor)
     asked = api if minor < 52 else follower
     status, message = await asked.refused("service_create", body=body, version=version)
     assert status == 501

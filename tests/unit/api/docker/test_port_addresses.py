@@ -11,7 +11,8 @@ from swarmd.store.entry import PutCluster, PutService, PutSpec
 from tests.unit.api.fake_cluster import Api, service
 
 LABEL = "swarmd.publish-on"
-DB, WEB = {"PublishedPort": 5432, "TargetPort": 5433}, {"TargetPort": 80}
+DB = {"PublishedPort": 5432, "TargetPort": 5433}
+WEB = {"TargetPort": 80}
 
 
 def body(label, *ports):

@@ -23,7 +23,8 @@ ONE_DEVICE = {
 
 
 async def update(api: Api, replicas: int, labels: dict[str, str]) -> Any:
-    body, query = service(replicas=replicas, Labels=labels), {"version": api.cluster.view().index}
+    body = service(replicas=replicas, Labels=labels)
+    query = {"version": api.cluster.view().index}
     answer = await api.ask("service_update", id="web", body=body, query=query)
     assert isinstance(answer.body, bytes)
     return msgspec.json.decode(answer.body)

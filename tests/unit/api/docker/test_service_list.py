@@ -21,8 +21,10 @@ async def web(api: Api) -> str:
 
 @pytest.mark.parametrize("changed", ["service", "spec", "network"])
 async def test_a_list_shows_a_change_of_any_record(api: Api, web: str, changed: str) -> None:
-    view, before = api.cluster.view(), await api.get("service_inspect", web)
-    record, network = view.services()[web], view.networks()["ingressid"]
+    view = api.cluster.view()
+    before = await api.get("service_inspect", web)
+    record = view.services()[web]
+    network = view.networks()["ingressid"]
     stored = view.current(record)
     changes = {
         "service": PutService(record=replace(record, virtual_ips=())),
@@ -38,7 +40,8 @@ async def test_a_list_shows_a_change_of_any_record(api: Api, web: str, changed: 
 async def test_a_list_converts_only_the_services_that_changed(
     api: Api, web: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    converted, shown = [], services.shown
+    converted = []
+    shown = services.shown
     monkeypatch.setattr(
         services, "shown", lambda one, *rest: converted.append(one.id) or shown(one, *rest)
     )

@@ -142,7 +142,8 @@ async def test_up_to_date_tasks_are_those_that_an_update_leaves(api: Api) -> Non
     """What `docker service update` polls for its progress bars."""
     await api.create(service(replicas=2))
     await api.cluster.settle()
-    relabelled, with_env = service(Labels={}), service(TaskTemplate=WITH_ENV)
+    relabelled = service(Labels={})
+    with_env = service(TaskTemplate=WITH_ENV)
     for changed, clean in ((relabelled, 2), (with_env, 0)):
         query = {"version": str(api.cluster.tables.index)}
         answer = await api.ask("service_update", id="web", body=changed, query=query)

@@ -52,7 +52,9 @@ async def test_a_removed_service_is_found_with_its_changes_and_tasks(api: Api) -
 
 async def test_the_user_survives_forwarding(api: Api) -> None:
     follower = FakeCluster(first_token=1000)
-    follower.said, follower.leads, follower.leader = api.cluster.said, False, api.nouns
+    follower.said = api.cluster.said
+    follower.leads = False
+    follower.leader = api.nouns
     await Api(follower).create(service(), headers={"x-swarmd-user": "alice"})
     (event,) = (await history(api, object="web"))["Events"]
     assert event["Principal"] == "alice via uid=0@unix"

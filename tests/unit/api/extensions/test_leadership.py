@@ -62,9 +62,12 @@ async def test_a_leader_that_leads_on_says_why(three: Api) -> None:
 async def test_an_answer_that_is_lost_does_not_hand_leadership_on_once_more(three: Api) -> None:
     """The leader that gave it leads no more, and connections to it are given up."""
     asked = Api(FakeCluster(first_token=1000))
-    asked.cluster.tables, asked.cluster.said = three.cluster.tables, three.cluster.said
+    asked.cluster.tables = three.cluster.tables
+    asked.cluster.said = three.cluster.said
     asked.cluster.managers = three.cluster.managers
-    asked.cluster.leads, asked.cluster.leader, asked.cluster.lost_answers = False, three.nouns, 1
+    asked.cluster.leads = False
+    asked.cluster.leader = three.nouns
+    asked.cluster.lost_answers = 1
     answer = await asked.ask(ROUTE, body={})
     assert answer.body == b'{"ID":"n2","Hostname":"host-n2"}\n'
     assert three.cluster.requests == [None]

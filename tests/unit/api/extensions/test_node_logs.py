@@ -28,7 +28,8 @@ from tests.unit.health.doctor.helpers.log_files import write
 
 def manager(state: NodeState = NodeState.READY) -> Swarm:
     """It is n1, and knows n2."""
-    swarm, tables = Swarm(), Tables()
+    swarm = Swarm()
+    tables = Tables()
     spec = NodeSpec(labels={}, role=Role.WORKER, availability=Availability.ACTIVE)
     node = Node(id=NodeID("n2"), spec=spec, role=Role.WORKER)
     status = msgspec.structs.replace(node.status, state=state)

@@ -138,11 +138,13 @@ async def test_the_leader_does_other_work_while_it_compares_many_large_specs(
         spec["TaskTemplate"]["ContainerSpec"]["Env"] = [f"V{n}=1" for n in range(300)]
         if is_update:
             stored: Any = await api.get("service_inspect", await api.create(spec))
-            line, version = f"POST /services/{stored['ID']}/update", stored["Version"]["Index"]
+            line = f"POST /services/{stored['ID']}/update"
+            version = stored["Version"]["Index"]
             requests.append(asked(line, {**spec, "Labels": {"new": "yes"}}, version=version))
         else:
             requests.append(asked("POST /services/create", spec))
-    of_spec, in_turns = fields.of_spec, [0]
+    of_spec = fields.of_spec
+    in_turns = [0]
 
     def counted(*args: Any) -> fields.Fields:
         in_turns[-1] += 1

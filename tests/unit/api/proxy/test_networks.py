@@ -265,7 +265,8 @@ async def test_a_prune_takes_only_what_its_filters_say(
 async def test_a_prune_removes_the_cluster_networks_that_are_old_enough(
     until: str, removed: list[str], client: aiohttp.ClientSession, engine: FakeEngine, swarm: Swarm
 ) -> None:
-    swarm.networks, swarm.now = [{**OVERLAY, "Created": "1970-01-01T01:00:00Z"}], 7200 * 10**9
+    swarm.networks = [{**OVERLAY, "Created": "1970-01-01T01:00:00Z"}]
+    swarm.now = 7200 * 10**9
     engine.on("POST /networks/prune", lambda: says('{"NetworksDeleted":null}'))
     async with client.post(f'/networks/prune?filters={{"until":["{quote(until)}"]}}') as answer:
         assert answer.status == 200

@@ -100,7 +100,8 @@ async def test_another_nodes_answer_does_not_fill_the_managers_memory(
         assert "is too long" in (await text(client, "POST", "/containers/ffff/exec"))[:200]
 
 
-PLAIN, OTHER = "a" * 64, "b" * 64
+PLAIN = "a" * 64
+OTHER = "b" * 64
 
 
 @pytest.mark.parametrize(

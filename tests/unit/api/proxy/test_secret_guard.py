@@ -172,7 +172,8 @@ async def test_the_log_names_the_client_of_each_way_to_secrets(
 async def test_a_repeated_exec_on_another_node_is_recorded_once_an_hour(
     tmp_path: Path, managing: Swarm
 ) -> None:
-    handlers, there = Handlers(), FakeEngine()
+    handlers = Handlers()
+    there = FakeEngine()
     there.on(f"POST /containers/{FAR}/exec", lambda: says('{"Id": "c1"}', 201))
     managing.doors["n2"] = str(tmp_path / "n2.sock")
     async with there.at(tmp_path / "n2.sock"), handlers.client(tmp_path, managing) as client:

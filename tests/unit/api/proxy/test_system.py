@@ -125,7 +125,8 @@ async def test_info_warns_of_a_full_connection_tracking_table(engine, client, sw
 async def test_version_tells_the_version_that_is_offered_here(
     client: aiohttp.ClientSession, engine: FakeEngine
 ) -> None:
-    engine.api, engine.oldest = "1.60", "1.44"
+    engine.api = "1.60"
+    engine.oldest = "1.44"
     document = {
         "Version": "30.0",
         "ApiVersion": "1.60",

@@ -28,7 +28,8 @@ def observe(state, **fields):
 
 @pytest.fixture
 def store():
-    store, (put_spec, service) = FakeStore(), put_service(1, "nginx", 1)
+    store = FakeStore()
+    (put_spec, service) = put_service(1, "nginx", 1)
     spec = replace(put_spec.record.spec, labels={NAMESPACE_LABEL: "shop"})
     store.commit(replace(put_spec, record=replace(put_spec.record, spec=spec)), service)
     store.commit(create("t1"))
@@ -67,7 +68,9 @@ def test_a_snapshot_loses_no_change(store, events):
 
 
 def test_tasks_are_read_only_while_somebody_asks(store, monkeypatch):
-    (log, others), first, second = followed(store), [], []
+    (log, others) = followed(store)
+    first = []
+    second = []
     stops = [log.listen(events.append, with_tasks=True) for events in (first, second)]
     stops[0]()
     store.commit(create("t2"))
@@ -103,7 +106,8 @@ async def test_low_roles_get_the_state_but_no_error(store, events, with_labels):
 async def test_the_stream_has_the_tasks_that_a_caller_asks_for_and_may_see(
     client, engine, swarm, store, case
 ):
-    (types, stacks, count), source = case, Engine(engine)
+    (types, stacks, count) = case
+    source = Engine(engine)
     swarm.events.follow(store)
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(Request, "rights", replace(ROOT, stacks=stacks))

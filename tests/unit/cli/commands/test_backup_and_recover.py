@@ -50,7 +50,8 @@ def test_a_passphrase_is_the_same_however_an_editor_saved_it(
 ) -> None:
     """In the night it is typed, or read from a file that somebody else made."""
     cli.answers({"POST /swarmd/backup": Answer(pack(STATE)), "POST /swarmd/restore": "n1"})
-    saved, file = tmp_path / "passphrase", tmp_path / "swarm.backup"
+    saved = tmp_path / "passphrase"
+    file = tmp_path / "swarm.backup"
     saved.write_bytes("Pferd für alle\r\n".encode(encoding))
     assert cli("backup", "-o", str(file), "--passphrase-file", str(saved)).code == 0
     assert unseal(file.read_bytes(), "Pferd für alle")
@@ -210,7 +211,8 @@ def test_a_backup_and_its_directory_are_synced(
     cli: Cli, tmp_path: Path, passphrase: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     cli.answers({"POST /swarmd/backup": Answer(pack(STATE))})
-    file, synced = tmp_path / "swarm.backup", []
+    file = tmp_path / "swarm.backup"
+    synced = []
     monkeypatch.setattr(os, "fsync", lambda descriptor: synced.append(os.fstat(descriptor).st_ino))
     assert cli("backup", "-o", str(file), "--passphrase-file", passphrase).code == 0
     assert synced == [file.stat().st_ino, tmp_path.stat().st_ino]
@@ -283,7 +285,8 @@ def test_a_short_passphrase_opens_an_old_backup_but_makes_no_new_one(
     cli: Cli, tmp_path: Path
 ) -> None:
     cli.answers({"POST /swarmd/restore": "n1"})
-    short, file = tmp_path / "short", tmp_path / "swarm.backup"
+    short = tmp_path / "short"
+    file = tmp_path / "swarm.backup"
     short.write_text("x")
     file.write_bytes(seal(pack(STATE), "x", bytes(16)))
     ran = cli("backup", "-o", str(file), "--passphrase-file", str(short))

@@ -85,7 +85,8 @@ def host(tmp_path: Path) -> Iterator[Host]:
 
 
 def test_dockers_socket_is_swarmds_while_it_serves(host: Host) -> None:
-    engine, swarmd = host.bind("docker.sock"), host.bind("docker-swarmd.sock")
+    engine = host.bind("docker.sock")
+    swarmd = host.bind("docker-swarmd.sock")
     (host.run / "docker.sock").chmod(0o640)
     host.told("ends")
     assert engine()
@@ -136,7 +137,8 @@ def test_an_engine_that_took_its_socket_away_gets_it_back(host: Host) -> None:
 
 
 def test_containers_that_an_engine_starts_by_itself_find_the_socket_of_swarmd(host: Host) -> None:
-    engine, swarmd = host.bind("docker.sock"), host.bind("docker-swarmd.sock")
+    engine = host.bind("docker.sock")
+    swarmd = host.bind("docker-swarmd.sock")
     host.told("begins")
     assert swarmd()
     host.told("began")
@@ -178,7 +180,8 @@ def test_containers_with_dockers_socket_are_named() -> None:
 @pytest.fixture
 def docker(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """A docker command that writes down what it was told, and knows no context."""
-    program, log = tmp_path / "bin/docker", tmp_path / "log"
+    program = tmp_path / "bin/docker"
+    log = tmp_path / "log"
     program.parent.mkdir()
     program.write_text(f'#!/bin/sh\necho "$*" >>{log}\n[ "$2" != inspect ]\n')
     program.chmod(0o755)

@@ -53,7 +53,8 @@ def test_the_survey_finds_the_snap_and_asks_swarmd_by_an_unconfined_command(
 
 @pytest.mark.parametrize("has_other_engine", [False, True])
 def test_the_way_off_the_snap_loses_no_volume(tmp_path: Path, has_other_engine: bool) -> None:
-    old, new = tmp_path / "snap root", tmp_path / "docker"
+    old = tmp_path / "snap root"
+    new = tmp_path / "docker"
     table = "volumes/db/_data/table"
     for root in (old, new) if has_other_engine else (old,):
         (root / table).parent.mkdir(parents=True)

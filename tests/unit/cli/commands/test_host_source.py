@@ -43,7 +43,8 @@ def list_applicable(requirements) -> set[str]:
 def test_a_host_gets_exactly_the_libraries_that_swarmd_needs() -> None:
     """If this fails, the lock's `# via` comments are wrong: renew it as tools/setup says."""
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
-    needed, pending = set(), list_applicable(project["dependencies"])
+    needed = set()
+    pending = list_applicable(project["dependencies"])
     while pending:
         needed.add(name := pending.pop())
         pending |= list_applicable(metadata.requires(name) or ()) - needed

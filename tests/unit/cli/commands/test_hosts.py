@@ -165,7 +165,9 @@ Description: a line
 def test_an_installed_package_is_packed_again(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    program, link, info = tmp_path / "program", tmp_path / "link", tmp_path / "info"
+    program = tmp_path / "program"
+    link = tmp_path / "link"
+    info = tmp_path / "info"
     program.write_text("code")
     program.chmod(0o755)
     link.symlink_to("program")
@@ -413,7 +415,8 @@ APT = """echo "$4 $5" >>calls; read -r locked <locked
 @pytest.mark.parametrize("locked", [3, 1000])
 def test_an_installation_waits_a_while_for_another_apt(locked: int, tmp_path, monkeypatch) -> None:
     def run_here(_name: str, script: str) -> None:
-        argv, only_ours = ["/bin/sh", "-c", script], {"PATH": str(tmp_path)}
+        argv = ["/bin/sh", "-c", script]
+        only_ours = {"PATH": str(tmp_path)}
         ended.append(subprocess.run(argv, env=only_ours, cwd=tmp_path, check=False).returncode)
 
     ended: list[int] = []

@@ -20,7 +20,8 @@ def test_an_engine_that_does_not_answer_is_called_docker(cli: Cli, tmp_path: Pat
 
 def test_a_swarm_is_imported_while_no_swarmd_runs(cli: Cli, tmp_path: Path) -> None:
     cli.answers({f"GET /{kind}": found for kind, found in SWARM.items()})
-    absent, file = f"unix://{tmp_path}/absent.sock", tmp_path / "stack.yml"
+    absent = f"unix://{tmp_path}/absent.sock"
+    file = tmp_path / "stack.yml"
     assert (
         run(["-H", absent, "import", "--swarm", "--engine", cli.canned.host, "-o", str(file)]) == 0
     )

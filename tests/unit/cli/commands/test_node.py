@@ -157,10 +157,8 @@ def test_vacating_waits_for_slow_tasks_and_has_systemd_wait_too(cli, monkeypatch
 
 
 def test_a_node_is_read_again_if_another_write_came_first(cli: Cli) -> None:
-    line, conflict = (
-        f"POST /nodes/{node()['ID']}/update",
-        Answer({"message": "update out of sequence"}, status=500),
-    )
+    line = f"POST /nodes/{node()['ID']}/update"
+    conflict = Answer({"message": "update out of sequence"}, status=500)
     reads = [Answer(node(Spec={"Labels": labels})) for labels in ({}, {"theirs": "1"})]
     cli.answers({"GET /nodes/n": reads, line: [conflict, Answer({})]})
     assert cli("node", "update", "--label-add", "ours=1", "n").code == 0

@@ -35,7 +35,8 @@ def test_following_waits_for_a_restart_and_ends_with_the_node(
     cli: Cli, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(node_logs, "_AGAIN_S", 0)
-    away, gone = Answer({"message": "is down"}, 503), Answer({"message": "not found"}, 404)
+    away = Answer({"message": "is down"}, 503)
+    gone = Answer({"message": "not found"}, 404)
     cli.answers({LOGS: [page(7), page(), away, away, page(8, 9), gone]})
     ran = cli("node", "logs", "-f", "-n", "0", "host2")
     assert [line.split()[-1] for line in ran.out.splitlines()] == ["e8", "e9"]

@@ -179,7 +179,8 @@ def test_new_data_keeps_the_rest_and_is_for_the_version_that_was_read(
 
 def test_an_id_of_earlier_data_stands_for_the_name(cli: Cli, kind: str) -> None:
     """`service inspect` shows it, and people copy it."""
-    earlier, newest = {**payload("x"), "ID": "e" * 25}, payload("x")
+    earlier = {**payload("x"), "ID": "e" * 25}
+    newest = payload("x")
     update = f"POST /{kind}s/{newest['ID']}/update"
     cli.answers({f"GET /{kind}s/{'e' * 25}": earlier, f"GET /{kind}s/x": newest, update: {}})
     assert cli(kind, "update", "e" * 25, __file__).code == 0

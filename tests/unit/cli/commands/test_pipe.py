@@ -36,7 +36,8 @@ def test_only_a_dump_that_is_silent_for_an_hour_fails(
     prints: bool,
     fails: bool,
 ) -> None:
-    (ours, engine), minutes = ends, itertools.count()
+    (ours, engine) = ends
+    minutes = itertools.count()
 
     def wait_a_minute(*args: Any) -> object:
         """The command ends after three hours."""

@@ -6,7 +6,8 @@ from swarmd.cli.main import run
 from tests.unit.cli.canned import Answer
 from tests.unit.cli.conftest import Cli
 
-QUEUE, LIST = "POST /swarmd/operations", "GET /swarmd/operations"
+QUEUE = "POST /swarmd/operations"
+LIST = "GET /swarmd/operations"
 MOVE = {
     "ID": "run",
     "Action": "move",

@@ -63,7 +63,8 @@ def test_a_rollback_says_so_and_is_done_when_it_has_ended() -> None:
 
 def test_of_two_tasks_in_a_slot_the_one_that_is_to_run_counts() -> None:
     """A task has failed, and its successor is starting."""
-    old, new = task(1, "failed", "shutdown"), task(1, "starting")
+    old = task(1, "failed", "shutdown")
+    new = task(1, "starting")
     found = progress(service(replicas=1), [old, new], [node()])
     assert seen(found.lines)[1].startswith("1/1: starting")
 

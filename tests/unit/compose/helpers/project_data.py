@@ -61,7 +61,8 @@ def planned(folder: Path, there: Swarm | None = None, asked: str = "", **service
     project = Project(
         name="s", folder=folder, texts=texts, variables={"HOME": f"{folder.parent}/home"}
     )
-    names, there = asked.removeprefix("--no-deps").split(), there or swarm()
+    names = asked.removeprefix("--no-deps").split()
+    there = there or swarm()
     loaded = project.load(named=names)[0]
     wanted = chosen(loaded, names, with_dependencies="--no-deps" not in asked)
     plan = plan_data(project, loaded, there, wanted)

@@ -50,13 +50,15 @@ def identity_on(disk: FileDisk) -> Identity:
 
 async def replayed(disk: FileDisk, identity: Identity, *, voters: int) -> Store:
     """Snapshot and journal, as a member that starts reads them; all of it was acknowledged."""
-    clock, config = SystemClock(), RaftConfig()
+    clock = SystemClock()
+    config = RaftConfig()
     storage = Storage(disk, KeySealer(X509Crypto(), identity.raft_key), SystemRandom(), config)
     log, stored = await storage.open()
     assert stored is not None
     assert log.last_index > stored.head.index, "the journal goes on behind the snapshot"
     store = Store(clock, identity.node_id)
-    me, uniform = RaftID(identity.raft_id), SystemRandom().uniform
+    me = RaftID(identity.raft_id)
+    uniform = SystemRandom().uniform
     core = Core(me, log, stored.head, store, config, CoreHooks(uniform, lambda _: 0))
     core.start(clock.monotonic(), stored.image)
     for command, index, _ in log.entries:

@@ -25,7 +25,8 @@ class Database:
     """One sticky slot, which begins on the second host."""
 
     def __init__(self, swarm: Swarm) -> None:
-        self.swarm, self.client = swarm, Client(swarm.world)
+        self.swarm = swarm
+        self.client = Client(swarm.world)
         #: the hosts on which its container has run, in order
         self.path: list[Machine] = []
 

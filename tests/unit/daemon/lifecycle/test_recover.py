@@ -37,7 +37,8 @@ def test_the_survivor_goes_on_and_the_others_come_back_as_workers(swarm: Swarm) 
 
     async def story() -> None:
         await swarm.of_managers()
-        world, first = swarm.world, swarm.first
+        world = swarm.world
+        first = swarm.first
         known = {node.id for node in swarm.nodes()}
         world.kill(swarm.second)
         world.kill(swarm.third)
@@ -90,7 +91,8 @@ def test_of_two_survivors_that_begin_anew_the_later_one_counts(
 
     async def story() -> None:
         await swarm.of_managers()
-        world, (first, second, third) = swarm.world, swarm.world.machines
+        world = swarm.world
+        (first, second, third) = swarm.world.machines
         names = [machine.name for machine in world.machines]
         world.fabric.cut = {(one, other) for one in names for other in names if one != other}
         assert second.daemon is not None
@@ -137,7 +139,8 @@ def test_a_survivor_whose_clock_was_set_back_is_followed_all_the_same(swarm: Swa
 def test_a_daemon_that_ends_in_between_goes_on_with_it(swarm: Swarm) -> None:
     async def story() -> None:
         await swarm.of_managers()
-        world, first = swarm.world, swarm.first
+        world = swarm.world
+        first = swarm.first
         world.kill(swarm.second)
         world.kill(swarm.third)
         forcing = asyncio.get_running_loop().create_task(force(swarm))
@@ -231,7 +234,8 @@ def test_when_all_certificates_have_ended_the_swarm_is_begun_anew_and_the_nodes_
     """A lab that was switched off for half a year.  A day later the door is closed again."""
 
     async def story() -> None:
-        world, machines = swarm.world, swarm.world.machines
+        world = swarm.world
+        machines = swarm.world.machines
         await swarm.join(swarm.second, Role.MANAGER)
         await swarm.join(swarm.third, Role.WORKER)
         await asyncio.sleep(5)
@@ -333,7 +337,8 @@ def test_info_warns_while_a_manager_has_no_leader(swarm: Swarm) -> None:
 
 def test_the_second_of_two_inits_at_once_is_refused_and_recovers_nothing(swarm: Swarm) -> None:
     """It would report success, and drop its settings, such as --autolock."""
-    daemon, outcomes = swarm.second.daemon, []
+    daemon = swarm.second.daemon
+    outcomes = []
     assert daemon is not None
 
     async def init() -> None:
@@ -357,7 +362,8 @@ async def _removed_and_back(swarm: Swarm, role: Role) -> Daemon:
     await swarm.join(swarm.second, Role.MANAGER)
     await swarm.join(swarm.third, role)
     await asyncio.sleep(5)
-    world, lost = swarm.world, swarm.node(swarm.third).id
+    world = swarm.world
+    lost = swarm.node(swarm.third).id
     world.kill(swarm.third)
     await swarm.give(swarm.third, Role.WORKER)
     assert await world.until(lambda: swarm.node(swarm.third).member is None, WITHIN_S)

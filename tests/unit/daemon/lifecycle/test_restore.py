@@ -150,7 +150,8 @@ def test_managers_that_are_younger_than_the_backup_do_not_lead_on() -> None:
 
 def test_a_state_that_cannot_be_read_leaves_no_trace(swarm: Swarm) -> None:
     async def story() -> None:
-        state, third = await taken(swarm.first), swarm.third
+        state = await taken(swarm.first)
+        third = swarm.third
         view = restore(state.slices)
         assert view.cluster is not None
         before = dict(third.host.disk.files)
@@ -214,7 +215,9 @@ def test_a_manager_that_the_backup_knows_by_an_older_certificate_can_be_one_agai
 
     async def story() -> None:
         await swarm.of_managers()
-        world, first, second = swarm.world, swarm.first, swarm.second
+        world = swarm.world
+        first = swarm.first
+        second = swarm.second
         state = await taken(first)
         await asyncio.sleep(5)
         assert second.daemon is not None
@@ -239,7 +242,9 @@ def test_a_former_manager_is_locked_with_the_key_of_the_backup(swarm: Swarm) -> 
 
     async def story() -> None:
         await swarm.of_managers()
-        world, first, second = swarm.world, swarm.first, swarm.second
+        world = swarm.world
+        first = swarm.first
+        second = swarm.second
         assert first.daemon is not None
         key = await lock(first.daemon)
         state = await taken(first)
@@ -297,7 +302,8 @@ def test_a_manager_that_restarted_without_a_majority_backs_up_all_acknowledged_w
 
 def test_the_doctor_names_the_root_if_the_backup_is_older_than_a_rotation(swarm: Swarm) -> None:
     async def story() -> None:
-        first, second = swarm.first, swarm.second
+        first = swarm.first
+        second = swarm.second
         await swarm.join(second, Role.WORKER)
         await asyncio.sleep(5)
         state = await taken(first)
@@ -322,7 +328,8 @@ def test_a_rotation_right_after_a_restore_ends_once_the_lost_manager_is_removed(
         first, second, third = swarm.world.machines
         await swarm.join(second, Role.MANAGER)
         await asyncio.sleep(5)
-        state, gone = await taken(first), first.node_id
+        state = await taken(first)
+        gone = first.node_id
         lose_disk(swarm, first)
         await bring_back(third, state)
         swarm.first = third

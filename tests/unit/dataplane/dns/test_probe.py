@@ -21,7 +21,8 @@ def there() -> Iterator[socket.socket]:
 
 
 async def test_any_answer_will_do_and_a_question_may_be_lost(there: socket.socket) -> None:
-    loop, port = asyncio.get_running_loop(), there.getsockname()[1]
+    loop = asyncio.get_running_loop()
+    port = there.getsockname()[1]
     asking = loop.create_task(is_answered(SERVER, port=port))
     await loop.sock_recvfrom(there, 512)
     question, asker = await loop.sock_recvfrom(there, 512)

@@ -85,7 +85,8 @@ async def test_a_foreign_name_is_asked_of_the_hosts_servers(
     tcp: bool,
 ) -> None:
     """systemd-resolved listens on the host's 127.0.0.53 alone."""
-    port, handed = free_port(), []
+    port = free_port()
+    handed = []
 
     async def answers(packet: bytes, servers: Sequence[str], is_tcp: bool) -> bytes:
         handed.append((tuple(servers), is_tcp))
@@ -155,7 +156,8 @@ async def test_an_address_has_a_name() -> None:
 
 async def test_the_first_answer_waits_for_the_vip_table() -> None:
     """A program that resolves a name in its first millisecond must be able to connect."""
-    port, table = free_port(), asyncio.Event()
+    port = free_port()
+    table = asyncio.Event()
 
     async def written(_: TaskID) -> None:
         await table.wait()

@@ -32,7 +32,8 @@ TASKS = (("web.1.net", 80), ("web.2.net", 80))
 
 
 def backend(slot, **fields):
-    addresses, names = (f"10.0.0.{slot}",), (f"web.{slot}",)
+    addresses = (f"10.0.0.{slot}",)
+    names = (f"web.{slot}",)
     return Backend(addresses=addresses, node_id=NODE, task_id=f"t{slot}", names=names, **fields)
 
 
@@ -90,9 +91,11 @@ def test_another_stack_cannot_answer_for_a_short_name():
 
 
 async def test_a_resolver_gets_a_long_answer_by_tcp_and_finds_its_targets():
-    client, name = dns.asyncresolver.Resolver(configure=False), "_HTTP._tcp.tasks.web."
+    client = dns.asyncresolver.Resolver(configure=False)
+    name = "_HTTP._tcp.tasks.web."
     client.port = port = free_port()
-    client.nameservers, client.lifetime = [SERVER], 20
+    client.nameservers = [SERVER]
+    client.lifetime = 20
     async with running(at_once, port) as resolver:
         resolver.follow(plane_with(service(backends=tuple(map(backend, range(100))))))
         await ask(port, "web", tcp=True)
@@ -105,7 +108,8 @@ async def test_a_resolver_gets_a_long_answer_by_tcp_and_finds_its_targets():
 
 def test_nodes_follow_the_names_in_the_spec():
     cluster = with_web()
-    follower, zones = Follower(cluster, N1), Zones()
+    follower = Follower(cluster, N1)
+    zones = Zones()
     follower.next()
 
     def deploy_and_ask(**parts):

@@ -50,7 +50,8 @@ def test_the_hosts_own_servers_are_spared_when_the_engine_has_others() -> None:
 
 
 def test_files_that_change_come_or_go_are_read_again(tmp_path: Path) -> None:
-    resolv_conf, engine = tmp_path / "resolv.conf", tmp_path / "daemon.json"
+    resolv_conf = tmp_path / "resolv.conf"
+    engine = tmp_path / "daemon.json"
     now = nameservers(resolv_conf, engine, ())
     assert now().servers == ("127.0.0.1",)
     resolv_conf.write_text("nameserver 192.0.2.1\n")

@@ -13,7 +13,8 @@ from tests.unit.ingress.helpers.dual_stack import dual_stack
 
 CLIENT = "10.0.1.113"
 WEB_1 = "10.0.1.101"
-VIP, TASKS = ("10.0.1.200",), ("10.0.1.101", "10.0.1.102")
+VIP = ("10.0.1.200",)
+TASKS = ("10.0.1.101", "10.0.1.102")
 
 
 @pytest.mark.parametrize(
@@ -199,7 +200,8 @@ def test_zones_that_follow_one_another_are_as_if_each_were_made_anew() -> None:
 def test_a_host_name_that_looks_like_an_address_leaves_that_address_its_name() -> None:
     backend = Backend(addresses=("10.0.1.9",), node_id=NODES[0], task_id=TaskID("odd"), names=VIP)
     part = ServiceNetwork(network_id=STACK, backends=(backend,))
-    without_it, zones = plane(3), Zones()
+    without_it = plane(3)
+    zones = Zones()
     odd = PlaneService(id=ServiceID("odd"), name="odd", networks=(part,))
     with_it = msgspec.structs.replace(without_it, services=(odd, *without_it.services))
     for wanted in (without_it, with_it, without_it):
@@ -210,7 +212,8 @@ def test_a_plane_that_could_not_be_read_leaves_no_names_behind() -> None:
     (web,) = dual_stack().services
     parts = tuple(msgspec.structs.replace(n, virtual_ips=("x",)) for n in web.networks)
     broken = msgspec.structs.replace(web, id=ServiceID("broken"), networks=parts)
-    zones, empty = Zones(), msgspec.structs.replace(dual_stack(), services=())
+    zones = Zones()
+    empty = msgspec.structs.replace(dual_stack(), services=())
     zones.of(empty)
     with pytest.raises(ValueError, match="'x'"):
         zones.of(msgspec.structs.replace(empty, services=(web, broken)))

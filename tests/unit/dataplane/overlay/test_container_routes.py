@@ -26,7 +26,8 @@ class Container:
     """`ip` in a container."""
 
     def __init__(self, default: Route, refused: str = "nothing") -> None:
-        self.default, self.refused = default, refused
+        self.default = default
+        self.refused = refused
         self.written: list[str] = []
 
     async def list_routes(self, *, pid: int) -> list[Route]:

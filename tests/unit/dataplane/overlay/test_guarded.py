@@ -21,7 +21,8 @@ from tests.virtual import in_virtual_time
 
 async def modes(node, guarded):
     engine, kernel = ports(node)
-    observed, quirks = await observe(engine, kernel), Quirks(has_endpoint_rules=True)
+    observed = await observe(engine, kernel)
+    quirks = Quirks(has_endpoint_rules=True)
     await carry_out(engine, kernel, plan(plane(), observed, engine=quirks, guarded=guarded))
     return [network.options[GATEWAY_MODE] for network in node.networks.values()]
 
@@ -66,7 +67,8 @@ async def test_a_network_of_tasks_is_guarded_once_its_rules_are_written(
 @in_virtual_time
 async def test_after_a_reboot_no_task_starts_in_an_open_network_before_its_guards():
     """The engine keeps its networks, but the kernel loses the rules."""
-    node, recorder = Node(), Recorder()
+    node = Node()
+    recorder = Recorder()
     await modes(node, {4096, 4097})
     recorder.refusing = {0}
     mesh = MeshLoop(kernel(recorder))
@@ -108,7 +110,8 @@ GUARD = 'guard_forward oifname "swb4097" iifname != "swb4097" goto guard_open'
 @pytest.mark.parametrize("kept", [0, 1])
 async def test_a_removed_network_is_guarded_until_its_bridge_is_gone(kept, is_restarted):
     host = WithBridges()
-    mesh, fewer = HostMesh(kernel(host)), replace(plane(), networks=plane().networks[:kept])
+    mesh = HostMesh(kernel(host))
+    fewer = replace(plane(), networks=plane().networks[:kept])
     if not is_restarted:
         await mesh.write(plane(), 0)
     await mesh.write(fewer, 1)

@@ -165,7 +165,8 @@ async def test_an_unrelated_lost_network_keeps_its_containers_and_hides_no_refus
     async with asyncio.timeout(5), beside(loop.run()):
         loop.follow(msgspec.structs.replace(plane(), networks=(stack,)))
         await loop.attach(WEB_1, [STACK])
-        node.plain, node.refused_subnets = ["debug"], set(ingress.subnets)
+        node.plain = ["debug"]
+        node.refused_subnets = set(ingress.subnets)
         loop.follow(msgspec.structs.replace(plane(), networks=(ingress,)))
         with pytest.raises(EngineError, match="Pool overlaps"):
             await loop.attach(WEB_1, [INGRESS])
@@ -212,7 +213,8 @@ async def test_a_network_of_the_engine_that_is_in_the_way_is_named(
 
 
 async def test_what_the_host_has_is_told_before_there_is_a_plane_and_when_it_changes() -> None:
-    node, told = Node(), asyncio.Event()
+    node = Node()
+    told = asyncio.Event()
     loop = OverlayLoop(*ports(node), on_made=lambda: None, on_host=told.set)
     async with asyncio.timeout(5), beside(loop.run()):
         await told.wait()

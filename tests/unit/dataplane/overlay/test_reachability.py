@@ -96,7 +96,9 @@ def test_a_node_that_comes_gets_traffic_with_its_first_answer() -> None:
 
 @pytest.mark.parametrize(("others", "most"), [(2, 2 * 13), (100, 1300), (1000, 1300 + 1000)])
 def test_it_costs_a_node_at_most_twenty_questions_a_second(others: int, most: int) -> None:
-    ways, now, count = Reachability(), 0.0, 0
+    ways = Reachability()
+    now = 0.0
+    count = 0
     ways.follow({NodeID(f"n{n}"): "10.0.0.9" for n in range(others)}, now)
     while (now := max(now, ways.next_at())) < 60:
         for node_id, _ in ways.due(now):
@@ -160,7 +162,8 @@ def test_an_answer_that_changes_nothing_walks_over_no_other_node() -> None:
     ways = Reachability()
     ways.follow({NodeID(f"n{number}"): "10.0.0.2" for number in range(1000)}, 0.0)
     ways.heard(NodeID("n999"), 0.0, is_answered=False)
-    closed, silent = ways.closed, ways.silent
+    closed = ways.closed
+    silent = ways.silent
     ((first, _),) = ways.due(ways.next_at())
     ways.heard(first, 1.0, is_answered=True)
     assert ways.closed is closed
@@ -169,7 +172,8 @@ def test_an_answer_that_changes_nothing_walks_over_no_other_node() -> None:
 
 
 def test_a_node_that_left_and_came_back_is_probed_once() -> None:
-    ways, one = Reachability(), {NodeID("n1"): "10.0.0.2"}
+    ways = Reachability()
+    one = {NodeID("n1"): "10.0.0.2"}
     for now, addresses in enumerate((one, {}, one)):
         ways.follow(addresses, now)
     assert ways.due(1.9) == []
@@ -179,14 +183,16 @@ def test_a_node_that_left_and_came_back_is_probed_once() -> None:
 
 def test_a_new_node_of_a_large_swarm_probes_only_when_the_others_know_it() -> None:
     """The leader's round takes its pauses, and less than as long again for the messages."""
-    ways, count = Reachability(), 20_000
+    ways = Reachability()
+    count = 20_000
     ways.follow({NodeID(f"n{number}"): "10.0.0.2" for number in range(count)}, 0.0)
     assert ways.next_at() > 2 * PAUSE_S * count
     assert not ways.closed
 
 
 def test_a_silent_node_returns_as_quickly_among_thousands() -> None:
-    ways, now = Reachability(), 100.0
+    ways = Reachability()
+    now = 100.0
     ways.follow({NodeID(f"w{n}"): "10.0.0.2" for n in range(5000)}, 0)
     (node_id, _), *_ = ways.due(now)
     ways.heard(node_id, now, is_answered=False)

@@ -13,7 +13,8 @@ from swarmd.model.ids import NetworkID, NodeID, TaskID
 from swarmd.model.networking.dataplane import DataPlane, Endpoint, PlaneNetwork
 from swarmd.ports import Container, ContainerEnd
 
-HERE, NET = NodeID("node1"), NetworkID("net")
+HERE = NodeID("node1")
+NET = NetworkID("net")
 #: What follows from the address.
 MAC = "02:42:0a:09:00:05"
 

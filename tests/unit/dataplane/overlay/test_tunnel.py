@@ -20,7 +20,8 @@ class Tools(Kernel):  # type: ignore[misc]  # only what a tunnel asks for
     """A machine with WireGuard in its kernel, or in user space, or without."""
 
     def __init__(self, *has: str) -> None:
-        self.has, self.done = has, list[str]()
+        self.has = has
+        self.done = list[str]()
 
     async def list_links(self) -> list[Link]:
         return [Link(name="swg0")] if "link" in self.has else []
@@ -273,7 +274,8 @@ def test_only_wrong_settings_of_a_peer_are_written(before: str, after: str, chan
 
 
 def test_a_learned_endpoint_stays_until_the_peer_is_silent_or_moves() -> None:
-    peers, later = Peers(), LEARNED.replace("\t700", "\t800")
+    peers = Peers()
+    later = LEARNED.replace("\t700", "\t800")
     assert "b" not in peers.changes([LEARNED], a_plane("a", "b", "c").nodes[1:], 0)
     assert peers.changes([later], [PEER], STALE_S) == []
     assert peers.changes([later], [PEER], 2 * STALE_S)[-1] == "192.0.2.2:51820"
@@ -283,7 +285,8 @@ def test_a_learned_endpoint_stays_until_the_peer_is_silent_or_moves() -> None:
 
 @pytest.mark.parametrize("recorded", ["", "public of old key"])
 async def test_a_key_that_another_node_announces_is_replaced(recorded: str) -> None:
-    tools, announced = Tools("wg", "kernel", "link"), []
+    tools = Tools("wg", "kernel", "link")
+    announced = []
     tunnel = Tunnel(tools, lambda: announced.append(tunnel.public_key))
     await tunnel.begin()
     await tunnel.follow(a_plane(recorded, "b", "c"), {})

@@ -19,7 +19,9 @@ def start(post) -> PendingCopies:
 
 
 def test_the_copies_are_made_in_the_background_and_reported_at_the_end() -> None:
-    is_deployed, lines, warnings = threading.Event(), [], []
+    is_deployed = threading.Event()
+    lines = []
+    warnings = []
     copies = start(
         lambda *_: is_deployed.wait(60) and {"Nodes": ["a", "b"], "Problems": ["c: full"]}
     )
@@ -55,7 +57,8 @@ def test_the_head_start_can_end_before_anybody_waits() -> None:
 
 
 def test_copies_that_are_left_to_the_leader_are_neither_made_nor_awaited() -> None:
-    asked, lines = [], []
+    asked = []
+    lines = []
     copies = start(lambda *request: asked.append(request))
     copies.leave_to_leader()
     copies.wait(Messages(lines.append, lines.append))

@@ -180,7 +180,8 @@ def saved(folder: Path, config: bytes, *layers: bytes) -> Path:
 
 @pytest.mark.parametrize("compress", [gzip.compress, zstd.compress], ids=["gzip", "zstd"])
 def test_the_missing_layers_travel_uncompressed_in_either_store(tmp_path: Path, compress) -> None:
-    config, sent = config_of(inspected(b"base", b"zipped", b"plain")), io.BytesIO()
+    config = config_of(inspected(b"base", b"zipped", b"plain"))
+    sent = io.BytesIO()
     write_archive(sent, config, saved(tmp_path, config, b"base", compress(b"zipped"), b"plain"), 1)
     assert list(contents(sent.getvalue()).values()) == [config, b"zipped", b"plain"]
 
@@ -203,7 +204,8 @@ def test_an_export_without_its_content_is_refused_with_the_remedy(tmp_path: Path
 
 def test_a_node_sends_a_known_layer_again_if_it_lies_above_a_new_one() -> None:
     layers = [digest_of(one) for one in (b"base", b"same", b"new", b"same")]
-    rewriter, data = without_known(layers, chains(layers[:2])), archive_of(b"base", b"same", b"new")
+    rewriter = without_known(layers, chains(layers[:2]))
+    data = archive_of(b"base", b"same", b"new")
     parts = [rewriter.feed(data[at : at + 3]) for at in range(0, len(data), 3)]
     assert list(contents(b"".join(parts) + rewriter.finish()).values()) == [b"same", b"new"]
 

@@ -9,7 +9,8 @@ from swarmd.client import background
 from swarmd.deploy.ship.docker import Docker
 from swarmd.deploy.ship.tags import make_temporary_tag, remove_stale_tags, remove_temporary_tag
 
-NOW, WEB = 1_800_000_000, "swarmd-build/shop/web"
+NOW = 1_800_000_000
+WEB = "swarmd-build/shop/web"
 PROGRAM = """#!/bin/sh
 case $2 in ls) echo $TAGS;; rm) echo "$5 is in use" >&2; exit 1;; esac
 """
@@ -27,7 +28,8 @@ def docker(tmp_path, monkeypatch) -> Docker:
 
 def test_only_old_tags_of_swarmd_are_removed(docker, monkeypatch) -> None:
     stale, *recent = (make_temporary_tag(WEB, NOW - hours * 3600) for hours in (25, 23, 0, -48))
-    foreign, removed = [make_temporary_tag("mine", 0), f"{WEB}:tmp-1", f"{WEB}:latest"], []
+    foreign = [make_temporary_tag("mine", 0), f"{WEB}:tmp-1", f"{WEB}:latest"]
+    removed = []
     monkeypatch.setenv("TAGS", " ".join([*recent, *foreign, stale]))
     monkeypatch.setattr(docker, "remove_tag", removed.append)
     remove_stale_tags(docker, NOW, pytest.fail)
@@ -50,7 +52,8 @@ def test_a_failed_build_has_no_tag_to_warn_of(docker) -> None:
 @pytest.mark.parametrize("is_interrupted", [False, True])
 def test_a_slow_sweep_holds_up_neither_a_deployment_nor_ctrl_c(is_interrupted, monkeypatch):
     monkeypatch.setattr(background, "_OPTIONAL_WORK_TIMEOUT_S", 60 if is_interrupted else 0.01)
-    may_end, ended = threading.Event(), []
+    may_end = threading.Event()
+    ended = []
     sweep = background.run_in_background(lambda: ended.append(may_end.wait(30)))
     with contextlib.suppress(KeyboardInterrupt), sweep:
         if is_interrupted:

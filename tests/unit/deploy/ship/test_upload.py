@@ -46,14 +46,16 @@ class Manager:
     def __init__(self, known: int, **more: object) -> None:
         self._layers = {"Chains": chains(IMAGE["RootFS"]["Layers"][:known]), **more}
         self.steps: list[str] = []
-        self.body, self.is_streamed = b"", False
+        self.body = b""
+        self.is_streamed = False
 
     def get(self, _path: str) -> dict:
         return self._layers
 
     def call(self, _method: str, _path: str, query: dict, body) -> io.BytesIO:
         self.steps.append(query.get("only", "both"))
-        self.body, self.is_streamed = b"".join(body), not isinstance(body, io.BufferedReader)
+        self.body = b"".join(body)
+        self.is_streamed = not isinstance(body, io.BufferedReader)
         return io.BytesIO(b'{"Nodes": [], "Problems": [], "NeedsCopies": true}')
 
     def post(self, _path: str, _body: None, query: dict, _headers: None) -> dict:

@@ -187,11 +187,10 @@ def test_without_replicas_the_canary_begins_with_the_first_task() -> None:
 
 
 def test_a_canary_without_room_in_the_quota_is_refused() -> None:
-    scene, new = Limited(sized("v1", 3)), sized("v2", 3)
-    new, view = (
-        msgspec.structs.replace(new, labels={**new.labels, CANARY: "1%"}),
-        scene.tables.view(),
-    )
+    scene = Limited(sized("v1", 3))
+    new = sized("v2", 3)
+    new = msgspec.structs.replace(new, labels={**new.labels, CANARY: "1%"})
+    view = scene.tables.view()
     changes = decide_service.update("web", view.index, new, "", auth_from="spec")(view, scene.now)
     with pytest.raises(ConflictError, match="would need 4GiB"):
         check_quotas(view, changes, scene.now)
@@ -206,7 +205,8 @@ def test_an_older_node_prevents_a_canary_but_not_scaling() -> None:
 
 
 def test_canaries_count_towards_the_quota() -> None:
-    scene, new = Scene(sized("v1", 3)), sized("v2", 3)
+    scene = Scene(sized("v1", 3))
+    new = sized("v2", 3)
     scene.ship(msgspec.structs.replace(new, labels={**new.labels, CANARY: "50%"}))
     assert booked(scene.tables, "shop").tasks == 5
 

@@ -303,7 +303,8 @@ def test_start_first_keeps_a_task_while_its_successor_only_waits_for_a_dependenc
 def test_a_late_crash_keeps_the_update_open_and_a_second_one_fails_it(
     crashes: int, image: str
 ) -> None:
-    scene, update = Scene(release("v1")), release("v2", action=ROLLBACK)
+    scene = Scene(release("v1"))
+    update = release("v2", action=ROLLBACK)
     slowly = msgspec.structs.replace(update.update_config, delay=4 * SECOND)
     scene.ship(msgspec.structs.replace(update, update_config=slowly))
     for _ in range(crashes):

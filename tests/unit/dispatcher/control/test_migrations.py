@@ -14,7 +14,8 @@ from swarmd.model.spec import ContainerSpec, FailureAction, Mount, ServiceSpec
 from tests.unit.dispatcher.scene import PAUSE, ROLLBACK, Scene, release
 
 DATA = Mount(type="bind", source="/srv/data", target="/data")
-PROJECT, RISK = {COMPOSE: "yes"}, "may have migrated"
+PROJECT = {COMPOSE: "yes"}
+RISK = "may have migrated"
 
 
 def make(

@@ -58,7 +58,8 @@ def test_ipv4_and_ipv6_ranges_do_not_conflict() -> None:
 
 
 def test_a_node_that_claims_the_whole_pool_does_not_expose_other_hosts() -> None:
-    claimed, others = ["10.0.0.0/9", "10.128.0.0/9"], ["10.0.0.0/20", "10.0.16.7"]
+    claimed = ["10.0.0.0/9", "10.128.0.0/9"]
+    others = ["10.0.0.0/20", "10.0.16.7"]
     found = subnet_beside([claimed, others], ["10.0.0.0/8"], 24)
     assert found is not None
     assert found.subnet == "10.0.17.0/24"

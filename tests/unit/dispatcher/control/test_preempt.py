@@ -132,7 +132,8 @@ def test_a_nominee_does_not_wait_for_a_paused_node() -> None:
 
 def test_a_forecast_names_the_preempting_service() -> None:
     cluster = having(1, sized("low", 2, 4))
-    view, now = cluster.tables.view(), cluster.now
+    view = cluster.tables.view()
+    now = cluster.now
     forecast = Forecast(view, now)
     forecast.change(*decide_service.create(RequestID("r"), sized("web", 1, 4, 1), "")(view, now))
     list(forecast.run())
@@ -142,7 +143,8 @@ def test_a_forecast_names_the_preempting_service() -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(12))
 def test_competing_services_converge_within_their_budgets(seed: int) -> None:
-    chance, cluster = Random(seed), having(4, sized("low", 12, 2, 0, "5"))
+    chance = Random(seed)
+    cluster = having(4, sized("low", 12, 2, 0, "5"))
     for _ in range(25):
         gib = chance.randint(1, 5)
         cluster.ask(sized(f"s{gib}", chance.randrange(5), gib, chance.randrange(4)))

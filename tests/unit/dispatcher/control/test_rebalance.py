@@ -163,7 +163,8 @@ def test_every_move_is_a_gain_within_the_budget(seed):
     chance = Random(seed)
     sizes = {f"s{n}": chance.randint(1, 12) for n in range(5)}
     cluster = crowded(*(spec(size, name=name, labels=ON) for name, size in sizes.items()))
-    known, scores = {task.id for task in cluster.tables.tasks()}, [unevenness(cluster)]
+    known = {task.id for task in cluster.tables.tasks()}
+    scores = [unevenness(cluster)]
 
     def check(_touched):
         for name, size in sizes.items():

@@ -19,9 +19,11 @@ from swarmd.model.node import Availability, Member, Node, NodeSpec, Role
 from swarmd.store.tables import Tables
 from tests.unit.store.records import cluster
 
-ME, OTHER = "raft-me", "raft-other"
+ME = "raft-me"
+OTHER = "raft-other"
 NODE = NodeID("node")
-MANAGER, WORKER = Role.MANAGER, Role.WORKER
+MANAGER = Role.MANAGER
+WORKER = Role.WORKER
 
 
 def node(wanted: Role, role: Role, member: Member | None) -> Node:

@@ -53,7 +53,8 @@ def test_a_large_service_is_scaled_down_in_several_rounds_as_in_one(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """The same slots stay: those of the lowest copies on each node."""
-    cut, whole = large(), large()
+    cut = large()
+    whole = large()
     cut.deploy(spec(20, restart_policy=no_delay()))
     check_rounds(cut)
     monkeypatch.setattr("swarmd.dispatcher.control.step.CHANGE_TASKS", 10 * MANY)

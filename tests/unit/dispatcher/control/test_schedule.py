@@ -16,7 +16,8 @@ from swarmd.store.entry import PutCluster
 from tests.unit.dispatcher.cluster import Cluster, no_delay
 from tests.unit.dispatcher.control.helpers.jobs import files, finish, job, service
 
-HOUR, DAY = 3600, 86400
+HOUR = 3600
+DAY = 86400
 
 
 def nightly(at: str = "0 3 * * *", *, total: int = 1, **parts: object) -> ServiceSpec:

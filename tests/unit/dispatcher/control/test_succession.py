@@ -25,7 +25,8 @@ from swarmd.store.view import View
 from tests.unit.store.records import cluster
 
 NOW = 10 * DEFAULT_MANAGER_GRACE
-LONG_AGO, JUST_NOW = 1, NOW - 1
+LONG_AGO = 1
+JUST_NOW = NOW - 1
 STANDBY = {"swarmd.manager": "yes"}
 KEPT = {"swarmd.managers": "3"}
 
@@ -61,7 +62,9 @@ def spare(name: str, **labels: str) -> Node:
     return node(name, swarmd_manager="yes", **labels)
 
 
-M1, M2, M3 = node("m1"), node("m2"), node("m3")
+M1 = node("m1")
+M2 = node("m2")
+M3 = node("m3")
 LOST = node("m3", up=False)
 SELF_NAMED = msgspec.structs.replace(
     node("w1"),

@@ -109,6 +109,7 @@ def delays(scene: Scene, lives_s: list[int]) -> list[float]:
 def test_the_restart_delay_doubles_until_a_task_outlives_the_maximum(
     first_s: int, expected: list[int]
 ) -> None:
-    policy, labels = no_delay(delay=first_s * SECOND), {RESTART_MAX_DELAY: "1m"}
+    policy = no_delay(delay=first_s * SECOND)
+    labels = {RESTART_MAX_DELAY: "1m"}
     scene = Scene(release("v1", 1, restart_policy=policy, labels=labels))
     assert delays(scene, [*itertools.repeat(10, 6), 61, 10]) == expected

@@ -28,7 +28,8 @@ class Follower:
     """A node's session, and what it makes of what it is told."""
 
     def __init__(self, cluster: Cluster, node_id: NodeID, log: PlaneLog | None = None) -> None:
-        self.node_id, self._cluster = node_id, cluster
+        self.node_id = node_id
+        self._cluster = cluster
         self.plane: DataPlane | None = None
         #: of what was told last
         self.parts: list[Part] = []
@@ -80,14 +81,17 @@ class Follower:
         shards: Shards[Part] = Shards()
         for part in self._mirror.parts():
             shards.add(place_of(part), digest_of(part), part)
-        self._shards, self.log, self.stale = dict(shards), log, 0
+        self._shards = dict(shards)
+        self.log = log
+        self.stale = 0
         request = PlaneRequest(session_id="", shards=tuple(self._shards))
         self._feed = PlaneFeed(self.node_id, log, request)
         return request
 
     def next(self) -> DataPlane | None:
         """The plane if there was news."""
-        self.parts, told = [], None
+        self.parts = []
+        told = None
         for message in self.messages():
             told = self.take(message)
         return told
@@ -100,7 +104,8 @@ def plane_of(cluster: Cluster, node_id: NodeID = N1) -> DataPlane:
 
 def data_plane(view: View, node_id: NodeID) -> DataPlane:
     """The same as of a view."""
-    log, mirror = PlaneLog(), PlaneMirror()
+    log = PlaneLog()
+    mirror = PlaneMirror()
     for _ in log.learn(view):
         pass
     for message in PlaneFeed(node_id, log).next(view):

@@ -397,7 +397,8 @@ def test_a_large_plane_is_sent_in_portions_that_sessions_share(
 ) -> None:
     monkeypatch.setattr("swarmd.dispatcher.feed.plane_log.PORTION_PARTS", 10)
     cluster = with_web(nodes=2, replicas=60)
-    first, second = Follower(cluster, N1), Follower(cluster, N2)
+    first = Follower(cluster, N1)
+    second = Follower(cluster, N2)
     second.log = first.log
     messages = [list(f.messages()) for f in (first, second)]
     assert len(messages[0]) - 12 >= len(messages[1]) > 12, "only the first paused to make them"

@@ -114,7 +114,8 @@ class Leaders:
 async def test_a_node_resumes_unless_its_leader_is_too_old_for_that(resumes, monkeypatch):
     monkeypatch.setattr("swarmd.dataplane.stream.AGAIN_S", 0.01)
     cluster = with_web(nodes=3, replicas=30)
-    leaders, planes = Leaders(cluster), asyncio.Queue()
+    leaders = Leaders(cluster)
+    planes = asyncio.Queue()
     stream = PlaneStream(leaders, planes.put_nowait, Repairs(), max)
     stream.on_session(("leader", "session"), resumes=resumes)
     async with asyncio.timeout(30), beside(stream.run()):

@@ -19,8 +19,10 @@ from swarmd.model.networking.standalone import (
 from swarmd.model.task import Attachment
 from tests.unit.dispatcher.cluster import Cluster
 
-N1, N2 = NodeID("n1"), NodeID("n2")
-NET, OTHER = NetworkID("net"), NetworkID("other")
+N1 = NodeID("n1")
+N2 = NodeID("n2")
+NET = NetworkID("net")
+OTHER = NetworkID("other")
 
 
 def attach(

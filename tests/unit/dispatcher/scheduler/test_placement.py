@@ -147,7 +147,8 @@ def test_grouping_checks_each_node_and_task_only_a_few_times(
     cluster = Checked(0)
     for number in range(120):
         cluster.add_node(f"n{number}", rack=str(number % domains))
-    checks, first_no = [], place.first_no
+    checks = []
+    first_no = place.first_no
     monkeypatch.setattr(place, "first_no", lambda *args: checks.append(1) or first_no(*args))
     by_rack = (PlacementPreference(spread=Spread(spread_descriptor="node.labels.rack")),)
     placement = Placement(

@@ -16,7 +16,8 @@ pytestmark = pytest.mark.slow
 
 def choices(seed: int) -> list[tuple[str, str, str]]:
     """Each task's node and runner-up, after random deployments and failures."""
-    chance, cluster = random.Random(seed), Cluster(nodes=0)
+    chance = random.Random(seed)
+    cluster = Cluster(nodes=0)
     for number in range(40):
         cluster.add_node(f"n{number}", rack=chance.choice("aab"))
     for _ in range(12):
@@ -24,7 +25,8 @@ def choices(seed: int) -> list[tuple[str, str, str]]:
             constraints=chance.choice([(), (), ("node.labels.rack==b",)]),
             max_replicas=chance.choice([0, 0, 1]),
         )
-        name, replicas = chance.choice("abcde"), chance.choice([1, 3, 9, 25, 45])
+        name = chance.choice("abcde")
+        replicas = chance.choice([1, 3, 9, 25, 45])
         cluster.deploy(spec(replicas, name=name, placement=placement, restart_policy=no_delay()))
         if placed := [task for task in cluster.tasks(name) if task.is_active and task.node_id]:
             cluster.set_status(chance.choice(placed), TaskState.FAILED)

@@ -158,7 +158,8 @@ def test_a_failed_task_restarts_while_a_lower_slot_is_missing() -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(12))
 def test_a_slot_never_changes_its_node_or_has_two_containers(seed: int) -> None:
-    chance, more = random.Random(seed), {ORDERED: "yes" if seed % 2 else "no"}
+    chance = random.Random(seed)
+    more = {ORDERED: "yes" if seed % 2 else "no"}
     cluster, homes = started(sticky(5, more))
     for _ in range(60):
         node = chance.choice(list(homes.values()))

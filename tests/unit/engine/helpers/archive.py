@@ -23,7 +23,9 @@ def manifest_of(config: bytes) -> bytes:
     return json.dumps({"config": {"digest": digest_of(config)}, "layers": layers}).encode()
 
 
-CONFIG, ARM, OTHER = config_of(LAYER), config_of(LAYER, "arm64"), config_of(b"other")
+CONFIG = config_of(LAYER)
+ARM = config_of(LAYER, "arm64")
+OTHER = config_of(b"other")
 MANIFEST = manifest_of(CONFIG)
 INDEX = json.dumps(
     {"manifests": [{"digest": digest_of(manifest_of(one))} for one in (ARM, CONFIG)]}
@@ -37,11 +39,13 @@ def archive_of(*contents: bytes) -> bytes:
     out = io.BytesIO()
     with tarfile.open(fileobj=out, mode="w") as tar:
         link = tarfile.TarInfo("index.json")
-        link.type, link.linkname = tarfile.SYMTYPE, "blobs/0"
+        link.type = tarfile.SYMTYPE
+        link.linkname = "blobs/0"
         tar.addfile(link)
         for name, data in files.items():
             info = tarfile.TarInfo(name)
-            info.size, info.pax_headers = len(data), {"size": str(len(data))}
+            info.size = len(data)
+            info.pax_headers = {"size": str(len(data))}
             tar.addfile(info, io.BytesIO(data))
     return out.getvalue()
 

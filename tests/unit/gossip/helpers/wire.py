@@ -16,7 +16,8 @@ from swarmd.gossip.messages import (
 from swarmd.ports import Address
 from tests.unit.gossip.swarm import SeededRandom
 
-CRYPTO, RANDOM = X509Crypto(), SeededRandom(1)
+CRYPTO = X509Crypto()
+RANDOM = SeededRandom(1)
 KEYS = [bytes([number]) * 32 for number in range(5)]
 MEMBER = GossipMember("n1", Address("10.0.0.1:7946"), 3, Status.SUSPECT, b"meta")
 MESSAGES: list[Message] = [

@@ -36,7 +36,8 @@ class Servers:
 
 @in_virtual_time
 async def test_a_name_server_that_never_answers_is_noticed_in_three_seconds() -> None:
-    servers, began = Servers(), asyncio.get_running_loop().time()
+    servers = Servers()
+    began = asyncio.get_running_loop().time()
     asked = [f"192.0.2.{n}" for n in range(1, 5)]
     assert await silent(asked, servers.ask) == ("192.0.2.3", "192.0.2.4")
     assert asyncio.get_running_loop().time() - began <= 3.1

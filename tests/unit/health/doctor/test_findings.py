@@ -183,7 +183,8 @@ def test_people_read_what_is_wrong_and_below_it_what_helps() -> None:
     ill = Examined(host=msgspec.structs.replace(WELL, is_clock_kept=False))
     nodes = [node("a"), Answered(node_id="b", hostname="b", examined=ill)]
     assert told(msgspec.to_builtins(report(nodes[:1]))) == "a: nothing is wrong.\n"
-    kept, not_kept = node("a", kept=Kept()), node("b", kept=Kept(failures=("broken",)))
+    kept = node("a", kept=Kept())
+    not_kept = node("b", kept=Kept(failures=("broken",)))
     assert told(msgspec.to_builtins(report([kept, not_kept]))) == (
         "PROBLEM  b: Broken.\na: swarmd's networks, DNS records and port rules are up to date.\n"
     )

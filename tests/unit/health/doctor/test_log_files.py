@@ -62,7 +62,8 @@ def test_a_disk_that_hangs_costs_entries_and_neither_time_nor_memory(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(log_files, "FILE_BYTES", 1000)
-    answers, batches = threading.Event(), []
+    answers = threading.Event()
+    batches = []
     monkeypatch.setattr(
         LogWriter, "_append", lambda _, data: answers.wait() and batches.append(data)
     )

@@ -24,7 +24,8 @@ def told(receiver: Receiver, stacks: list[str]) -> Receiver:
 
 
 def test_tenants_with_many_problems_silence_neither_a_neighbour_nor_the_swarm() -> None:
-    loud, crowd = ["loud"] * 600, [f"s{number}" for number in range(600)]
+    loud = ["loud"] * 600
+    crowd = [f"s{number}" for number in range(600)]
     incidents = told(Receiver(id="r", name="ops"), [*loud, "shop", *crowd, ""]).incidents
     stacks = [one.stack for one in incidents.values()]
     assert [stacks.count(one) for one in ("loud", "shop", "")] == [25, 1, 1]
@@ -37,7 +38,8 @@ def make_problem(key: str, follows: str = "") -> Problem:
 
 def list_titles(*looks: list[Problem | str]) -> list[str]:
     """The messages after these looks, a second apart.  A text is an undecided key."""
-    watch, receiver = Watch(0), Receiver(id="r", name="ops")
+    watch = Watch(0)
+    receiver = Receiver(id="r", name="ops")
     for second, findings in enumerate(looks):
         problems = {one.key: one for one in findings if isinstance(one, Problem)}
         undecided = (one for one in findings if isinstance(one, str))
@@ -47,7 +49,8 @@ def list_titles(*looks: list[Problem | str]) -> list[str]:
 
 
 def test_effects_are_no_news_while_their_cause_is_repaired() -> None:
-    update, route = make_problem("update"), make_problem("route")
+    update = make_problem("update")
+    route = make_problem("route")
     effects = [make_problem("tasks", "update"), make_problem("route", "update")]
     repair = (["update", make_problem("tasks"), make_problem("route", "tasks")], ["update", route])
     assert list_titles([update, *effects], *repair) == ["update"]

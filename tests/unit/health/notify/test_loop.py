@@ -38,7 +38,8 @@ def test_a_host_that_dies_with_thirty_tasks_is_one_message_soon_after_the_grace(
     for number in range(10):
         shop.ok(f"{CREATE} s{number} --replicas 3 --constraint node.hostname==h3 busybox")
     shop.wait(15)
-    world, third = shop.swarm.world, shop.swarm.third
+    world = shop.swarm.world
+    third = shop.swarm.third
     world.kill(third, power=True)
     shop.swarm.loop.run_until_complete(
         world.until(lambda: shop.swarm.node(third).status.state == "down", 30)

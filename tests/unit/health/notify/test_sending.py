@@ -19,7 +19,8 @@ from tools.lab.shell import sh
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore:'imghdr':DeprecationWarning")]
 
 TEXT = Message(title="wéb is down", body="<b>bold</b> *star*\nNext: look", kind="failure")
-send, check = AppriseNotifier().send, AppriseNotifier().check
+send = AppriseNotifier().send
+check = AppriseNotifier().check
 
 
 async def test_a_plain_url_is_posted_to_as_it_was_written() -> None:
@@ -39,7 +40,8 @@ async def test_only_a_success_counts_as_sent(scheme: str, status: int, said: str
 
 
 async def test_https_trusts_what_the_host_trusts(tmp_path, monkeypatch) -> None:
-    certificate, key = tmp_path / "ca.crt", tmp_path / "key"
+    certificate = tmp_path / "ca.crt"
+    key = tmp_path / "key"
     sh(
         *("openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=hook"),
         *("-addext", "subjectAltName=IP:127.0.0.1", "-keyout", str(key), "-out", str(certificate)),
@@ -107,7 +109,8 @@ async def test_an_address_that_cannot_work_is_refused(address: str, said: str) -
 )
 @pytest.mark.parametrize("mark", "/#?@:")
 def test_a_reserved_character_of_a_password_must_be_encoded(form: str, mark: str) -> None:
-    raw, encoded = form.format(f"a{mark}b"), form.format(f"a%{ord(mark):X}b")
+    raw = form.format(f"a{mark}b")
+    encoded = form.format(f"a%{ord(mark):X}b")
     assert _loses_password(Apprise.instantiate(raw), raw)
     assert not _loses_password(Apprise.instantiate(encoded), encoded)
     assert Apprise.instantiate(encoded).password == f"a{mark}b"

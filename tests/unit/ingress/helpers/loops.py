@@ -66,7 +66,8 @@ class Recorder:
         return done
 
     async def touched(self, pids: Collection[int]) -> Collection[int]:
-        found, self.foreign = self.foreign & set(pids), self.foreign - set(pids)
+        found = self.foreign & set(pids)
+        self.foreign = self.foreign - set(pids)
         return set(pids) if self.is_busy else found
 
     async def container_counters(self, table, pids):
@@ -146,7 +147,8 @@ class Held:
     """A port until it is closed."""
 
     def __init__(self, recorder: Recorder, port: tuple[str, int]) -> None:
-        self._recorder, self._port = recorder, port
+        self._recorder = recorder
+        self._port = port
 
     def close(self) -> None:
         self._recorder.held.remove(self._port)

@@ -48,9 +48,12 @@ class Far(asyncio.Transport):
 def test_server_data_is_buffered_until_the_client_side_is_connected() -> None:
     """A busy machine reads the greeting of a mail server first."""
     with socket.socket() as own:
-        first, second = connections._Side(own, set()), connections._Side(own, set())
-        first.other, second.other = second, first
-        server, client = Far(), Far()
+        first = connections._Side(own, set())
+        second = connections._Side(own, set())
+        first.other = second
+        second.other = first
+        server = Far()
+        client = Far()
         first.connection_made(server)
         first.data_received(b"220 ready")
         assert first.eof_received()

@@ -67,7 +67,8 @@ def test_the_firewall_applies_the_administrators_rules_before_it_accepts() -> No
         return [" ".join(c[3:]) for c in firewall_changes(listed, is_wanted=is_wanted)]
 
     jump = "INPUT -d fd73:7761:7236::/112 ! -i lo -j SWARMD-RELAY"
-    accept, ask = "SWARMD-RELAY -j ACCEPT", "SWARMD-RELAY -j DOCKER-USER"
+    accept = "SWARMD-RELAY -j ACCEPT"
+    ask = "SWARMD-RELAY -j DOCKER-USER"
     assert commands("") == ["-N SWARMD-RELAY", f"-A {accept}", f"-I {jump}"]
     there = f"-N SWARMD-RELAY\n-A {jump}\n-A {accept}\n"
     assert commands(there) == []

@@ -30,7 +30,8 @@ class Lacking(Recorder):
 
 @in_virtual_time
 async def test_ipv4_works_and_ipv6_follows_once_the_modules_are_installed() -> None:
-    lacking, repairs = Lacking(), Repairs()
+    lacking = Lacking()
+    repairs = Repairs()
     answers: list[tuple[str, ...]] = []
 
     def on_change() -> None:

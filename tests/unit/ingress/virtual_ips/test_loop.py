@@ -13,7 +13,8 @@ from tests.unit.ingress.helpers.loops import Recorder, kernel, task
 from tests.unit.ingress.virtual_ips.helpers.loop import Sender, written
 from tests.virtual import in_virtual_time
 
-BOTH, ONE = plane(3), without_tasks(plane(3), {WEB_2})
+BOTH = plane(3)
+ONE = without_tasks(plane(3), {WEB_2})
 
 
 class Picky(Recorder):
@@ -60,7 +61,8 @@ async def test_a_backend_that_leaves_is_taken_out_of_one_chain() -> None:
 async def test_incremental_updates_give_the_same_table_as_a_full_write() -> None:
     recorder = Recorder()
     texts = await written(recorder, ONE, without_tasks(BOTH, {WEB_2, "web1"}), ONE)
-    whole, state = Recorder(), ""
+    whole = Recorder()
+    state = ""
     await written(whole, ONE)
     for text in texts:
         state = applied(state, text)
@@ -88,7 +90,8 @@ async def test_a_repair_that_fails_at_first_restores_the_zone_of_udp_flows_too()
             vips.follow(wanted)
             await vips.settled()
         before = recorder.tables.pop(8)
-        recorder.foreign, recorder.refusing = {8}, {8}
+        recorder.foreign = {8}
+        recorder.refusing = {8}
         await asyncio.sleep(2 * PERIOD_S)
         recorder.refusing = set()
         await asyncio.sleep(2 * AGAIN_S)

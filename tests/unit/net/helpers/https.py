@@ -5,7 +5,8 @@ from swarmd.linux.clock import SystemClock
 from swarmd.ports import CertificateFacts, Credentials
 from tests.unit.net.pki import credentials
 
-CRYPTO, NOW = X509Crypto(), SystemClock().wall() // 10**9 * 10**9
+CRYPTO = X509Crypto()
+NOW = SystemClock().wall() // 10**9 * 10**9
 HOUR = 3600 * 10**9
 ROOT = CRYPTO.new_root("acme", NOW)
 OWN = credentials("node-1", "manager")

@@ -36,7 +36,8 @@ def test_without_room_the_old_tasks_still_leave():
 
 
 SPLIT = STATE.replace(" t", " s").replace("10.0.0.6 2 4", "127.0.0.1 0 5")
-OLD, NEW = "10.0.0.5", "10.0.0.7"
+OLD = "10.0.0.5"
+NEW = "10.0.0.7"
 
 
 def test_a_canary_starts_and_takes_over_by_commands_that_leave_no_gap():

@@ -13,7 +13,8 @@ class Process:
     """One backend with one server.  All rows have the same counters."""
 
     def __init__(self) -> None:
-        self.log, self._counters = "", dict.fromkeys(_COLUMNS, 0)
+        self.log = ""
+        self._counters = dict.fromkeys(_COLUMNS, 0)
         self._reader = TrafficReader(self._ask)
         self._reader.is_adopted = False
 

@@ -52,7 +52,8 @@ class FakeStore:
 
 
 def followed(store: FakeStore) -> tuple[EventLog, list[Event]]:
-    log, heard = EventLog(), list[Event]()
+    log = EventLog()
+    heard = list[Event]()
     log.follow(store)
     log.listen(heard.append)
     return log, heard

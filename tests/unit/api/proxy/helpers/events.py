@@ -15,7 +15,8 @@ class Engine:
         self.past: list[bytes] = []
         #: pieces of the live stream; empty = it ends
         self.live: asyncio.Queue[bytes] = asyncio.Queue()
-        self.is_streaming, self.is_cut = asyncio.Event(), asyncio.Event()
+        self.is_streaming = asyncio.Event()
+        self.is_cut = asyncio.Event()
         self.spans: list[tuple[str, str]] = []
         self.accepted: list[str | None] = []
         fake.on("GET /events", lambda: self._answer)

@@ -12,7 +12,8 @@ from swarmd.store.tables import Tables
 from tests.unit.api.parts import Swarm
 from tests.unit.store.records import entry, node, service, stored, task
 
-FAR, NEAR = "f" * 64, "e" * 64
+FAR = "f" * 64
+NEAR = "e" * 64
 
 
 def contained(name: str, on: str, slot: int, container: str) -> Task:

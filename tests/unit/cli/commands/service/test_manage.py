@@ -159,7 +159,8 @@ def test_an_image_is_pinned_if_the_registry_answers_and_warned_about_if_not(cli:
         }
     )
     assert cli("service", "create", "-d", "nginx").err == ""
-    pinned, unpinned = cli("service", "create", "-d", "nginx"), None
+    pinned = cli("service", "create", "-d", "nginx")
+    unpinned = None
     assert "image nginx:latest could not be accessed on a registry" in pinned.err
     pinned_spec, unpinned = (
         body["TaskTemplate"] for body in cli.canned.bodies("POST /services/create")

@@ -118,7 +118,8 @@ def test_a_second_deployment_updates_and_prunes(cli: Cli, compose_file: str) -> 
         return found
 
     deployable(cli)
-    web, old = existing("web"), existing("old")
+    web = existing("web")
+    old = existing("old")
     cli.answers(
         {
             "GET /services": [web, old],
@@ -141,7 +142,8 @@ def test_a_service_that_was_rolled_back_meanwhile_is_read_and_updated_again(
     cli: Cli, compose_file: str
 ) -> None:
     deployable(cli)
-    web, late = service("shop_web"), Answer({"message": "update out of sequence"}, 500)
+    web = service("shop_web")
+    late = Answer({"message": "update out of sequence"}, 500)
     web["Spec"]["Labels"] = {"com.docker.stack.namespace": "shop"}
     update = f"POST /services/{web['ID']}/update"
     versions = [Answer([{**web, "Version": {"Index": index}}]) for index in (7, 9)]
@@ -204,7 +206,8 @@ def test_config_prints_the_merged_files(cli: Cli, compose_file: str, tmp_path: P
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "utf-16-be"])
 def test_files_are_read_as_windows_saves_them(cli: Cli, tmp_path: Path, encoding: str) -> None:
     mark = "\ufeff" if encoding == "utf-16-be" else ""
-    file, variables = tmp_path / "compose.yml", tmp_path / "web.env"
+    file = tmp_path / "compose.yml"
+    variables = tmp_path / "web.env"
     text = "services:\r\n  web:\r\n    image: ${IMAGE}\r\n    env_file: web.env\r\n"
     file.write_bytes((mark + text).encode(encoding))
     variables.write_bytes(f"{mark}GREETING=grüße\r\n".encode(encoding))

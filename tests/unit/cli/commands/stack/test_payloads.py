@@ -85,7 +85,8 @@ def test_a_second_deployment_sends_the_data_again_and_follows_the_name(
     swarm: Cli, folder: Path
 ) -> None:
     """What changed gets a new id, with which the service's update brings the new data."""
-    before, after = payload("shop_site"), {**payload("shop_site"), "ID": "newer"}
+    before = payload("shop_site")
+    after = {**payload("shop_site"), "ID": "newer"}
     web = service("shop_web")
     web["Spec"]["Labels"] = {"com.docker.stack.namespace": "shop"}
     swarm.answers(

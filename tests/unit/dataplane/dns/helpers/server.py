@@ -22,8 +22,11 @@ from swarmd.model.networking.dataplane import (
     ServiceNetwork,
 )
 
-NODE, TASK, NETWORK = NodeID("node1"), TaskID("task1"), NetworkID("net1")
-SERVER, ASKER = "127.0.53.1", "127.0.53.9"
+NODE = NodeID("node1")
+TASK = TaskID("task1")
+NETWORK = NetworkID("net1")
+SERVER = "127.0.53.1"
+ASKER = "127.0.53.9"
 
 
 def loopback_plane(server: str = SERVER) -> DataPlane:

@@ -40,7 +40,8 @@ EVENTS = st.lists(
 #: An update that fails goes back by itself.
 BACK = UpdateConfig(parallelism=1, max_failure_ratio=0.0, failure_action=FailureAction.ROLLBACK)
 #: Of the replicated job: what its specs ask for never changes.
-COMPLETIONS, AT_ONCE = 4, 2
+COMPLETIONS = 4
+AT_ONCE = 2
 JOBS = {
     3: ServiceMode(
         replicated_job=ReplicatedJob(max_concurrent=AT_ONCE, total_completions=COMPLETIONS)

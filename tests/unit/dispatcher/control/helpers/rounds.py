@@ -17,5 +17,6 @@ class Counting(Cluster):
 
     def new_sizes(self) -> list[int]:
         """Of the rounds since it was asked last."""
-        sizes, self.sizes = self.sizes, []
+        sizes = self.sizes
+        self.sizes = []
         return sizes

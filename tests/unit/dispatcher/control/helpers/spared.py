@@ -9,7 +9,8 @@ from tests.unit.dispatcher.cluster import Cluster
 
 
 def switch_home(cluster: Cluster, task: Task) -> None:
-    label, other = home_label("web", 1), "n2" if task.node_id != "n2" else "n3"
+    label = home_label("web", 1)
+    other = "n2" if task.node_id != "n2" else "n3"
     cluster.change_node(other, labels={label: "yes"})
     node = cluster.tables.nodes()[task.node_id]
     decide = decide_node.update(node.id, node.meta.version, replace(node.spec, labels={}), {})

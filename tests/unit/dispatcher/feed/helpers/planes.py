@@ -6,8 +6,10 @@ from swarmd.model.spec import EndpointSpec, PortConfig, ServiceSpec
 from tests.unit.dispatcher.cluster import Cluster, spec
 from tests.unit.dispatcher.control.helpers.allocate import attached, with_network
 
-N1, N2 = NodeID("n1"), NodeID("n2")
-INGRESS, A = NetworkID("ingress"), NetworkID("a")
+N1 = NodeID("n1")
+N2 = NodeID("n2")
+INGRESS = NetworkID("ingress")
+A = NetworkID("a")
 
 
 def network_of(plane: DataPlane, network_id: NetworkID = A) -> PlaneNetwork:

@@ -17,7 +17,9 @@ def meta(key: str, value: object, op: str = "==") -> dict[str, object]:
     return match({"meta": {"key": key}}, value, op)
 
 
-ACCEPT, DROP, SWARM = {"accept": None}, {"drop": None}, {"set": [2377, 4789, 7946]}
+ACCEPT = {"accept": None}
+DROP = {"drop": None}
+SWARM = {"set": [2377, 4789, 7946]}
 NEW_STATES = {
     "key": {"ct": {"key": "state"}},
     "data": {"set": [["established", ACCEPT], ["invalid", DROP]]},
