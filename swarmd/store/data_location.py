@@ -65,6 +65,16 @@ class Whereabouts(NamedTuple):
         return self.claimant if self.homes == self.outdated else None
 
 
+class Contest(Whereabouts):
+    """A slot of which several nodes have rival copies.  Each may have writes that the others lack."""
+
+    __slots__ = ()
+
+    @property
+    def heir(self) -> None:
+        """No node inherits the slot: a person has to choose a copy."""
+
+
 class Verdict(Enum):
     """Whether a slot is where its data is."""
 
@@ -260,8 +270,8 @@ def _add_stamps(view: View, label: str, location: Whereabouts) -> Whereabouts:
         records = [record for record in records if view.node(record.node_id) is None]
     rivals = {node.id: node for record in records for node in list_rivals(view, record)}
     claimants = [node for node in rivals.values() if node.id not in home_ids]
-    if claimants[1:]:  # each may have writes that the other lacks
-        return Whereabouts(location.homes, [], claimants[-1])
+    if len(claimants) > 1:
+        return Contest(location.homes, [], claimants[-1])
     replaced = {record.node_id for record in records if record.condition is Condition.REPLACED}
     outdated = [node for node in location.homes if node in location.outdated or node.id in replaced]
     return Whereabouts(location.homes, outdated, claimants[0] if claimants else location.claimant)

@@ -37,7 +37,15 @@ from swarmd.model.storage.volumes import PROTECTED, SHARED_HOME, home_slot
 from swarmd.model.storage.writers import describe_source
 from swarmd.model.task import Task
 from swarmd.ports import Timestamp
-from swarmd.store.data_location import Verdict, find_old_copies, is_lost, locate_data, whereabouts
+from swarmd.store.data_location import (
+    Contest,
+    Verdict,
+    Whereabouts,
+    find_old_copies,
+    is_lost,
+    locate_data,
+    whereabouts,
+)
 from swarmd.store.homes import homes_of
 from swarmd.store.losses import Slot, find_newest_copy, keeps_data, parse_slots
 from swarmd.store.old_copies import find_old_mounts
@@ -46,6 +54,7 @@ from swarmd.store.volume_records import (
     can_stamp,
     list_kept_mounts,
     list_own_volumes,
+    list_rivals,
     make_home_label,
     with_labels,
 )
@@ -228,9 +237,16 @@ def doubt(view: View, service: Service, slot: int) -> str:
         return ""
     label = label_of(view, service, slot)
     location = whereabouts(view, label)
+    if isinstance(location, Contest) and not location.homes:
+        return _describe_contest(view, label, slot)
     if not (location.homes and location.is_in_doubt):
         wrong_home = describe_wrong_home(view, view.spec(service), slot)
         return wrong_home or describe_mirror_conflict(view, label)
+    return _describe_doubted_home(view, label, slot, location)
+
+
+def _describe_doubted_home(view: View, label: str, slot: int, location: Whereabouts) -> str:
+    """Say what contradicts the slot's home, and how to stay there or go to the other copy."""
     home = (location.outdated or location.homes)[0]
     name = home.hostname or home.id
     update = "swarmd node update"
@@ -259,6 +275,19 @@ def doubt(view: View, service: Service, slot: int) -> str:
             f"{name} lacks. {stay}. To go back to that copy, {go}"
         )
     return f"{other} says that it has newer data of replica {slot} than {name}. To go there, {go}. {stay}"
+
+
+def _describe_contest(view: View, label: str, slot: int) -> str:
+    """Name the rival copies of a slot without a home, and the command that chooses each."""
+    records = view.volumes_of_home(label)
+    rivals = {node.id: node for record in records for node in list_rivals(view, record)}
+    names = " and ".join(node.hostname or node.id for node in rivals.values())
+    choices = ". ".join(
+        f"To go on with the copy on {node.hostname or node.id}, "
+        f"run `swarmd node update --label-add {label}=yes {node.id}`"
+        for node in rivals.values()
+    )
+    return f"{names} each have a copy of replica {slot} that may have writes which the others lack. {choices}"
 
 
 def _is_earlier_rival(view: View, label: str, node: Node) -> bool:

@@ -252,6 +252,27 @@ def test_two_copies_that_both_took_writes_need_a_person(site: Site) -> None:
     assert list_hosts(site) == ["h3"]
 
 
+def test_a_removed_home_leaves_the_choice_between_two_rivals_to_a_person(site: Site) -> None:
+    """The home joins again as a new node, and h3 has a clone of its disk that was written to."""
+    first, second, third = site.world.machines
+    former = second.node_id
+    stamp = parse_stamp("blog_data", second.engine.stamps[PATH]).stamp
+    third.engine.volume("blog_data", {})
+    third.engine.stamps[PATH] = encode_stamp(replace(stamp, generation=stamp.generation + 1))
+    site.stop(second, power=True)
+    site.erase_state(second)
+    site.join(second, first, "worker")
+    site.user.wait(70)
+    run(site, f"swarmd node rm {former}")
+    site.user.wait(30)
+    assert list_hosts(site) == []
+    status = read_status(site)
+    assert "h2 and h3 each have a copy of replica 1" in status
+    choose(site, status)
+    assert list_hosts(site) == ["h2"]
+    assert ROW in read(second)
+
+
 def test_a_host_without_its_state_directory_gets_its_slot_back(site: Site) -> None:
     first, second, _ = site.world.machines
     former = second.node_id

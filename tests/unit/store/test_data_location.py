@@ -115,6 +115,10 @@ ROWS = {
         Facts("", ["gone@10 stamped, b@20 rival"]),
         "undecided, b inherits",
     ),
+    "but not one of two rivals": (
+        Facts("", ["gone@10 stamped, b@20 rival, c@30 rival"]),
+        "undecided, c claims",
+    ),
 }
 
 
