@@ -1,9 +1,15 @@
-"""A node's side of the data plane: it receives it, and drives `overlay`, `ingress` and `dns` by it.
+"""A node's side of the data plane, which drives its overlay networks, load balancing and DNS.
+
+The invariant is that only the leader adds backends.  A node may leave one out earlier than the
+leader does, because its container has exited, its node has withdrawn it, or its node does not
+answer.  `stream` keeps the leader's newest plane, `backend_filter` removes such backends, and
+`loop` passes the result to the network loops.  Each of those brings the host in line with the
+newest plane, so the next plane corrects whatever a late or lost message has left wrong.
 
 stream               receives the data plane from the leader
 backend_filter       decides which of its backends no longer serve
-filtered_plane       leaves those out
-loop                 passes it to the network loops
+filtered_plane       leaves those backends out of the plane
+loop                 passes the filtered plane to the network loops
 withdrawals          announces stopping tasks to other nodes
 withdrawal_delivery  delivers those announcements, also behind NAT
 open_requests        waits for the requests that proxies have sent to such a task

@@ -1,4 +1,4 @@
-"""Decides what the containers in this host's extended bridges, and in their overlays, need.  Pure."""
+"""Pure decisions about the containers in this host's extended bridges and in their overlays."""
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import NamedTuple
@@ -22,19 +22,20 @@ class Owner(NamedTuple):
     """The service that has an address, or was the last to have it."""
 
     network_id: NetworkID
-    #: as the swarm calls it, also while Compose runs it; empty if the address is never forwarded
+    #: The swarm's name for the service, even while Compose runs it.  It is empty if the address is
+    #: never forwarded.
     service: str
-    #: 0 while it has the address
+    #: When the service gave up the address, or 0 while it still has it.
     left_at: Timestamp = 0
 
 
 def list_extensions(plane: DataPlane) -> list[PlaneNetwork]:
-    """The overlays that extend a bridge of this node."""
+    """Return the overlays that extend a bridge of this node."""
     return [n for n in plane.networks if n.bridge and n.bridge_node_id == plane.node_id]
 
 
 def list_virtual_ips(plane: DataPlane) -> dict[str, Owner]:
-    """The virtual addresses in those overlays."""
+    """Return the owner of each virtual IP in the overlays that extend this node's bridges."""
     return {
         address: Owner(network.id, service.name)
         for network in list_extensions(plane)
@@ -47,7 +48,7 @@ def list_virtual_ips(plane: DataPlane) -> dict[str, Owner]:
 def list_missing(
     networks: Sequence[PlaneNetwork], containers: Sequence[Container]
 ) -> list[tuple[PlaneNetwork, Container]]:
-    """The containers of a bridge that are yet to join its overlay."""
+    """Return the containers of each bridge that have yet to join its overlay."""
     return [
         (network, container)
         for network in networks
@@ -90,31 +91,31 @@ def _list_task_names(plane: DataPlane, task: Task, network_id: NetworkID) -> Ite
 def track_owners(
     plane: DataPlane, containers: Sequence[Container], known: Mapping[str, Owner], now: Timestamp
 ) -> dict[str, Owner]:
-    """The addresses in use, and the vacant ones that a running container may still remember."""
+    """Return the owners of addresses in use, and of vacant ones that a container may remember."""
     running = [container for container in containers if container.pid]
     networks = list_extensions(plane)
-    held = {}
+    in_use = {}
     for network in networks:
         for endpoint in network.endpoints:
             if endpoint.node_id != plane.node_id:
-                held[endpoint.addresses[0]] = Owner(network.id, "")
+                in_use[endpoint.addresses[0]] = Owner(network.id, "")
         for name in (engine_name(network.id), network.bridge):
             for container in running:
                 if address := container.addresses.get(name):
-                    held[address] = Owner(network.id, _name_service(container))
+                    in_use[address] = Owner(network.id, _name_service(container))
     first_start = min((container.started_at for container in running), default=now)
     vacant = {
         address: owner._replace(left_at=owner.left_at or now)
         for address, owner in known.items()
-        if address not in held and owner.service and (owner.left_at or now) > first_start
+        if address not in in_use and owner.service and (owner.left_at or now) > first_start
         if any(network.id == owner.network_id for network in networks)
     }
-    return vacant | held | list_virtual_ips(plane)
+    return vacant | in_use | list_virtual_ips(plane)
 
 
 def _name_service(container: Container) -> str:
     labels = container.labels
-    # Such a proxy uses an address the moment that it has a new owner, before forwarding has ended.
+    # These proxies use an address as soon as it has a new owner, before its forwarding has ended.
     if any(label.startswith(("traefik.", "caddy")) for label in labels):
         return ""
     if TASK_ID_LABEL not in labels and COMPOSE_SERVICE_LABEL in labels:
@@ -128,25 +129,25 @@ def adapt_tasks(
     containers: Sequence[Container],
     owners: Mapping[str, Owner],
 ) -> Iterator[LocalTask]:
-    """Yield the tasks; those in an extension with their resolver and their forwarded addresses."""
+    """Yield the tasks, adding a resolver and forwarded addresses to those in an extended bridge."""
     extensions = list_extensions(plane)
     by_id = {c.id: c for c in containers}
-    present = {owner: address for address, owner in owners.items() if not owner.left_at}
-    present |= {owner: address for address, owner in list_virtual_ips(plane).items()}
+    addresses_by_owner = {owner: address for address, owner in owners.items() if not owner.left_at}
+    addresses_by_owner |= {owner: address for address, owner in list_virtual_ips(plane).items()}
     for task in tasks:
-        own = [network for network in extensions if network.id in task.addresses]
-        if not own or (container := by_id.get(task.container_id)) is None:
+        task_networks = [network for network in extensions if network.id in task.addresses]
+        if not task_networks or (container := by_id.get(task.container_id)) is None:
             yield task
             continue
         forwards = tuple(
             (address, target)
             for address, owner in sorted(owners.items())
             if owner.left_at > container.started_at and owner.network_id in task.addresses
-            if (target := present.get(owner._replace(left_at=0)))
+            if (target := addresses_by_owner.get(owner._replace(left_at=0)))
         )
         if task.service_id:
             # The engine would answer with a task's address in the bridge, not the virtual one.
-            resolver = own[0].node_addresses(plane.node_id)[0]
+            resolver = task_networks[0].node_addresses(plane.node_id)[0]
             yield replace(task, forwards=forwards, resolver=resolver)
         else:
             names = frozenset(map(str.lower, _list_neighbour_names(container, containers)))
@@ -154,7 +155,7 @@ def adapt_tasks(
 
 
 def _list_neighbour_names(container: Container, containers: Sequence[Container]) -> Iterator[str]:
-    """Yield the names of the standalone containers that it finds without the swarm."""
+    """Yield the names of the standalone containers that `container` resolves without the swarm."""
     for other in containers:
         if other.pid and TASK_ID_LABEL not in other.labels:
             for network in container.ends.keys() & other.ends.keys():

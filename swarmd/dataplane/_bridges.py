@@ -1,6 +1,7 @@
 """Keeps the same containers in each extended bridge of this host and in its overlay.
 
-Level-triggered: Compose creates containers on the engine's own socket, and the bridge may come and go.
+The work is level-triggered, because Compose creates containers through the engine's own socket, and
+the bridge may come and go.
 """
 
 import logging
@@ -34,28 +35,30 @@ class ExtendedBridges:
         self._ports = ports
         self._on_change = on_change
         self._plane = DataPlane()
-        #: the engine's id → (marker in its list, what it said then)
+        #: For each container's id, its marker in the engine's list and the result of inspecting it.
         self._inspected: dict[str, tuple[str, Container | None]] = {}
-        #: the members, and their neighbours in other networks
+        #: The containers in the bridges and overlays, and their neighbours in other networks.
         self._containers: Sequence[Container] = ()
         self._missing: Sequence[tuple[PlaneNetwork, Container]] = ()
-        #: by address; None until they are read from the disk
+        #: The owner of each address, or None until the owners are read from the disk.
         self._owners: dict[str, members.Owner] | None = None
-        self._seen: object = None
+        self._last_inputs: object = None
         self._bell = Bell()
-        #: about the containers that have failed to join twice in a row
+        #: Warnings about the containers that have failed to join twice in a row.
         self.warnings: tuple[str, ...] = ()
 
     def follow(self, plane: DataPlane, tasks: Sequence[LocalTask]) -> bool:
         """Switch to the newest data plane, and return whether `refresh` is due."""
         self._plane = plane
-        before = self._seen
+        before = self._last_inputs
         extensions = members.list_extensions(plane)
-        self._seen = (extensions, members.list_virtual_ips(plane), tasks) if extensions else None
-        return self._seen != before
+        self._last_inputs = (
+            (extensions, members.list_virtual_ips(plane), tasks) if extensions else None
+        )
+        return self._last_inputs != before
 
     def adapt(self, tasks: Sequence[LocalTask]) -> Sequence[LocalTask]:
-        """Add what the rules in the members' namespaces need."""
+        """Return the tasks with the resolvers and forwarded addresses that the bridges require."""
         if not self._containers:
             return tasks
         return tuple(members.adapt_tasks(self._plane, tasks, self._containers, self._owners or {}))
@@ -69,14 +72,18 @@ class ExtendedBridges:
         return await find_bridges(self._ports.engine, names)
 
     async def refresh(self) -> None:
-        """Look at the engine's containers.  Raises EngineError."""
+        """Inspect the engine's containers, and update the addresses' owners.  Raises EngineError."""
         extensions = members.list_extensions(self._plane)
         if not (extensions or self._containers):
             return
         known = await self._load() if self._owners is None else self._owners
         present = await self._find_present()
-        found = await self._list({*present, *(engine_name(network.id) for network in extensions)})
-        self._containers = await self._list({name for member in found for name in member.ends})
+        found = await self._list_containers(
+            {*present, *(engine_name(network.id) for network in extensions)}
+        )
+        self._containers = await self._list_containers(
+            {name for member in found for name in member.ends}
+        )
         self._inspected = {c.id: self._inspected[c.id] for c in self._containers}
         self._missing = members.list_missing(
             [network for network in extensions if network.bridge in present], self._containers
@@ -89,7 +96,7 @@ class ExtendedBridges:
         if self._owners != known:
             await self._save()
 
-    async def _list(self, networks: Collection[str]) -> list[Container]:
+    async def _list_containers(self, networks: Collection[str]) -> list[Container]:
         engine = self._ports.engine
         markers = await engine.list_members(sorted(networks), "") if networks else {}
         for key, marker in markers.items():
@@ -122,12 +129,12 @@ class ExtendedBridges:
             before = failures
             failures = {}
             for network, container in self._missing:
-                end = {
+                endpoint = {
                     "Aliases": container.ends[network.bridge].aliases,
                     "GwPriority": members.GATEWAY_PRIORITY,
                 }
                 try:
-                    await connect(container.id, network.id, end)
+                    await connect(container.id, network.id, endpoint)
                 except (SwarmError, OSError) as error:
                     text = f"container {container.name} cannot join network {network.name}"
                     failures[text] = f"WARNING: {text}, so other nodes do not reach it: {error}"

@@ -1,7 +1,8 @@
 """Resets this node's TCP connections to tasks that have ended, or that the leader has abandoned.
 
-A task whose host dies, or that is fenced, closes nothing.  Its peers would wait for a quarter of an
-hour, or for ever if they only read.  A task that ends in order leaves nothing to reset.
+A task whose host dies, or that is fenced, does not close its connections.  Its peers would wait for
+a quarter of an hour, or for ever if they only read.  A task that shuts down cleanly leaves nothing
+to reset.
 """
 
 import asyncio
@@ -21,9 +22,11 @@ from swarmd.ports import Kernel, Seconds
 
 log = logging.getLogger(__name__)
 
-#: Rounds take a twentieth of the time while many tasks end, but no pause is longer than this.
-_REST_FACTOR = 20
-_MAX_REST_S = 2.0
+#: The pause after a round is this many times as long as the round, which limits the load while
+#: many tasks end.
+_PAUSE_FACTOR = 20
+_MAX_PAUSE_S = 2.0
+#: The longest wait for the load balancers to drop a task before its connections are reset.
 _SETTLE_S: Seconds = 1.0
 _RETRY_S: Seconds = 5.0
 _COMPONENT = "connections to lost tasks"
@@ -34,7 +37,7 @@ class DeadPeers:
 
     def __init__(self) -> None:
         self.plane = DataPlane()
-        #: with the network of each
+        #: The addresses whose connections must be reset, each with its network.
         self.due: dict[str, NetworkID] = {}
 
     def take(self, plane: DataPlane) -> None:
@@ -42,19 +45,22 @@ class DeadPeers:
         before = {network.id: network.endpoints for network in self.plane.networks}
         self.plane = plane
         for network in plane.networks:
-            gone, come = differing(before.get(network.id, ()), network.endpoints)
-            ended = (endpoint for endpoint in gone if endpoint.task_id)
-            for endpoint in (*ended, *(endpoint for endpoint in come if endpoint.is_abandoned)):
+            removed, added = differing(before.get(network.id, ()), network.endpoints)
+            ended = (endpoint for endpoint in removed if endpoint.task_id)
+            for endpoint in (*ended, *(endpoint for endpoint in added if endpoint.is_abandoned)):
                 self.due.update(dict.fromkeys(endpoint.addresses, network.id))
             if self.due:
-                for endpoint in come:
+                for endpoint in added:
                     if not endpoint.is_abandoned:
                         for address in endpoint.addresses:
                             self.due.pop(address, None)
 
 
 class ResetLoop:
-    """`settled` waits until a client that connects again is not led to the same task."""
+    """Resets the connections to dead peers whenever the data plane reports some.
+
+    `settled` waits until a client that reconnects is no longer sent to the same task.
+    """
 
     def __init__(
         self, kernel: Kernel, repairs: Repairs, settled: Callable[[], Awaitable[None]]
@@ -64,18 +70,18 @@ class ResetLoop:
         self._settled = settled
         self._peers = DeadPeers()
         self._bell = Bell()
-        #: None until the agent has looked
+        #: This node's containers, or None until the agent has listed them.
         self._tasks: Sequence[LocalTask] | None = None
         self._failure = ""
 
     def follow(self, plane: DataPlane) -> None:
-        """Take the leader's newest plane."""
+        """Switch to the leader's newest plane."""
         self._peers.take(plane)
         if self._peers.due:
             self._bell.ring()
 
     def follow_tasks(self, tasks: Sequence[LocalTask]) -> None:
-        """Take this node's containers."""
+        """Switch to this node's current containers."""
         if self._tasks is None:
             self._bell.ring()
         self._tasks = tasks
@@ -92,10 +98,13 @@ class ResetLoop:
                     await self._settled()
             began = clock()
             self._note_result(await self._reset(self._tasks))
-            await asyncio.sleep(min(_REST_FACTOR * (clock() - began), _MAX_REST_S))
+            await asyncio.sleep(min(_PAUSE_FACTOR * (clock() - began), _MAX_PAUSE_S))
 
     async def _reset(self, tasks: Sequence[LocalTask]) -> str:
-        """Returns why some connections may remain.  Their addresses stay due then."""
+        """Reset the connections to the due addresses, and return the error text or "".
+
+        After an error the addresses stay due.
+        """
         due = dict(self._peers.due)
         failure = ""
         for call in self._list_calls(due, tasks):
@@ -113,7 +122,7 @@ class ResetLoop:
     def _list_calls(
         self, due: Mapping[str, NetworkID], tasks: Sequence[LocalTask]
     ) -> Iterator[Callable[[], Awaitable[None]]]:
-        """Yield the calls for published ports, for the host, which has the proxy, and for containers."""
+        """Yield the resets to run: for published ports, the host (its proxy) and each container."""
         plane = self._peers.plane
         network_ids = set(due.values())
         networks = {network.id: network for network in plane.networks if network.id in network_ids}
@@ -121,10 +130,13 @@ class ResetLoop:
         if backends := ipv4(address for address in due if due[address] == ingress_id):
             yield partial(self._kernel.reset_clients, backends)
         reset = self._kernel.reset_connections
-        if own := [
-            a for network in networks.values() for a in network.node_addresses(plane.node_id)
-        ]:
-            yield partial(reset, own, due)
+        host_addresses = [
+            address
+            for network in networks.values()
+            for address in network.node_addresses(plane.node_id)
+        ]
+        if host_addresses:
+            yield partial(reset, host_addresses, due)
         vips = [
             vip
             for service in plane.services
@@ -133,15 +145,15 @@ class ResetLoop:
             for vip in networks[part.network_id].virtual_ips(part)
         ]
         for task in tasks:
-            own = [
+            task_addresses = [
                 address
                 for network in networks.values()
                 for address in with_ipv6(
                     task.addresses.get(network.id, ()), network.subnets, network.segments
                 )
             ]
-            if own:
-                yield partial(reset, own, due, vips, pid=task.pid)
+            if task_addresses:
+                yield partial(reset, task_addresses, due, vips, pid=task.pid)
 
     def _note_result(self, failure: str) -> None:
         if failure and failure != self._failure:

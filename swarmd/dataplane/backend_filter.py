@@ -4,11 +4,11 @@ Two sources can remove backends: a node withdraws its own tasks, or the local ag
 exit.  Only the leader adds backends.  So if a message is late or lost, the leader's next plane
 corrects the result.
 
-Backends on nodes that are unreachable over the overlay are skipped if others exist.  A service
-never loses all backends that way, because a probe may be wrong.  The same holds for a node whose daemon
-announced its stop: its containers run on, but it could not withdraw one that exits.  And for
-the leader's fallbacks.  A node that gossip reports dead comes after all these: only the leader
-checks whether its host has died too.
+Backends on nodes that are unreachable over the overlay are skipped only if others exist.  A service
+never loses all its backends that way, because a probe may be wrong.  The leader's fallback backends
+are treated alike.  So are those on a node whose daemon has announced its stop: its containers keep
+running, but it cannot withdraw one that exits.  Backends on a node that gossip reports dead are the
+last choice, but are still a choice, because only the leader checks whether the host has died too.
 """
 
 from collections.abc import Collection, Iterable, Set
@@ -19,8 +19,8 @@ from swarmd.model.ids import ID_LENGTH, NetworkID, NodeID, TaskID
 from swarmd.model.networking.dataplane import Backend, DataPlane, Endpoint
 from swarmd.model.networking.dataplane_diff import differing
 
-#: A node may withdraw a task before a plane names it.  So many of those are kept for each node.
-_MOST_UNKNOWN = 4096
+#: A node may withdraw a task before any plane names it.  This limits such entries per node.
+_MAX_UNKNOWN_WITHDRAWALS = 4096
 
 
 class BackendFilter:
@@ -28,53 +28,59 @@ class BackendFilter:
 
     def __init__(self, node_id: NodeID) -> None:
         self._node_id = node_id
-        #: as the leader sent it; None before the first
+        #: The plane as the leader sent it, or None before the first one arrives.
         self.told: DataPlane | None = None
         self._dead: set[NodeID] = set()
-        #: those whose daemon announced its stop
+        #: The nodes whose daemon has announced its stop.
         self._left: set[NodeID] = set()
-        #: by `dataplane.overlay.reachability`: for encrypted networks (True), and for the others
+        #: The nodes that `overlay.reachability` finds unreachable, over encrypted networks (key
+        #: True) and over the others (key False).
         self._unreached: dict[bool, Set[NodeID]] = {False: Members(), True: Members()}
         self._encrypted: set[NetworkID] = set()
-        #: tasks of this node that traffic may go to; None until the agent has looked
-        self._here: frozenset[TaskID] | None = None
-        #: those of them whose readiness probe fails
+        #: The local tasks that may receive traffic, or None until the agent has listed them.
+        self._serving_here: frozenset[TaskID] | None = None
+        #: The local tasks whose readiness probe fails.
         self._unready: frozenset[TaskID] = frozenset()
-        #: (node, task of it that serves no more), by the node's own word
+        #: The (node, task) pairs for which the node has announced that the task no longer serves.
         self._withdrawn: set[tuple[NodeID, TaskID]] = set()
-        #: by node and task
+        #: The endpoints of each (node, task) pair, by network.
         self._endpoints: dict[tuple[NodeID, TaskID], dict[NetworkID, Endpoint]] = {}
-        self._filtered_plane = FilteredPlane(self._fault_of)
+        self._filtered_plane = FilteredPlane(self._find_fault)
 
     def take(self, plane: DataPlane) -> None:
         """Store the newest data plane from the leader."""
         before = self.told or DataPlane()
         self.told = plane
         self._encrypted = {network.id for network in plane.networks if network.is_encrypted}
-        old, new = ({n.id: n.endpoints for n in version.networks} for version in (before, plane))
+        old = {network.id: network.endpoints for network in before.networks}
+        new = {network.id: network.endpoints for network in plane.networks}
         for network_id in old | new:
-            gone, come = differing(old.get(network_id, ()), new.get(network_id, ()))
-            self._index(network_id, gone, come)
-        # Once it has no endpoint any more, no plane will name it again.
+            removed, added = differing(old.get(network_id, ()), new.get(network_id, ()))
+            self._index(network_id, removed, added)
+        # Once a task has no endpoints left, no plane will name it again.
         ended = {key for key in self._withdrawn if key not in self._endpoints}
         self._withdrawn -= ended
         self._filtered_plane.take(plane)
         self._filtered_plane.judge(task_id for _, task_id in ended)
 
     def addresses(self, node_id: NodeID, task_id: TaskID) -> dict[str, NetworkID]:
-        """The addresses of a task and their networks; none unless it runs on `node_id`."""
+        """Return a task's addresses with their networks, or nothing unless it runs on `node_id`."""
         endpoints = self._endpoints.get((node_id, task_id), {})
-        return {address: i for i, endpoint in endpoints.items() for address in endpoint.addresses}
+        return {
+            address: network_id
+            for network_id, endpoint in endpoints.items()
+            for address in endpoint.addresses
+        }
 
     def serve(self, task_ids: Collection[TaskID]) -> tuple[TaskID, ...]:
         """Set which local tasks serve, and return those that stopped serving."""
-        before = self._here
-        self._here = frozenset(task_ids)
+        before = self._serving_here
+        self._serving_here = frozenset(task_ids)
         if before is None:
             self._filtered_plane.judge()
             return ()
-        self._filtered_plane.judge(before ^ self._here)
-        return tuple(sorted(before - self._here))
+        self._filtered_plane.judge(before ^ self._serving_here)
+        return tuple(sorted(before - self._serving_here))
 
     def suspend(self, task_ids: Collection[TaskID]) -> None:
         """Set which local tasks are not ready.  They may return, so they are not withdrawn."""
@@ -86,8 +92,12 @@ class BackendFilter:
         """Record that these tasks no longer serve.  A node can withdraw only its own tasks."""
         known = self._endpoints
         own = {task_id for task_id in task_ids if (node_id, task_id) in known}
-        room = _MOST_UNKNOWN - sum(k[0] == node_id and k not in known for k in self._withdrawn)
-        own.update([i for i in task_ids if i not in own and len(i) <= ID_LENGTH][:room])
+        unknown_count = sum(key[0] == node_id and key not in known for key in self._withdrawn)
+        room = _MAX_UNKNOWN_WITHDRAWALS - unknown_count
+        unknown = [
+            task_id for task_id in task_ids if task_id not in own and len(task_id) <= ID_LENGTH
+        ]
+        own.update(unknown[:room])
         self._withdrawn.update((node_id, task_id) for task_id in own)
         self._filtered_plane.judge(own)
 
@@ -110,31 +120,32 @@ class BackendFilter:
         self._filtered_plane.judge_nodes(sorted((*(before - node_ids), *(node_ids - before))))
 
     def plane(self) -> DataPlane | None:
-        """The data plane without dead backends; None before the first one arrives.
+        """Return the data plane without dead backends, or None before the first one arrives.
 
         If no backend is dead, this is the same object that `take` received.
         """
         return None if self.told is None else self._filtered_plane.plane()
 
     def read_planes(self) -> tuple[DataPlane, DataPlane] | None:
-        """`told` and `plane`, which have the same services in the same networks."""
+        """Return the leader's plane and the filtered one; both have the same services and networks."""
         return None if self.told is None else (self.told, self._filtered_plane.plane())
 
     def _index(
-        self, network_id: NetworkID, gone: Iterable[Endpoint], come: Iterable[Endpoint]
+        self, network_id: NetworkID, removed: Iterable[Endpoint], added: Iterable[Endpoint]
     ) -> None:
-        """Update the tasks' endpoints in one network; the nodes' own are left out."""
-        for key in ((endpoint.node_id, endpoint.task_id) for endpoint in gone if endpoint.task_id):
-            del self._endpoints[key][network_id]
-            if not self._endpoints[key]:
-                del self._endpoints[key]
-        for endpoint in come:
+        """Update the index of the tasks' endpoints in one network.  Nodes' endpoints are skipped."""
+        for endpoint in removed:
             if endpoint.task_id:
-                self._endpoints.setdefault((endpoint.node_id, endpoint.task_id), {})[network_id] = (
-                    endpoint
-                )
+                key = (endpoint.node_id, endpoint.task_id)
+                del self._endpoints[key][network_id]
+                if not self._endpoints[key]:
+                    del self._endpoints[key]
+        for endpoint in added:
+            if endpoint.task_id:
+                key = (endpoint.node_id, endpoint.task_id)
+                self._endpoints.setdefault(key, {})[network_id] = endpoint
 
-    def _fault_of(self, network_id: NetworkID, backend: Backend) -> Fault | None:
+    def _find_fault(self, network_id: NetworkID, backend: Backend) -> Fault | None:
         if self._is_gone(backend):
             return Fault.GONE
         has_left = backend.node_id in self._left
@@ -145,6 +156,6 @@ class BackendFilter:
 
     def _is_gone(self, backend: Backend) -> bool:
         if backend.node_id == self._node_id and not backend.is_plain:
-            is_over = self._here is not None and backend.task_id not in self._here
+            is_over = self._serving_here is not None and backend.task_id not in self._serving_here
             return is_over or backend.task_id in self._unready
         return (backend.node_id, backend.task_id) in self._withdrawn

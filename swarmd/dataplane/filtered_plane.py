@@ -1,6 +1,7 @@
-"""A core that leaves backends out of the leader's data plane, at a cost that follows the changes.
+"""A core that leaves backends out of the leader's data plane.
 
-The endpoints of these backends stay, so a node that turns out to be alive is reachable at once.
+Its cost is proportional to the changes, and not to the size of the plane.  The endpoints of the
+omitted backends stay, so a node that turns out to be alive is reachable at once.
 """
 
 import enum
@@ -18,16 +19,18 @@ _ID = attrgetter("id")
 _TASK_ID = attrgetter("task_id")
 #: An estimate of how many backends can be read in the time of a search for one.
 _SEARCH_COST = 50
-_Where = tuple[ServiceID, NetworkID]
+_MembershipKey = tuple[ServiceID, NetworkID]
 
 
 class Fault(enum.Enum):
     """Why a backend should get no connections."""
 
+    #: Its task no longer serves.  Such a backend is always left out.
     GONE = enum.auto()
-    #: gossip reports its node dead, which may be only the daemon: it stays if all others are too
+    #: Gossip reports its node dead, though only the daemon may have died.  The backend stays if all
+    #: the others are silent too.
     SILENT = enum.auto()
-    #: it stays if the service has no better one in that network
+    #: It may be unreachable.  The backend stays if the service has no better one in that network.
     UNREACHED = enum.auto()
 
 
@@ -36,100 +39,110 @@ class FilteredPlane:
 
     def __init__(self, fault_of: Callable[[NetworkID, Backend], Fault | None]) -> None:
         self._fault_of = fault_of
-        self._told = DataPlane()
+        self._leader_plane = DataPlane()
         self._services: dict[ServiceID, PlaneService] = {}
-        self._backends: dict[TaskID, dict[_Where, Backend]] = {}
-        self._tasks_on: dict[NodeID, dict[TaskID, None]] = {}
-        self._faults: dict[_Where, dict[Backend, Fault]] = {}
-        #: the services that lack backends, and the ids of those that must be sifted again
+        self._backends: dict[TaskID, dict[_MembershipKey, Backend]] = {}
+        self._tasks_by_node: dict[NodeID, dict[TaskID, None]] = {}
+        self._faults: dict[_MembershipKey, dict[Backend, Fault]] = {}
+        #: The services that have faulty backends, with those backends left out.
         self._filtered: dict[ServiceID, PlaneService] = {}
-        self._due: set[ServiceID] = set()
+        #: The services that must be filtered again.
+        self._stale_services: set[ServiceID] = set()
 
     def take(self, plane: DataPlane) -> None:
-        """Store the leader's newest plane, and judge its new backends."""
-        gone, come = differing(self._told.services, plane.services)
-        for service in gone:
+        """Store the leader's newest plane, and determine the faults of its new backends."""
+        removed, added = differing(self._leader_plane.services, plane.services)
+        for service in removed:
             del self._services[service.id]
-        self._services.update((service.id, service) for service in come)
-        for where, old, new in changed_memberships(self._told, plane):
-            self._due.add(where[0])
-            self._move(
-                where, *differing(old[1].backends if old else (), new[1].backends if new else ())
-            )
-        self._told = plane
+        self._services.update((service.id, service) for service in added)
+        for key, old, new in changed_memberships(self._leader_plane, plane):
+            self._stale_services.add(key[0])
+            old_backends = old[1].backends if old else ()
+            new_backends = new[1].backends if new else ()
+            self._update_backends(key, *differing(old_backends, new_backends))
+        self._leader_plane = plane
 
     def judge(self, task_ids: Iterable[TaskID] | None = None) -> None:
-        """Ask again for the faults of these tasks, or of all."""
+        """Determine the faults of these tasks again, or of all tasks if `task_ids` is None."""
         affected = self._backends if task_ids is None else task_ids
         for task_id in affected:
-            for where, backend in self._backends.get(task_id, {}).items():
-                self._note(where, backend, self._fault_of(where[1], backend))
+            for key, backend in self._backends.get(task_id, {}).items():
+                self._set_fault(key, backend, self._fault_of(key[1], backend))
 
     def judge_nodes(self, node_ids: Iterable[NodeID]) -> None:
-        """The same for the tasks of these nodes."""
+        """Determine the faults of these nodes' tasks again."""
         for node_id in node_ids:
-            self.judge(self._tasks_on.get(node_id, ()))
+            self.judge(self._tasks_by_node.get(node_id, ()))
 
     def plane(self) -> DataPlane:
-        """The plane without faulty backends.  Unchanged parts keep their identity."""
-        for service_id in self._due:
+        """Return the plane without faulty backends.  Unchanged parts keep their identity."""
+        for service_id in self._stale_services:
             self._filtered.pop(service_id, None)
-            told = self._services.get(service_id)
-            if told and any((service_id, n.network_id) in self._faults for n in told.networks):
+            service = self._services.get(service_id)
+            if service and any(
+                (service_id, part.network_id) in self._faults for part in service.networks
+            ):
                 parts = (
-                    _filtered(n, self._faults.get((service_id, n.network_id), {}))
-                    for n in told.networks
+                    _keep_best_backends(part, self._faults.get((service_id, part.network_id), {}))
+                    for part in service.networks
                 )
-                self._filtered[service_id] = replace(told, networks=tuple(parts))
-        self._due = set()
+                self._filtered[service_id] = replace(service, networks=tuple(parts))
+        self._stale_services = set()
         if not self._filtered:
-            return self._told
-        services = self._told.services
+            return self._leader_plane
+        services = self._leader_plane.services
+        # Each service is replaced by its filtered version, if it has one.
         return replace(
-            self._told, services=tuple(map(self._filtered.get, map(_ID, services), services))
+            self._leader_plane,
+            services=tuple(map(self._filtered.get, map(_ID, services), services)),
         )
 
-    def _move(self, where: _Where, gone: Iterable[Backend], come: Iterable[Backend]) -> None:
-        for backend in gone:
-            self._note(where, backend, None)
-            del self._backends[backend.task_id][where]
+    def _update_backends(
+        self, key: _MembershipKey, removed: Iterable[Backend], added: Iterable[Backend]
+    ) -> None:
+        for backend in removed:
+            self._set_fault(key, backend, None)
+            del self._backends[backend.task_id][key]
             if not self._backends[backend.task_id]:
                 del self._backends[backend.task_id]
-                tasks = self._tasks_on.get(backend.node_id, {})
+                tasks = self._tasks_by_node.get(backend.node_id, {})
                 tasks.pop(backend.task_id, None)
                 if not tasks:
-                    self._tasks_on.pop(backend.node_id, None)
-        for backend in come:
-            self._backends.setdefault(backend.task_id, {})[where] = backend
-            self._tasks_on.setdefault(backend.node_id, {})[backend.task_id] = None
-            self._note(where, backend, self._fault_of(where[1], backend))
+                    self._tasks_by_node.pop(backend.node_id, None)
+        for backend in added:
+            self._backends.setdefault(backend.task_id, {})[key] = backend
+            self._tasks_by_node.setdefault(backend.node_id, {})[backend.task_id] = None
+            self._set_fault(key, backend, self._fault_of(key[1], backend))
 
-    def _note(self, where: _Where, backend: Backend, fault: Fault | None) -> None:
-        faults = self._faults.get(where)
+    def _set_fault(self, key: _MembershipKey, backend: Backend, fault: Fault | None) -> None:
+        faults = self._faults.get(key)
         if fault is (faults.get(backend) if faults else None):
             return
-        self._due.add(where[0])
+        self._stale_services.add(key[0])
         if fault:
-            self._faults.setdefault(where, {})[backend] = fault
+            self._faults.setdefault(key, {})[backend] = fault
         elif faults:
             del faults[backend]
             if not faults:
-                del self._faults[where]
+                del self._faults[key]
 
 
-def _filtered(part: ServiceNetwork, faults: Mapping[Backend, Fault]) -> ServiceNetwork:
-    """The part with only its best backends.  Those that may still run keep their own names."""
+def _keep_best_backends(part: ServiceNetwork, faults: Mapping[Backend, Fault]) -> ServiceNetwork:
+    """Return `part` with only its best backends.
+
+    Omitted backends that may still run are listed as `avoided`, so their own names still resolve.
+    """
     tolerable = (Fault.UNREACHED,) if part.has_lease else (Fault.UNREACHED, Fault.SILENT)
-    kept = None
+    kept_fault = None
     if len(faults) == len(part.backends):
-        kept = next((fault for fault in tolerable if fault in faults.values()), None)
-    unwanted = [backend for backend, fault in faults.items() if fault is not kept]
+        kept_fault = next((fault for fault in tolerable if fault in faults.values()), None)
+    unwanted = [backend for backend, fault in faults.items() if fault is not kept_fault]
     avoided = [backend for backend in unwanted if faults[backend] in tolerable]
-    part = _without(part, unwanted)
+    part = _remove_backends(part, unwanted)
     return replace(part, avoided=tuple(sorted(avoided, key=_TASK_ID))) if avoided else part
 
 
-def _without(part: ServiceNetwork, unwanted: Collection[Backend]) -> ServiceNetwork:
+def _remove_backends(part: ServiceNetwork, unwanted: Collection[Backend]) -> ServiceNetwork:
     if not unwanted:
         return part
     if len(unwanted) * _SEARCH_COST > len(part.backends):

@@ -1,4 +1,4 @@
-"""What the network loops need to know of this node's containers.  Pure."""
+"""Pure functions that describe this node's containers to the network loops."""
 
 from collections.abc import Iterable
 
@@ -10,22 +10,32 @@ from swarmd.model.routing.routes import routes_of
 
 
 def attached_tasks(containers: Iterable[LocalContainer]) -> list[LocalTask]:
-    """The tasks that are running and have addresses in cluster networks.
+    """Return the tasks that are running and have addresses in cluster networks.
 
     Other tasks need no rules, and tasks on the host network share the host's namespace.
     """
-    return [_local_task(c) for c in containers if c.pid and c.task.attachments]
+    return [
+        _local_task(container)
+        for container in containers
+        if container.pid and container.task.attachments
+    ]
 
 
 def with_host_ports(containers: Iterable[LocalContainer]) -> set[TaskID]:
-    """The tasks in cluster networks whose ports the engine publishes, running or not."""
-    attached = (c for c in containers if c.task.attachments)
-    return {c.task.id for c in attached if not all(port.is_ingress for port in c.spec.ports)}
+    """Return the tasks in cluster networks, running or not, whose ports the engine publishes."""
+    attached = (container for container in containers if container.task.attachments)
+    return {
+        container.task.id
+        for container in attached
+        if not all(port.is_ingress for port in container.spec.ports)
+    }
 
 
 def with_own_servers(containers: Iterable[LocalContainer]) -> frozenset[TaskID]:
-    """The tasks for which the user has named the name servers."""
-    specs = ((c.task.id, c.spec.task_template.container_spec) for c in containers)
+    """Return the tasks for which the user has specified name servers."""
+    specs = (
+        (container.task.id, container.spec.task_template.container_spec) for container in containers
+    )
     return frozenset(
         task_id
         for task_id, spec in specs

@@ -67,7 +67,7 @@ SILENT_S = 0.2
 
 
 class DataPlanes:
-    """Owns the overlay's, the mesh's and the resolver's loops."""
+    """Owns the loops of the overlay, the routing mesh and the resolver, and feeds them the plane."""
 
     def __init__(
         self,
@@ -93,19 +93,24 @@ class DataPlanes:
         )
         self.connection_counts = self._mesh.connection_counts
         self.tunnel = self._overlay.tunnel
-        self._ipv6_nat = IPv6Nat(ports.kernel, self._tell)
+        self._ipv6_nat = IPv6Nat(ports.kernel, self._distribute_plane)
         self._vips = VipLoop(ports.kernel, repairs=self._repairs, ipv6_nat=self._ipv6_nat)
         self.container_counts = ContainerCounts(ports.kernel, ports.clock, self._vips.counting_pids)
         self.proxy = ProxyLoop(ports.proxy, ports.kernel, links)
-        #: what `usage` samples
-        of_proxy = self.proxy.requests, self.proxy.traffic.read_totals
-        self.counters = self.connection_counts, self.container_counts, *of_proxy
-        counts = self.connection_counts, self.container_counts.connections, self.proxy.waiting
-        self._waker = Waker(links, *counts)
+        #: The counters that `usage` samples.
+        self.counters = (
+            self.connection_counts,
+            self.container_counts,
+            self.proxy.requests,
+            self.proxy.traffic.read_totals,
+        )
+        self._waker = Waker(
+            links, self.connection_counts, self.container_counts.connections, self.proxy.waiting
+        )
         self._routes = RouteLoop(ports.kernel)
-        self._resets = ResetLoop(ports.kernel, self._repairs, self._settled)
+        self._resets = ResetLoop(ports.kernel, self._repairs, self._wait_until_settled)
         self._resolver = Resolver(
-            self._connected,
+            self._wait_until_connected,
             listen=ports.resolver_sockets,
             servers=lambda: upstreams().servers,
         )
@@ -117,19 +122,19 @@ class DataPlanes:
         self._upstreams = upstreams
         self._backends = BackendFilter(node_id)
         self.read_planes = self._backends.read_planes
-        #: processes of this node's containers
+        #: The process ids of this node's containers.
         self._pids: frozenset[int] = frozenset()
         self._delivery = delivery
         self.open_requests = OpenRequests(self.proxy, self._backends, delivery)
         #: the service of each local task
         self._service_ids: dict[TaskID, ServiceID] = {}
         self._withdrawals = Withdrawals(self.open_requests.tell, self._service_ids.get)
-        #: set once a leader has told what is to be
-        self._is_told = asyncio.Event()
+        #: Set once the first plane has arrived from a leader.
+        self._has_plane = asyncio.Event()
         self._tasks: Sequence[LocalTask] = ()
         self._with_host_ports: set[TaskID] = set()
         self.local = LocalNetworks(ports.engine)
-        #: tasks whose engine asks name servers of the user's
+        #: The tasks for which the user has specified name servers.
         self._with_own_servers: frozenset[TaskID] = frozenset()
         self._bridges = ExtendedBridges(ports, self._follow_containers)
         self.standalone = StandaloneLoop(
@@ -145,13 +150,13 @@ class DataPlanes:
             on_tasks=self._follow_containers,
             on_needed=self._run_standalone,
         )
-        #: where the loop of standalone containers is to run; None once it does
+        #: The group in which the loops for standalone containers will start, or None once they run.
         self._group_for_standalone: asyncio.TaskGroup | None = None
-        #: the same for the loop that polls the mailbox
+        #: The group in which polling the mailbox will start, or None once it runs.
         self._group_for_mailbox: asyncio.TaskGroup | None = None
-        #: the same for the proxy's loops
+        #: The group in which the proxy's loops will start, or None once they run.
         self._group_for_proxy: asyncio.TaskGroup | None = None
-        self._stream = PlaneStream(links, self._take, self._repairs, ports.random.uniform)
+        self._stream = PlaneStream(links, self._on_plane, self._repairs, ports.random.uniform)
 
     # ---- the loops
 
@@ -181,7 +186,10 @@ class DataPlanes:
                 group.create_task(self._ports.supervise(name, run))
 
     def _run_standalone(self) -> None:
-        """Only on demand: most nodes have no network that standalone containers may join."""
+        """Start the loops for standalone containers, unless they run already.
+
+        They start on demand, because most nodes have no network that such containers may join.
+        """
         group = self._group_for_standalone
         self._group_for_standalone = None
         if group is not None:
@@ -190,7 +198,8 @@ class DataPlanes:
             group.create_task(self._ports.supervise("extended bridges", join))
 
     def _run_proxy(self) -> None:
-        if (group := self._group_for_proxy) is not None and self.proxy.is_needed:
+        group = self._group_for_proxy
+        if group is not None and self.proxy.is_needed:
             self._group_for_proxy = None
             group.create_task(self._ports.supervise("proxy", self.proxy.run))
             group.create_task(self._ports.supervise("table of routes", self.proxy.poll))
@@ -202,40 +211,41 @@ class DataPlanes:
             poll = partial(self._delivery.poll, self._withdraw)
             group.create_task(self._ports.supervise("mailbox", poll))
 
-    def _take(self, plane: DataPlane) -> None:
-        """The leader's newest."""
+    def _on_plane(self, plane: DataPlane) -> None:
+        """Handle the leader's newest plane."""
         self._backends.take(plane)
         self._poll_if_behind_nat(plane.node_id)
-        bridges = split(plane)
-        self._prober.follow(bridges)
-        self._tunnel_prober.follow(bridges)
+        segmented = split(plane)
+        self._prober.follow(segmented)
+        self._tunnel_prober.follow(segmented)
         self._waker.follow(plane)
         self._resets.follow(plane)
-        self._is_told.set()
-        self._tell()
+        self._has_plane.set()
+        self._distribute_plane()
 
     async def _watch_links(self) -> None:
-        """A bridge or tunnel that somebody deletes is made anew at once."""
+        """Resync at once when a bridge or a VXLAN device is deleted, so that it is recreated."""
         async with contextlib.aclosing(self._ports.kernel.links_gone()) as names:
             async for name in names:
                 if not name or name.startswith((BRIDGE_PREFIX, VXLAN_PREFIX)):
                     self.resync()
 
     async def _watch_rules(self) -> None:
-        """Rules of the mesh that somebody takes away, or puts his own behind, are mended at once."""
+        """Repair the mesh's rules at once when another program removes them or adds its own."""
         async with contextlib.aclosing(self._ports.kernel.rules_touched()) as places:
             async for table, chain in places:
                 if is_ours(table, chain):
                     self._mesh.resync()
 
-    def _tell(self) -> None:
+    def _distribute_plane(self) -> None:
         plane = self._backends.plane()
         if plane is None:
             return
-        # Forwarding entries before the names and maps that send traffic there.
-        bridges = split(plane)
-        self._overlay.follow(bridges)
-        self._mesh.follow(bridges)
+        # The overlay comes first, so that forwarding entries exist before the names and maps that
+        # send traffic to them.
+        segmented = split(plane)
+        self._overlay.follow(segmented)
+        self._mesh.follow(segmented)
         self._routes.follow(plane)
         self._vips.follow(plane)
         self._resolver.follow(self._ipv6_nat.usable(plane))
@@ -246,7 +256,7 @@ class DataPlanes:
         self.proxy.follow(plane)
         self._run_proxy()
 
-    async def _connected(self, task_id: TaskID) -> None:
+    async def _wait_until_connected(self, task_id: TaskID) -> None:
         """Wait until a container can reach the addresses that the resolver gives it."""
         await self._vips.written(task_id)
         await self._routes.written(task_id)
@@ -282,7 +292,7 @@ class DataPlanes:
     async def _withdraw(self, node_id: NodeID, withdrawn: Withdrawn) -> None:
         task_ids = dict.fromkeys(withdrawn.task_ids)
         self._backends.withdraw(node_id, task_ids)
-        self._tell()
+        self._distribute_plane()
         try:
             async with asyncio.timeout(TOLD_S):
                 await self._drain_connections(node_id, task_ids, {*withdrawn.service_ids})
@@ -292,10 +302,10 @@ class DataPlanes:
     async def _drain_connections(
         self, node_id: NodeID, task_ids: Collection[TaskID], service_ids: Set[ServiceID]
     ) -> None:
-        """Returns when nothing here leads to these tasks of a node, which serve no more."""
-        await self._settled()
+        """Wait until nothing on this node sends traffic to these withdrawn tasks of `node_id`."""
+        await self._wait_until_settled()
         if not self._are_unserved(service_ids):
-            # Sockets that go on sending move to other tasks by themselves meanwhile.
+            # During this pause, sockets that keep sending move to other tasks by themselves.
             await asyncio.sleep(SILENT_S)
         addresses: dict[str, NetworkID] = {}
         for task_id in task_ids:
@@ -315,9 +325,9 @@ class DataPlanes:
         is_last = self._are_unserved({task.service_id})
         return is_last and bool(pid) and await self._ports.task_probes.is_idle(pid)
 
-    async def _settled(self) -> None:
-        # A daemon that has just begun has yet to look at what the one before it left in the kernel.
-        await self._is_told.wait()
+    async def _wait_until_settled(self) -> None:
+        # A daemon that has just started must first check what its predecessor left in the kernel.
+        await self._has_plane.wait()
         await self._mesh.settled()
         await self._vips.settled()
         await self.proxy.settled()
@@ -329,7 +339,7 @@ class DataPlanes:
         return (*(() if plane is None else plane.networks), *self.local.networks)
 
     def node(self, node_id: NodeID) -> PlaneNode | None:
-        """A node as the leader described it."""
+        """Return a node as the leader described it, or None if the plane lacks it."""
         return (self._backends.told or DataPlane()).node(node_id)
 
     @property
@@ -348,7 +358,7 @@ class DataPlanes:
         """The swarm's VXLAN port.  A node that has just joined waits briefly to learn it."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(TOLD_S):
-                await self._is_told.wait()
+                await self._has_plane.wait()
         told = self._backends.told
         return VXLAN_PORT if told is None else told.vxlan_port
 
@@ -368,19 +378,19 @@ class DataPlanes:
         return self.list_warnings(())
 
     def list_warnings(self, down: Collection[str]) -> tuple[str, ...]:
-        """`warnings`, without those of the paths to the nodes in `down`."""
+        """Return `warnings`, except for those about the paths to the nodes in `down`."""
         known = [*self._mesh.warnings, *self._overlay.warnings]
         known += [*self._prober.list_warnings(down), *self._tunnel_prober.list_warnings(down)]
         known += [*self._resolver.warnings, *self._ipv6_nat.warnings, *self._bridges.warnings]
         return (*self._repairs.warnings(known), *self.proxy.warnings)
 
     def list_network_faults(self) -> tuple[str, ...]:
-        """Those of `warnings` that make up the fault of the kind `NETWORK`."""
+        """Return the warnings that make up the fault of the kind `NETWORK`."""
         known = (*self._mesh.port_warnings, *self._resolver.warnings, *self._bridges.warnings)
         return self._repairs.warnings(known)
 
     def list_faults(self) -> Iterator[Fault]:
-        """The warnings about networks and ports that can make clients fail."""
+        """Yield the faults of networks and ports that can make clients fail."""
         for prober in (self._prober, self._tunnel_prober):
             yield from prober.list_faults(self._delivery.is_behind_nat)
         if warnings := self.list_network_faults():
@@ -392,7 +402,7 @@ class DataPlanes:
         """Recent repairs of the node's networks, and the problems that could not be repaired."""
         return self._repairs.kept(asyncio.get_running_loop().time())
 
-    # ---- what the node tells it
+    # ---- events from the rest of the node
 
     def resync(self) -> None:
         """Check the node's networks again, as after an engine restart or the loss of a bridge."""
@@ -412,9 +422,15 @@ class DataPlanes:
     def on_local(self, containers: tuple[LocalContainer, ...]) -> None:
         """Update the data plane from the full list of task containers on this node."""
         self._service_ids.clear()
-        self._service_ids.update((c.task.id, c.task.service_id) for c in containers)
-        ended = self._backends.serve([c.task.id for c in containers if c.is_serving])
-        self._backends.suspend([c.task.id for c in containers if c.is_unready])
+        self._service_ids.update(
+            (container.task.id, container.task.service_id) for container in containers
+        )
+        ended = self._backends.serve(
+            [container.task.id for container in containers if container.is_serving]
+        )
+        self._backends.suspend(
+            [container.task.id for container in containers if container.is_unready]
+        )
         if self._backends.told is not None:
             self._withdrawals.announce(ended, self._backends.told)
         self._tasks = attached_tasks(containers)
@@ -422,10 +438,10 @@ class DataPlanes:
         self.open_requests.retain([task.task_id for task in self._tasks])
         self._with_own_servers = with_own_servers(containers)
         self._follow_containers()
-        self._tell()
+        self._distribute_plane()
 
     def _follow_containers(self) -> None:
-        """Those of tasks, and standalone ones."""
+        """Pass the containers of tasks and the standalone containers to the network loops."""
         tasks = (*self._tasks, *self.standalone.tasks)
         self._vips.follow_tasks(self._bridges.adapt(tasks))
         self._routes.follow_tasks(tasks)
@@ -444,7 +460,7 @@ class DataPlanes:
         self._mesh.route_directly({*self._with_host_ports, *standalone, *starting})
 
     async def _attach_standalone(self, task_id: TaskID, ids: Sequence[NetworkID]) -> TaskNetworks:
-        networks = await self._endpoints(task_id, ids)
+        networks = await self._attach(task_id, ids)
         self._route_directly(task_id)
         return networks
 
@@ -459,7 +475,7 @@ class DataPlanes:
         self._withdrawals.live(node_id, is_alive=is_alive)
         self._tunnel_prober.live(node_id, is_alive=is_alive)
         self._prober.live(node_id, is_alive=is_alive)
-        self._tell()
+        self._distribute_plane()
 
     def on_left(self, node_id: NodeID, *, has_left: bool) -> None:
         """Note whether a node's daemon announced its stop.  Call before `on_liveness`."""
@@ -467,23 +483,25 @@ class DataPlanes:
 
     def _on_unreachable(self, unreached: Set[NodeID], *, is_encrypted: bool = False) -> None:
         self._backends.reach_all_but(unreached, is_encrypted=is_encrypted)
-        self._tell()
+        self._distribute_plane()
 
     async def networks_ready(self, task: Task) -> TaskNetworks:
         """Wait until a task's networks are set up on this node, and return its endpoints."""
         networks = TaskNetworks()
         if task.attachments:
-            networks = await self._endpoints(task.id, [a.network_id for a in task.attachments])
+            networks = await self._attach(
+                task.id, [attachment.network_id for attachment in task.attachments]
+            )
             networks = await self._bridges.add_to(task, networks)
         plane = self._backends.told
         if plane and networks.has_ingress and plane.is_confined(task.id):
             await self._mesh.settled()
-        inner = plane.own_addresses() if plane else ()
-        own = set(self._ports.network.addresses()).difference(inner)
-        return msgspec.structs.replace(networks, host_addresses=tuple(sorted(own)))
+        overlay_addresses = plane.own_addresses() if plane else ()
+        host_addresses = set(self._ports.network.addresses()).difference(overlay_addresses)
+        return msgspec.structs.replace(networks, host_addresses=tuple(sorted(host_addresses)))
 
-    async def _endpoints(self, task_id: TaskID, network_ids: Sequence[NetworkID]) -> TaskNetworks:
-        """Of a task or a standalone container."""
+    async def _attach(self, task_id: TaskID, network_ids: Sequence[NetworkID]) -> TaskNetworks:
+        """Wait for the networks of a task or a standalone container, and return its endpoints."""
         networks = await self._overlay.attach(task_id, network_ids)
         upstreams = self._upstreams()
         return msgspec.structs.replace(
@@ -491,10 +509,10 @@ class DataPlanes:
         )
 
     async def drained(self, task: Task) -> None:
-        """Returns when neither this node nor another sends new connections to a task."""
-        await self._is_told.wait()
+        """Wait until neither this node nor any other sends new connections to a task."""
+        await self._has_plane.wait()
         assert self._backends.told is not None
-        # The daemon may have been restarted since it began to tell the others.
+        # Announce the task again, because the daemon may have restarted since it first did.
         self._withdrawals.announce([task.id], self._backends.told)
         await self._drain_connections(task.node_id, [task.id], {task.service_id})
         await self._withdrawals.heard(task.id)

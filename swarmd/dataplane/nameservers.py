@@ -21,21 +21,21 @@ def nameservers(
 ) -> Callable[[], Upstreams]:
     """Return a function that gives the current name servers; it rereads only after a change."""
     files = (resolv_conf, engine_config, *behind)
-    seen: Sequence[object] = ()
-    known = Upstreams()
+    last_stamps: Sequence[object] = ()
+    current = Upstreams()
 
-    def now() -> Upstreams:
-        nonlocal seen, known
-        stamps = [_stamp(file) for file in files]
-        if stamps != seen:
-            seen = stamps
-            known = upstreams(*map(_text, files))
-        return known
+    def read_current() -> Upstreams:
+        nonlocal last_stamps, current
+        stamps = [_read_stamp(file) for file in files]
+        if stamps != last_stamps:
+            last_stamps = stamps
+            current = upstreams(*map(_read_text, files))
+        return current
 
-    return now
+    return read_current
 
 
-def _stamp(file: Path) -> tuple[int, int, int] | None:
+def _read_stamp(file: Path) -> tuple[int, int, int] | None:
     try:
         status = file.stat()
     except OSError:
@@ -43,7 +43,7 @@ def _stamp(file: Path) -> tuple[int, int, int] | None:
     return status.st_ino, status.st_mtime_ns, status.st_size
 
 
-def _text(file: Path) -> str:
+def _read_text(file: Path) -> str:
     try:
         return file.read_text(errors="replace")
     except OSError:

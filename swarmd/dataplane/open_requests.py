@@ -1,7 +1,8 @@
 """Lets a stopping task finish the requests that the nodes' proxies have sent to it.
 
-A node confirms a withdrawal with the tasks to which it has open requests.  Only those nodes are asked
-again.  An older node names none, and neither does one that confirms through the leader's mailbox.
+When a node confirms a withdrawal, it lists the tasks to which it has open requests.  Only those
+nodes are asked again.  An older node lists no tasks, and neither does a node that confirms through
+the leader's mailbox.
 """
 
 import asyncio
@@ -25,23 +26,24 @@ _CALL_TIMEOUT_S: Seconds = 2.0
 
 
 class OpenRequests:
-    """Both sides: it asks about this node's tasks, and answers for this node's proxy."""
+    """Asks other nodes about this node's tasks, and answers their questions about its proxy."""
 
     def __init__(self, proxy: ProxyLoop, backends: BackendFilter, delivery: Delivery) -> None:
         self._proxy = proxy
         self._backends = backends
         self._delivery = delivery
-        #: for each local task, the nodes that have named it
+        #: For each local task, the nodes that have reported open requests to it.
         self._busy_peers: dict[TaskID, dict[NodeID, PlaneNode]] = {}
 
     def retain(self, task_ids: Collection[TaskID]) -> None:
-        """Forget all other tasks."""
+        """Forget all tasks except these."""
         for task_id in self._busy_peers.keys() - task_ids:
             del self._busy_peers[task_id]
 
     async def tell(self, node: PlaneNode, withdrawn: Withdrawn) -> None:
-        """As `withdrawals.Tell`."""
-        for task_id in _parse(await self._delivery.tell(node, withdrawn)) & {*withdrawn.task_ids}:
+        """Deliver a withdrawal, and note the node's open requests.  This is a `withdrawals.Tell`."""
+        answer = await self._delivery.tell(node, withdrawn)
+        for task_id in _parse(answer) & {*withdrawn.task_ids}:
             self._busy_peers.setdefault(task_id, {})[node.id] = node
 
     async def wait(self, task: Task) -> None:
@@ -53,16 +55,23 @@ class OpenRequests:
                 await asyncio.sleep(_POLL_INTERVAL_S)
 
     async def answer(self, peer: Peer, payload: bytes) -> bytes:
-        """`Withdrawn` → those of the peer's tasks that have open requests here; empty for none."""
+        """Answer a peer's `Withdrawn` with its tasks that have open requests here, or with b""."""
         busy = await self._find_busy(NodeID(peer.node_id), unpack(payload, Withdrawn).task_ids)
         return pack(busy) if busy else b""
 
     async def _find_busy(self, node_id: NodeID, task_ids: Collection[TaskID]) -> list[TaskID]:
         busy = await self._proxy.list_busy_addresses()
-        return [i for i in task_ids if not busy.isdisjoint(self._backends.addresses(node_id, i))]
+        return [
+            task_id
+            for task_id in task_ids
+            if not busy.isdisjoint(self._backends.addresses(node_id, task_id))
+        ]
 
     async def _may_be_busy(self, node: PlaneNode, task_id: TaskID) -> bool:
-        """A proxy serves on while its swarmd restarts, so silence is no all-clear."""
+        """Whether a node's proxy may have open requests to the task.
+
+        A node that does not answer counts as busy, because its proxy serves while swarmd restarts.
+        """
         address = self._delivery.address_of(node)
         payload = pack(Withdrawn(task_ids=(task_id,)))
         with contextlib.suppress(SwarmError, ConnectionError):

@@ -1,11 +1,11 @@
 """Reports this node's standalone containers in cluster networks to the leader.
 
-Level-triggered.  The node lists the engine's containers when one is added or removed, and every
-half minute.  It sends the leader the full list after a change and in each new session.  So an
-outage of swarmd, the engine, the host or a manager loses nothing: containers keep their addresses,
-and addresses of removed containers are freed.
+The loop is level-triggered.  The node lists the engine's containers when one is added or removed,
+and every half minute.  It sends the leader the full list after a change and in each new session.
+An outage of swarmd, the engine, the host or a manager therefore loses nothing: containers keep
+their addresses, and the addresses of removed containers are freed.
 
-A new endpoint is the exception: its address is asked for before the engine makes it.
+A new endpoint is the exception, because its address must be reserved before the engine creates it.
 """
 
 import asyncio
@@ -56,20 +56,20 @@ from swarmd.wire.task_networks import TaskEndpoint, TaskNetworks
 
 log = logging.getLogger(__name__)
 
-#: Interval of full checks.
+#: The interval between full checks.
 PERIOD_S: Seconds = 30.0
-#: Pause after a failed check or call.
+#: The pause after a failed check or call.
 AGAIN_S: Seconds = 1.0
-#: Pause after each check; the next one sees what happened meanwhile.
+#: The pause after each check.  The next check covers all that has happened meanwhile.
 REST_S: Seconds = 0.05
-#: A call waits for a commit.
+#: The timeout of a call to the leader, which waits for a commit.
 CALL_S: Seconds = 5.0
-#: Docker waits as long for an attachment.
+#: The timeout of an attachment, which is the same as Docker's.
 ATTACH_S: Seconds = 20.0
-#: Between two tries to find a leader.
+#: The pause between two attempts to reach a leader.
 RETRY_S: Seconds = 0.2
 
-#: Docker's words.
+#: Docker's error has the same text.
 _FAILED = "attaching to network failed"
 _NEEDS_LEADER = "Only the swarm's leader can assign an address: run `swarmd doctor`"
 
@@ -81,10 +81,10 @@ class StandalonePorts(msgspec.Struct, frozen=True, kw_only=True):
     kernel: Kernel
     random: Random
     links: ConnectionPool
-    #: returns a container's endpoints once its networks are set up here
+    #: Returns a container's endpoints once its networks are set up on this node.
     attach: Callable[[TaskID, Sequence[NetworkID]], Awaitable[TaskNetworks]]
     local: LocalNetworks
-    #: awaited in each check, before the loops learn of new containers
+    #: Awaited in each check, before the network loops learn of new containers.
     refresh_bridges: Callable[[], Awaitable[None]] | None = None
 
 
@@ -95,37 +95,38 @@ class StandaloneLoop:
         self, ports: StandalonePorts, on_tasks: Callable[[], None], on_needed: Callable[[], None]
     ) -> None:
         self._ports = ports
-        #: called with each plane that has an attachable network: `run` has to run then
+        #: Called for each plane that has an attachable network, so that the owner starts `run`.
         self._on_needed = on_needed
-        #: called when `tasks` are others than before
+        #: Called when `tasks` has changed.
         self._on_tasks = on_tasks
-        #: those that run
+        #: The standalone containers that are running.
         self.tasks: tuple[LocalTask, ...] = ()
-        #: those of `tasks` for which the user set name servers
+        #: The ids of those `tasks` for which the user has specified name servers.
         self.with_own_servers: frozenset[TaskID] = frozenset()
         self._plane = DataPlane()
-        self._found: Sequence[Container] = ()
-        #: the engine's id → (mark in its list, what it said then)
-        self._looks: dict[str, tuple[str, Container | None]] = {}
-        #: (leader's address, session id)
+        self._containers: Sequence[Container] = ()
+        #: For each container's id, its marker in the engine's list and the result of inspecting it.
+        self._inspected: dict[str, tuple[str, Container | None]] = {}
+        #: The leader's address and the session's id.
         self._session: tuple[str, str] | None = None
-        #: what the leader has heard; None = nothing, or it may have changed since
-        self._told: StandaloneContainers | None = None
-        #: containers whose address is another's, and where
+        #: The last report that the leader has accepted, or None if the leader's view is unknown.
+        self._reported: StandaloneContainers | None = None
+        #: The (container, network) pairs whose address now belongs to another endpoint.
         self._misplaced: Sequence[tuple[str, NetworkID]] = ()
-        #: as written; empty = not known
+        #: Writes the rules for containers that have their own MAC addresses.
         self._writer = TableWriter(ports.kernel)
-        #: endpoints that the engine is about to make
+        #: The endpoints that the engine is about to create.
         self._reserved: dict[Reserved, None] = {}
-        #: node-local networks of containers that are being made
+        #: The node-local networks of each container that is being created.
         self._joining: dict[TaskID, list[NodeLocal]] = {}
-        #: containers that are being made → network → the container whose address they ask for
+        #: For each container being created, and by network, the container whose address it asks
+        #: for.
         self._sharing: dict[TaskID, dict[NetworkID, TaskID]] = {}
-        #: held by whoever tells the leader: what is told must not be older than a reservation
-        self._telling = asyncio.Lock()
+        #: Held during each call to the leader, so that no report is older than a reservation.
+        self._report_lock = asyncio.Lock()
         self._bell = Bell()
 
-    # -- what happens
+    # -- events
 
     def follow(self, plane: DataPlane) -> None:
         """Switch to the newest data plane."""
@@ -137,10 +138,10 @@ class StandaloneLoop:
             return
         if attachable(before) != attachable(plane):
             self._bell.ring()
-        self._show()
+        self._update_tasks()
 
     def on_session(self, session: tuple[str, str]) -> None:
-        """Report through this session from now on: (leader's address, session id)."""
+        """Report through this session, a pair of the leader's address and an id, from now on."""
         self._session = session
         self._bell.ring()
 
@@ -151,7 +152,7 @@ class StandaloneLoop:
 
     def resync_all(self) -> None:
         """Report all containers again: managers may have dropped them in an engine outage."""
-        self._told = None
+        self._reported = None
         self.resync()
 
     # -- the loop
@@ -161,13 +162,13 @@ class StandaloneLoop:
         pause_s: Seconds | None = None
         while True:
             if not await self._bell.wait(pause_s):
-                # Something may have been missed; somebody may have taken the rules away.
-                self._looks = {}
+                # An event may have been missed, or another program may have removed the rules.
+                self._inspected = {}
                 self._writer.forget()
             try:
-                await self._look_and_tell()
+                await self._check_and_report()
                 for container_id, network_id in self._misplaced:
-                    await self._move(container_id, network_id)
+                    await self._change_address(container_id, network_id)
             except InvalidArgumentError as error:
                 log.warning(
                     "the leader refuses this node's standalone containers, so their names are out of date",
@@ -194,83 +195,88 @@ class StandaloneLoop:
         if not attachable(self._plane):
             return
         try:
-            await self._look_and_tell()
+            await self._check_and_report()
         except (SwarmError, ConnectionError, OSError) as error:
             log.info(
                 "could not tell the leader about containers in the swarm's networks, trying again",
                 extra={"reason": str(error)},
             )
 
-    async def _look_and_tell(self) -> None:
-        """Raises EngineError, and what a call raises."""
-        async with self._telling:
+    async def _check_and_report(self) -> None:
+        """List the containers and report any change.  Raises EngineError or the call's error."""
+        async with self._report_lock:
             plane = self._plane
             session = self._session
-            # Before the look: what is made meanwhile may not be seen.
+            # Copy the reservations first, because the listing may miss what is created meanwhile.
             reserved = tuple(self._reserved)
-            found = await self._look(plane)
+            found = await self._list_containers(plane)
             if self._ports.refresh_bridges:
                 await self._ports.refresh_bridges()
-            self._found = found
-            self._show()
-            await self._lead_frames(plane)
+            self._containers = found
+            self._update_tasks()
+            await self._write_mac_rules(plane)
             if session is None or not attachable(plane):
                 return
             leader, session_id = session
-            news = StandaloneContainers(
-                session_id=session_id, containers=told(plane, self._found), reserved=reserved
+            report = StandaloneContainers(
+                session_id=session_id, containers=told(plane, self._containers), reserved=reserved
             )
-            if news == self._told:
+            if report == self._reported:
                 return
-            self._told = None
+            self._reported = None
             answer = await self._ports.links.call(
-                leader, methods.CONTAINERS, pack(news), timeout_s=CALL_S
+                leader, methods.CONTAINERS, pack(report), timeout_s=CALL_S
             )
-            self._told = news
+            self._reported = report
             self._misplaced = unpack(answer, Misplaced).places
             if self._misplaced:
                 self._bell.ring()
 
-    async def _look(self, plane: DataPlane) -> Sequence[Container]:
-        names = [name for n in plane.networks if n.is_attachable for name in engine_names(n)]
+    async def _list_containers(self, plane: DataPlane) -> Sequence[Container]:
+        names = [
+            name
+            for network in plane.networks
+            if network.is_attachable
+            for name in engine_names(network)
+        ]
         if not names:
             return ()
         engine = self._ports.engine
-        before = self._looks
-        self._looks = {}
-        for container_id, mark in (await engine.list_members(names, TASK_ID_LABEL)).items():
+        before = self._inspected
+        self._inspected = {}
+        for container_id, marker in (await engine.list_members(names, TASK_ID_LABEL)).items():
             known = before.get(container_id)
-            if known is None or known[0] != mark:
-                known = mark, await engine.inspect_container(container_id)
-            self._looks[container_id] = known
-        return [container for _, container in self._looks.values() if container is not None]
+            if known is None or known[0] != marker:
+                known = marker, await engine.inspect_container(container_id)
+            self._inspected[container_id] = known
+        return [container for _, container in self._inspected.values() if container is not None]
 
-    def _show(self) -> None:
-        """Let the node's loops know those that run."""
-        if not (self._found or self.tasks):
+    def _update_tasks(self) -> None:
+        """Update `tasks` from the running containers, and notify the node's loops of a change."""
+        if not (self._containers or self.tasks):
             return
-        tasks = local_tasks(self._plane, self._found)
+        tasks = local_tasks(self._plane, self._containers)
         if tasks != self.tasks:
             self.tasks = tasks
-            self.with_own_servers = with_own_servers(tasks, self._found)
+            self.with_own_servers = with_own_servers(tasks, self._containers)
             self._on_tasks()
 
-    async def _lead_frames(self, plane: DataPlane) -> None:
-        """To containers with a MAC address of their own."""
+    async def _write_mac_rules(self, plane: DataPlane) -> None:
+        """Write the rules that deliver frames to containers with their own MAC addresses."""
         try:
-            await self._writer.write([mac_rules(plane, self._found)])
+            await self._writer.write([mac_rules(plane, self._containers)])
         except OSError as error:
             log.warning(
                 "could not write the rules for containers with their own MAC addresses",
                 extra={"reason": str(error)},
             )
 
-    async def _move(self, container_id: str, network_id: NetworkID) -> None:
-        """To another address: its own was given to somebody while this node was away."""
-        container = next((c for c in self._found if c.id == container_id), None)
-        first = engine_name(network_id)
+    async def _change_address(self, container_id: str, network_id: NetworkID) -> None:
+        """Give a container a new address, because its own was reassigned while this node was away."""
+        container = next((c for c in self._containers if c.id == container_id), None)
+        base_name = engine_name(network_id)
         joined = container.ends if container else ()
-        name = next((name for name in joined if without_segment(name) == first), "")
+        name = next((name for name in joined if without_segment(name) == base_name), "")
         if container is None or not name:
             return
         extra = {"container": container.name, "network": network_id}
@@ -284,14 +290,14 @@ class StandaloneLoop:
             await self._connect(container_id, network_id, end)
 
     async def _connect(
-        self, container_id: str, network_id: NetworkID, end: Document, instead_of: str = ""
+        self, container_id: str, network_id: NetworkID, settings: Document, instead_of: str = ""
     ) -> None:
-        first = engine_name(network_id)
+        base_name = engine_name(network_id)
         attached = await self.attach(network_id, container_id=container_id)
         try:
             networks = await self.endpoints(attached.id, [network_id])
-            (endpoint,) = [e for e in networks.endpoints if without_segment(e.network) == first]
-            body = connect_body(container_id, endpoint, end)
+            (endpoint,) = [e for e in networks.endpoints if without_segment(e.network) == base_name]
+            body = connect_body(container_id, endpoint, settings)
             if instead_of:
                 await self._ports.engine.disconnect_network(instead_of, container_id)
             await self._ports.engine.connect_network(endpoint.network, body)
@@ -309,7 +315,7 @@ class StandaloneLoop:
         the leader's SwarmError, or UnavailableError if no leader answered in time.
         """
         if container_id or address:
-            # The leader knows the container, and which addresses have become free.
+            # Report first, so that the leader knows the container and which addresses are free.
             await self.settle()
         request = AttachRequest(
             id=TaskID(identity or id_of(self._ports.random.token(16))),
@@ -332,8 +338,8 @@ class StandaloneLoop:
     async def _attach(self, request: AttachRequest) -> Attached:
         if self._session is None:
             raise UnavailableError("this node has no session with a manager")
-        async with self._telling:
-            self._told = None
+        async with self._report_lock:
+            self._reported = None
             leader, _ = self._session
             try:
                 answer = await self._ports.links.call(
@@ -359,28 +365,27 @@ class StandaloneLoop:
         """Wait for the container's networks here and return its endpoints.  Raises SwarmError."""
         local = self._joining.get(identity, [])
         shared = self._sharing.get(identity, {})
-        overlays = [
-            i for i in network_ids if i not in {*shared, *(container.id for container in local)}
-        ]
+        skipped = {*shared, *(network.id for network in local)}
+        overlays = [network_id for network_id in network_ids if network_id not in skipped]
         try:
             async with asyncio.timeout(ATTACH_S):
                 await self._ports.local.make(local)
                 found = await self._ports.attach(identity, overlays) if overlays else TaskNetworks()
                 for network_id, holder in shared.items():
-                    theirs = await self._endpoint_of(holder, network_id)
-                    both = (*found.endpoints, *theirs.endpoints)
+                    shared_networks = await self._endpoint_of(holder, network_id)
+                    combined = (*found.endpoints, *shared_networks.endpoints)
                     found = msgspec.structs.replace(
-                        found if found.resolver else theirs, endpoints=both
+                        found if found.resolver else shared_networks, endpoints=combined
                     )
         except TimeoutError:
             raise UnavailableError(
                 f"{_FAILED}: the network could not be set up on this node; run `swarmd doctor`"
             ) from None
-        own = tuple(TaskEndpoint(network=network.name) for network in local)
-        return msgspec.structs.replace(found, endpoints=(*found.endpoints, *own))
+        local_endpoints = tuple(TaskEndpoint(network=network.name) for network in local)
+        return msgspec.structs.replace(found, endpoints=(*found.endpoints, *local_endpoints))
 
     async def _endpoint_of(self, holder: TaskID, network_id: NetworkID) -> TaskNetworks:
-        """The settings of a container that is only in this network, with the holder's address."""
+        """Return the settings for a container that has the holder's address in this one network."""
         found = await self._ports.attach(holder, [network_id])
         networks = tuple(network for network in self._plane.networks if network.id == network_id)
         alone = task_networks(
@@ -390,7 +395,7 @@ class StandaloneLoop:
 
     def release(self, identity: TaskID) -> None:
         """End the reservation from `attach`.  From now on the engine's endpoints count."""
-        for reserved in [container for container in self._reserved if container.id == identity]:
+        for reserved in [entry for entry in self._reserved if entry.id == identity]:
             del self._reserved[reserved]
         self._sharing.pop(identity, None)
         self._ports.local.release(self._joining.pop(identity, []))

@@ -28,20 +28,22 @@ from swarmd.wire.plane_shards import MOST_SHARDS, PlaneRequest, Shards, with_rem
 
 log = logging.getLogger(__name__)
 
-#: Pause before a stream that ended is opened again.
+#: The pause before a stream that has ended is opened again.
 AGAIN_S = 0.3
-#: A wrong plane is requested again at once; if that does not help, with back-off in this range.
+#: A plane with a wrong digest is requested again at once.  If that does not help, the requests back
+#: off, beginning with this pause.
 ANEW_S = 5.0
+#: The longest pause of that back-off.
 ANEW_MOST_S = 300.0
-#: Parts that are hashed in one turn of the loop.
-_PORTION_PARTS = 1000
+#: The number of parts that are hashed before other tasks get a turn on the event loop.
+_PARTS_PER_BATCH = 1000
 
 
 class Streams(Protocol):
     """Opens streaming calls to managers."""
 
     def stream(self, address: str, method: str, payload: bytes) -> AsyncGenerator[bytes, None]:
-        """As `ConnectionPool.stream`."""
+        """Open a streaming call, as `ConnectionPool.stream` does."""
         ...
 
 
@@ -58,17 +60,17 @@ class PlaneStream:
         self._links = links
         self._on_plane = on_plane
         self._repairs = repairs
-        #: (leader's address, session id)
+        #: The leader's address and the session's id.
         self._session: tuple[str, str] | None = None
         self._new_session = asyncio.Event()
-        #: whether its leader takes a `PlaneRequest`
+        #: Whether the session's leader accepts a `PlaneRequest`.
         self._resumes = False
         self._mirror = PlaneMirror()
-        #: the mirror's shards; None = not made since it changed
+        #: The mirror's shards, or None if they have not been computed since it changed.
         self._shards: Mapping[int, Sequence[Part]] | None = None
-        #: on the loop's clock: before that nothing is asked for anew again
-        self._anew_at = 0.0
-        self._anew = Backoff(uniform, first_s=ANEW_S, most_s=ANEW_MOST_S)
+        #: The earliest time, on the loop's clock, at which the whole plane is requested again.
+        self._next_reload_at = 0.0
+        self._reload_backoff = Backoff(uniform, first_s=ANEW_S, most_s=ANEW_MOST_S)
 
     def on_session(self, session: tuple[str, str], *, resumes: bool = False) -> bool:
         """Switch to the agent's current session, and return whether it is a new one."""
@@ -81,7 +83,7 @@ class PlaneStream:
 
     async def run(self) -> None:
         """Receive until cancelled.  A new session cancels the old stream, which may hang."""
-        self._mirror = PlaneMirror()  # a run that failed may have damaged it
+        self._mirror = PlaneMirror()  # A previous run that failed may have damaged the mirror.
         self._shards = None
         while True:
             self._new_session.clear()
@@ -94,11 +96,11 @@ class PlaneStream:
         while session is not None:
             leader, session_id = session
             try:
-                items = self._links.stream(leader, *await self._request(session_id))
+                items = self._links.stream(leader, *await self._build_request(session_id))
                 async with contextlib.aclosing(items):
                     async for item in items:
-                        plane = self._take(unpack(item, PlaneChange))
-                        if self._is_to_begin_anew(self._mirror):
+                        plane = self._apply(unpack(item, PlaneChange))
+                        if self._decide_reload(self._mirror):
                             break
                         if plane is not None:
                             self._on_plane(plane)
@@ -109,11 +111,11 @@ class PlaneStream:
                 )
             await asyncio.sleep(AGAIN_S)
 
-    async def _request(self, session_id: str) -> tuple[str, bytes]:
-        """The method and payload that subscribe.  A mirror that is not resumed is replaced."""
+    async def _build_request(self, session_id: str) -> tuple[str, bytes]:
+        """Return the method and payload that subscribe.  Reset the mirror unless it is resumed."""
         if self._resumes and self._mirror.is_right is not False:
             if self._shards is None:
-                self._shards = await _shards_of(self._mirror)
+                self._shards = await _compute_shards(self._mirror)
             if 0 < len(self._shards) <= MOST_SHARDS:
                 request = PlaneRequest(session_id=session_id, shards=tuple(self._shards))
                 return methods.RESUME_PLANE, pack(request)
@@ -121,29 +123,32 @@ class PlaneStream:
         self._shards = None
         return methods.DATA_PLANE, session_id.encode()
 
-    def _take(self, change: PlaneChange) -> DataPlane | None:
-        if change.node_id:  # the first that changes the mirror
+    def _apply(self, change: PlaneChange) -> DataPlane | None:
+        if change.node_id:  # This is the first message of the stream that changes the mirror.
             shards = self._shards or {}
             self._shards = None
             change = with_removals(change, shards)
         return self._mirror.take(change)
 
-    def _is_to_begin_anew(self, mirror: PlaneMirror) -> bool:
-        """The plane is not the one that the managers have."""
+    def _decide_reload(self, mirror: PlaneMirror) -> bool:
+        """Return whether to request the whole plane now, because it differs from the leader's.
+
+        If so, also record the repair and advance the back-off.
+        """
         now = asyncio.get_running_loop().time()
         if mirror.is_right:
-            self._anew.reset()
-        if mirror.is_right is not False or now < self._anew_at:
+            self._reload_backoff.reset()
+        if mirror.is_right is not False or now < self._next_reload_at:
             return False
-        self._anew_at = now + self._anew.next_s()
+        self._next_reload_at = now + self._reload_backoff.next_s()
         self._repairs.repaired(["this node's view of the swarm's networks"], now)
         return True
 
 
-async def _shards_of(mirror: PlaneMirror) -> Mapping[int, Sequence[Part]]:
+async def _compute_shards(mirror: PlaneMirror) -> Mapping[int, Sequence[Part]]:
     shards: Shards[Part] = Shards()
     for number, part in enumerate(mirror.parts(), 1):
         shards.add(place_of(part), digest_of(part), part)
-        if number % _PORTION_PARTS == 0:
+        if number % _PARTS_PER_BATCH == 0:
             await asyncio.sleep(0)
     return dict(shards)

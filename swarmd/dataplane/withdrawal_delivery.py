@@ -29,30 +29,31 @@ log = logging.getLogger(__name__)
 
 #: A poll is answered after this time at the latest, so that the next one finds a new leader.
 POLL_S: Seconds = 5.0
-#: Pause after a failed poll.
+#: The pause after a failed poll.
 AGAIN_S: Seconds = 1.0
 #: A sender waits this long for the leader before it tries the direct path.
 POST_S: Seconds = 3.0
-#: These keep the answer to a poll within one frame.  A notice holds over a thousand tasks.
+#: The limit on notices in one answer.  With the next limit, it keeps the answer within one frame.
 MOST_NOTICES = 64
+#: The limit on a notice's size, which is enough for over a thousand tasks.
 MOST_NOTICE_BYTES = 32 << 10
 
 
 class Notice(Record, frozen=True, kw_only=True):
     """A withdrawal on its way through the leader."""
 
-    #: in a post, the receiver; in a poll, the sender, from its certificate
+    #: In a post this is the receiver.  In a poll it is the sender, as its certificate names it.
     node_id: NodeID
     withdrawn: Withdrawn
 
 
 class Mailboxes:
-    """The leader's side.  A notice is kept only while its sender waits."""
+    """The leader's mailboxes.  A notice is kept only while its sender waits."""
 
     def __init__(self) -> None:
-        #: of the nodes that poll
+        #: The bell that wakes the poll of each node that polls.
         self._bells: dict[str, Bell] = {}
-        #: set on confirmation → receiver, notice
+        #: The receiver and the notice of each post, keyed by the event that confirms it.
         self._waiting: dict[asyncio.Event, tuple[NodeID, Notice]] = {}
 
     async def post(self, peer: Peer, payload: bytes) -> bytes:
@@ -73,7 +74,7 @@ class Mailboxes:
         return b""
 
     async def poll(self, peer: Peer, payload: bytes) -> bytes:
-        """Take the notices that the peer has applied, and wait for its next ones."""
+        """Confirm the notices that the peer has applied, and wait for its next ones."""
         applied = unpack(payload, frozenset[Notice])
         for confirmed, notice in self._unconfirmed(peer).items():
             if notice in applied:
@@ -97,7 +98,7 @@ class Mailboxes:
 
 
 def _round_robin(notices: Iterable[Notice]) -> list[Notice]:
-    """The notices for one answer.  Senders take turns, so that none can crowd out the others."""
+    """Pick the notices for one answer.  Senders take turns, so that none crowds out the others."""
     by_sender: dict[NodeID, list[Notice]] = {}
     for notice in notices:
         by_sender.setdefault(notice.node_id, []).append(notice)
@@ -106,11 +107,11 @@ def _round_robin(notices: Iterable[Notice]) -> list[Notice]:
 
 
 class Delivery(msgspec.Struct, frozen=True, kw_only=True):
-    """A node's side."""
+    """Sends a node's withdrawals to its peers, and polls its mailbox."""
 
     managers: ConnectionPool
     peers: ConnectionPool
-    #: the leader's address; empty if it is unknown
+    #: Returns the leader's address, or "" if it is unknown.
     leader: Callable[[], str]
     member: Callable[[str], GossipMember | None]
     address_of: Callable[[PlaneNode], str]
@@ -122,10 +123,14 @@ class Delivery(msgspec.Struct, frozen=True, kw_only=True):
         return ip_in(member.address) not in node.addresses
 
     async def tell(self, node: PlaneNode, withdrawn: Withdrawn) -> bytes:
-        """As `withdrawals.Tell`.  Returns the node's reply, which a mailbox does not carry."""
+        """Deliver a withdrawal to a node.  This is a `withdrawals.Tell`.
+
+        Return the node's reply, or b"" if the withdrawal went through its mailbox.
+        """
         address = self.address_of(node)
         if self.is_behind_nat(node):
-            # The leader may be down or older, and the router may forward the port.
+            # If the leader is down or too old, try the direct path: the router may forward the
+            # port.
             with contextlib.suppress(SwarmError, ConnectionError):
                 # A node confirms by returning the notice, and an older one drops other fields.
                 notice = Notice(node_id=node.id, withdrawn=Withdrawn(task_ids=withdrawn.task_ids))

@@ -22,16 +22,17 @@ from swarmd.ports import Seconds
 
 log = logging.getLogger(__name__)
 
-#: Longest wait for a peer, or for its daemon to restart (Swarm always waits 2 s).
+#: The longest wait for a peer, or for its daemon to restart. (Docker Swarm always waits 2 s.)
 TOLD_S: Seconds = 10.0
-#: Longest wait for a host that gossip reports dead.
+#: The longest wait for a host that gossip reports dead.
 DEAD_S: Seconds = 0.5
-#: Pause before a peer is told again.
+#: The pause before a failed announcement is retried.
 AGAIN_S: Seconds = 0.1
 #: Tasks that end within this time after an announcement share the next one.
 _GATHER_S: Seconds = 0.01
 
-#: Tells a peer; returns when its tables are changed.  Raises SwarmError or ConnectionError.
+#: Notifies a peer, and returns once the peer has updated its tables.  Raises SwarmError or
+#: ConnectionError.
 Tell = Callable[[PlaneNode, "Withdrawn"], Awaitable[object]]
 
 
@@ -39,7 +40,8 @@ class Withdrawn(Record, frozen=True, kw_only=True):
     """Tasks of the sending node that must get no new connections."""
 
     task_ids: tuple[TaskID, ...]
-    #: their services; empty if one is unknown, in a mailbox, and from a node older than 0.4
+    #: The tasks' services.  This is empty if any of them is unknown, in a mailbox's notice, and in
+    #: a message from a node older than 0.4.
     service_ids: tuple[ServiceID, ...] = ()
 
 
@@ -51,23 +53,23 @@ class Withdrawals:
     ) -> None:
         self._tell = tell
         self._get_service = get_service
-        #: told in the next round, with the peers of each task
+        #: The tasks to announce in the next batch, each with its peers.
         self._gathered: dict[TaskID, tuple[PlaneNode, ...]] = {}
-        #: tasks that are being told, until all peers have heard of them
+        #: The tasks being announced, each with an event that is set once all peers are done.
         self._pending: dict[TaskID, asyncio.Event] = {}
         self._bell = Bell()
-        #: on the loop's clock: when gossip lost a node
-        self._lost: dict[NodeID, Seconds] = {}
-        #: for whom we wait at the moment, oldest first
+        #: When gossip reported each dead node, on the loop's clock.
+        self._dead_since: dict[NodeID, Seconds] = {}
+        #: The timeouts of the announcements in progress to each node, oldest first.
         self._waits: dict[NodeID, dict[asyncio.Timeout, None]] = {}
 
     def live(self, node_id: NodeID, *, is_alive: bool) -> None:
         """Record gossip's report that a node is alive or dead."""
         if is_alive:
-            self._lost.pop(node_id, None)
+            self._dead_since.pop(node_id, None)
             return
         now = asyncio.get_running_loop().time()
-        self._lost.setdefault(node_id, now)
+        self._dead_since.setdefault(node_id, now)
         for wait in self._waits.get(node_id, ()):
             expire(wait, after_s=DEAD_S)
 
@@ -75,7 +77,7 @@ class Withdrawals:
         """Queue the announcement that these tasks have stopped serving for good."""
         for task_id in task_ids:
             peers = peers_of(plane, task_id)
-            # One that is being told already would lose those who wait for the first telling.
+            # Announcing a pending task again would replace the event that callers are waiting for.
             if peers and task_id not in self._pending:
                 self._gathered[task_id] = peers
                 self._pending[task_id] = asyncio.Event()
@@ -93,18 +95,18 @@ class Withdrawals:
                 await self._bell.wait()
                 gathered = self._gathered
                 self._gathered = {}
-                group.create_task(self._round(gathered))
+                group.create_task(self._announce_batch(gathered))
                 await asyncio.sleep(_GATHER_S)
 
-    async def _round(self, gathered: dict[TaskID, tuple[PlaneNode, ...]]) -> None:
-        told: dict[NodeID, tuple[PlaneNode, list[TaskID]]] = {}
+    async def _announce_batch(self, gathered: dict[TaskID, tuple[PlaneNode, ...]]) -> None:
+        tasks_by_peer: dict[NodeID, tuple[PlaneNode, list[TaskID]]] = {}
         for task_id, peers in gathered.items():
             for peer in peers:
-                told.setdefault(peer.id, (peer, []))[1].append(task_id)
+                tasks_by_peer.setdefault(peer.id, (peer, []))[1].append(task_id)
         try:
             async with asyncio.TaskGroup() as group:
-                for peer, task_ids in told.values():
-                    group.create_task(self._tell_one(peer, self._build_message(task_ids)))
+                for peer, task_ids in tasks_by_peer.values():
+                    group.create_task(self._notify_peer(peer, self._build_message(task_ids)))
         finally:
             for task_id in gathered:
                 self._pending.pop(task_id).set()
@@ -114,15 +116,15 @@ class Withdrawals:
         service_ids = () if None in services else tuple(filter(None, services))
         return Withdrawn(task_ids=tuple(task_ids), service_ids=service_ids)
 
-    async def _tell_one(self, peer: PlaneNode, withdrawn: Withdrawn) -> None:
+    async def _notify_peer(self, peer: PlaneNode, withdrawn: Withdrawn) -> None:
         waits = self._waits.setdefault(peer.id, {})
         reason = "too late"
         began = asyncio.get_running_loop().time()
         try:
-            async with asyncio.timeout(DEAD_S if peer.id in self._lost else TOLD_S) as wait:
+            async with asyncio.timeout(DEAD_S if peer.id in self._dead_since else TOLD_S) as wait:
                 waits[wait] = None
                 while reason:
-                    reason = await self._try(peer, withdrawn, wait, began)
+                    reason = await self._try_to_notify(peer, withdrawn, wait, began)
         except TimeoutError:
             log.info(
                 "a node did not confirm that a task stops",
@@ -131,27 +133,27 @@ class Withdrawals:
         finally:
             del waits[wait]
 
-    async def _try(
+    async def _try_to_notify(
         self, peer: PlaneNode, withdrawn: Withdrawn, wait: asyncio.Timeout, began: Seconds
     ) -> str:
-        """Why the peer was not told, after a pause; empty if it was."""
+        """Notify the peer once, and return "".  After a failure, pause and return the reason."""
         try:
             await self._tell(peer, withdrawn)
         except (SwarmError, ConnectionError) as error:
             if ConnectionRefusedError in (type(error), type(error.__cause__)):
-                wait.reschedule(self._lost.get(peer.id, began) + TOLD_S)
+                wait.reschedule(self._dead_since.get(peer.id, began) + TOLD_S)
             await asyncio.sleep(AGAIN_S)
             return str(error) or type(error).__name__
         return ""
 
 
 def peers_of(plane: DataPlane, task_id: TaskID) -> tuple[PlaneNode, ...]:
-    """Other nodes that may send traffic to a task: those in a network where it has an address."""
-    taking_part = {
+    """Return the other nodes that may send traffic to a task: those that share a network with it."""
+    member_ids = {
         endpoint.node_id
         for network in plane.networks
         if any(endpoint.task_id == task_id for endpoint in network.endpoints)
         for endpoint in network.endpoints
         if endpoint.task_id == NO_TASK and endpoint.node_id != plane.node_id
     }
-    return tuple(node for node in plane.nodes if node.id in taking_part)
+    return tuple(node for node in plane.nodes if node.id in member_ids)

@@ -14,16 +14,17 @@ from swarmd.ports import Seconds
 FORWARD_S: Seconds = 3.0
 _LENGTH = struct.Struct("!H")
 #: The byte whose lower half is the response code (RFC 1035, §4.1.1).
-_RCODE_AT = 3
+_RCODE_OFFSET = 3
 
-#: (packet, servers' addresses, is_tcp) → the answer; None if no server gives one.
+#: A function of (packet, servers' addresses, is_tcp) that returns the answer, or None if no server
+#: gives one.
 Forward = Callable[[bytes, Sequence[str], bool], Awaitable[bytes | None]]
 
 
 async def forward(
     packet: bytes, servers: Sequence[str], is_tcp: bool, *, port: int = 53
 ) -> bytes | None:
-    """Query the servers in order; None if none answers.
+    """Query the servers in order, and return the answer or None if none answers.
 
     After SERVFAIL or REFUSED the next server is tried.  If none does better, the first such
     response is returned.
@@ -43,7 +44,7 @@ async def forward(
 
 
 def _is_failure(answer: bytes) -> bool:
-    return len(answer) > _RCODE_AT and answer[_RCODE_AT] & 0x0F in (SERVFAIL, REFUSED)
+    return len(answer) > _RCODE_OFFSET and answer[_RCODE_OFFSET] & 0x0F in (SERVFAIL, REFUSED)
 
 
 async def _ask_by_tcp(packet: bytes, server: str, port: int) -> bytes:
@@ -60,7 +61,7 @@ async def _ask_by_udp(packet: bytes, server: str, port: int) -> bytes:
     loop = asyncio.get_running_loop()
     answer: asyncio.Future[bytes] = loop.create_future()
     transport, _ = await loop.create_datagram_endpoint(
-        lambda: _Asking(packet[:2], answer), remote_addr=(server, port)
+        lambda: _ResponseWaiter(packet[:2], answer), remote_addr=(server, port)
     )
     try:
         transport.sendto(packet)
@@ -69,18 +70,18 @@ async def _ask_by_udp(packet: bytes, server: str, port: int) -> bytes:
         transport.close()
 
 
-class _Asking(asyncio.DatagramProtocol):
-    """Waits for the answer with the question's number."""
+class _ResponseWaiter(asyncio.DatagramProtocol):
+    """Waits for the response that has the query's id."""
 
-    def __init__(self, number: bytes, answer: asyncio.Future[bytes]) -> None:
-        self._number = number
+    def __init__(self, query_id: bytes, answer: asyncio.Future[bytes]) -> None:
+        self._query_id = query_id
         self._answer = answer
 
     def datagram_received(self, data: bytes, _addr: object) -> None:
-        if data[:2] == self._number and not self._answer.done():
+        if data[:2] == self._query_id and not self._answer.done():
             self._answer.set_result(data)
 
     def error_received(self, exc: Exception) -> None:
-        """The host says at once that nobody listens there."""
+        """Fail at once if the host reports that nothing listens at the server's address."""
         if not self._answer.done():
             self._answer.set_exception(exc)

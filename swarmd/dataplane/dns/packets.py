@@ -21,16 +21,17 @@ SERVFAIL = 2
 NOTIMP = 4
 REFUSED = 5
 
-#: Longest answer by UDP without EDNS, and the longest that needs no fragments (DNS flag day 2020).
+#: The longest answer over UDP without EDNS.
 PLAIN_BYTES = 512
+#: The longest answer over UDP that needs no fragmentation (DNS flag day 2020).
 LONGEST_UDP_BYTES = 1232
 LONGEST_TCP_BYTES = 65535
 
 _HEADER = struct.Struct("!6H")
 _TYPE_AND_CLASS = struct.Struct("!2H")
-#: type, class, TTL, length of the data
+#: A record's type, class, TTL and data length.
 _RECORD = struct.Struct("!HHIH")
-#: priority, weight, port
+#: An SRV record's priority, weight and port.
 _SERVER = struct.Struct("!3H")
 _IN = 1
 _OPT = 41
@@ -41,31 +42,31 @@ _RECURSION = 0x0080
 _OPCODE = 0x7800
 _RECURSION_DESIRED = 0x0100
 _POINTER = 0xC0
-#: A name that points back to the question's.
+#: A compressed name that points to the name in the question.
 _QUESTION_NAME = b"\xc0\x0c"
 #: A query for the root's name servers.  Every server answers or refuses it at once, which shows
 #: that it is reachable.
 ARE_YOU_THERE = (
     _HEADER.pack(1, _RECURSION_DESIRED, 1, 0, 0, 0) + b"\0" + _TYPE_AND_CLASS.pack(2, _IN)
 )
-_LONGEST_LABEL = 63
-_LONGEST_NAME = 255
-#: Records besides the question that are looked at; a question has one or two.
-_MOST_RECORDS = 8
+_MAX_LABEL_BYTES = 63
+_MAX_NAME_BYTES = 255
+#: The limit on records besides the question.  A normal query has one or two.
+_MAX_RECORDS = 8
 
 
 class Query(msgspec.Struct, frozen=True, kw_only=True):
     """A parsed DNS query."""
 
     id: int
-    #: the query's flags that the response repeats: opcode, recursion desired
+    #: The flags that the response repeats: the opcode and "recursion desired".
     flags: int = 0
-    #: if not NOERROR, the query can only be answered with this error
+    #: Unless this is NOERROR, the query can only be answered with this error.
     rcode: int = NOERROR
-    #: lower case, without the last dot; a dot within a label is written `\\.`
+    #: The name in lower case, without the last dot.  A dot within a label is written `\\.`.
     name: str = ""
     kind: int = 0
-    #: the question section as it came, to be repeated
+    #: The question section as it was received, which the response repeats.
     question: bytes = b""
     #: the largest UDP response that the client accepts, in bytes
     longest: int = PLAIN_BYTES
@@ -75,9 +76,9 @@ class Query(msgspec.Struct, frozen=True, kw_only=True):
 class Answer(msgspec.Struct, frozen=True):
     """The records of a response: addresses, the name for a PTR query, or servers."""
 
-    #: of both families
+    #: IPv4 and IPv6 addresses.
     addresses: tuple[str, ...] = ()
-    #: the name for a reverse lookup; empty for none; an invalid name is left out
+    #: The name for a reverse lookup, if any.  An invalid name is left out of the response.
     pointer: str = ""
     #: (name, port) for an SRV query, all of one priority and weight
     servers: tuple[tuple[str, int], ...] = ()
@@ -87,17 +88,17 @@ NOTHING = Answer()
 
 
 def read(packet: bytes) -> Query | None:
-    """Parse a query; None for responses and for packets too short to answer."""
+    """Parse a query.  Return None for responses and for packets too short to answer."""
     if len(packet) < _HEADER.size:
         return None
-    number, flags, questions, *records = _HEADER.unpack_from(packet)
+    query_id, flags, questions, *records = _HEADER.unpack_from(packet)
     if flags & _RESPONSE:
         return None
-    query = Query(id=number, flags=flags & (_OPCODE | _RECURSION_DESIRED))
+    query = Query(id=query_id, flags=flags & (_OPCODE | _RECURSION_DESIRED))
     if flags & _OPCODE:
         return msgspec.structs.replace(query, rcode=NOTIMP)
     broken = msgspec.structs.replace(query, rcode=FORMERR)
-    if questions != 1 or sum(records) > _MOST_RECORDS:
+    if questions != 1 or sum(records) > _MAX_RECORDS:
         return broken
     try:
         return _read_body(query, packet, sum(records))
@@ -113,7 +114,7 @@ def write(query: Query, rcode: int, answer: "Answer", *, ttl_s: int, longest: in
     """
     records = [
         _QUESTION_NAME + _RECORD.pack(kind, _IN, ttl_s, len(data)) + data
-        for kind, data in _data(answer)
+        for kind, data in _encode_record_data(answer)
         if query.kind in (kind, ANY)
     ]
     edns = b"\0" + _RECORD.pack(_OPT, LONGEST_UDP_BYTES, 0, 0) if query.has_edns else b""
@@ -132,8 +133,8 @@ def write(query: Query, rcode: int, answer: "Answer", *, ttl_s: int, longest: in
     return header + query.question + b"".join(kept) + edns
 
 
-def _data(answer: "Answer") -> Iterator[tuple[int, bytes]]:
-    """(type, data) of each record."""
+def _encode_record_data(answer: "Answer") -> Iterator[tuple[int, bytes]]:
+    """Yield the type and the encoded data of each record."""
     for ip in map(ipaddress.ip_address, answer.addresses):
         yield (A if ip.version == 4 else AAAA), ip.packed
     if name := _encode_name(answer.pointer):
@@ -144,25 +145,28 @@ def _data(answer: "Answer") -> Iterator[tuple[int, bytes]]:
 
 
 def _encode_name(text: str) -> bytes:
-    """Uncompressed, as SRV records need it; empty for an invalid name."""
+    """Encode a name uncompressed, as SRV records require.  Return b"" for an invalid name."""
     labels = [label.encode() for label in text.split(".")]
-    if not all(0 < len(label) <= _LONGEST_LABEL for label in labels):
+    if not all(0 < len(label) <= _MAX_LABEL_BYTES for label in labels):
         return b""
     name = b"".join(bytes([len(label)]) + label for label in labels) + b"\0"
-    return name if len(name) <= _LONGEST_NAME else b""
+    return name if len(name) <= _MAX_NAME_BYTES else b""
 
 
 def _read_body(query: Query, packet: bytes, count: int) -> Query:
-    """Raises ValueError, IndexError or struct.error if the message is not what it says."""
+    """Parse the question and the `count` records after it.
+
+    Raises ValueError, IndexError or struct.error if the message is malformed.
+    """
     name, end = _read_name(packet, _HEADER.size)
-    kind, group = _TYPE_AND_CLASS.unpack_from(packet, end)
+    kind, dns_class = _TYPE_AND_CLASS.unpack_from(packet, end)
     end += _TYPE_AND_CLASS.size
     found = msgspec.structs.replace(
         query,
         name=name,
         kind=kind,
         question=packet[_HEADER.size : end],
-        rcode=NOERROR if group == _IN else REFUSED,
+        rcode=NOERROR if dns_class == _IN else REFUSED,
     )
     for _ in range(count):
         end = _skip_name(packet, end)
@@ -177,23 +181,23 @@ def _read_body(query: Query, packet: bytes, count: int) -> Query:
 
 
 def _read_name(packet: bytes, start: int) -> tuple[str, int]:
-    """(name, offset behind it).  A question's name has nothing to point back to."""
+    """Return the question's name, which is never compressed, and the offset after it."""
     labels = []
     end = start
     while (length := packet[end]) != 0:
         label = packet[end + 1 : end + 1 + length]
-        if length > _LONGEST_LABEL or len(label) < length:
+        if length > _MAX_LABEL_BYTES or len(label) < length:
             raise ValueError("no label")
         labels.append(label.decode("latin-1").lower().replace(".", "\\."))
         end += 1 + length
     end += 1
-    if end - start > _LONGEST_NAME:
+    if end - start > _MAX_NAME_BYTES:
         raise ValueError("the name is too long")
     return ".".join(labels), end
 
 
 def _skip_name(packet: bytes, start: int) -> int:
-    """The offset behind a name that may end in a pointer."""
+    """Return the offset after a name that may end in a compression pointer."""
     end = start
     while (length := packet[end]) != 0:
         if length >= _POINTER:

@@ -26,9 +26,11 @@ async def is_answered(address: str, *, port: int = RESOLVER_PORT) -> bool:
         with contextlib.ExitStack() as on_failure:
             sock = on_failure.enter_context(overlay_socket(address, socket.SOCK_DGRAM))
             sock.connect((address, port))
-            transport, _ = await loop.create_datagram_endpoint(lambda: _Asking(answered), sock=sock)
+            transport, _ = await loop.create_datagram_endpoint(
+                lambda: _ResponseWaiter(answered), sock=sock
+            )
             on_failure.pop_all()
-    except OSError:  # no way there
+    except OSError:  # There is no route to the address.
         return False
     try:
         for _ in range(_TRIES):
@@ -42,7 +44,7 @@ async def is_answered(address: str, *, port: int = RESOLVER_PORT) -> bool:
         transport.close()
 
 
-class _Asking(asyncio.DatagramProtocol):
+class _ResponseWaiter(asyncio.DatagramProtocol):
     """Waits for any answer."""
 
     def __init__(self, answered: asyncio.Event) -> None:
@@ -52,6 +54,6 @@ class _Asking(asyncio.DatagramProtocol):
         self._answered.set()
 
     def error_received(self, exc: Exception) -> None:
-        """The other host says that nobody listens; other errors are this host's own."""
+        """Count a refusal by the other host as an answer.  Other errors arise on this host."""
         if isinstance(exc, ConnectionRefusedError):
             self._answered.set()

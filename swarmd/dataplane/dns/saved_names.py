@@ -18,7 +18,7 @@ _MIN_SAVE_INTERVAL_S: Seconds = 1.0
 
 
 class SavedNames:
-    """Resumes the previous daemon's names, if they are readable, and keeps the saved ones current."""
+    """Restores the previous daemon's names, if they are readable, and saves each change."""
 
     def __init__(
         self, resolver: Resolver, standby: StandbyResolver | None, node_id: NodeID

@@ -1,8 +1,8 @@
 """The node's resolver, on the node's own address in each of its networks.
 
-The first answer to a task is held until its VIP table is written, at most a second: then a name that
-resolves has a working VIP behind it.  It is never silent: a container whose server does not answer
-waits four seconds before it asks the next.
+The first answer to a task is held for up to a second, until the task's VIP table is written.  That
+way a name that resolves has a working VIP behind it.  The resolver answers every query, because a
+container whose server does not answer waits four seconds before it asks the next one.
 """
 
 import asyncio
@@ -37,20 +37,20 @@ from swarmd.ports.resolver import Listen, Listening, Send
 
 log = logging.getLogger(__name__)
 
-#: A name may stand for another task within this time.
+#: The TTL is short because a name may resolve to another task at any time.
 TTL_S = 1
-#: Longest that a first answer is held.
+#: The longest time for which a task's first answer is held.
 HOLD_S: Seconds = 1.0
-#: Answers held at once; more are given without waiting.
-_MOST_HELD = 256
-#: Questions handed on at once; more are refused.
-_MOST_FORWARDED = 256
-#: Pause before an address that another program uses is tried again.
-_AGAIN_S = 30.0
+#: The limit on answers held at once.  Further answers are sent without waiting.
+_MAX_HELD = 256
+#: The limit on queries being forwarded at once.  Further queries are refused.
+_MAX_FORWARDED = 256
+#: The pause before binding is tried again at an address that another program uses.
+_BIND_RETRY_INTERVAL_S = 30.0
 
 
 class _Question(msgspec.Struct, frozen=True):
-    """A question, and what its answer must know."""
+    """A query, with the details of its arrival that the answer depends on."""
 
     packet: bytes
     query: Query
@@ -59,7 +59,7 @@ class _Question(msgspec.Struct, frozen=True):
     is_tcp: bool
 
     def reply(self, found: Found) -> bytes:
-        """The message that answers it."""
+        """Encode the response to this query."""
         longest = LONGEST_TCP_BYTES if self.is_tcp else self.query.longest
         return write(self.query, found.rcode, found.answer, ttl_s=TTL_S, longest=longest)
 
@@ -69,12 +69,12 @@ class Known(Record, frozen=True, kw_only=True):
 
     plane: DataPlane
     servers: tuple[str, ...] = ()
-    #: see `Resolver.leave_to_users`
+    #: The tasks that have their own name servers.  See `Resolver.leave_to_users`.
     left: tuple[TaskID, ...] = ()
 
 
 def own_addresses(plane: DataPlane) -> tuple[str, ...]:
-    """Where the node's resolver listens: one address for each bridge and family."""
+    """Return the addresses at which the resolver listens, one for each bridge and family."""
     bridges = (
         gateway for network in plane.networks for gateway in gateways(network, plane.node_id)
     )
@@ -93,31 +93,31 @@ class Resolver:
         port: int = RESOLVER_PORT,
         servers: Callable[[], Sequence[str]] = tuple,
     ) -> None:
-        #: returns when a task's VIP table is written
+        #: Waits until a task's VIP table is written.
         self._written = written
         self._listen = listen
         self._forward = forward
-        #: the host's, asked for names that are none of ours
+        #: Returns the host's name servers, which are asked for names outside the swarm.
         self._servers = servers
-        #: tasks for which they are not asked
-        self._left: frozenset[TaskID] = frozenset()
+        #: The tasks whose queries are not forwarded to the host's name servers.
+        self._tasks_with_own_servers: frozenset[TaskID] = frozenset()
         self._port = port
         self._plane: DataPlane | None = None
         self._zone = NO_ZONE
         self._zones = Zones()
-        #: the node's own, one per network and family
+        #: The node's own addresses, one per network and family.
         self._addresses: tuple[str, ...] = ()
-        #: those at which it does not listen, and why
+        #: The addresses that could not be bound, each with the reason.
         self._unbound: dict[str, str] = {}
         self._bell = Bell()
         self._group: asyncio.TaskGroup | None = None
-        #: tasks that had their first answer
-        self._greeted: set[TaskID] = set()
-        self._held = 0
-        #: questions handed on at once
-        self._forwarded = 0
-        #: rises with each answer that a client chooses from
-        self._turn = 0
+        #: The tasks that have had their first answer.
+        self._answered_tasks: set[TaskID] = set()
+        self._held_count = 0
+        #: The number of queries that are being forwarded.
+        self._forwarded_count = 0
+        #: How far the addresses in an answer are rotated.  It rises with each A query.
+        self._rotation = 0
 
     def follow(self, plane: DataPlane) -> None:
         """Set the newest data plane, which must exclude backends known to be dead."""
@@ -125,27 +125,27 @@ class Resolver:
             return
         self._plane = plane
         self._zone = self._zones.of(plane)
-        self._greeted &= {asker.task_id for asker in self._zone.askers.values()}
+        self._answered_tasks &= {asker.task_id for asker in self._zone.askers.values()}
         self._addresses = own_addresses(plane)
         self._bell.ring()
 
     @property
     def known(self) -> Known | None:
-        """What a successor needs; None if no container could ask."""
+        """The state that a successor needs, or None if this node has no container that could ask."""
         if self._plane is None or not self._zone.askers:
             return None
-        left = tuple(sorted(self._left))
+        left = tuple(sorted(self._tasks_with_own_servers))
         return Known(plane=self._plane, servers=tuple(self._servers()), left=left)
 
     def resume(self, known: Known) -> None:
         """Answer as a predecessor did, until there is a newer data plane."""
         self.follow(known.plane)
         self.leave_to_users(known.left)
-        self._greeted = {asker.task_id for asker in self._zone.askers.values()}
+        self._answered_tasks = {asker.task_id for asker in self._zone.askers.values()}
 
     def leave_to_users(self, task_ids: Iterable[TaskID]) -> None:
         """Set the tasks with their own name servers, which the engine asks after a REFUSED."""
-        self._left = frozenset(task_ids)
+        self._tasks_with_own_servers = frozenset(task_ids)
 
     @property
     def warnings(self) -> tuple[str, ...]:
@@ -162,16 +162,16 @@ class Resolver:
             async with asyncio.TaskGroup() as group:
                 self._group = group
                 while True:
-                    is_whole = await self._bind(bound)
-                    await self._bell.wait(None if is_whole else _AGAIN_S)
+                    is_all_bound = await self._bind(bound)
+                    await self._bell.wait(None if is_all_bound else _BIND_RETRY_INTERVAL_S)
         finally:
             self._group = None
             for listening in bound.values():
                 listening.close()
 
     async def _bind(self, bound: dict[str, Listening]) -> bool:
-        """Listen on every address of ours and on no other; False if one could not be bound."""
-        for address in [a for a in bound if a not in self._addresses]:
+        """Listen on exactly the node's current addresses.  Return False if one cannot be bound."""
+        for address in [old for old in bound if old not in self._addresses]:
             bound.pop(address).close()
         unbound = {}
         for address in self._addresses:
@@ -192,11 +192,11 @@ class Resolver:
         if query is None:
             return
         asker = self._zone.askers.get(source)
-        is_first = asker is not None and asker.task_id not in self._greeted
-        if asker is None or not is_first or self._group is None or self._held >= _MOST_HELD:
+        is_first = asker is not None and asker.task_id not in self._answered_tasks
+        if asker is None or not is_first or self._group is None or self._held_count >= _MAX_HELD:
             self._send(_Question(packet, query, source, is_tcp), send)
             return
-        self._held += 1
+        self._held_count += 1
         question = _Question(packet, query, source, is_tcp)
         self._group.create_task(self._hold(asker.task_id, question, send))
 
@@ -210,35 +210,35 @@ class Resolver:
                 extra={"task": task_id},
             )
         finally:
-            self._held -= 1
-        self._greeted.add(task_id)
+            self._held_count -= 1
+        self._answered_tasks.add(task_id)
         self._send(question, send)
 
     def _send(self, question: _Question, send: Send) -> None:
-        found = self._found(question)
+        found = self._look_up(question)
         reply = question.reply(found)
         asker = self._zone.askers.get(question.source)
-        is_foreign = found.rcode == REFUSED and asker is not None and asker.is_outward
-        servers = self._servers() if is_foreign else ()
-        is_left = asker is not None and asker.task_id in self._left
-        has_room = self._group is not None and self._forwarded < _MOST_FORWARDED
-        if not servers or is_left or not has_room:
+        is_external = found.rcode == REFUSED and asker is not None and asker.is_outward
+        servers = self._servers() if is_external else ()
+        has_own_servers = asker is not None and asker.task_id in self._tasks_with_own_servers
+        has_room = self._group is not None and self._forwarded_count < _MAX_FORWARDED
+        if not servers or has_own_servers or not has_room:
             send(reply)
             return
         assert self._group is not None
-        self._forwarded += 1
-        self._group.create_task(self._hand_on(question, servers, reply, send))
+        self._forwarded_count += 1
+        self._group.create_task(self._forward_and_send(question, servers, reply, send))
 
-    async def _hand_on(
+    async def _forward_and_send(
         self, question: _Question, servers: Sequence[str], refusal: bytes, send: Send
     ) -> None:
         try:
             answer = await self._forward(question.packet, servers, question.is_tcp)
         finally:
-            self._forwarded -= 1
+            self._forwarded_count -= 1
         send(refusal if answer is None else answer)
 
-    def _found(self, question: _Question) -> Found:
+    def _look_up(self, question: _Question) -> Found:
         query = question.query
         if query.rcode != NOERROR:
             return Found(query.rcode)
@@ -247,6 +247,8 @@ class Resolver:
         if query.kind == SRV:
             return resolve_srv(self._zone, question.source, query.name)
         found = resolve(self._zone, question.source, query.name)
-        # Clients ask for both families in turn: counting both, each would see every second order.
-        self._turn += query.kind == A
-        return Found(found.rcode, Answer(turned(found.answer.addresses, self._turn)))
+        # Clients send an A and an AAAA query in turn.  If both counted, each family would see only
+        # every second rotation.
+        if query.kind == A:
+            self._rotation += 1
+        return Found(found.rcode, Answer(turned(found.answer.addresses, self._rotation)))

@@ -14,11 +14,12 @@ from swarmd.ports.resolver import Answer, Listening
 
 #: linux/in.h; Python's socket module does not name it.
 _IP_FREEBIND = 15
-#: A connection that asks nothing is closed after this, and no more than so many are open at once.
+#: A connection that sends nothing for this long is closed.
 _IDLE_S = 10.0
-_MOST_CONNECTIONS = 128
-#: Bytes of answers that wait in a connection whose client does not read.
-_MOST_PENDING_BYTES = 256 * 1024
+#: The limit on TCP connections that are open at once.
+_MAX_CONNECTIONS = 128
+#: A connection is closed if its client leaves more than this unread.
+_MAX_PENDING_BYTES = 256 * 1024
 _LENGTH = struct.Struct("!H")
 
 Pair = tuple[socket.socket, socket.socket]
@@ -32,7 +33,7 @@ class _Listening:
         self._streams = streams
 
     def close(self) -> None:
-        """Questions under way get no answer."""
+        """Close both sockets.  Queries in progress get no answer."""
         self._datagrams.close()
         self._streams.close()
 
@@ -43,10 +44,10 @@ async def listen(address: str, port: int, answer: Answer) -> Listening:
 
 
 def bound_pair(address: str, port: int) -> Pair:
-    """The TCP and the UDP socket.  Raises OSError if the port is in use."""
-    stream = _bound(address, port, socket.SOCK_STREAM)
+    """Bind and return a TCP and a UDP socket.  Raises OSError if the port is in use."""
+    stream = _bind_socket(address, port, socket.SOCK_STREAM)
     try:
-        return stream, _bound(address, port, socket.SOCK_DGRAM)
+        return stream, _bind_socket(address, port, socket.SOCK_DGRAM)
     except OSError:
         stream.close()
         raise
@@ -61,13 +62,13 @@ async def serve(pair: Pair, answer: Answer) -> Listening:
     return _Listening(datagrams, streams)
 
 
-def _bound(address: str, port: int, kind: socket.SocketKind) -> socket.socket:
+def _bind_socket(address: str, port: int, kind: socket.SocketKind) -> socket.socket:
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
     bound = socket.socket(family, kind)
     try:
         bound.setblocking(False)
         bound.setsockopt(socket.IPPROTO_IP, _IP_FREEBIND, 1)
-        # Shared with `standby`.  The kernel allows that only to sockets of the same user.
+        # The port is shared with `standby`.  The kernel allows that only for the same user.
         bound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
         if kind is socket.SOCK_STREAM:
             bound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -79,14 +80,14 @@ def _bound(address: str, port: int, kind: socket.SocketKind) -> socket.socket:
 
 
 class _Datagrams(asyncio.DatagramProtocol):
-    """Each datagram is a question."""
+    """Serves queries over UDP, one in each datagram."""
 
     def __init__(self, answer: Answer) -> None:
         self._answer = answer
         self._transport: asyncio.DatagramTransport | None = None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        # Not asked by isinstance: uvloop's transports are none of asyncio's classes.
+        # An isinstance check would fail, because uvloop's transports do not subclass asyncio's.
         self._transport = cast(asyncio.DatagramTransport, transport)
 
     def datagram_received(self, packet: bytes, source: tuple[str, int]) -> None:
@@ -109,7 +110,7 @@ def take_packets(buffer: bytearray) -> Iterator[bytes]:
 
 
 class _Stream(asyncio.Protocol):
-    """Questions with their length before them (RFC 1035, §4.2.2)."""
+    """Serves queries over TCP, where each has a length prefix (RFC 1035, §4.2.2)."""
 
     def __init__(self, answer: Answer, connections: "set[_Stream]") -> None:
         self._answer = answer
@@ -123,10 +124,10 @@ class _Stream(asyncio.Protocol):
         self._transport = cast(asyncio.Transport, transport)
         self._source = str(transport.get_extra_info("peername")[0])
         self._connections.add(self)
-        if len(self._connections) > _MOST_CONNECTIONS:
+        if len(self._connections) > _MAX_CONNECTIONS:
             self._transport.abort()
         else:
-            self._wait()
+            self._restart_idle_timer()
 
     def connection_lost(self, _: Exception | None) -> None:
         self._connections.discard(self)
@@ -135,7 +136,7 @@ class _Stream(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         self._buffer += data
-        self._wait()
+        self._restart_idle_timer()
         for packet in take_packets(self._buffer):
             self._answer(packet, self._source, self._send, is_tcp=True)
 
@@ -144,11 +145,11 @@ class _Stream(asyncio.Protocol):
         if transport is None or transport.is_closing():
             return
         transport.write(_LENGTH.pack(len(reply)) + reply)
-        if transport.get_write_buffer_size() > _MOST_PENDING_BYTES:
+        if transport.get_write_buffer_size() > _MAX_PENDING_BYTES:
             transport.abort()
 
-    def _wait(self) -> None:
-        """Close the connection unless something comes."""
+    def _restart_idle_timer(self) -> None:
+        """Close the connection unless more data arrives within `_IDLE_S`."""
         assert self._transport is not None
         if self._idle is not None:
             self._idle.cancel()

@@ -5,8 +5,8 @@ After a crash, systemd does.  The next daemon begins with the same file, so it n
 take over.  Both can listen at once.
 
 The process ends soon after another daemon has opened gossip's port, which every version does.  An
-older one cannot share the resolver's port, and takes it afterwards.  The process also ends when the
-swarm's bridges are gone.
+older daemon cannot share the resolver's port, and binds it once this process has ended.  The
+process also ends when the swarm's bridges are gone.
 """
 
 import asyncio
@@ -25,20 +25,20 @@ from swarmd.ports import Kernel
 from swarmd.ports.resolver import Answer, Listening
 from swarmd.wire.packed import unpack
 
-#: Between two looks for a successor, and from the first sight of one to the end.
-_LOOK_S = 1.0
+#: The interval between checks for a new daemon, and the time to keep serving once one is seen.
+_CHECK_INTERVAL_S = 1.0
 
 
 class Standby:
-    """The daemon's side.  `path` must not outlive a reboot."""
+    """The daemon's handle on the standby process.  `path` must not outlive a reboot."""
 
     def __init__(self, kernel: Kernel, path: Path) -> None:
         self._kernel = kernel
         self._path = path
 
     async def start(self, known: bytes) -> None:
-        """As `StandbyResolver.start`."""
-        if await is_shutting_down(self._kernel):  # it would end with the daemon
+        """Save the names and start the process.  Implements `StandbyResolver.start`."""
+        if await is_shutting_down(self._kernel):  # The process would end together with the daemon.
             return
         self.save(known)
         description = "Names of the swarm's services while swarmd is stopped"
@@ -47,7 +47,7 @@ class Standby:
         )
 
     def save(self, known: bytes) -> None:
-        """As `StandbyResolver.save`."""
+        """Write the names atomically, or delete them if empty.  Implements `StandbyResolver.save`."""
         if not known:
             self._path.unlink(missing_ok=True)
             return
@@ -58,7 +58,7 @@ class Standby:
         draft.replace(self._path)
 
     def take(self) -> bytes:
-        """As `StandbyResolver.take`."""
+        """Return the saved names and delete their file.  Implements `StandbyResolver.take`."""
         try:
             return self._path.read_bytes()
         except OSError:
@@ -70,8 +70,9 @@ class Standby:
 
 def start(path: Path, *, is_after_crash: bool = False) -> None:
     """Listen, and go into the background.  Raises OSError."""
-    if (before := _gossiping()) and is_after_crash:
-        return  # the next daemon was quicker
+    before = _list_gossip_sockets()
+    if before and is_after_crash:
+        return  # The next daemon is already running.
     known = unpack(path.read_bytes(), Known)
     pairs = {address: bound_pair(address, RESOLVER_PORT) for address in own_addresses(known.plane)}
     detach()
@@ -88,13 +89,13 @@ async def _serve(known: Known, pairs: dict[str, Pair], before: set[str]) -> None
         running = group.create_task(resolver.run())
         is_needed = True
         while is_needed:
-            is_needed = _gossiping() <= before and _has_bridges()
-            await asyncio.sleep(_LOOK_S)
+            is_needed = _list_gossip_sockets() <= before and _has_bridges()
+            await asyncio.sleep(_CHECK_INTERVAL_S)
         running.cancel()
 
 
-def _gossiping() -> set[str]:
-    """The inodes of the sockets at gossip's port."""
+def _list_gossip_sockets() -> set[str]:
+    """Return the inodes of the UDP sockets that are bound to gossip's port."""
     tables = (path for name in ("udp", "udp6") if (path := Path("/proc/net", name)).exists())
     rows = (line.split() for path in tables for line in path.read_text().splitlines())
     return {row[9] for row in rows if row[1].endswith(f":{GOSSIP_PORT:04X}")}

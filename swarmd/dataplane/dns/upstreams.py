@@ -10,28 +10,29 @@ from collections.abc import Iterator
 
 import msgspec
 
-#: Where dockerd looks unless it is told otherwise.
+#: The default path of dockerd's configuration.
 ENGINE_CONFIG = "/etc/docker/daemon.json"
-#: A resolver of glibc looks at no more.
-_MOST = 3
-#: What a resolver of glibc asks if nothing is said (resolv.conf(5)).
-_UNSAID = "127.0.0.1"
+#: glibc's resolver uses no more name servers than this.
+_MAX_SERVERS = 3
+#: glibc's resolver asks this server if resolv.conf names none (resolv.conf(5)).
+_DEFAULT_SERVER = "127.0.0.1"
 
 
 class Upstreams(msgspec.Struct, frozen=True):
     """The host's name servers and resolver options."""
 
-    #: in the host's order
+    #: The servers to ask, in the host's order.
     servers: tuple[str, ...] = ()
-    #: of resolvers: `timeout:1`
+    #: Resolver options, such as `timeout:1`.
     options: tuple[str, ...] = ()
-    #: others that the host asks: those behind systemd-resolved, or the host's own beside the engine's
+    #: Other servers that the host asks: those behind systemd-resolved, or those in resolv.conf if
+    #: the engine has its own.
     others: tuple[str, ...] = ()
 
     @property
     def reachable(self) -> tuple[str, ...]:
         """The name servers that containers can reach."""
-        return _reachable(self.servers) or _reachable(self.others)[:_MOST]
+        return _filter_reachable(self.servers) or _filter_reachable(self.others)[:_MAX_SERVERS]
 
     @property
     def needed(self) -> tuple[str, ...]:
@@ -39,8 +40,8 @@ class Upstreams(msgspec.Struct, frozen=True):
         return (*self.servers, *self.others)
 
 
-def _reachable(servers: tuple[str, ...]) -> tuple[str, ...]:
-    """Cluster networks have no IPv6."""
+def _filter_reachable(servers: tuple[str, ...]) -> tuple[str, ...]:
+    """Return the servers that containers can reach: IPv4 addresses other than loopback."""
     addresses = ((server, ipaddress.ip_address(server)) for server in servers)
     return tuple(
         server for server, address in addresses if address.version == 4 and not address.is_loopback
@@ -61,11 +62,13 @@ def upstreams(resolv_conf: str, engine_config: str = "", *behind: str) -> Upstre
         engine = msgspec.json.decode(engine_config or "{}", type=_EngineConfig)
     except (msgspec.DecodeError, UnicodeError):
         engine = _EngineConfig()  # the engine itself would not start with it
-    named = [server for server in engine.dns if _is_address(server)]
-    said = _servers(resolv_conf)
-    options = [word for words in _lines(resolv_conf, "options") for word in words]
-    servers = tuple(named or said[:_MOST] or [_UNSAID])
-    others = dict.fromkeys(server for text in (resolv_conf, *behind) for server in _servers(text))
+    engine_servers = [server for server in engine.dns if _is_address(server)]
+    host_servers = _parse_servers(resolv_conf)
+    options = [word for words in _parse_lines(resolv_conf, "options") for word in words]
+    servers = tuple(engine_servers or host_servers[:_MAX_SERVERS] or [_DEFAULT_SERVER])
+    others = dict.fromkeys(
+        server for text in (resolv_conf, *behind) for server in _parse_servers(text)
+    )
     return Upstreams(
         servers=servers,
         options=engine.dns_opts or tuple(options),
@@ -73,12 +76,12 @@ def upstreams(resolv_conf: str, engine_config: str = "", *behind: str) -> Upstre
     )
 
 
-def _servers(resolv_conf: str) -> list[str]:
-    return [words[0] for words in _lines(resolv_conf, "nameserver") if _is_address(words[0])]
+def _parse_servers(resolv_conf: str) -> list[str]:
+    return [words[0] for words in _parse_lines(resolv_conf, "nameserver") if _is_address(words[0])]
 
 
-def _lines(resolv_conf: str, keyword: str) -> Iterator[list[str]]:
-    """What follows the keyword, where anything does."""
+def _parse_lines(resolv_conf: str, keyword: str) -> Iterator[list[str]]:
+    """Yield the arguments of each line that starts with `keyword` and has any."""
     for line in resolv_conf.splitlines():
         words = line.split()
         if len(words) >= 2 and words[0] == keyword:

@@ -1,14 +1,14 @@
 """Resolves names of services and tasks within the networks of the querying container.
 
 The engine's own resolver in each container, 127.0.0.11, asks the node's resolver from inside the
-container's network namespace; so the source address tells who asks.  A name is looked for in that
-task's networks, in their order; the ingress network has no names, since it joins what users keep
-apart.
+container's network namespace, so the source address identifies the task.  A name is looked up in
+that task's networks, in their order.  The ingress network has no names, because it connects
+services that users keep apart.
 
-A stack's own services come first: what is called `db` in several stacks is, for a task of one of
-them, its own.  Other names that services share stand for all of them.
+A stack's own services come first: if several stacks have a service `db`, a task in one of them
+resolves `db` to that stack's service.  Other names that services share resolve to all of them.
 
-Each name may be followed by the network's.
+Each name may have the network's name as a suffix, as in `db.backend`.
 """
 
 import ipaddress
@@ -28,10 +28,10 @@ from swarmd.model.networking.dataplane_diff import (
     tasks_here,
 )
 
-#: Where names of IPv4 addresses are asked for (RFC 1035, §3.5).
+#: The domain for reverse lookups of IPv4 addresses (RFC 1035, §3.5).
 _REVERSE = ".in-addr.arpa"
 _REVERSE6 = re.compile(r"((?:[0-9a-f]\.){32})ip6\.arpa")
-#: `_http._tcp.web`
+#: Matches the name in an SRV query, such as `_http._tcp.web`.
 _SRV_NAME = re.compile(r"_([^.]+)\._([a-z]+)\.(.+)")
 
 
@@ -42,14 +42,14 @@ class Asker(msgspec.Struct, frozen=True):
     networks: tuple[NetworkID, ...]
     #: the task's stack, or empty
     stack: str = ""
-    #: it has a network that leads out of the cluster
+    #: Whether the task has a network that leads out of the cluster.
     is_outward: bool = True
 
 
 class Zone(msgspec.Struct, frozen=True):
     """All names in one node's networks, and the tasks that may query them."""
 
-    #: by address
+    #: The tasks of this node, by address.
     askers: Mapping[str, Asker]
     networks: Mapping[NetworkID, NetworkNames]
 
@@ -64,7 +64,7 @@ class Found(msgspec.Struct, frozen=True):
     """
 
     rcode: int
-    #: without addresses: a service without tasks
+    #: The answer has no addresses if the name belongs to a service without tasks.
     answer: Answer = NOTHING
 
 
@@ -77,41 +77,44 @@ class Zones:
         self._zone = NO_ZONE
 
     def of(self, plane: DataPlane) -> Zone:
-        """The zone of a node."""
+        """Return the zone for a node's newest plane."""
         before = self._plane
         askers = self._zone.askers
         networks = self._zone.networks
         # The records are changed in place, so after an exception the next call must start anew.
         self._plane = DataPlane()
         self._zone = NO_ZONE
-        is_same = has_same_networks(before, plane)
-        if not is_same:
-            networks = _networks(plane, networks)
-        for (service_id, network_id), _, now in changed_memberships(before, plane):
+        is_same_networks = has_same_networks(before, plane)
+        if not is_same_networks:
+            networks = _index_networks(plane, networks)
+        for (service_id, network_id), _, membership in changed_memberships(before, plane):
             if network_id in networks:
-                networks[network_id].set(service_id, now)
+                networks[network_id].set(service_id, membership)
         here = tasks_here(self._here, before, plane)
-        if not is_same or here is not self._here:
-            askers = _askers(plane, here)
+        if not is_same_networks or here is not self._here:
+            askers = _index_askers(plane, here)
         self._plane = plane
         self._here = here
         self._zone = Zone(askers, networks)
         return self._zone
 
 
-def _networks(
+def _index_networks(
     plane: DataPlane, known: Mapping[NetworkID, NetworkNames]
 ) -> dict[NetworkID, NetworkNames]:
-    """New or changed networks begin without records."""
-    bare = (msgspec.structs.replace(n, endpoints=()) for n in plane.networks if not n.is_ingress)
-    return {
-        n.id: known[n.id] if n.id in known and known[n.id].network == n else NetworkNames(n)
-        for n in bare
-    }
+    """Return the names of each network.  New or changed networks begin without records."""
+    networks = {}
+    for network in plane.networks:
+        if network.is_ingress:
+            continue
+        bare = msgspec.structs.replace(network, endpoints=())
+        is_unchanged = bare.id in known and known[bare.id].network == bare
+        networks[bare.id] = known[bare.id] if is_unchanged else NetworkNames(bare)
+    return networks
 
 
-def _askers(plane: DataPlane, here: TasksHere) -> dict[str, Asker]:
-    """The tasks of this node, by address."""
+def _index_askers(plane: DataPlane, here: TasksHere) -> dict[str, Asker]:
+    """Return the tasks of this node, by address."""
     scopes: dict[TaskID, list[NetworkID]] = {}
     outward: set[TaskID] = set()
     addresses: dict[str, TaskID] = {}
@@ -134,7 +137,7 @@ def _askers(plane: DataPlane, here: TasksHere) -> dict[str, Asker]:
 
 
 def resolve(zone: Zone, source: str, name: str) -> Found:
-    """The answer to a question that came from `source`."""
+    """Answer an address query that came from `source`."""
     for names, candidate, stack in _search(zone, source, name):
         if (addresses := names.addresses(candidate, stack)) is not None:
             return Found(NOERROR, Answer(addresses))
@@ -142,9 +145,10 @@ def resolve(zone: Zone, source: str, name: str) -> Found:
 
 
 def resolve_srv(zone: Zone, source: str, name: str) -> Found:
-    """The answer to an SRV query, from the services whose addresses `resolve` would give.
+    """Answer an SRV query from the same services whose addresses `resolve` would return.
 
-    An unknown port is an unknown name: an alias may be a public domain with SRV records of its own.
+    An unknown port counts as an unknown name, because an alias may be a public domain that has SRV
+    records of its own.
     """
     match = _SRV_NAME.fullmatch(name)
     if match is None:
@@ -165,13 +169,13 @@ def _search(zone: Zone, source: str, name: str) -> Iterator[tuple[NetworkNames, 
     stacks = (asker.stack, "") if asker.stack else ("",)
     for stack in stacks:
         for names in map(zone.networks.__getitem__, asker.networks):
-            for candidate in _candidates(name, names.network.name.lower()):
+            for candidate in _list_candidates(name, names.network.name.lower()):
                 if not stack or names.is_short_name(candidate, stack):
                     yield names, candidate, stack
 
 
 def reverse(zone: Zone, source: str, name: str) -> Found:
-    """The answer to a PTR query, such as `5.0.1.10.in-addr.arpa`."""
+    """Answer a PTR query, such as `5.0.1.10.in-addr.arpa`."""
     asker = zone.askers.get(source)
     address = _reversed_address(name)
     if asker:
@@ -183,7 +187,7 @@ def reverse(zone: Zone, source: str, name: str) -> Found:
 
 
 def _reversed_address(name: str) -> str:
-    """The address that a PTR query names; empty if it names none."""
+    """Return the address that a PTR query asks about, or "" if the name holds none."""
     if name.endswith(_REVERSE):
         return ".".join(reversed(name.removesuffix(_REVERSE).split(".")))
     nibbles = _REVERSE6.fullmatch(name)
@@ -191,12 +195,12 @@ def _reversed_address(name: str) -> str:
 
 
 def turned(addresses: tuple[str, ...], turn: int) -> tuple[str, ...]:
-    """The addresses rotated by `turn`, since clients use the first one."""
+    """Return the addresses rotated by `turn`, because clients use the first one."""
     start = turn % len(addresses) if addresses else 0
     return addresses[start:] + addresses[:start]
 
 
-def _candidates(name: str, network: str) -> Iterator[str]:
+def _list_candidates(name: str, network: str) -> Iterator[str]:
     yield name
     if name.endswith("." + network):
         yield name.removesuffix("." + network)

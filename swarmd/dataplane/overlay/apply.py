@@ -28,10 +28,13 @@ log = logging.getLogger(__name__)
 
 #: The engine's own status for a subnet that is in use.
 _FORBIDDEN = 403
+_LEAVE_ROUNDS = 3
 #: What iptables tells an engine whose chains a firewall has removed.
 _NO_CHAIN = re.compile(r"DOCKER.*(No chain/target/match by that name|does not exist)")
-_FLUSHED = "the engine's iptables chains are missing: run `systemctl restart docker` on this node"
-#: An error of `ip` → what the user is told.
+_CHAINS_MISSING_ADVICE = (
+    "the engine's iptables chains are missing: run `systemctl restart docker` on this node"
+)
+#: Maps the text in an error of `ip` to the advice for the user.
 _LINK_REFUSALS = {
     "Unknown device type": "this node's kernel has no VXLAN: install and load its module `vxlan`",
     "specified VNI already exists": (
@@ -49,10 +52,12 @@ _LINK_REFUSALS = {
 class Outcome(msgspec.Struct, frozen=True):
     """The result of applying a plan."""
 
+    #: The networks that are set up.
     standing: frozenset[NetworkID]
-    #: networks that could not be set up, and why; others wait for something to be removed
+    #: The networks that could not be set up, with the reasons.  A network in neither collection
+    #: waits for another one to be removed.
     refused: dict[NetworkID, EngineError]
-    #: False: something that should be gone is still there
+    #: False if something that should have been removed is still there.
     is_tidy: bool
 
 
@@ -62,7 +67,7 @@ async def observe(engine: Engine, kernel: Kernel) -> Observed:
 
 
 async def observe_kernel(kernel: Kernel, networks: Sequence[EngineNetwork] = ()) -> Observed:
-    """The same with networks that the engine has listed already.  Raises OSError."""
+    """Read the kernel's part, given the networks that the engine has listed.  Raises OSError."""
     return snapshot(
         [network for network in networks if NODE_LOCAL_LABEL not in network.labels],
         await kernel.list_links(),
@@ -73,7 +78,7 @@ async def observe_kernel(kernel: Kernel, networks: Sequence[EngineNetwork] = ())
 
 async def look_at_host(kernel: Kernel, name_servers: Sequence[str]) -> Host:
     """Read the host's links and routes, without calling the engine.  Raises OSError."""
-    # VPNs have tables of their own, which are asked before the main one.
+    # Routes come from all tables, because VPNs have their own, which precede the main one.
     links = await kernel.list_links()
     routes = await kernel.list_routes()
     return Host(links=links, routes=routes, name_servers=name_servers)
@@ -84,48 +89,49 @@ async def carry_out(engine: Engine, kernel: Kernel, work: Work) -> Outcome:
 
     Raises OSError if the kernel refuses, EngineError if the engine is unreachable.
     """
-    left = await _remove_unwanted(engine, kernel, work)
-    is_blocked = any(removal.is_replaced for removal in left)
+    remaining = await _remove_unwanted(engine, kernel, work)
+    is_blocked = any(removal.is_replaced for removal in remaining)
     refused: dict[NetworkID, EngineError] = {}
     standing = []
     for network in work.networks:
         try:
-            await _make(engine, network)
-            for name, value in network.sysctls:  # those of the bridge, before its address changes
+            await _ensure_network(engine, network)
+            # Set the bridge's sysctls before its address changes.
+            for name, value in network.sysctls:
                 await kernel.sysctl(name, value)
-            await _link(kernel, network)
+            await _set_up_links(kernel, network)
         except EngineError as error:
             if error.is_unreachable:
                 raise
             if network.refusal or not is_blocked:
                 refused[network.id] = error
             else:
-                # A network that is on its way out may have its bridge's name or its subnet: a stack
-                # that is removed and deployed again gets those of before.
+                # A network that is being removed may still hold this bridge's name or subnet,
+                # because a stack that is removed and deployed again gets the same ones.
                 log.debug(
                     "postponed creating a network until unused ones are removed",
                     extra={"network": network.id, "reason": str(error)},
                 )
         else:
             standing.append(network)
-    # Where IPv6 is off by default, a port takes no neighbour of it before this.
+    # Where IPv6 is off by default, a port accepts no IPv6 neighbours until its sysctls are set.
     for name, value in chain.from_iterable(network.sysctls for network in standing):
         await kernel.sysctl(name, value)
-    await kernel.ip(_joined(network.neighbours for network in standing))
+    await kernel.ip(_flatten(network.neighbours for network in standing))
     if any(network.cut_off for network in standing):
         await _attach_again(kernel, standing)
-    await kernel.bridge(_joined(network.forwarding for network in standing))
-    return Outcome(frozenset(network.id for network in standing), refused, not left)
+    await kernel.bridge(_flatten(network.forwarding for network in standing))
+    return Outcome(frozenset(network.id for network in standing), refused, not remaining)
 
 
 async def leave(engine: Engine, kernel: Kernel) -> None:
-    """Remove every overlay from this node: what carries our label or name, and nothing else.
+    """Remove every overlay from this node, recognizing them by swarmd's label or name.
 
-    Standalone containers run on without them.  Raises EngineError if others are still attached or the
-    engine does not answer, OSError if the kernel refuses.
+    Standalone containers keep running without them.  Raises EngineError if other containers are
+    still attached or the engine does not answer, and OSError if the kernel refuses.
     """
-    # A bridge that was made anew is left when its network goes, so there is another time.
-    for _ in range(3):
+    # A bridge that swarmd has rebuilt outlasts its network, so one round may not be enough.
+    for _ in range(_LEAVE_ROUNDS):
         observed = await observe(engine, kernel)
         await write_rules(kernel, DataPlane(), observed)
         if (await carry_out(engine, kernel, plan(DataPlane(), observed))).is_tidy:
@@ -138,7 +144,7 @@ async def leave(engine: Engine, kernel: Kernel) -> None:
 async def _remove_unwanted(engine: Engine, kernel: Kernel, work: Work) -> list[Removal]:
     """Apply a plan's removals, and return those that are not complete yet."""
     lines = list(work.orphans)
-    left = []
+    remaining = []
     for removal in work.removals:
         if removal.is_replaced or removal.is_extension:
             await _disconnect_standalone(engine, removal.name)
@@ -146,9 +152,9 @@ async def _remove_unwanted(engine: Engine, kernel: Kernel, work: Work) -> list[R
         if is_removed:
             lines.extend(removal.links)
         if not is_removed or removal.leaves_bridge:
-            left.append(removal)
+            remaining.append(removal)
     await kernel.ip(lines)
-    return left
+    return remaining
 
 
 async def _disconnect_standalone(engine: Engine, name: str) -> None:
@@ -166,7 +172,7 @@ async def _disconnect_standalone(engine: Engine, name: str) -> None:
 
 
 async def _remove(engine: Engine, engine_id: str) -> bool:
-    """False while the engine keeps it."""
+    """Remove a network.  Return False if the engine refuses."""
     try:
         await engine.remove_network(engine_id)
     except EngineError as error:
@@ -178,7 +184,7 @@ async def _remove(engine: Engine, engine_id: str) -> bool:
     return True
 
 
-async def _make(engine: Engine, network: NetworkWork) -> None:
+async def _ensure_network(engine: Engine, network: NetworkWork) -> None:
     if network.refusal:
         raise EngineError(_FORBIDDEN, network.refusal)
     for engine_id in network.removed:
@@ -188,13 +194,17 @@ async def _make(engine: Engine, network: NetworkWork) -> None:
         log.info("network created", extra={"network": network.id})
 
 
-async def _link(kernel: Kernel, network: NetworkWork) -> None:
-    """A lasting failure refuses this network alone; others raise OSError and are retried."""
+async def _set_up_links(kernel: Kernel, network: NetworkWork) -> None:
+    """Set up a network's links.
+
+    A permanent failure raises EngineError, which refuses only this network.  Other failures raise
+    OSError, and are retried.
+    """
     try:
         await kernel.ip(network.links)
     except OSError as error:
-        for words, refusal in _LINK_REFUSALS.items():
-            if words in str(error):
+        for pattern, refusal in _LINK_REFUSALS.items():
+            if pattern in str(error):
                 raise EngineError(_FORBIDDEN, refusal) from error
         raise
 
@@ -204,17 +214,17 @@ async def _create(engine: Engine, body: bytes) -> None:
         await engine.create_network(body)
     except EngineError as error:
         if _NO_CHAIN.search(str(error)):
-            raise EngineError(error.status, f"{_FLUSHED} ({error})") from error
+            raise EngineError(error.status, f"{_CHAINS_MISSING_ADVICE} ({error})") from error
         other = conflict(str(error))
         if other is None:
             raise
         is_listed = await engine.inspect_network(other.engine_id) is not None
-        words = other.words if is_listed else unlisted_words(other.engine_id)
-        raise EngineError(error.status, words) from error
+        message = other.words if is_listed else unlisted_words(other.engine_id)
+        raise EngineError(error.status, message) from error
 
 
 async def _attach_again(kernel: Kernel, networks: Sequence[NetworkWork]) -> None:
-    """Ends of containers whose bridge somebody deleted."""
+    """Reattach the veths of containers whose bridge was deleted."""
     links = await kernel.list_links()
     lines: list[str] = []
     for network in networks:
@@ -231,5 +241,5 @@ async def _attach_again(kernel: Kernel, networks: Sequence[NetworkWork]) -> None
         await kernel.ip(lines)
 
 
-def _joined(lines: Iterable[tuple[str, ...]]) -> list[str]:
+def _flatten(lines: Iterable[tuple[str, ...]]) -> list[str]:
     return list(chain.from_iterable(lines))

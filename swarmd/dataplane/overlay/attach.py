@@ -9,23 +9,27 @@ from swarmd.model.networking.devices import engine_name, mac_of
 from swarmd.model.networking.segments import without_segment
 from swarmd.wire.task_networks import TaskEndpoint, TaskNetworks
 
-#: Answers to clients of a published port leave by the default route.  It leads back the way they
-#: came, unless they can take the task's own (`wire.container_networks`).
+#: Replies to the clients of a published port leave by the default route.  That route leads back
+#: through the ingress network, unless the replies can use the task's own gateway
+#: (`wire.container_networks`).
 _INGRESS_PRIORITY = 1000
-#: Names that a container is created with: each makes the request longer.
-_MOST_NAMES = 1000
+#: The limit on service names passed to a new container.  Each one makes the request longer.
+_MAX_NAMES = 1000
 
 
 def task_networks(plane: DataPlane, task_id: TaskID) -> TaskNetworks:
-    """The task's endpoints on this node.  The resolver is the node's address in the first network."""
-    places = [
+    """Return the task's endpoints on this node.
+
+    The task's resolver is the node's address in the first of its networks.
+    """
+    attachments = [
         (network, endpoint)
         for network in plane.networks
         if (endpoint := task_endpoint(plane, network, task_id)) is not None
     ]
-    if not places:
+    if not attachments:
         return TaskNetworks()
-    count = len(places)
+    count = len(attachments)
     return TaskNetworks(
         endpoints=tuple(
             TaskEndpoint(
@@ -34,16 +38,16 @@ def task_networks(plane: DataPlane, task_id: TaskID) -> TaskNetworks:
                 mac=mac_of(endpoint.addresses),
                 gateway_priority=_INGRESS_PRIORITY if network.is_ingress else count - rank,
             )
-            for rank, (network, endpoint) in enumerate(places)
+            for rank, (network, endpoint) in enumerate(attachments)
         ),
-        has_ingress=any(network.is_ingress for network, _ in places),
-        own_gateway=_find_own_gateway([network for network, _ in places]),
-        resolver=places[0][0].node_addresses(plane.node_id)[0],
+        has_ingress=any(network.is_ingress for network, _ in attachments),
+        own_gateway=_find_own_gateway([network for network, _ in attachments]),
+        resolver=attachments[0][0].node_addresses(plane.node_id)[0],
         names=_service_names(
             plane,
             {
                 NetworkID(without_segment(network.id))
-                for network, _ in places
+                for network, _ in attachments
                 if not network.is_ingress
             },
         ),
@@ -51,9 +55,9 @@ def task_networks(plane: DataPlane, task_id: TaskID) -> TaskNetworks:
 
 
 def _find_own_gateway(networks: Sequence[PlaneNetwork]) -> str:
-    """The network that would have a published task's default route if it published nothing.
+    """Return the network that would have the task's default route if it published no port.
 
-    It is of no use if the ingress network takes shorter packets, since the answers must fit there.
+    Return "" if the ingress network has a smaller MTU, because the replies must fit through it.
     """
     ingress = next((network for network in networks if network.is_ingress), None)
     if ingress is None or ingress.mtu or ingress.is_encrypted:
@@ -63,21 +67,21 @@ def _find_own_gateway(networks: Sequence[PlaneNetwork]) -> str:
 
 
 def _service_names(plane: DataPlane, network_ids: Container[NetworkID]) -> tuple[str, ...]:
-    """By which services are asked for in these networks."""
+    """Return the names and aliases of the services in these networks."""
     names = (
         name
         for service in plane.services
         for part in service.networks
         if part.network_id in network_ids
-        # Not those of standalone containers: their engines answer for them.
+        # Standalone containers are skipped, because their engines resolve their names.
         if service.name != service.id
         for name in (service.name, *part.aliases)
     )
-    return tuple(islice(dict.fromkeys(names), _MOST_NAMES))
+    return tuple(islice(dict.fromkeys(names), _MAX_NAMES))
 
 
 def task_endpoint(plane: DataPlane, network: PlaneNetwork, task_id: TaskID) -> Endpoint | None:
-    """A task's endpoint on this node in one network."""
+    """Return a task's endpoint on this node in one network, or None if it has none."""
     for endpoint in network.endpoints:
         if endpoint.task_id == task_id and endpoint.node_id == plane.node_id:
             return endpoint

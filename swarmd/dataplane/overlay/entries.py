@@ -18,14 +18,15 @@ from swarmd.model.networking.devices import mac_of, vxlan_name
 def forwarding_lines(
     wanted: DataPlane, network: PlaneNetwork, observed: Mapping[str, str]
 ) -> Iterator[str]:
-    """`bridge` lines that update forwarding entries; `observed` maps MAC to node address."""
+    """Yield `bridge` lines that update forwarding entries.  `observed` maps MAC to node address."""
     port = vxlan_name(network.vni)
     entries = forwarding_of(wanted, network)
     for mac, node in observed.items():
         if mac not in entries:
             yield f"fdb del {mac} dev {port} dst {node} self"
-            # Its bridge has learned the address at the port.  If a container here gets it next, the
-            # bridge would drop its frames for five minutes: engines before 28 announce no address.
+            # The bridge has learned this address at the port.  If a local container got the address
+            # next, the bridge would drop its frames for five minutes, because engines before 28 do
+            # not announce addresses.
             yield f"fdb del {mac} dev {port} master"
     for mac, node in entries.items():
         if observed.get(mac) != node:
@@ -35,7 +36,7 @@ def forwarding_lines(
 def neighbour_lines(
     wanted: DataPlane, network: PlaneNetwork, observed: Mapping[str, str]
 ) -> Iterator[str]:
-    """`ip` lines that update neighbour entries; `observed` maps IP to MAC address."""
+    """Yield `ip` lines that update neighbour entries.  `observed` maps IP to MAC address."""
     port = vxlan_name(network.vni)
     entries = neighbours_of(wanted, network)
     for address in observed:
@@ -54,22 +55,25 @@ class Moved(msgspec.Struct, frozen=True):
 
 
 def moved(before: DataPlane, wanted: DataPlane) -> Moved | None:
-    """The lines for tasks that came and went, and nodes that joined; None for any other change."""
+    """Return the lines for tasks that came or went, and for nodes that joined.
+
+    Return None if anything else has changed, which calls for a full round.
+    """
     planes = narrowed(before, wanted)
     if planes is None or _needs_tunnel(*planes):
         return None
-    (then, now) = planes
+    (old_plane, new_plane) = planes
     neighbours = list[str]()
     forwarding = list[str]()
-    for old, new in zip(then.networks, now.networks, strict=True):
-        if old != new or then.nodes != now.nodes:
-            neighbours += neighbour_lines(now, new, neighbours_of(then, old))
-            forwarding += forwarding_lines(now, new, forwarding_of(then, old))
+    for old, new in zip(old_plane.networks, new_plane.networks, strict=True):
+        if old != new or old_plane.nodes != new_plane.nodes:
+            neighbours += neighbour_lines(new_plane, new, neighbours_of(old_plane, old))
+            forwarding += forwarding_lines(new_plane, new, forwarding_of(old_plane, old))
     return Moved(tuple(neighbours), tuple(forwarding))
 
 
 def plan_entries(wanted: DataPlane, observed: Observed, network_ids: Container[NetworkID]) -> Moved:
-    """The lines that bring the entries of these networks up to date, where their ports exist."""
+    """Return the lines that update these networks' entries, where their VXLAN ports exist."""
     neighbours = list[str]()
     forwarding = list[str]()
     for network in wanted.networks:
@@ -80,37 +84,44 @@ def plan_entries(wanted: DataPlane, observed: Observed, network_ids: Container[N
     return Moved(tuple(neighbours), tuple(forwarding))
 
 
-def _needs_tunnel(then: DataPlane, now: DataPlane) -> bool:
+def _needs_tunnel(before: DataPlane, after: DataPlane) -> bool:
     """Whether WireGuard's peers or its key may have to change."""
-    if is_same_but_tasks(then, now):
+    if is_same_but_tasks(before, after):
         return False
-    own = now.node(now.node_id)
-    others = [node for node in now.nodes if node.id != now.node_id]
-    if own and own.tunnel_key and any(node.tunnel_key == own.tunnel_key for node in others):
+    own_node = after.node(after.node_id)
+    others = [node for node in after.nodes if node.id != after.node_id]
+    if (
+        own_node
+        and own_node.tunnel_key
+        and any(node.tunnel_key == own_node.tunnel_key for node in others)
+    ):
         return True
-    encrypted = (network for network in now.networks if network.is_encrypted)
+    encrypted = (network for network in after.networks if network.is_encrypted)
     return any(
-        endpoint.node_id != now.node_id for network in encrypted for endpoint in network.endpoints
+        endpoint.node_id != after.node_id for network in encrypted for endpoint in network.endpoints
     )
 
 
 def forwarding_of(wanted: DataPlane, network: PlaneNetwork) -> dict[str, str]:
-    """The wanted forwarding entries: MAC address → node address."""
+    """Return the wanted forwarding entries, which map MAC addresses to node addresses."""
     paths = wanted.paths(network)
-    return {mac_of(e.addresses): paths[e.node_id] for e in _elsewhere(wanted, network)}
+    return {
+        mac_of(endpoint.addresses): paths[endpoint.node_id]
+        for endpoint in _list_remote_endpoints(wanted, network)
+    }
 
 
 def neighbours_of(wanted: DataPlane, network: PlaneNetwork) -> dict[str, str]:
-    """The wanted neighbour entries: IP address → MAC address."""
+    """Return the wanted neighbour entries, which map IP addresses to MAC addresses."""
     return {
         address: mac_of(endpoint.addresses)
-        for endpoint in _elsewhere(wanted, network)
+        for endpoint in _list_remote_endpoints(wanted, network)
         for address in endpoint.addresses
     }
 
 
-def _elsewhere(wanted: DataPlane, network: PlaneNetwork) -> Iterator[Endpoint]:
-    """Endpoints on other nodes whose address is known."""
+def _list_remote_endpoints(wanted: DataPlane, network: PlaneNetwork) -> Iterator[Endpoint]:
+    """Yield the endpoints on those other nodes whose address is known."""
     paths = wanted.paths(network)
     for endpoint in network.endpoints:
         if endpoint.node_id != wanted.node_id and endpoint.node_id in paths:

@@ -15,10 +15,10 @@ from swarmd.model.node import MOST_OTHER_ADDRESSES
 from swarmd.ports import Link, Route
 
 _Network = ipaddress.IPv4Network | ipaddress.IPv6Network
-#: A node tells no more; a router's table has hundreds of thousands.
-_MOST = 256
-#: Routes that are too many are told as subnets of this length, or the next.
-_COARSE = (24, 20, 16, 12, 8, 0)
+#: A node reports no more routes than this.  A router's table has hundreds of thousands.
+_MAX_ROUTES = 256
+#: If there are too many routes, they are widened to each of these prefix lengths in turn.
+_SUMMARY_PREFIX_LENGTHS = (24, 20, 16, 12, 8, 0)
 
 
 class Host(msgspec.Struct, frozen=True, kw_only=True):
@@ -26,23 +26,23 @@ class Host(msgspec.Struct, frozen=True, kw_only=True):
 
     links: Sequence[Link] = ()
     routes: Sequence[Route] = ()
-    #: addresses
+    #: The addresses of the host's name servers.
     name_servers: Sequence[str] = ()
 
 
 def host_subnets(host: Host) -> tuple[str, ...]:
-    """The subnets that the host uses outside swarmd: its links, routes and name servers."""
+    """Return the subnets of the host's own links, routes and name servers."""
     found = {network for link in host.links for network in link_networks(link)}
-    found |= set(_coarse(set(routed(host)) - found))
-    shown = (n for n in found if not n.is_loopback and not n.is_link_local)
-    return tuple(map(str, sorted(shown, key=lambda network: (network.version, network))))
+    found |= set(_summarize(set(routed(host)) - found))
+    usable = (n for n in found if not n.is_loopback and not n.is_link_local)
+    return tuple(map(str, sorted(usable, key=lambda network: (network.version, network))))
 
 
 def host_addresses(host: Host) -> tuple[str, ...]:
-    """The addresses from which the host may connect to another one, those of IPv4 first.
+    """Return the addresses from which the host may connect to another host, IPv4 first.
 
-    Those of containers' bridges are left out: they are masqueraded, and come and go with each project.
-    So is the tunnel's, which carries only overlays.
+    The addresses of container bridges are left out, because they are masqueraded, and come and go
+    with each project.  So is the tunnel's address, which carries only overlay traffic.
     """
     links = (
         link
@@ -50,12 +50,12 @@ def host_addresses(host: Host) -> tuple[str, ...]:
         if not (CONTAINER_BRIDGE.fullmatch(link.name) or link.name == TUNNEL)
     )
     found = {ipaddress.ip_interface(subnet).ip for link in links for subnet in link.subnets}
-    shown = (address for address in found if not (address.is_loopback or address.is_link_local))
-    return tuple(map(str, sorted(shown, key=int)[:MOST_OTHER_ADDRESSES]))
+    usable = (address for address in found if not (address.is_loopback or address.is_link_local))
+    return tuple(map(str, sorted(usable, key=int)[:MOST_OTHER_ADDRESSES]))
 
 
 def routed(host: Host) -> Iterator[ipaddress.IPv4Network]:
-    """The destinations of the host's own routes, except the default route, and its name servers."""
+    """Yield the destinations of the host's routes, except the default, and its name servers."""
     for route in host.routes:
         if route.destination != "default" and not route.device.startswith(BRIDGE_PREFIX):
             network = ipaddress.IPv4Network(route.destination)
@@ -68,7 +68,7 @@ def routed(host: Host) -> Iterator[ipaddress.IPv4Network]:
 
 
 def hidden(name: str, subnets: Iterable[str], host: Host) -> str:
-    """A warning if the network hides a route or name server from its containers; otherwise empty."""
+    """Return a warning if the network hides a route or name server from its containers, or ""."""
     own = {network for link in host.links for network in link_networks(link)}
     for subnet in map(ipaddress.ip_network, subnets):
         for other in routed(host):
@@ -81,13 +81,14 @@ def hidden(name: str, subnets: Iterable[str], host: Host) -> str:
     return ""
 
 
-def _coarse(networks: Iterable[ipaddress.IPv4Network]) -> Sequence[ipaddress.IPv4Network]:
-    # One within another is told, too: if the larger is the whole pool, the smaller is still spared.
+def _summarize(networks: Iterable[ipaddress.IPv4Network]) -> Sequence[ipaddress.IPv4Network]:
+    # A subnet inside another is reported too.  If the larger one covers the whole address pool, the
+    # allocator can still avoid the smaller one.
     found = list(networks)
-    if len(found) > _MOST:
+    if len(found) > _MAX_ROUTES:
         found = list(ipaddress.collapse_addresses(found))
-    for length in _COARSE:
-        if len(found) <= _MOST:
+    for length in _SUMMARY_PREFIX_LENGTHS:
+        if len(found) <= _MAX_ROUTES:
             break
         wider = {n.supernet(new_prefix=length) if n.prefixlen > length else n for n in found}
         found = list(ipaddress.collapse_addresses(wider))

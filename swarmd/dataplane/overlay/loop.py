@@ -32,15 +32,15 @@ from swarmd.wire.task_networks import TaskNetworks
 
 log = logging.getLogger(__name__)
 
-#: Interval of full checks; longer if they are slow.
+#: The interval between full checks.  It grows if the checks are slow.
 PERIOD_S = 5.0
-#: Pause after a round that failed, or left what is still in use.
+#: The pause after a round that failed, or that could not remove something still in use.
 AGAIN_S = 2.0
 #: While the engine takes longer than this to answer, entries are written without it.
 ENGINE_PATIENCE_S = 0.5
-_NO_ENTRIES = "could not write neighbour and forwarding entries"
-_WHO = "the swarm's networks"
-_EXPOSED = (
+_ENTRIES_FAILED = "could not write neighbour and forwarding entries"
+_COMPONENT = "the swarm's networks"
+_EXPOSED_WARNING = (
     "WARNING: new tasks in network {} wait for the nftables rules that keep other hosts out; "
     "run `swarmd doctor` on this node to see why they are not written"
 )
@@ -64,13 +64,15 @@ class OverlayLoop:
         self._kernel = kernel
         self._repairs = repairs or Repairs()
         self._pace = Pace(PERIOD_S)
-        #: called after a round that made or mended bridges: what stands on them can be mended too
+        #: Called after a round that created or repaired bridges, so that what depends on them can
+        #: be repaired too.
         self._on_made = on_made
         #: called when `host_subnets`, `host_addresses` or the tunnel's key have changed
         self._on_host = on_host
-        #: the host's
+        #: Returns the host's name servers.
         self._name_servers = name_servers
-        #: as `MeshLoop.guarded`
+        #: Returns the VXLAN ids of the networks whose firewall rules are written.  See
+        #: `MeshLoop.guarded`.
         self._guarded = guarded
         self.tunnel = Tunnel(kernel, on_host)
         #: the ranges that the host uses, as of the last check
@@ -81,37 +83,37 @@ class OverlayLoop:
         #: tasks whose containers run here
         self._tasks: Sequence[LocalTask] = ()
         self._bell = Bell()
-        #: the next round is to look, whatever it was rung for
-        self._is_look_due = True
-        #: networks that stood at the end of the last whole look
+        #: Whether the next wake-up must run a full round, whatever caused it.
+        self._is_round_due = True
+        #: The networks that were set up at the end of the last full round.
         self._standing: frozenset[NetworkID] = frozenset()
-        #: why others did not
+        #: The networks that could not be set up, with the reasons.
         self._refused: dict[NetworkID, EngineError] = {}
-        #: networks that stand open without their guards, as after a reboot
+        #: The open networks that exist without their firewall rules, as after a reboot.
         self._exposed: frozenset[NetworkID] = frozenset()
-        #: the plane that they stood for
-        self._kept: DataPlane | None = None
-        #: False: something that should be gone was still there
+        #: The plane that was last applied, or None after a round that failed.
+        self._applied_plane: DataPlane | None = None
+        #: False if the last round could not remove something.
         self._is_tidy = True
-        #: None = to be asked
+        #: The engine's quirks, or None if the engine must be asked.
         self._quirks: Quirks | None = None
         #: notified at the end of each round
-        self._news = Broadcast()
+        self._round_ended = Broadcast()
 
     def follow(self, plane: DataPlane) -> None:
         """Set the newest data plane, split into segments."""
         before = self._plane
         self._plane = plane
-        if before is None or _concern(plane) != _concern(before):
+        if before is None or _overlay_inputs(plane) != _overlay_inputs(before):
             self._bell.ring()
 
     def resync(self) -> None:
         """Request a full check, such as after a restart of the engine or a network's removal."""
         self._quirks = None
-        self._ring()
+        self._request_round()
 
-    def _ring(self) -> None:
-        self._is_look_due = True
+    def _request_round(self) -> None:
+        self._is_round_due = True
         self._bell.ring()
 
     def follow_tasks(self, tasks: Sequence[LocalTask]) -> None:
@@ -122,18 +124,18 @@ class OverlayLoop:
         before = self._tasks
         self._tasks = tasks
         if not self._is_tidy and len(tasks) < len(before):
-            self._ring()
+            self._request_round()
 
     async def attach(self, task_id: TaskID, network_ids: Collection[NetworkID]) -> TaskNetworks:
         """Wait until the task's networks exist here with its addresses, and return its endpoints.
 
-        Waits as long as it takes for a plane that knows the task, and for the guards of open
+        Wait without a limit for a plane that includes the task, and for the firewall rules of open
         networks.  Raises EngineError when the engine refuses one of the networks.
         """
         if not self._standing.issuperset(network_ids):
-            self._ring()
+            self._request_round()
         while not self._is_attachable(task_id, network_ids):
-            await self._news.wait()
+            await self._round_ended.wait()
             for network_id, error in self._refused.items():
                 if without_segment(network_id) in network_ids:
                     raise error
@@ -143,24 +145,25 @@ class OverlayLoop:
     async def run(self) -> None:
         """Keep the networks up to date until cancelled; they stay afterwards."""
         pause_s = None if self._plane is None else 0.0
-        # This comes first, because the node describes itself once the tunnel has begun.
+        # This comes first, because the node describes itself to the leader once the tunnel has
+        # begun.
         await self._look_at_host()
         await self.tunnel.begin()
         now = asyncio.get_running_loop().time
-        look_at = now()
+        next_round_at = now()
         while True:
             await self._bell.wait(pause_s)
             if self._plane is not None:
-                is_due = self._is_look_due or now() >= look_at
-                self._is_look_due = False
+                is_due = self._is_round_due or now() >= next_round_at
+                self._is_round_due = False
                 if is_due or not await self._follow_endpoints(self._plane):
-                    look_at = now() + await self._round(self._plane)
-                pause_s = max(0.0, look_at - now())
+                    next_round_at = now() + await self._run_round(self._plane)
+                pause_s = max(0.0, next_round_at - now())
 
     async def _look_at_host(self) -> None:
-        """Before there is a plane: networks that are given subnets are to leave the host its own."""
+        """Read the host's subnets before the first plane, so that new networks can avoid them."""
         try:
-            await self._see()
+            await self._read_host()
         except OSError as error:
             log.warning(
                 "could not read the host's interfaces and routes", extra={"reason": str(error)}
@@ -170,13 +173,21 @@ class OverlayLoop:
     def warnings(self) -> tuple[str, ...]:
         """Warnings about refused networks, those that hide the host's routes, and the tunnel."""
         networks = self._plane.networks if self._plane else ()
-        found = (hidden(n.name, n.subnets, self._host) for n in networks if n.id in self._standing)
-        missing = (f"WARNING: {text}" for text in _missing(networks, self._refused))
-        exposed = (_EXPOSED.format(n.name) for n in networks if n.id in self._exposed)
-        tunnel = self.tunnel.warning, self.tunnel.problem
-        return tuple(filter(None, (*missing, *exposed, *found, *tunnel)))
+        missing = (f"WARNING: {text}" for text in _describe_missing(networks, self._refused))
+        exposed = (
+            _EXPOSED_WARNING.format(network.name)
+            for network in networks
+            if network.id in self._exposed
+        )
+        hiding = (
+            hidden(network.name, network.subnets, self._host)
+            for network in networks
+            if network.id in self._standing
+        )
+        candidates = (*missing, *exposed, *hiding, self.tunnel.warning, self.tunnel.problem)
+        return tuple(filter(None, candidates))
 
-    async def _see(self) -> None:
+    async def _read_host(self) -> None:
         self._host = await look_at_host(self._kernel, self._name_servers())
         before = self.host_subnets, self.host_addresses
         self.host_subnets = host_subnets(self._host)
@@ -188,47 +199,60 @@ class OverlayLoop:
         plane = self._plane
         if plane is None:
             return False
-        parts = [n for n in plane.networks if without_segment(n.id) in network_ids]
-        joined = {without_segment(n.id) for n in parts if task_endpoint(plane, n, task_id)}
-        is_ready = all(n.id in self._standing and n.id not in self._exposed for n in parts)
+        parts = [
+            network for network in plane.networks if without_segment(network.id) in network_ids
+        ]
+        joined = {
+            without_segment(network.id)
+            for network in parts
+            if task_endpoint(plane, network, task_id)
+        }
+        is_ready = all(
+            network.id in self._standing and network.id not in self._exposed for network in parts
+        )
         return is_ready and joined.issuperset(network_ids)
 
     async def _follow_endpoints(self, plane: DataPlane) -> bool:
-        """False if that is not all there is to do."""
-        lines = moved(self._kept, plane) if self._kept and not self._refused else None
+        """Write only the entries of changed endpoints.  Return False if a full round is needed."""
+        lines = (
+            moved(self._applied_plane, plane) if self._applied_plane and not self._refused else None
+        )
         if lines is None:
             return False
         try:
             await self._kernel.entries(lines.neighbours, lines.forwarding)
         except OSError as error:
-            log.debug(_NO_ENTRIES, extra={"reason": str(error)})
+            log.debug(_ENTRIES_FAILED, extra={"reason": str(error)})
             return False
-        self._kept = plane
-        self._tell()
+        self._applied_plane = plane
+        self._notify_waiters()
         return True
 
     async def _ask_engine(self) -> tuple[Quirks, Sequence[EngineNetwork]]:
-        quirks = self._quirks  # `resync` may forget them in the middle of the round
+        quirks = self._quirks  # `resync` may clear the attribute in the middle of the round.
         if quirks is None:
             self._quirks = quirks = quirks_of(await self._engine.info())
         return quirks, await self._engine.list_networks(NETWORK_LABEL)
 
     async def _await_engine(self) -> tuple[Quirks, Sequence[EngineNetwork]]:
-        """While the engine hangs or fails, its containers may run on, and must reach new tasks."""
+        """Ask the engine, and keep the entries up to date while it hangs or fails.
+
+        Its containers may keep running in the meantime, and must be able to reach new tasks.
+        """
         answered = asyncio.Event()
         async with asyncio.TaskGroup() as group:
             group.create_task(self._write_entries_until(answered))
             try:
                 return await self._ask_engine()
             except EngineError as error:
-                failure = error  # the group would wrap it
+                failure = error  # If it were raised here, the task group would wrap it.
             finally:
                 answered.set()
         await self._write_entries()
         raise failure
 
     async def _write_entries_until(self, answered: asyncio.Event) -> None:
-        written = self._kept
+        written = self._applied_plane
         while not answered.is_set():
             try:
                 async with asyncio.timeout(ENGINE_PATIENCE_S):
@@ -245,12 +269,12 @@ class OverlayLoop:
             lines = plan_entries(plane, await observe_kernel(self._kernel), self._standing)
             await self._kernel.entries(lines.neighbours, lines.forwarding)
         except OSError as error:
-            log.debug(_NO_ENTRIES, extra={"reason": str(error)})
+            log.debug(_ENTRIES_FAILED, extra={"reason": str(error)})
             return None
         return plane
 
-    async def _round(self, plane: DataPlane) -> Seconds:
-        """One look and what follows from it; the pause before the next."""
+    async def _run_round(self, plane: DataPlane) -> Seconds:
+        """Observe, plan and apply once, and return the pause before the next round."""
         pause_s = AGAIN_S
         began = asyncio.get_running_loop().time()
         try:
@@ -262,54 +286,59 @@ class OverlayLoop:
                 observed = await observe(self._engine, self._kernel)
             observed = msgspec.structs.replace(observed, tunnel_problem=self.tunnel.problem)
             await write_rules(self._kernel, plane, observed)
-            await self._see()
+            await self._read_host()
             guarded = await self._guarded() if self._guarded else ()
-            # A container that started since has no port in the listing, and would seem cut off.
+            # A container that has started since the listing has no port in it, and would appear to
+            # be cut off.
             tasks = [task for task in by_segment(plane, self._tasks) if task.pid in started]
             work = plan(plane, observed, tasks, engine=quirks, guarded=guarded)
             outcome = await carry_out(self._engine, self._kernel, work)
         except (EngineError, OSError) as error:
-            self._kept = None
+            self._applied_plane = None
             log.warning(
                 "could not update the overlay networks, trying again", extra={"reason": str(error)}
             )
-            self._repairs.ended(_WHO, f"{_WHO} could not be updated: {error}")
+            self._repairs.ended(_COMPONENT, f"{_COMPONENT} could not be updated: {error}")
         else:
-            self._say(outcome.refused)
+            self._log_refusals(outcome.refused)
             now = asyncio.get_running_loop().time()
-            self._repairs.repaired(self._repaired(plane, work, outcome), now)
-            self._repairs.ended(_WHO, "; ".join(_missing(plane.networks, outcome.refused)))
-            self._kept = plane
+            self._repairs.repaired(self._list_repairs(plane, work, outcome), now)
+            self._repairs.ended(
+                _COMPONENT, "; ".join(_describe_missing(plane.networks, outcome.refused))
+            )
+            self._applied_plane = plane
             self._refused = outcome.refused
             self._standing = outcome.standing
             self._is_tidy = outcome.is_tidy
             self._exposed = frozenset(n.id for n in work.networks if n.is_exposed and self._guarded)
-            # A refusal stands until somebody asks for the network again, or the period is over.
-            is_whole = outcome.is_tidy and not (self.tunnel.problem or self._exposed)
-            pause_s = self._pace.pause_after(now - began) if is_whole else AGAIN_S
+            # A refused network is not retried until a caller asks for it or the period is over.
+            is_complete = outcome.is_tidy and not (self.tunnel.problem or self._exposed)
+            pause_s = self._pace.pause_after(now - began) if is_complete else AGAIN_S
             if any(network.links or network.cut_off for network in work.networks):
                 self._on_made()
-        self._tell()
+        self._notify_waiters()
         return pause_s
 
-    def _tell(self) -> None:
-        self._news.notify()
+    def _notify_waiters(self) -> None:
+        self._round_ended.notify()
 
-    def _repaired(self, plane: DataPlane, work: Work, outcome: Outcome) -> list[str]:
-        """What was to be done although nothing else was wanted than before."""
-        if self._kept is None or _concern(self._kept) != _concern(plane):
+    def _list_repairs(self, plane: DataPlane, work: Work, outcome: Outcome) -> list[str]:
+        """Describe the work that was needed although the plane was unchanged: those are repairs."""
+        if self._applied_plane is None or _overlay_inputs(self._applied_plane) != _overlay_inputs(
+            plane
+        ):
             return []
         names = {network.id: network.name for network in plane.networks}
-        stood = self._standing & outcome.standing
+        existing = self._standing & outcome.standing
         return [
-            f"{what} of network {names[network.id]}"
+            f"{repair} of network {names[network.id]}"
             for network in work.networks
-            for what in mended(network)
-            if network.id in stood
+            for repair in mended(network)
+            if network.id in existing
         ]
 
-    def _say(self, refused: Mapping[NetworkID, EngineError]) -> None:
-        """Each refusal once, however often it is tried again."""
+    def _log_refusals(self, refused: Mapping[NetworkID, EngineError]) -> None:
+        """Log each refusal once, however often the network is retried."""
         for network_id, error in refused.items():
             before = self._refused.get(network_id)
             if before is None or str(before) != str(error):
@@ -317,7 +346,7 @@ class OverlayLoop:
                 log.warning("could not create a network", extra=extra)
 
 
-def _missing(
+def _describe_missing(
     networks: Sequence[PlaneNetwork], refused: Mapping[NetworkID, EngineError]
 ) -> list[str]:
     return [
@@ -327,6 +356,6 @@ def _missing(
     ]
 
 
-def _concern(plane: DataPlane) -> tuple[object, ...]:
-    """What of a plane overlays are made of: tasks that begin or cease to serve change none of it."""
+def _overlay_inputs(plane: DataPlane) -> tuple[object, ...]:
+    """Return the parts of a plane that overlays depend on, which exclude whether tasks serve."""
     return plane.node_id, plane.nodes, plane.networks, plane.vxlan_port

@@ -7,23 +7,23 @@ import msgspec
 from swarmd.model.networking.devices import VXLAN_PREFIX
 from swarmd.ports import EngineNetwork, Entry, Link
 
-#: Ethernet's.
+#: The standard MTU of Ethernet.
 _USUAL_MTU = 1500
-#: Alias of bridges that the engine did not make.
+#: The alias that marks a bridge which swarmd has rebuilt, rather than the engine created.
 REBUILT_ALIAS = "swarmd"
 
 
 class Observed(msgspec.Struct, frozen=True, kw_only=True):
     """A snapshot of the node's networks, links, and forwarding and neighbour entries."""
 
-    #: those with our label
+    #: The engine's networks that carry swarmd's label.
     networks: tuple[EngineNetwork, ...] = ()
     links: Mapping[str, Link] = {}
-    #: VXLAN device → MAC address → node that frames for it are sent to
+    #: For each VXLAN device, the node address to which each MAC address is forwarded.
     forwarding: Mapping[str, Mapping[str, str]] = {}
-    #: VXLAN device → address → MAC address that the device answers for it
+    #: For each VXLAN device, the MAC address with which it answers for each IP address.
     neighbours: Mapping[str, Mapping[str, str]] = {}
-    #: why nothing can be encrypted at the moment; empty = it can, or need not
+    #: Why traffic cannot be encrypted now.  It is empty if encryption works or is not needed.
     tunnel_problem: str = ""
 
 
@@ -33,7 +33,7 @@ def snapshot(
     neighbours: Iterable[Entry] = (),
     forwarding: Iterable[Entry] = (),
 ) -> Observed:
-    """A snapshot of these listings.  It keeps only the entries of swarmd's VXLAN devices."""
+    """Combine these listings into a snapshot, keeping only the entries of swarmd's VXLAN devices."""
     return Observed(
         networks=tuple(networks),
         links={link.name: link for link in links},
@@ -43,18 +43,20 @@ def snapshot(
 
 
 def way_mtu(address: str, links: Mapping[str, Link]) -> int:
-    """The MTU of the link with `address`, at which other nodes reach this one.
+    """Return the MTU of the link that has `address`, at which other nodes reach this one.
 
     A cloud's public address is on no link.  The result is then the smallest MTU of the physical
     interfaces, and at most the usual Ethernet MTU.
     """
-    carriers = [link.mtu for link in links.values() if address in link.addresses]
-    cards = [link.mtu for link in links.values() if not link.kind and link.is_up and link.addresses]
-    return min(carriers or [_USUAL_MTU, *cards])
+    matching_mtus = [link.mtu for link in links.values() if address in link.addresses]
+    physical_mtus = [
+        link.mtu for link in links.values() if not link.kind and link.is_up and link.addresses
+    ]
+    return min(matching_mtus or [_USUAL_MTU, *physical_mtus])
 
 
 def _by_device(entries: Iterable[tuple[str, str, str]]) -> dict[str, dict[str, str]]:
-    """(device, key, value) of our VXLAN devices → device → key → value."""
+    """Group the (device, key, value) entries of swarmd's VXLAN devices by device and key."""
     found: dict[str, dict[str, str]] = {}
     for device, key, value in entries:
         if device.startswith(VXLAN_PREFIX):

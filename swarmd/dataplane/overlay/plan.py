@@ -1,11 +1,11 @@
 """Plans the changes that bring this node's overlay networks to the desired state.
 
-Each overlay is, on each node that needs it, an ordinary engine network of driver `bridge` whose
-bridge has one VXLAN port.  The port neither floods nor learns: for every endpoint elsewhere there is
-one forwarding entry (MAC address → node) and one neighbour entry (address → MAC address), which the
-device answers ARP from.  Unknown and broadcast frames end at the port.
+On each node that needs it, an overlay is an ordinary engine network with the `bridge` driver, and
+its bridge has one VXLAN port.  The port neither floods nor learns.  For every endpoint on another
+node it has one forwarding entry (MAC address → node) and one neighbour entry (address → MAC
+address), from which it answers ARP requests.  It drops unknown and broadcast frames.
 
-A pass.  It is idempotent, and an interrupted run can be resumed after any step.  It changes only
+The plan is idempotent, and an interrupted run can be resumed after any step.  It changes only
 objects that carry swarmd's names or labels.
 """
 
@@ -40,12 +40,14 @@ from swarmd.ports import EngineNetwork, Link, Vxlan
 from swarmd.wire.bridge import BRIDGE_OPTION, GATEWAY_MODE, OPEN, BridgeNetwork, bridge_request
 
 CANNOT_ENCRYPT = f"this node cannot encrypt: {TUNNEL_REMEDY}"
-#: RFC 8200.
+#: The minimum MTU of IPv6 (RFC 8200).
 LEAST_MTU6 = 1280
-#: VXLAN in IPv4: 14 Ethernet, 20 IP, 8 UDP, 8 VXLAN; in IPv6 20 more (RFC 7348).
+#: VXLAN's overhead by IP version: 14 bytes of Ethernet, 20 of IPv4 or 40 of IPv6, 8 of UDP and 8 of
+#: VXLAN (RFC 7348).
 _OVERHEAD_BYTES = {4: 50, 6: 70}
-#: A flow's hash picks one, and both hosts track each as a connection.  With all ephemeral ports,
-#: nearly every new flow would add a conntrack entry.  These suffice to spread flows over links and CPUs.
+#: A flow's hash picks one of these source ports, and both hosts track each port as a connection.
+#: With all ephemeral ports, nearly every new flow would add a conntrack entry.  These are enough to
+#: spread flows over links and CPUs.
 _SOURCE_PORTS = range(49_152, 49_152 + 256)
 _SUBNETS_LABEL = "swarmd.subnets"
 
@@ -55,27 +57,29 @@ class NetworkWork(msgspec.Struct, frozen=True, kw_only=True):
 
     id: NetworkID
     bridge: str = ""
-    #: not empty: why it must not be made here; nothing else is to be done then
+    #: Why the network must not be created on this node, if so.  There is no other work then.
     refusal: str = ""
-    #: its engine networks that have wrong settings
+    #: The ids of its engine networks that have wrong settings, and must be removed.
     removed: tuple[str, ...] = ()
-    #: body of the create; empty = it is there
+    #: The body of the request that creates the network, or empty if the network exists.
     body: bytes = b""
-    #: `ip` lines for the bridge and its VXLAN port
+    #: The `ip` lines for the bridge and its VXLAN port.
     links: tuple[str, ...] = ()
-    #: (name, value), written each time: it costs less than reading
+    #: The (name, value) pairs to write.  Writing them each round costs less than reading them.
     sysctls: tuple[tuple[str, str], ...] = ()
-    #: `ip` and `bridge` lines for what is reached through the port
+    #: The `ip` lines for the port's neighbour entries.
     neighbours: tuple[str, ...] = ()
+    #: The `bridge` lines for the port's forwarding entries.
     forwarding: tuple[str, ...] = ()
-    #: containers that may be detached from the bridge
+    #: The containers that may have been detached from the bridge.
     cut_off: tuple[LocalTask, ...] = ()
-    #: the engine leaves it open and swarmd's guards are not in the kernel, so no task may start in it
+    #: Whether the engine leaves the network open while swarmd's firewall rules are missing.  No
+    #: task may start in it then.
     is_exposed: bool = False
 
 
 def mended(work: NetworkWork) -> Iterator[str]:
-    """Descriptions of the parts that `work` repairs."""
+    """Yield a description of each part that `work` repairs."""
     if work.body or work.links:
         yield "the bridge or tunnel"
     if work.neighbours:
@@ -90,11 +94,12 @@ class Removal(msgspec.Struct, frozen=True, kw_only=True):
     engine_id: str
     name: str
     links: tuple[str, ...] = ()
-    #: its bridge stays, and is an orphan then
+    #: Whether its bridge stays behind as an orphan.
     leaves_bridge: bool = False
-    #: a wanted network has its VXLAN id or subnet, so the swarm no longer has this one
+    #: Whether a wanted network has its VXLAN id or subnet, which proves that this one is gone.
     is_replaced: bool = False
-    #: swarmd has connected its standalone containers, which must be able to start without it
+    #: Whether it extends a bridge. swarmd has then connected its standalone containers, which must
+    #: be able to start without it.
     is_extension: bool = False
 
 
@@ -102,7 +107,7 @@ class Work(msgspec.Struct, frozen=True, kw_only=True):
     """All changes for the node.  Removals are applied first."""
 
     removals: tuple[Removal, ...] = ()
-    #: `ip` lines that delete ports whose network is gone already
+    #: The `ip` lines that delete ports whose network is already gone.
     orphans: tuple[str, ...] = ()
     networks: tuple[NetworkWork, ...] = ()
 
@@ -115,27 +120,31 @@ def plan(
     engine: Quirks = COMMON,
     guarded: Container[int] = (),
 ) -> Work:
-    """The changes from `observed` to `wanted`, for networks in which this node has an address.
+    """Plan the changes from `observed` to `wanted`, in networks where this node has an address.
 
     `tasks` are those whose containers run here.  `guarded` has the VXLAN ids of the networks that
     swarmd's rules keep closed; the engine creates these without its own rules for each endpoint.
     """
     networks = [n for n in wanted.networks if n.node_addresses(wanted.node_id)]
     vnis = {network.id: network.vni for network in networks}
-    removals = tuple(_removals(networks, observed))
+    removals = tuple(_plan_removals(networks, observed))
     leaving = {line for removal in removals for line in removal.links}
     return Work(
         removals=removals,
-        orphans=tuple(line for line in _orphans(vnis, observed) if line not in leaving),
+        orphans=tuple(
+            line for line in _plan_orphan_removals(vnis, observed) if line not in leaving
+        ),
         networks=tuple(
-            _network(wanted, network, observed, tasks, engine, is_guarded=network.vni in guarded)
+            _plan_network(
+                wanted, network, observed, tasks, engine, is_guarded=network.vni in guarded
+            )
             for network in networks
         ),
     )
 
 
-def _orphans(vnis: Mapping[NetworkID, int], observed: Observed) -> Iterator[str]:
-    """Lines for links of ours that no network has."""
+def _plan_orphan_removals(vnis: Mapping[NetworkID, int], observed: Observed) -> Iterator[str]:
+    """Yield `ip` lines that delete swarmd's links which belong to no network."""
     ports = {vxlan_name(vni) for vni in vnis.values()}
     bridges = {bridge_name(vni) for vni in vnis.values()}
     bridges |= {network.options.get(BRIDGE_OPTION, "") for network in observed.networks}
@@ -145,26 +154,26 @@ def _orphans(vnis: Mapping[NetworkID, int], observed: Observed) -> Iterator[str]
             yield f"link del {name}"
 
 
-def _removals(wanted: Sequence[PlaneNetwork], observed: Observed) -> Iterator[Removal]:
+def _plan_removals(wanted: Sequence[PlaneNetwork], observed: Observed) -> Iterator[Removal]:
     vnis = {network.id: network.vni for network in wanted}
     for network in observed.networks:
         if network.labels.get(NETWORK_LABEL) in vnis:
             continue
         bridge = network.options.get(BRIDGE_OPTION, "")
-        # While containers are attached the engine refuses, and the port stays as well.  So does one
-        # that a wanted network has again.
-        again = {vxlan_name(vni) for vni in vnis.values()}
+        # While containers are attached, the engine refuses the removal and the port stays too.  A
+        # port that a wanted network reuses also stays.
+        wanted_ports = {vxlan_name(vni) for vni in vnis.values()}
         ports = sorted(
             name
             for name, link in observed.links.items()
-            if link.vxlan and link.master == bridge and name not in again
+            if link.vxlan and link.master == bridge and name not in wanted_ports
         )
-        there = observed.links.get(bridge)
+        bridge_link = observed.links.get(bridge)
         yield Removal(
             engine_id=network.id,
             name=network.name,
             links=tuple(f"link del {port}" for port in ports),
-            leaves_bridge=there is not None and there.alias == REBUILT_ALIAS,
+            leaves_bridge=bridge_link is not None and bridge_link.alias == REBUILT_ALIAS,
             is_replaced=any(_conflicts(network, other) for other in wanted),
             is_extension=EXTENDS_LABEL in network.labels,
         )
@@ -179,7 +188,7 @@ def _conflicts(old: EngineNetwork, new: PlaneNetwork) -> bool:
     )
 
 
-def _network(
+def _plan_network(
     wanted: DataPlane,
     network: PlaneNetwork,
     observed: Observed,
@@ -188,20 +197,23 @@ def _network(
     *,
     is_guarded: bool,
 ) -> NetworkWork:
-    own = network.node_addresses(wanted.node_id)
+    own_addresses = network.node_addresses(wanted.node_id)
     bridge = bridge_name(network.vni)
     port = vxlan_name(network.vni)
-    mtu = _mtu(wanted, network, observed)
-    request = _request(network, own, mtu, engine)
-    there = [n for n in observed.networks if n.labels.get(NETWORK_LABEL) == network.id]
-    away = cut_off(network, tasks, observed.links)
+    mtu = _choose_mtu(wanted, network, observed)
+    request = _build_request(network, own_addresses, mtu, engine)
+    existing = [n for n in observed.networks if n.labels.get(NETWORK_LABEL) == network.id]
+    detached = cut_off(network, tasks, observed.links)
     is_lost = bridge not in observed.links
-    # The engine makes a bridge anew only for a network without containers.
     is_used = any(network.id in task.addresses for task in tasks)
-    right = [n for n in there if _is_right(n, request, is_used=is_used) and (away or not is_lost)][
-        :1
+    # The engine can recreate a lost bridge only for a network without containers.
+    usable = [
+        candidate
+        for candidate in existing
+        if _matches_request(candidate, request, is_used=is_used) and (detached or not is_lost)
     ]
-    refusal = clash(wanted, network, observed) if is_lost or not right else ""
+    kept = usable[:1]
+    refusal = clash(wanted, network, observed) if is_lost or not kept else ""
     if network.is_encrypted and wanted.node_id not in wanted.paths(network):
         refusal = CANNOT_ENCRYPT
     elif network.is_encrypted and observed.tunnel_problem:
@@ -213,29 +225,29 @@ def _network(
         )
     if refusal:
         return NetworkWork(id=network.id, bridge=bridge, refusal=refusal)
-    is_open = right[0].options.get(GATEWAY_MODE) == OPEN if right else request.is_open
-    if right:
-        # Its containers send packets of that length.  Where the way has less room the port tells them
-        # (ICMP); a bridge with a port of less drops them without a word.
-        mtu = int(right[0].options.get(MTU_OPTION, mtu))
+    is_open = kept[0].options.get(GATEWAY_MODE) == OPEN if kept else request.is_open
+    if kept:
+        # Its containers send packets of this size.  If the path allows less, the VXLAN port tells
+        # them by ICMP.  A bridge whose port had a smaller MTU would drop the packets silently.
+        mtu = int(kept[0].options.get(MTU_OPTION, mtu))
     elif is_guarded and network.is_guarded and engine.has_endpoint_rules:
-        # That only saves time, so a closed network is not created again for it.
+        # An open network is merely faster, so an existing closed one is not recreated for it.
         request = msgspec.structs.replace(request, is_open=True, announces_once=True)
-    device = _Device(wanted, network, mtu, observed)
-    found = device.found(observed)
+    device = _VxlanPort(wanted, network, mtu, observed)
+    found = device.find(observed)
     return NetworkWork(
         id=network.id,
         bridge=bridge,
-        removed=tuple(n.id for n in there if n not in right),
-        body=b"" if right else bridge_request(request),
+        removed=tuple(candidate.id for candidate in existing if candidate not in kept),
+        body=b"" if kept else bridge_request(request),
         links=(
-            *(rebuilt(network, own, mtu) if right and is_lost else ()),
-            *_bridge_lines(network, own, observed.links.get(bridge) if right else None),
-            *device.lines(observed, bridge if right and not is_lost else ""),
+            *(rebuilt(network, own_addresses, mtu) if kept and is_lost else ()),
+            *_bridge_lines(network, own_addresses, observed.links.get(bridge) if kept else None),
+            *device.lines(observed, bridge if kept and not is_lost else ""),
         ),
-        cut_off=away if right else (),
+        cut_off=detached if kept else (),
         is_exposed=is_open and network.is_guarded and not is_guarded,
-        sysctls=tuple(_sysctls(network, bridge)),
+        sysctls=tuple(_list_sysctls(network, bridge)),
         neighbours=tuple(
             neighbour_lines(wanted, network, observed.neighbours.get(port, {}) if found else {})
         ),
@@ -245,140 +257,151 @@ def _network(
     )
 
 
-def _request(network: PlaneNetwork, own: Sequence[str], mtu: int, engine: Quirks) -> BridgeNetwork:
-    # No rule of ours could override what such an engine drops between segments.
+def _build_request(
+    network: PlaneNetwork, own_addresses: Sequence[str], mtu: int, engine: Quirks
+) -> BridgeNetwork:
+    # An engine that uses nftables drops traffic between segments, and no rule of swarmd's could
+    # override that.
     is_routed = bool(network.segments) and engine.has_nftables
     return BridgeNetwork(
         name=engine_name(network.id),
         bridge=bridge_name(network.vni),
         mtu=mtu,
         subnets=network.subnets,
-        gateways=own,
+        gateways=own_addresses,
         is_internal=network.is_internal and not (engine.is_silent or is_routed),
         is_open=is_routed or (network.is_ingress and engine.has_nftables),
         trusted=[
             bridge_name(segment.vni) for segment in network.segments if segment.vni != network.vni
         ],
-        labels=_labels(network, own),
+        labels=_build_labels(network, own_addresses),
     )
 
 
-def _labels(network: PlaneNetwork, own: Iterable[str]) -> Labels:
-    """All that makes an engine network the right one: with other labels it is made anew."""
+def _build_labels(network: PlaneNetwork, own_addresses: Iterable[str]) -> Labels:
+    """Return the labels that record a network's settings.  If they differ, it is recreated."""
     return {
         NETWORK_LABEL: network.id,
         "swarmd.vni": str(network.vni),
         _SUBNETS_LABEL: ",".join(network.subnets),
-        "swarmd.gateways": ",".join(own),
+        "swarmd.gateways": ",".join(own_addresses),
         "swarmd.internal": str(network.is_internal).lower(),
         **({EXTENDS_LABEL: network.bridge} if network.bridge else {}),
     }
 
 
-def _is_right(there: EngineNetwork, request: BridgeNetwork, *, is_used: bool) -> bool:
-    """Whether an engine network is as it would be made.
+def _matches_request(existing: EngineNetwork, request: BridgeNetwork, *, is_used: bool) -> bool:
+    """Whether an existing engine network has the settings that `request` would give it.
 
-    One that was made before the engine filtered with nftables is opened when nobody uses it.
+    A closed network that should be open, because the engine has since switched to nftables, is
+    recreated only once no task uses it.
     """
-    is_same = there.labels == request.labels
-    is_open = there.options.get(GATEWAY_MODE) == OPEN
+    is_same = existing.labels == request.labels
+    is_open = existing.options.get(GATEWAY_MODE) == OPEN
     return (
         is_same
-        and there.options.get(BRIDGE_OPTION) == request.bridge
-        and (is_used or is_open >= request.is_open)
+        and existing.options.get(BRIDGE_OPTION) == request.bridge
+        and (is_used or is_open or not request.is_open)
     )
 
 
-def _mtu(wanted: DataPlane, network: PlaneNetwork, observed: Observed) -> int:
-    """What fits into a packet of the device that carries the data path; less if a user says so."""
+def _choose_mtu(wanted: DataPlane, network: PlaneNetwork, observed: Observed) -> int:
+    """Return the largest MTU that fits through the data path, or the user's if that is smaller."""
     if network.is_encrypted:
-        fits = link_mtu(wanted, observed.links) - _OVERHEAD_BYTES[6]
-        return min(network.mtu, fits) if network.mtu else fits
+        max_mtu = link_mtu(wanted, observed.links) - _OVERHEAD_BYTES[6]
+        return min(network.mtu, max_mtu) if network.mtu else max_mtu
     data_path = wanted.data_paths()[wanted.node_id]
     overhead = _OVERHEAD_BYTES[ipaddress.ip_address(data_path).version]
-    fits = way_mtu(data_path, observed.links) - overhead
-    return min(network.mtu, fits) if network.mtu else fits
+    max_mtu = way_mtu(data_path, observed.links) - overhead
+    return min(network.mtu, max_mtu) if network.mtu else max_mtu
 
 
-def _source(wanted: DataPlane, observed: Observed) -> str:
-    """The address that packets leave with; empty = what the route says.
+def _choose_source_address(wanted: DataPlane, observed: Observed) -> str:
+    """Return the source address for VXLAN packets, or "" to let the route decide.
 
-    A public address by which others reach this machine may be none of its own.
+    The public address at which other nodes reach this host may not be on any of its links.
     """
     data_path = wanted.data_paths()[wanted.node_id]
     is_own = any(data_path in link.addresses for link in observed.links.values())
     return data_path if is_own else ""
 
 
-def _bridge_lines(network: PlaneNetwork, own: Sequence[str], found: Link | None) -> Iterator[str]:
-    """The engine draws a MAC address; other nodes expect the one that follows from the address.
+def _bridge_lines(
+    network: PlaneNetwork, own_addresses: Sequence[str], found: Link | None
+) -> Iterator[str]:
+    """Yield `ip` lines that give the bridge its MAC and IP addresses, and bring it up.
 
-    What else it has given the bridge may have been taken away since: nobody else puts it back.
+    The engine picks a random MAC address, but other nodes expect the one derived from the IP
+    address.  The engine does not restore settings that the bridge has lost.
     """
     bridge = bridge_name(network.vni)
-    mac = network.gateway_mac or mac_of(own)
+    mac = network.gateway_mac or mac_of(own_addresses)
     if found is None or found.mac != mac:
         yield f"link set {bridge} address {mac}"
     if found is None:
         return
-    for line in address_lines(network, own):
+    for line in address_lines(network, own_addresses):
         if line.split()[2].partition("/")[0] not in found.addresses:
             yield line
     if not found.is_up:
         yield f"link set {bridge} up"
 
 
-class _Device:
-    """The VXLAN port of one network, as it is to be."""
+class _VxlanPort:
+    """The desired state of one network's VXLAN port."""
 
     def __init__(
         self, wanted: DataPlane, network: PlaneNetwork, mtu: int, observed: Observed
     ) -> None:
         self._name = vxlan_name(network.vni)
         self._bridge = bridge_name(network.vni)
-        self._mtu = mtu
+        self._choose_mtu = mtu
         self._vxlan = Vxlan(
             vni=network.vni,
             local=tunnel_address(wanted.node_id)
             if network.is_encrypted
-            else _source(wanted, observed),
+            else _choose_source_address(wanted, observed),
             port=wanted.vxlan_port,
             learning=False,
             proxy=True,
             link=TUNNEL if network.is_encrypted else "",
         )
 
-    def found(self, observed: Observed) -> Link | None:
-        """The device that is there, unless it must be made anew."""
+    def find(self, observed: Observed) -> Link | None:
+        """Return the existing device, or None if it is missing or must be recreated."""
         link = observed.links.get(self._name)
         return link if link is not None and link.vxlan == self._vxlan else None
 
     def lines(self, observed: Observed, bridge: str) -> Iterator[str]:
-        """`bridge` is the one that is there and stays; empty if it is made in this round."""
-        found = self.found(observed)
+        """Yield the `ip` lines that set up the port.
+
+        `bridge` names the existing bridge, and is empty if the bridge is created in this round.
+        """
+        found = self.find(observed)
         vxlan = self._vxlan
         if found is None:
             if self._name in observed.links:
                 yield f"link del {self._name}"
+            local = f"local {vxlan.local} " if vxlan.local else ""
+            device = f" dev {vxlan.link}" if vxlan.link else ""
             yield (
-                f"link add {self._name} mtu {self._mtu} type vxlan id {vxlan.vni} "
-                f"{vxlan.local and f'local {vxlan.local} '}dstport {vxlan.port} "
-                f"srcport {_SOURCE_PORTS.start} {_SOURCE_PORTS.stop} nolearning proxy"
-                f"{vxlan.link and f' dev {vxlan.link}'}"
+                f"link add {self._name} mtu {self._choose_mtu} type vxlan id {vxlan.vni} "
+                f"{local}dstport {vxlan.port} "
+                f"srcport {_SOURCE_PORTS.start} {_SOURCE_PORTS.stop} nolearning proxy{device}"
             )
-        elif found.mtu != self._mtu:
-            yield f"link set {self._name} mtu {self._mtu}"
+        elif found.mtu != self._choose_mtu:
+            yield f"link set {self._name} mtu {self._choose_mtu}"
         if found is None or not bridge or found.master != bridge or not found.is_up:
             yield f"link set {self._name} master {self._bridge} up"
 
 
-def _sysctls(network: PlaneNetwork, bridge: str) -> Iterator[tuple[str, str]]:
-    # A task of two networks answers by its default route, whatever way the question came.
+def _list_sysctls(network: PlaneNetwork, bridge: str) -> Iterator[tuple[str, str]]:
+    # A task in two networks replies by its default route, whichever way the request came.
     yield f"net/ipv4/conf/{bridge}/rp_filter", "2"
-    # Containers that the engine started at boot know the MAC address that it drew for the bridge.
+    # Containers that the engine started at boot have cached the bridge's random MAC address.
     yield f"net/ipv4/conf/{bridge}/arp_notify", "1"
     if network.is_ingress:
-        # The node's own 127.0.0.1 is translated too.
+        # Connections to the node's own 127.0.0.1 are translated too.
         yield f"net/ipv4/conf/{bridge}/route_localnet", "1"
     if network.has_ipv6:
         yield f"net/ipv6/conf/{bridge}/ndisc_notify", "1"

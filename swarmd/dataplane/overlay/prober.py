@@ -38,14 +38,14 @@ class Prober:
         is_encrypted: bool = False,
     ) -> None:
         self._probe = probe
-        #: which networks are probed
+        #: Whether the encrypted networks are probed, or the others.
         self._is_encrypted = is_encrypted
         self._kind = "encrypted" if is_encrypted else "overlay"
-        #: called with the nodes that are to be spared, whenever they are others than before
+        #: Called with the nodes to avoid, whenever that set changes.
         self._on_change = on_change
-        self._ways = Reachability()
+        self._reachability = Reachability()
         self._plane = DataPlane()
-        #: nodes that gossip calls dead: nobody asks them
+        #: The nodes that gossip reports dead, which are not probed.
         self._dead: set[NodeID] = set()
         self._closed: Members[NodeID] = Members()
         self._silent: Members[NodeID] = Members()
@@ -57,7 +57,7 @@ class Prober:
         return self.list_warnings(())
 
     def list_warnings(self, down: Collection[str]) -> tuple[str, ...]:
-        """`warnings`, but for the nodes in `down`."""
+        """Return `warnings`, ignoring the nodes in `down`."""
         silent = (node_id for node_id in self._silent if node_id not in down)
         nodes = list(filter(None, map(self._plane.node, silent)))
         if not nodes:
@@ -71,7 +71,7 @@ class Prober:
         return (warning,)
 
     def list_faults(self, is_behind_nat: Callable[[PlaneNode | None], bool]) -> Iterator[Fault]:
-        """Faults for the nodes that do not answer probes, as many as a report can hold."""
+        """Yield faults for the nodes that do not answer probes, as many as a report can hold."""
         plane = self._plane
         silent = sorted(
             filter(None, map(plane.node, self._silent)),
@@ -89,11 +89,12 @@ class Prober:
     def _advise(self, node: PlaneNode) -> str:
         if not self._is_encrypted and node.id not in self._plane.direct_paths():
             return _OTHER_FAMILY
-        port, advice = (
-            (node.tunnel_port, _BOTH_BEHIND_NAT)
-            if self._is_encrypted
-            else (self._plane.vxlan_port, _BEHIND_NAT)
-        )
+        if self._is_encrypted:
+            port = node.tunnel_port
+            advice = _BOTH_BEHIND_NAT
+        else:
+            port = self._plane.vxlan_port
+            advice = _BEHIND_NAT
         return f"Open {port}/udp between the hosts, in both directions. {advice}"
 
     def follow(self, plane: DataPlane) -> None:
@@ -111,45 +112,49 @@ class Prober:
             self._follow()
 
     def _follow(self, joined: DataPlane | None = None) -> None:
-        """Probe the nodes of the plane; with `joined`, only these may be new."""
-        ways = addresses_of(joined or self._plane, is_encrypted=self._is_encrypted)
-        live = {node_id: way for node_id, way in ways.items() if node_id not in self._dead}
-        follow = self._ways.add if joined else self._ways.follow
+        """Probe the nodes of the plane.  If `joined` is given, only add the nodes in it."""
+        addresses = addresses_of(joined or self._plane, is_encrypted=self._is_encrypted)
+        live = {
+            node_id: address for node_id, address in addresses.items() if node_id not in self._dead
+        }
+        follow = self._reachability.add if joined else self._reachability.follow
         follow(live, asyncio.get_running_loop().time())
-        self._tell()
+        self._report_changes()
         self._bell.ring()
 
     async def run(self) -> None:
         """Send probes until cancelled."""
         loop = asyncio.get_running_loop()
-        self._ways = Reachability()
+        self._reachability = Reachability()
         self._follow()
         async with asyncio.TaskGroup() as group:
             while True:
-                for node_id, address in self._ways.due(loop.time()):
-                    group.create_task(self._ask(node_id, address))
-                next_at = self._ways.next_at()
+                for node_id, address in self._reachability.due(loop.time()):
+                    group.create_task(self._probe_node(node_id, address))
+                next_at = self._reachability.next_at()
                 await self._bell.wait(
                     None if next_at == math.inf else max(0.0, next_at - loop.time())
                 )
 
-    async def _ask(self, node_id: NodeID, address: str) -> None:
+    async def _probe_node(self, node_id: NodeID, address: str) -> None:
         is_answered = await self._probe(address)
-        self._ways.heard(node_id, asyncio.get_running_loop().time(), is_answered=is_answered)
-        self._tell()
+        self._reachability.heard(
+            node_id, asyncio.get_running_loop().time(), is_answered=is_answered
+        )
+        self._report_changes()
         self._bell.ring()
 
-    def _tell(self) -> None:
-        if self._ways.silent is not self._silent:
+    def _report_changes(self) -> None:
+        if self._reachability.silent is not self._silent:
             self._log_changes()
         before = self._closed
-        self._closed = self._ways.closed
+        self._closed = self._reachability.closed
         if self._closed is not before and self._closed != before:
             self._on_change(self._closed)
 
     def _log_changes(self) -> None:
         before = self._silent
-        self._silent = self._ways.silent
+        self._silent = self._reachability.silent
         for node_id in sorted(self._silent - before):
             log.warning(
                 "a node does not answer on the overlay networks: run `swarmd doctor`",

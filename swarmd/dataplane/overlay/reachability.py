@@ -5,9 +5,10 @@ So each node probes every other through the networks.  Encrypted networks take a
 probed separately.
 
 The cost per node is bounded: with more than `PERIOD_S` / `SPACING_S` peers, each is probed less
-often.  One failed probe (three queries, `dataplane.dns.probe`) closes a path, and `_OWED` answers in a row
-reopen it.  Closed paths do not queue behind the open ones.  A node that appears later gets no traffic
-before its first answer.  Nodes known at the start are trusted until a probe fails.
+often.  One failed probe (three queries, see `dataplane.dns.probe`) closes a path, and
+`_ANSWERS_TO_REOPEN` answers in a row reopen it.  Closed paths do not queue behind the open ones.  A
+node that appears later gets no traffic before its first answer.  Nodes known at the start are
+trusted until a probe fails.
 """
 
 import heapq
@@ -22,121 +23,126 @@ from swarmd.model.ids import NodeID
 from swarmd.model.networking.dataplane import NO_TASK, DataPlane
 from swarmd.ports import Seconds
 
-#: Probe interval of an open path.
+#: The interval between the probes of an open path.
 PERIOD_S: Seconds = 5.0
-#: Pauses before a closed path is probed again: after a failure, and after an answer.
+#: The pause before a closed path is probed again after a failure.
 AGAIN_S: Seconds = 1.0
+#: The pause before a closed path is probed again after an answer.
 SOON_S: Seconds = 0.3
-#: Average time between probes of all open paths together, at least; the same for all closed ones.
+#: The minimum average time between any two probes of open paths, and likewise of closed ones.
 SPACING_S: Seconds = 0.05
-#: The same for the first probes of new nodes, which wait for traffic.
+#: The time between the first probes of new nodes, which get no traffic until they answer.
 FIRST_SPACING_S: Seconds = 0.005
-#: For each node of a large swarm, the others may learn of a new one that much later (`dispatcher.wakeups`).
+#: How much later the others may learn of a new node, per node in the swarm (`dispatcher.wakeups`).
 KNOWN_AFTER_S: Seconds = 0.0005
-_OWED = 3
+_ANSWERS_TO_REOPEN = 3
 
 
-class _Way(msgspec.Struct):
-    """To one other node."""
+class _Path(msgspec.Struct):
+    """The state of the path to one other node."""
 
-    #: its own in a network that both are in
+    #: The other node's address in a network that both nodes are in.
     address: str
-    #: answers needed until the path is open; 0 = it is open
-    owed: int
-    #: paths are numbered in the order in which they appeared
+    #: The number of answers needed to open the path, or 0 if it is open.
+    answers_needed: int
+    #: Paths are numbered in the order in which they appeared.
     number: int
-    #: when to ask again; infinite while an answer is awaited
-    ask_at: Seconds = math.inf
+    #: When to probe next.  It is infinite while a probe is in flight.
+    probe_at: Seconds = math.inf
 
 
 class Reachability:
     """The state of the paths from this node to all others.  Times are on the clock of `now`."""
 
     def __init__(self) -> None:
-        #: nodes that get no traffic as long as other nodes have backends
+        #: The nodes that get no traffic as long as other nodes have backends.
         self.closed: Members[NodeID] = Members()
-        #: the `closed` nodes that failed to answer a probe
+        #: The nodes in `closed` that have failed to answer a probe.
         self.silent: Members[NodeID] = Members()
-        self._ways: dict[NodeID, _Way] = {}
-        #: a heap of planned probes; an entry is void if its path has another time now
-        self._planned: list[tuple[Seconds, NodeID]] = []
+        self._paths: dict[NodeID, _Path] = {}
+        #: A heap of scheduled probes.  An entry is stale if its path has since been rescheduled.
+        self._scheduled: list[tuple[Seconds, NodeID]] = []
         self._numbers = itertools.count()
         self._has_begun = False
 
     def follow(self, addresses: Mapping[NodeID, str], now: Seconds) -> None:
         """Set the nodes to probe, and their addresses."""
-        gone = [node_id for node_id in self._ways if node_id not in addresses]
+        gone = [node_id for node_id in self._paths if node_id not in addresses]
         for node_id in gone:
-            del self._ways[node_id]
+            del self._paths[node_id]
         self.closed = self.closed.edited(gone, ())
         self.silent = self.silent.edited(gone, ())
         self.add(addresses, now)
 
     def add(self, addresses: Mapping[NodeID, str], now: Seconds) -> None:
-        """Probe these nodes as well, or at other addresses."""
+        """Probe these nodes as well, and update the addresses of known ones."""
         if self._has_begun:
-            self.closed = self.closed.edited((), (i for i in addresses if i not in self._ways))
-        # Forwarding entries are written meanwhile, here and there.
-        ask_at = now + max(SOON_S, 0 if self._has_begun else KNOWN_AFTER_S * len(addresses))
+            new = (node_id for node_id in addresses if node_id not in self._paths)
+            self.closed = self.closed.edited((), new)
+        # The delay lets both nodes write their forwarding entries first.
+        probe_at = now + max(SOON_S, 0 if self._has_begun else KNOWN_AFTER_S * len(addresses))
         for node_id, address in addresses.items():
-            known = self._ways.get(node_id)
+            known = self._paths.get(node_id)
             if known is None:
-                self._ways[node_id] = _Way(address, int(self._has_begun), next(self._numbers))
-                self._plan(node_id, ask_at)
-                ask_at += FIRST_SPACING_S
+                self._paths[node_id] = _Path(address, int(self._has_begun), next(self._numbers))
+                self._schedule(node_id, probe_at)
+                probe_at += FIRST_SPACING_S
             else:
                 known.address = address
         self._has_begun = self._has_begun or bool(addresses)
 
     def due(self, now: Seconds) -> list[tuple[NodeID, str]]:
-        """The nodes to probe now, with their addresses.  Report each result with `heard`."""
+        """Return the nodes to probe now, with their addresses.  Report each result with `heard`."""
         found: list[tuple[int, NodeID, str]] = []
-        while self.next_at() <= now and self._planned:
-            _, node_id = heapq.heappop(self._planned)
-            way = self._ways[node_id]
-            way.ask_at = math.inf
-            found.append((way.number, node_id, way.address))
+        while self.next_at() <= now and self._scheduled:
+            _, node_id = heapq.heappop(self._scheduled)
+            path = self._paths[node_id]
+            path.probe_at = math.inf
+            found.append((path.number, node_id, path.address))
         return [(node_id, address) for _, node_id, address in sorted(found)]
 
     def next_at(self) -> Seconds:
-        """The time of the next probe; infinite if none is planned."""
-        while self._planned:
-            ask_at, node_id = self._planned[0]
-            if (way := self._ways.get(node_id)) and way.ask_at == ask_at:
-                return ask_at
-            heapq.heappop(self._planned)
+        """Return the time of the next probe, which is infinite if none is scheduled."""
+        while self._scheduled:
+            probe_at, node_id = self._scheduled[0]
+            if (path := self._paths.get(node_id)) and path.probe_at == probe_at:
+                return probe_at
+            heapq.heappop(self._scheduled)
         return math.inf
 
     def heard(self, node_id: NodeID, now: Seconds, *, is_answered: bool) -> None:
         """Record a probe's result and schedule the next probe."""
-        way = self._ways.get(node_id)
-        if way is None:
+        path = self._paths.get(node_id)
+        if path is None:
             return
         if is_answered:
-            way.owed = max(0, way.owed - 1)
-            pause_s = SOON_S if way.owed else PERIOD_S
+            path.answers_needed = max(0, path.answers_needed - 1)
+            pause_s = SOON_S if path.answers_needed else PERIOD_S
         else:
-            way.owed = _OWED
+            path.answers_needed = _ANSWERS_TO_REOPEN
             pause_s = AGAIN_S
-            self.silent = _having(self.silent, node_id, is_in=True)
-        self.closed = _having(self.closed, node_id, is_in=way.owed > 0)
-        if not way.owed:
-            self.silent = _having(self.silent, node_id, is_in=False)
-        alike = self.closed if way.owed else self._ways
-        self._plan(node_id, now + max(pause_s, len(alike) * SPACING_S))
+            self.silent = _with_membership(self.silent, node_id, is_in=True)
+        self.closed = _with_membership(self.closed, node_id, is_in=path.answers_needed > 0)
+        if not path.answers_needed:
+            self.silent = _with_membership(self.silent, node_id, is_in=False)
+        similar_paths = self.closed if path.answers_needed else self._paths
+        self._schedule(node_id, now + max(pause_s, len(similar_paths) * SPACING_S))
 
-    def _plan(self, node_id: NodeID, ask_at: Seconds) -> None:
-        self._ways[node_id].ask_at = ask_at
-        heapq.heappush(self._planned, (ask_at, node_id))
+    def _schedule(self, node_id: NodeID, probe_at: Seconds) -> None:
+        self._paths[node_id].probe_at = probe_at
+        heapq.heappush(self._scheduled, (probe_at, node_id))
 
 
-def _having(nodes: Members[NodeID], node_id: NodeID, *, is_in: bool) -> Members[NodeID]:
-    """The set with or without a node; the same object if that is no change."""
+def _with_membership(nodes: Members[NodeID], node_id: NodeID, *, is_in: bool) -> Members[NodeID]:
+    """Return the set with or without a node.  An unchanged set keeps its identity."""
     return nodes.edited([node_id], [node_id] if is_in else ())
 
 
 def addresses_of(plane: DataPlane, *, is_encrypted: bool = False) -> Mapping[NodeID, str]:
-    """Each other node's address in a shared network of this kind, preferably the ingress network."""
+    """Return each other node's address in a shared network of this kind.
+
+    The address in the ingress network is preferred.
+    """
     found: dict[NodeID, str] = {}
     for network in sorted(plane.networks, key=lambda network: not network.is_ingress):
         # Answers to a shared gateway address would stay on the other node.

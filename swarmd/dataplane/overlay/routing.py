@@ -26,13 +26,13 @@ from swarmd.ports import MAIN_TABLE, Kernel, Route, Seconds
 
 log = logging.getLogger(__name__)
 
-#: Interval at which containers' routes are written again; longer if that is slow.
+#: The interval at which containers' routes are written again.  It grows if that is slow.
 PERIOD_S: Seconds = 5.0
-_USER = "DOCKER-USER"
+_USER_CHAIN = "DOCKER-USER"
 
 
 def rules(plane: DataPlane, refused: Container[int] = ()) -> Table:
-    """The table that marks traffic between segments, and isolates them from other networks.
+    """Return the table that marks traffic between segments and isolates them from other networks.
 
     `refused` has the VXLAN ids of segments whose subnets this host uses for something else.
     """
@@ -40,8 +40,8 @@ def rules(plane: DataPlane, refused: Container[int] = ()) -> Table:
     table = Table("inet swarmd_segments")
     if not networks:
         return table
-    marking = tuple(rule for segments in networks for rule in _marking(segments))
-    guards = tuple(rule for network in networks.values() for rule in _guards(network, refused))
+    marking = tuple(rule for segments in networks for rule in _marking_rules(segments))
+    guards = tuple(rule for network in networks.values() for rule in _guard_rules(network, refused))
     return table.having(
         [
             Chain("routed", marking, hook("filter", "prerouting", -300)),
@@ -50,30 +50,36 @@ def rules(plane: DataPlane, refused: Container[int] = ()) -> Table:
     )
 
 
-def _bridges(segments: Sequence[Segment]) -> str:
+def _format_bridge_set(segments: Sequence[Segment]) -> str:
     return "{ " + ", ".join(f'"{bridge_name(segment.vni)}"' for segment in segments) + " }"
 
 
-def _marking(segments: Sequence[Segment]) -> Iterator[str]:
+def _marking_rules(segments: Sequence[Segment]) -> Iterator[str]:
     for subnets in zip(*(segment.subnets for segment in segments), strict=True):
         family = "ip6" if ":" in subnets[0] else "ip"
         for subnet in subnets:
             others = ", ".join(other for other in subnets if other != subnet)
             yield (
-                f"{family} saddr {subnet} {family} daddr {{ {others} }} iifname {_bridges(segments)} "
+                f"{family} saddr {subnet} {family} daddr {{ {others} }} iifname {_format_bridge_set(segments)} "
                 f"fib daddr type != local notrack meta mark set {ROUTED_MARK:#x}"
             )
 
 
-def _guards(network: PlaneNetwork, refused: Container[int]) -> Iterator[str]:
-    """An engine that filters with nftables is told to leave these bridges open."""
-    bridges = _bridges(network.segments)
+def _guard_rules(network: PlaneNetwork, refused: Container[int]) -> Iterator[str]:
+    """Yield the rules that isolate a network's segments.
+
+    They are needed because an engine that filters with nftables is told to leave these bridges
+    open.
+    """
+    bridges = _format_bridge_set(network.segments)
     inward = f"oifname {bridges} iifname != {bridges}"
     outward = f"iifname {bridges} oifname != {bridges}"
     if network.is_encrypted:
         # A container that has no routes yet sends through the bridge of another network.
-        ours = (segment.subnets for segment in network.segments if segment.vni not in refused)
-        for subnets in zip(*ours, strict=True):
+        own_subnets = (
+            segment.subnets for segment in network.segments if segment.vni not in refused
+        )
+        for subnets in zip(*own_subnets, strict=True):
             family = "ip6" if ":" in subnets[0] else "ip"
             yield f"{family} daddr {{ {', '.join(subnets)} }} oifname != {bridges} drop"
     if network.is_internal:
@@ -87,7 +93,7 @@ def _guards(network: PlaneNetwork, refused: Container[int]) -> Iterator[str]:
 
 
 def refused_segments(plane: DataPlane, observed: Observed) -> set[int]:
-    """The VXLAN ids of the segments that this node does not create because their subnets clash."""
+    """Return the VXLAN ids of the segments that this node refuses because their subnets clash."""
     created = {network.labels.get(NETWORK_LABEL) for network in observed.networks}
     missing = (n for n in plane.networks if n.segments and n.id not in created)
     return {network.vni for network in missing if clash(plane, network, observed)}
@@ -105,8 +111,9 @@ async def write_rules(kernel: Kernel, plane: DataPlane, observed: Observed) -> N
     await writer.write([table])
     # `ingress.firewall` has the same rule for IPv4.
     is_wanted = any(network.segments and network.subnets[1:] for network in plane.networks)
-    with contextlib.suppress(FileNotFoundError):  # then no such rules close anything
-        for chain in (_USER, "FORWARD"):
+    # Without ip6tables, no such rules block the traffic.
+    with contextlib.suppress(FileNotFoundError):
+        for chain in (_USER_CHAIN, "FORWARD"):
             rule = ACCEPT_ROUTED.split()
             is_there = not await kernel.run("ip6tables", "-w", "-C", chain, *rule)
             if is_there and not is_wanted:
@@ -119,11 +126,11 @@ async def write_rules(kernel: Kernel, plane: DataPlane, observed: Observed) -> N
 
 
 def _rule_number(chain: str, listed: str) -> int:
-    """The position after an administrator's rules in DOCKER-USER, and before the engine's."""
-    there = [line.removeprefix(f"-A {chain} ") for line in listed.splitlines()[1:]]
-    if chain == _USER:
-        return [*there, "-j RETURN"].index("-j RETURN") + 1
-    return there.index(f"-j {_USER}") + 2 if f"-j {_USER}" in there else 1
+    """Return the position after an administrator's rules in DOCKER-USER, and before the engine's."""
+    existing = [line.removeprefix(f"-A {chain} ") for line in listed.splitlines()[1:]]
+    if chain == _USER_CHAIN:
+        return [*existing, "-j RETURN"].index("-j RETURN") + 1
+    return existing.index(f"-j {_USER_CHAIN}") + 2 if f"-j {_USER_CHAIN}" in existing else 1
 
 
 class _DefaultRoute(NamedTuple):
@@ -131,9 +138,9 @@ class _DefaultRoute(NamedTuple):
 
     gateway: str
     source: str
-    #: the gateways that the engine may have chosen instead, and that are to be replaced
+    #: The gateways that the engine may have chosen instead, which must be replaced.
     replaces: frozenset[str]
-    #: the smallest that the task's own networks ask for; 0 = none does
+    #: The smallest MTU that the task's own networks ask for, or 0 if none does.
     mtu: int
 
 
@@ -141,51 +148,57 @@ class _Routes(NamedTuple):
     """The wanted routes of one container."""
 
     pid: int
-    #: `ip` lines for other segments
+    #: The `ip` lines for the routes to other segments.
     lines: str
     default: _DefaultRoute | None
 
 
-def _routes(plane: DataPlane, task: LocalTask) -> _Routes | None:
-    # `ip` stops at the first failure, and a container may have IPv6 disabled: IPv4 goes first.
+def _plan_routes(plane: DataPlane, task: LocalTask) -> _Routes | None:
+    # IPv4 goes first, because `ip` stops at the first failure and a container may have IPv6
+    # disabled.
     lines = "".join(sorted(_segment_lines(plane, task), key=lambda line: ":" in line))
     default = _default_route(plane, task)
     return _Routes(task.pid, lines, default) if lines or default else None
 
 
 def _segment_lines(plane: DataPlane, task: LocalTask) -> Iterator[str]:
-    """`ip` lines for a container's routes to the other segments of its networks.
+    """Yield `ip` lines for a container's routes to the other segments of its networks.
 
     `src` makes the first line fail in any other namespace, in case the process id was reused.
     """
     for network in plane.networks:
-        if network.segments and (own := task.addresses.get(network.id)):
-            home = segment_index(network.segments, own[0])
+        if network.segments and (addresses := task.addresses.get(network.id)):
+            home = segment_index(network.segments, addresses[0])
             via = gateways(network, plane.node_id)[home]
             for segment in (*network.segments[:home], *network.segments[home + 1 :]):
                 for subnet, gateway in zip(segment.subnets, via, strict=False):
-                    source = "" if ":" in subnet else f" src {own[0]}"
+                    source = "" if ":" in subnet else f" src {addresses[0]}"
                     yield f"route replace {subnet} via {gateway}{source}\n"
 
 
 def _default_route(plane: DataPlane, task: LocalTask) -> _DefaultRoute | None:
-    """The default route of a task in the ingress network; None if the engine's is always right."""
+    """Return the default route of a task in the ingress network, or None to keep the engine's."""
     ingress = plane.ingress
-    if ingress is None or ingress.is_internal or not (own := task.addresses.get(ingress.id)):
+    if ingress is None or ingress.is_internal:
         return None
-    networks = [n for n in plane.networks if n.id in task.addresses]
-    mtu = min((n.mtu for n in networks if n.mtu and not n.is_ingress), default=0)
-    others = _list_wrong_gateways(plane, task, networks)
-    node = ingress.node_addresses(plane.node_id)
-    if not (node and (others or mtu)):
+    task_addresses = task.addresses.get(ingress.id)
+    if not task_addresses:
         return None
-    return _DefaultRoute(node[0], own[0], frozenset(others) - {node[0]}, mtu)
+    networks = [network for network in plane.networks if network.id in task.addresses]
+    mtus = (network.mtu for network in networks if network.mtu and not network.is_ingress)
+    mtu = min(mtus, default=0)
+    wrong_gateways = _list_wrong_gateways(plane, task, networks)
+    node_addresses = ingress.node_addresses(plane.node_id)
+    if not (node_addresses and (wrong_gateways or mtu)):
+        return None
+    gateway = node_addresses[0]
+    return _DefaultRoute(gateway, task_addresses[0], frozenset(wrong_gateways) - {gateway}, mtu)
 
 
 def _list_wrong_gateways(
     plane: DataPlane, task: LocalTask, networks: Sequence[PlaneNetwork]
 ) -> list[str]:
-    """The gateways that an engine may choose, although the task's answers would be lost there.
+    """Return the gateways that an engine may choose, although replies would be lost there.
 
     Engines prefer a dual-stack network whatever its priority, and before version 28 they choose by
     name.  Some are not told that a network is internal (`quirks`).
@@ -201,9 +214,10 @@ def _list_wrong_gateways(
 
 
 def _needs_ingress_route(task: LocalTask) -> bool:
-    """A UDP server answers from its address on the route, which the mesh's clients never asked.
+    """Whether the task's default route must lead through the ingress network.
 
-    A UDP port of mode host needs the engine's route for the same reason.
+    A UDP server replies from its address on the route, and the mesh's clients would not recognize
+    any other.  A UDP port in host mode needs the engine's route for the same reason.
     """
     has_udp_port = any(port.protocol == "udp" for port in task.mesh_ports)
     return has_udp_port and "udp" not in dict(task.host_ports)
@@ -216,11 +230,11 @@ class RouteLoop:
         self._kernel = kernel
         self._plane = DataPlane()
         self._tasks: Sequence[LocalTask] = ()
-        #: of the containers that need routes
+        #: The routes of each container that needs some.
         self._wanted: dict[TaskID, _Routes] = {}
-        self._tried: dict[TaskID, _Routes] = {}
+        self._attempted: dict[TaskID, _Routes] = {}
         self._bell = Bell()
-        self._news = Broadcast()
+        self._routes_written = Broadcast()
 
     def follow(self, plane: DataPlane) -> None:
         """Set the newest data plane."""
@@ -233,15 +247,17 @@ class RouteLoop:
         concerns_all = any(n.segments or n.is_internal or n.mtu for n in self._plane.networks)
         routed_tasks = tasks if concerns_all else filter(_needs_ingress_route, tasks)
         self._wanted = {
-            task.task_id: routes for task in routed_tasks if (routes := _routes(self._plane, task))
+            task.task_id: routes
+            for task in routed_tasks
+            if (routes := _plan_routes(self._plane, task))
         }
-        if self._wanted != self._tried:
+        if self._wanted != self._attempted:
             self._bell.ring()
 
     async def written(self, task_id: TaskID) -> None:
         """Wait until a running container's routes were written, or that failed."""
-        while self._wanted.get(task_id) != self._tried.get(task_id):
-            await self._news.wait()
+        while self._wanted.get(task_id) != self._attempted.get(task_id):
+            await self._routes_written.wait()
 
     async def run(self) -> None:
         """Keep the routes in place until cancelled."""
@@ -252,12 +268,12 @@ class RouteLoop:
             began = now()
             wanted = self._wanted
             for task_id, routes in wanted.items():
-                if began >= repair_at or self._tried.get(task_id) != routes:
+                if began >= repair_at or self._attempted.get(task_id) != routes:
                     await self._write(task_id, routes)
             if began >= repair_at:
                 repair_at = now() + pace.pause_after(now() - began)
-            self._tried = wanted
-            self._news.notify()
+            self._attempted = wanted
+            self._routes_written.notify()
             if wanted == self._wanted:
                 await self._bell.wait(max(0.0, repair_at - now()) if wanted else None)
 
@@ -272,9 +288,10 @@ class RouteLoop:
                     await self._kernel.feed(line, *ip, "-batch", "-")
 
     async def _correct_default(self, wanted: _DefaultRoute, pid: int) -> str:
-        """The `ip` line that corrects a container's default route; empty if it needs none.
+        """Return the `ip` line that corrects a container's default route, or "" if it is right.
 
-        A route that the container set stays: a VPN's traffic would leave in clear text.
+        A route that the container has set itself stays.  Otherwise a VPN's traffic would leave in
+        clear text.
         """
         gateway = _default_gateway(await self._kernel.list_routes(pid=pid))
         if gateway != wanted.gateway and gateway not in wanted.replaces:

@@ -1,4 +1,4 @@
-"""The standalone containers of a node that are in cluster networks, as its engine has them.  Pure.
+"""Pure functions that describe a node's standalone containers in cluster networks.
 
 swarmd stores nothing about them on the node.  The engine keeps each container's address and aliases
 across restarts.
@@ -16,26 +16,26 @@ from swarmd.model.task import Attachment
 from swarmd.ports import Container, ContainerEnd
 from swarmd.wire.standalone import OWN_SERVERS_LABEL
 
-#: Characters of a container's id that are a name of it.
-_SHORT_ID = 12
+#: A prefix of this length of a container's id resolves as one of its names.
+_SHORT_ID_LENGTH = 12
 _TABLE = "swarmd_macs"
 
 
 def attachable(plane: DataPlane) -> tuple[NetworkID, ...]:
-    """Networks of this node that standalone containers may join."""
+    """Return the networks of this node that standalone containers may join."""
     return tuple(network.id for network in plane.networks if network.is_attachable)
 
 
 def told(plane: DataPlane, containers: Iterable[Container]) -> tuple[StandaloneContainer, ...]:
-    """The records of these containers that the node reports to the managers."""
-    return tuple(filter(None, (_told(plane, container) for container in containers)))
+    """Return the records of these containers that the node reports to the managers."""
+    return tuple(filter(None, (_build_record(plane, container) for container in containers)))
 
 
-def _told(plane: DataPlane, container: Container) -> StandaloneContainer | None:
-    ends = dict(_ends(plane, container))
+def _build_record(plane: DataPlane, container: Container) -> StandaloneContainer | None:
+    ends = dict(_list_endpoints(plane, container))
     if not ends:
         return None
-    names = (container.name, container.id[:_SHORT_ID], container.hostname)
+    names = (container.name, container.id[:_SHORT_ID_LENGTH], container.hostname)
     return StandaloneContainer(
         container_id=container.id,
         is_running=_is_running(container),
@@ -48,7 +48,9 @@ def _told(plane: DataPlane, container: Container) -> StandaloneContainer | None:
     )
 
 
-def _ends(plane: DataPlane, container: Container) -> Iterator[tuple[NetworkID, ContainerEnd]]:
+def _list_endpoints(
+    plane: DataPlane, container: Container
+) -> Iterator[tuple[NetworkID, ContainerEnd]]:
     for network in plane.networks:
         if not network.is_attachable:
             continue
@@ -63,7 +65,7 @@ def _is_running(container: Container) -> bool:
 
 
 def local_tasks(plane: DataPlane, containers: Sequence[Container]) -> tuple[LocalTask, ...]:
-    """The running standalone containers as `LocalTask`s, so that the node's loops treat them as tasks."""
+    """Return the running standalone containers as `LocalTask`s, for the network loops."""
     if not containers:
         return ()
     ids = {
@@ -82,53 +84,53 @@ def _local_task(
 ) -> LocalTask | None:
     addresses = {
         network_id: (end.address,)
-        for network_id, end in _ends(plane, container)
+        for network_id, end in _list_endpoints(plane, container)
         if (network_id, end.address) in ids
     }
     if not (addresses and _is_running(container)):
         return None
-    first = next(iter(addresses))
-    own = {n.id: n.node_addresses(plane.node_id) for n in plane.networks}
-    is_told = any(
+    first_network_id = next(iter(addresses))
+    node_addresses = {n.id: n.node_addresses(plane.node_id) for n in plane.networks}
+    has_resolver = any(
         server in resolvers
         for network in plane.networks
         for resolvers in gateways(network, plane.node_id)
         for server in container.name_servers
     )
     return LocalTask(
-        task_id=ids[first, addresses[first][0]],
+        task_id=ids[first_network_id, addresses[first_network_id][0]],
         service_id=ServiceID(""),
         container_id=container.id,
         pid=container.pid,
         addresses=addresses,
-        resolver="" if is_told else own[first][0],
+        resolver="" if has_resolver else node_addresses[first_network_id][0],
     )
 
 
 def with_own_servers(
     tasks: Iterable[LocalTask], containers: Iterable[Container]
 ) -> frozenset[TaskID]:
-    """The tasks with their own name servers, which the engine asks after a REFUSED."""
+    """Return the tasks with their own name servers, which the engine asks after a REFUSED."""
     ids = {container.id for container in containers if OWN_SERVERS_LABEL in container.labels}
     return frozenset(task.task_id for task in tasks if task.container_id in ids)
 
 
 def mac_rules(plane: DataPlane, containers: Iterable[Container]) -> Table:
-    """The table that delivers frames to containers whose MAC is not derived from their IP address.
+    """Return the table that delivers frames to containers with an arbitrary MAC address.
 
-    Engines 25 to 28 pick a random MAC when a container is connected after its creation, and users
-    may set one.  Other nodes know only the derived one.
+    Engines 25 to 28 pick a random MAC address when a container is connected after its creation, and
+    users may set one.  Other nodes know only the one that is derived from the IP address.
     """
-    own = {
+    actual_macs = {
         mac_of((end.address,)): end.mac
         for container in containers
-        for _, end in _ends(plane, container)
+        for _, end in _list_endpoints(plane, container)
         if end.mac and end.mac != mac_of((end.address,))
     }
     table = Table(f"bridge {_TABLE}")
-    if not own:
+    if not actual_macs:
         return table
-    pairs = frozenset(f"{wanted} : {mac}" for wanted, mac in own.items())
+    pairs = frozenset(f"{derived} : {mac}" for derived, mac in actual_macs.items())
     rule = f'iifname "{VXLAN_PREFIX}*" ether daddr set ether daddr map @own'
     chain = Chain("arriving", (rule,), hook("filter", "prerouting", -300))
     return table.having([Set("own", "type ether_addr : ether_addr", pairs), chain])

@@ -15,9 +15,9 @@ from swarmd.ports import Link
 
 
 def clash(wanted: DataPlane, network: PlaneNetwork, observed: Observed) -> str:
-    """Why the network must not be made here; empty if it may."""
+    """Return why the network must not be created on this node, or "" if it may be."""
     for subnet in map(ipaddress.ip_network, network.subnets):
-        for other, owner in (*_on_links(observed), *_nodes(wanted)):
+        for other, owner in (*_list_host_subnets(observed), *_list_node_addresses(wanted)):
             # Networks of two families never overlap.
             if other.version == subnet.version and other.overlaps(subnet):
                 return (
@@ -28,26 +28,26 @@ def clash(wanted: DataPlane, network: PlaneNetwork, observed: Observed) -> str:
 
 
 def link_networks(link: Link) -> Iterator[ipaddress.IPv4Network | ipaddress.IPv6Network]:
-    """The subnets of a link; none if the link is swarmd's."""
-    for network, _ in _on_link(link):
+    """Yield the subnets of a link, unless the link is one of swarmd's bridges."""
+    for network, _ in _list_link_subnets(link):
         yield network
 
 
 _Network = ipaddress.IPv4Network | ipaddress.IPv6Network
 
 
-def _on_links(observed: Observed) -> Iterator[tuple[_Network, str]]:
+def _list_host_subnets(observed: Observed) -> Iterator[tuple[_Network, str]]:
     for link in observed.links.values():
-        yield from _on_link(link)
+        yield from _list_link_subnets(link)
 
 
-def _on_link(link: Link) -> Iterator[tuple[_Network, str]]:
+def _list_link_subnets(link: Link) -> Iterator[tuple[_Network, str]]:
     if not link.name.startswith(BRIDGE_PREFIX):
         for subnet in link.subnets:
             yield ipaddress.ip_network(subnet, strict=False), f"that of {link.name}"
 
 
-def _nodes(wanted: DataPlane) -> Iterator[tuple[_Network, str]]:
+def _list_node_addresses(wanted: DataPlane) -> Iterator[tuple[_Network, str]]:
     for node in wanted.nodes:
         for address in dict.fromkeys((node.data_path, *node.addresses)):
             yield ipaddress.ip_network(address), f"the address of node {node.id}"

@@ -3,8 +3,9 @@
 VXLAN packets of an encrypted network travel between tunnel addresses, so they need this interface.
 Rules drop them on every other interface, in both directions, regardless of routes.
 
-The key is made on the node and stays in the kernel (or in `wireguard-go`); others get its public half.
-The link is there while the node takes part in an encrypted network, also while swarmd is away.
+The key is generated on the node and stays in the kernel (or in `wireguard-go`); other nodes get
+only the public key.  The link exists as long as the node takes part in an encrypted network, even
+while swarmd is stopped.
 """
 
 import asyncio
@@ -24,25 +25,26 @@ from swarmd.ports import Kernel, Link
 
 log = logging.getLogger(__name__)
 
-#: WireGuard in IPv6: 40 IP, 8 UDP, 32 of its own.
+#: WireGuard's overhead over IPv6: 40 bytes of IP, 8 of UDP and 32 of its own.
 OVERHEAD_BYTES = 80
-#: A network with IPv6 needs 1280, and VXLAN 70 more.  What is too large for the hosts' own network
-#: WireGuard sends in pieces.
-_LEAST_MTU = 1350
+#: A network with IPv6 needs 1280 bytes, and VXLAN 70 more.  WireGuard's packets are fragmented if
+#: they are too large for the hosts' own network.
+_MIN_MTU = 1350
 _TABLE = "ip6 swarmd_tunnel"
-#: Earlier versions had the same rules there, where every IPv4 packet passed them too.
+#: Earlier versions kept the same rules in this table, where every IPv4 packet passed them too.
 _OLD_TABLE = "inet swarmd_tunnel"
-_IN_USER_SPACE = (
+_USER_SPACE_WARNING = (
     "encrypted networks go through wireguard-go here, which is much slower than a kernel that has "
     "WireGuard"
 )
-#: For a host whose own rules drop IPv6.  ufw with `IPV6=no` drops it in both directions.
-_ACCEPTS = (
+#: These rules are for a host whose firewall drops IPv6. ufw with `IPV6=no` does so in both
+#: directions.
+_ACCEPT_RULES = (
     ("INPUT", "-i", TUNNEL, "-p", "udp", "-j", "ACCEPT"),
     ("OUTPUT", "-o", TUNNEL, "-p", "udp", "-j", "ACCEPT"),
 )
-#: It goes into the background when its link can be set up.  With a log it would keep our pipe.
-_IN_BACKGROUND = ("env", "-u", "LOG_LEVEL", "wireguard-go", TUNNEL)
+#: wireguard-go detaches once its link can be set up.  With logging on, it would keep our pipe open.
+_WIREGUARD_GO = ("env", "-u", "LOG_LEVEL", "wireguard-go", TUNNEL)
 
 
 class Tunnel:
@@ -50,29 +52,29 @@ class Tunnel:
 
     def __init__(self, kernel: Kernel, on_key: Callable[[], None] = lambda: None) -> None:
         self._kernel = kernel
-        #: called when `public_key` was replaced
+        #: Called when `public_key` has been replaced.
         self._on_key = on_key
-        #: the UDP port that WireGuard listens on
+        #: The UDP port on which WireGuard listens.
         self.port = TUNNEL_PORT
-        #: this node's public key; empty = it cannot encrypt
+        #: This node's public key, or empty if the node cannot encrypt.
         self.public_key = ""
-        #: set once `public_key` tells the truth
+        #: Set once `public_key` has been determined.
         self.has_begun = asyncio.Event()
         self._private_key = ""
         self._peers = Peers()
-        #: True: the link, or something of it, may be there; None = not looked yet
+        #: Whether the link or any of its rules may exist, or None before the first check.
         self._may_be_up: bool | None = None
         self._may_have_old_table = True
-        #: what a user of this node should know; empty = nothing
+        #: A warning for the users of this node, if any.
         self.warning = ""
-        #: why nothing can be encrypted at the moment, though this node can; empty = it works
+        #: Why a node that can encrypt fails to do so now, or empty if encryption works.
         self.problem = ""
 
     async def begin(self) -> None:
         """Find out whether this machine can encrypt, and with which key."""
         try:
             self._may_be_up = await self._has_link()
-            if not (self._may_be_up or await self._can_make()):
+            if not (self._may_be_up or await self._can_create_link()):
                 return
             key = ""
             if self._may_be_up:
@@ -94,7 +96,10 @@ class Tunnel:
         self._private_key = key
 
     async def _replace_shared_key(self, plane: DataPlane) -> None:
-        """WireGuard has one peer for each key, and the leader cannot tell whose a key is."""
+        """Generate a new key if another node announces this node's.
+
+        WireGuard has one peer for each key, and the leader cannot tell which node owns a key.
+        """
         if not self.public_key:
             return
         for node in plane.nodes:
@@ -106,8 +111,8 @@ class Tunnel:
                 await self._use_key()
                 self._on_key()
 
-    async def _can_make(self) -> bool:
-        """By doing it: a module may be there and not fit."""
+    async def _can_create_link(self) -> bool:
+        """Test whether WireGuard works by creating a link, since a module may exist yet not load."""
         if await self._kernel.run("test", "-d", "/proc/sys/net/ipv6"):
             log.info(
                 "this node cannot use encrypted networks",
@@ -122,20 +127,20 @@ class Tunnel:
         return not await self._kernel.run("wireguard-go", "--version")
 
     async def follow(self, plane: DataPlane, links: Mapping[str, Link]) -> bool:
-        """Create, update or remove the link for `plane`; True if `links` may be out of date now.
+        """Create, update or remove the link for `plane`.  Return True if `links` may be stale now.
 
         A failure is stored in `problem`, so that it does not delay unencrypted networks.
         """
         try:
-            is_other = await self._follow(plane, links)
+            has_changed = await self._follow(plane, links)
         except OSError as error:
-            problem = _problem(str(error), self.port)
+            problem = _describe_problem(str(error), self.port)
             if problem != self.problem:
                 log.warning("could not create the WireGuard tunnel", extra={"reason": problem})
             self.problem = problem
             return True
         self.problem = ""
-        return is_other
+        return has_changed
 
     async def _follow(self, plane: DataPlane, links: Mapping[str, Link]) -> bool:
         await self._replace_shared_key(plane)
@@ -145,19 +150,20 @@ class Tunnel:
             return False
         is_new = TUNNEL not in links
         self._may_be_up = True
-        self.warning = "" if is_new or links[TUNNEL].kind != "tun" else _IN_USER_SPACE
-        # First of all: nothing is ever sent without them.
+        self.warning = "" if is_new or links[TUNNEL].kind != "tun" else _USER_SPACE_WARNING
+        # The rules come first, so that no packet is ever sent without them.
         writer = TableWriter(self._kernel)
         writer.forget()
         await writer.write([rules(encrypted_vnis(plane, links), plane.vxlan_port)])
         if is_new:
-            await self._make()
+            await self._create_link()
         await self._configure(plane, is_new=is_new)
-        if is_new or self.problem or not _is_right(links[TUNNEL], plane, links):
+        if is_new or self.problem or not _is_link_configured(links[TUNNEL], plane, links):
             await self._kernel.sysctl(f"net/ipv6/conf/{TUNNEL}/disable_ipv6", "0")
             await self._kernel.ip(link_lines(plane, links))
-        with contextlib.suppress(FileNotFoundError):  # then no such rules close anything
-            for rule in _ACCEPTS:
+        # Without ip6tables, no such rules block the traffic.
+        with contextlib.suppress(FileNotFoundError):
+            for rule in _ACCEPT_RULES:
                 if await self._kernel.run("ip6tables", "-w", "-C", *rule):
                     await self._kernel.run("ip6tables", "-w", "-I", *rule)
         if self._may_have_old_table:
@@ -166,32 +172,33 @@ class Tunnel:
         return is_new
 
     async def _configure(self, plane: DataPlane, *, is_new: bool) -> None:
-        """Only if something is to be changed: packets that are under way meanwhile are lost."""
+        """Write only the settings that differ, because packets in flight are lost during a write."""
         dump = "" if is_new else await self._kernel.output("wg", "show", TUNNEL, "dump")
-        own, *peers = dump.splitlines() or [""]
-        if own.split("\t")[:3] != [self._private_key, self.public_key, str(self.port)]:
+        interface, *peers = dump.splitlines() or [""]
+        if interface.split("\t")[:3] != [self._private_key, self.public_key, str(self.port)]:
             text = f"[Interface]\nPrivateKey = {self._private_key}\nListenPort = {self.port}\n"
             await self._kernel.feed(text, "wg", "addconf", TUNNEL, "/dev/stdin")
-        if changes := self._peers.changes(peers, _peers(plane), asyncio.get_running_loop().time()):
+        changes = self._peers.changes(peers, _list_peers(plane), asyncio.get_running_loop().time())
+        if changes:
             await self._kernel.output("wg", "set", TUNNEL, *changes)
 
-    async def _make(self) -> None:
+    async def _create_link(self) -> None:
         if not await self._kernel.run("ip", "link", "add", TUNNEL, "type", "wireguard"):
             return
         unit = await apart(self._kernel, "Encrypted networks of the swarm", STOPS_LAST, "wireguard")
-        await self._kernel.output(*unit, *_IN_BACKGROUND)
+        await self._kernel.output(*unit, *_WIREGUARD_GO)
 
     async def remove(self) -> bool:
-        """Remove the link, its route and its rules; False if there was no link.  Raises OSError."""
-        if self._may_be_up is None:  # a locked manager leaves without having begun
+        """Remove the link, its route and its rules.  Return False if there was none.  Raises OSError."""
+        if self._may_be_up is None:  # A locked manager leaves without `begin` having run.
             self._may_be_up = await self._has_link()
         if not self._may_be_up:
             return False
-        # Of user space: the process ends with its link.
+        # If wireguard-go provides the link, its process ends when the link is deleted.
         await self._kernel.run("ip", "link", "del", TUNNEL)
         await self._kernel.run("ip", "-6", "route", "del", "unreachable", TUNNEL_PREFIX)
         with contextlib.suppress(FileNotFoundError):
-            for rule in _ACCEPTS:
+            for rule in _ACCEPT_RULES:
                 await self._kernel.run("ip6tables", "-w", "-D", *rule)
         await self._kernel.nft(removal(_TABLE) + removal(_OLD_TABLE))
         self._may_be_up = False
@@ -199,7 +206,7 @@ class Tunnel:
         return True
 
 
-def _problem(reason: str, port: int) -> str:
+def _describe_problem(reason: str, port: int) -> str:
     if "Address already in use" in reason:
         return (
             f"encrypted networks do not work on this node: another program has {port}/udp; stop "
@@ -209,30 +216,32 @@ def _problem(reason: str, port: int) -> str:
 
 
 def encrypted_networks(plane: DataPlane) -> Sequence[PlaneNetwork]:
-    """The encrypted networks in which this node has an address."""
+    """Return the encrypted networks in which this node has an address."""
     return [n for n in plane.networks if n.is_encrypted and n.node_addresses(plane.node_id)]
 
 
 def encrypted_vnis(plane: DataPlane, links: Mapping[str, Link]) -> set[int]:
-    """The VXLAN ids of the encrypted networks here, and of removed ones that containers still use."""
-    there = {link.vxlan.vni for link in links.values() if link.vxlan and link.vxlan.link == TUNNEL}
-    left = there.difference(n.vni for n in plane.networks if n.node_addresses(plane.node_id))
-    return left.union(network.vni for network in encrypted_networks(plane))
+    """Return the VXLAN ids of the encrypted networks, including removed ones still in use here."""
+    existing = {
+        link.vxlan.vni for link in links.values() if link.vxlan and link.vxlan.link == TUNNEL
+    }
+    leftover = existing.difference(n.vni for n in plane.networks if n.node_addresses(plane.node_id))
+    return leftover.union(network.vni for network in encrypted_networks(plane))
 
 
 def link_mtu(plane: DataPlane, links: Mapping[str, Link]) -> int:
-    """The tunnel's MTU: that of the data path's device, less WireGuard's overhead."""
-    own = plane.data_paths().get(plane.node_id, "")
-    return max(way_mtu(own, links) - OVERHEAD_BYTES, _LEAST_MTU)
+    """Return the tunnel's MTU, which is that of the data path less WireGuard's overhead."""
+    data_path = plane.data_paths().get(plane.node_id, "")
+    return max(way_mtu(data_path, links) - OVERHEAD_BYTES, _MIN_MTU)
 
 
-def _is_right(link: Link, plane: DataPlane, links: Mapping[str, Link]) -> bool:
+def _is_link_configured(link: Link, plane: DataPlane, links: Mapping[str, Link]) -> bool:
     is_set = link.is_up and link.mtu == link_mtu(plane, links)
     return is_set and tunnel_address(plane.node_id) in link.addresses
 
 
 def link_lines(plane: DataPlane, links: Mapping[str, Link]) -> Sequence[str]:
-    """`ip` lines that set up the link and make it the only route to other tunnel addresses."""
+    """Return `ip` lines that set up the link and make it the only route to tunnel addresses."""
     return [
         f"link set {TUNNEL} mtu {link_mtu(plane, links)} up",
         f"addr replace {tunnel_address(plane.node_id)}/128 dev {TUNNEL}",
@@ -241,15 +250,17 @@ def link_lines(plane: DataPlane, links: Mapping[str, Link]) -> Sequence[str]:
     ]
 
 
-def _peers(plane: DataPlane) -> Iterator[PlaneNode]:
-    near = {e.node_id for network in encrypted_networks(plane) for e in network.endpoints}
+def _list_peers(plane: DataPlane) -> Iterator[PlaneNode]:
+    member_ids = {
+        endpoint.node_id for network in encrypted_networks(plane) for endpoint in network.endpoints
+    }
     for node in plane.nodes:
-        if node.id in near and node.id != plane.node_id and node.tunnel_key:
+        if node.id in member_ids and node.id != plane.node_id and node.tunnel_key:
             yield node
 
 
 def rules(vnis: Iterable[int], port: int) -> Table:
-    """The table that allows frames of these networks only through the WireGuard link.
+    """Return the table that allows frames of these networks only through the WireGuard link.
 
     Nothing is forwarded into or out of the link: a container's packet would get this node's
     address, and the other node would accept it as a frame of an encrypted network.  Nothing else on
@@ -264,7 +275,7 @@ def rules(vnis: Iterable[int], port: int) -> Table:
     """
     numbers = ", ".join(map(str, sorted(vnis)))
     frames = f"udp dport {port} @th,96,24 {{ {numbers} }}"
-    places = {
+    rules_by_hook = {
         "input": (
             f'{frames} iifname != "{TUNNEL}" drop',
             f"udp dport {port} accept",
@@ -273,5 +284,7 @@ def rules(vnis: Iterable[int], port: int) -> Table:
         "output": (f'{frames} oifname != "{TUNNEL}" drop',),
         "forward": (f'iifname "{TUNNEL}" drop', f'oifname "{TUNNEL}" drop'),
     }
-    chains = (Chain(place, guards, hook("filter", place, -300)) for place, guards in places.items())
+    chains = (
+        Chain(name, guards, hook("filter", name, -300)) for name, guards in rules_by_hook.items()
+    )
     return Table(_TABLE).having([*chains, Chain("reassembly", ("ct state new accept",))])

@@ -19,10 +19,10 @@ KEEPALIVE_S = 25
 STALE_S: Seconds = 180.0
 
 
-class _Seen(msgspec.Struct, frozen=True):
+class _PeerActivity(msgspec.Struct, frozen=True):
     announced: str
     received_bytes: str
-    #: when either last changed
+    #: When `announced` or `received_bytes` last changed.
     since: Seconds
 
 
@@ -30,33 +30,34 @@ class Peers:
     """The peers of one WireGuard link."""
 
     def __init__(self) -> None:
-        #: by public key
-        self._seen: dict[str, _Seen] = {}
+        #: The last activity of each peer, by public key.
+        self._seen: dict[str, _PeerActivity] = {}
 
     def changes(self, listed: Iterable[str], nodes: Iterable[PlaneNode], now: Seconds) -> list[str]:
-        """The arguments of `wg set`.  `listed` are the peers' lines of `wg show … dump`."""
+        """Return the arguments of `wg set`.  `listed` has the peers' lines of `wg show … dump`."""
         found = {row[0]: row for row in (line.split("\t") for line in listed)}
         wanted = {node.tunnel_key: node for node in nodes}
         self._seen = {key: seen for key, seen in self._seen.items() if key in wanted}
-        words = [word for key in found if key not in wanted for word in ("peer", key, "remove")]
+        arguments = [word for key in found if key not in wanted for word in ("peer", key, "remove")]
         for key, node in wanted.items():
+            # A peer that is not listed yet has empty values in all 8 columns of the dump.
             row = [*found.get(key, ()), *[""] * 8]
             _, _, endpoint, allowed, _, received, _, keepalive = row[:8]
-            own = f"{tunnel_address(node.id)}/128"
+            tunnel_subnet = f"{tunnel_address(node.id)}/128"
             settings: list[str] = []
-            if not self._keeps_endpoint(node, received, now) and endpoint != _announced(node):
-                settings += "endpoint", _announced(node)
-            if allowed != own:
-                settings += "allowed-ips", own
+            if not self._keeps_endpoint(node, received, now) and endpoint != _format_endpoint(node):
+                settings += "endpoint", _format_endpoint(node)
+            if allowed != tunnel_subnet:
+                settings += "allowed-ips", tunnel_subnet
             if keepalive != str(KEEPALIVE_S):
                 settings += "persistent-keepalive", str(KEEPALIVE_S)
             if settings:
-                words += "peer", key, *settings
-        return words
+                arguments += "peer", key, *settings
+        return arguments
 
     def _keeps_endpoint(self, node: PlaneNode, received: str, now: Seconds) -> bool:
         """Whether packets arrive from the node, and it has not announced another endpoint."""
-        seen = _Seen(_announced(node), received, now)
+        seen = _PeerActivity(_format_endpoint(node), received, now)
         before = self._seen.setdefault(node.tunnel_key, seen)
         has_moved = before.announced != seen.announced
         if has_moved or before.received_bytes != received:
@@ -64,6 +65,6 @@ class Peers:
         return received not in ("", "0") and not has_moved and now - before.since < STALE_S
 
 
-def _announced(node: PlaneNode) -> str:
+def _format_endpoint(node: PlaneNode) -> str:
     address = f"[{node.data_path}]" if ":" in node.data_path else node.data_path
     return f"{address}:{node.tunnel_port}"

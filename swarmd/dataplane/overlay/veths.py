@@ -17,25 +17,25 @@ from swarmd.ports import Link
 def cut_off(
     network: PlaneNetwork, tasks: Sequence[LocalTask], links: Mapping[str, Link]
 ) -> tuple[LocalTask, ...]:
-    """The network's local tasks if its bridge has too few ports for them; otherwise none."""
+    """Return all of the network's local tasks if its bridge has too few ports for them, else ()."""
     bridge = bridge_name(network.vni)
-    here = tuple(task for task in tasks if task.addresses.get(network.id))
-    count = sum(link.master == bridge and link.vxlan is None for link in links.values())
-    return here if count < len(here) else ()
+    local_tasks = tuple(task for task in tasks if task.addresses.get(network.id))
+    port_count = sum(link.master == bridge and link.vxlan is None for link in links.values())
+    return local_tasks if port_count < len(local_tasks) else ()
 
 
 def rebuilt(network: PlaneNetwork, own: Sequence[str], mtu: int) -> Iterator[str]:
-    """`ip` lines that make the bridge as the engine made it."""
+    """Yield `ip` lines that create the bridge as the engine had created it."""
     bridge = bridge_name(network.vni)
     yield f"link add {bridge} type bridge"
     yield from address_lines(network, own)
-    # The engine does not delete a bridge that it did not make: this one is found by its alias.
+    # The engine does not delete a bridge that it did not create, so the alias marks this one.
     yield f"link set {bridge} alias {REBUILT_ALIAS}"
     yield f"link set {bridge} mtu {mtu} up"
 
 
 def address_lines(network: PlaneNetwork, own: Sequence[str]) -> Iterator[str]:
-    """`ip` lines that give the bridge this node's addresses."""
+    """Yield `ip` lines that give the bridge this node's addresses, which are in `own`."""
     for address, subnet in zip(own, network.subnets, strict=False):
         yield f"addr add {address}/{subnet.partition('/')[2]} dev {bridge_name(network.vni)}"
 
@@ -47,7 +47,7 @@ def attach_lines(
     inner: Sequence[Link],
     links: Sequence[Link],
 ) -> Iterator[str]:
-    """`ip` lines that reattach a task to the bridge.  `inner` has the links of its container."""
+    """Yield `ip` lines that reattach a task to the bridge.  `inner` has its container's links."""
     mac = mac_of(task.addresses[network_id])
     peers = {link.peer for link in inner if link.mac == mac}
     for end in links:

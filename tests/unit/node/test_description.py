@@ -30,7 +30,7 @@ def test_a_node_opens_no_session_before_it_knows_its_wireguard_key(
     async def story() -> None:
         await (await scene.up()).init(INIT)
 
-    monkeypatch.setattr(Tunnel, "_can_make", slowly)
+    monkeypatch.setattr(Tunnel, "_can_create_link", slowly)
     monkeypatch.setattr(Tunnel, "_use_key", use_key)
     monkeypatch.setattr(Node, "_facts", noting)
     scene.run(story())
