@@ -1,5 +1,10 @@
 """The real ports to the local host: disk, clock, memory, and the kernel's networking.
 
+The invariant is that the ports here behave as `ports` describes them, so that the simulator can
+replace them without their callers noticing.  They carry out what those callers have decided.  Calls
+to the disk and to the kernel's networking block, so they run in a `thread`, in the order in which
+they were made, while the event loop keeps running.
+
 disk          the Disk port on a directory
 log_files     the LogFiles port: a directory, and grep
 clock         the Clock and Random ports
@@ -7,7 +12,7 @@ meters        the Meters port: /proc and cgroups
 memory_files  the MemoryFiles port: folders that no disk ever holds
 mounts        file systems that never leave memory
 ca_roots      the root certificates that the host trusts
-core_dumps    disables them
+core_dumps    disables core dumps
 thread        the thread in which the disk or the kernel blocks
 background    helper processes that outlive the daemon
 programs      runs programs that end with the daemon

@@ -1,4 +1,4 @@
-"""Helper processes that outlive the daemon: how they start, give up their rights, and age."""
+"""Starts helper processes that outlive the daemon, drops their privileges, and spots stale ones."""
 
 import contextlib
 import itertools
@@ -12,23 +12,24 @@ from pathlib import Path
 
 from swarmd.ports import Kernel
 
-#: uid and gid of `nobody`.
+#: The uid and gid of `nobody`.
 _NOBODY = 65534
-#: Where systemd runs, it would end what swarmd has started when that is restarted.
-_APART = ("systemd-run", "--quiet", "--collect", "--service-type=forking")
+#: A helper needs a unit of its own, or systemd would end it whenever swarmd is restarted.
+_SYSTEMD_RUN = ("systemd-run", "--quiet", "--collect", "--service-type=forking")
 _LIST_UNITS = ("systemctl", "list-units", "--all", "--full", "--plain", "--no-legend")
 _IS_SHUTTING_DOWN = ("sh", "-c", '[ "$(systemctl is-system-running)" = stopping ]')
-#: As for swarmd itself.  Swapped memory would put keys on the disk.
+#: The same limits as for swarmd itself.  Swapped memory would put keys on the disk.
 _LIMITS = ("LimitNOFILE=1048576", "OOMScoreAdjust=-500", "MemorySwapMax=0")
-#: At a shutdown the helper carries traffic until swarmd has stopped the tasks.  Not for one that a
-#: stopping swarmd starts: systemd would have each wait for the other.
+#: With these settings, a helper carries traffic during a shutdown until swarmd has stopped the
+#: tasks.  They must not be used for a helper that a stopping swarmd starts, because systemd would
+#: make each wait for the other.
 STOPS_LAST = ("Before=swarmd.service", "After=network.target")
 _END_TIMEOUT_S = 3.0
 _POLL_INTERVAL_S = 0.02
 
 
 def own_command(*words: str) -> tuple[str, ...]:
-    """The command line that runs this installation's `swarmd` with these words."""
+    """Return the command line that runs this installation's `swarmd` with these arguments."""
     is_packaged = getattr(sys, "frozen", False)
     return (sys.executable, *(() if is_packaged else ("-P", "-m", "swarmd")), *words)
 
@@ -43,17 +44,18 @@ async def start_apart(
 async def apart(
     kernel: Kernel, description: str, settings: Sequence[str], name: str = ""
 ) -> tuple[str, ...]:
-    """The words before a command that forks, which give it a unit of its own under systemd.
+    """Return the prefix that runs a forking command in a systemd unit of its own.
 
-    The unit is `swarmd-NAME`, with a number while a predecessor still has that name.
-    `packaging/deb/needrestart.conf` lists the names.  During a shutdown systemd refuses new
-    units.  The command then runs in swarmd's own, until `end_leftovers`.
+    The unit is named `swarmd-NAME`, with a number added while a predecessor still has that name.
+    `packaging/deb/needrestart.conf` lists the names.  The prefix is empty without systemd, and also
+    during a shutdown, when systemd refuses new units.  The command then runs in swarmd's own unit
+    until `end_leftovers` ends it.
     """
     if not await _has_systemd(kernel) or await is_shutting_down(kernel):
         return ()
     unit = [f"--unit={await _choose_unit(kernel, f'swarmd-{name}')}"] if name else []
     properties = (f"--property={setting}" for setting in (*_LIMITS, *settings))
-    return (*_APART, *unit, "--description", description, *properties, "--")
+    return (*_SYSTEMD_RUN, *unit, "--description", description, *properties, "--")
 
 
 async def _has_systemd(kernel: Kernel) -> bool:
@@ -79,16 +81,16 @@ def end_leftovers() -> None:
             return (process / "cgroup").read_text()
         return ""
 
-    own = read_groups(Path("/proc/self"))
-    if "/swarmd.service\n" not in own:
+    own_groups = read_groups(Path("/proc/self"))
+    if "/swarmd.service\n" not in own_groups:
         return
     others = (path for path in Path("/proc").glob("[0-9]*") if path.name != str(os.getpid()))
-    left = [process for process in others if read_groups(process) == own]
-    for process in left:
+    leftovers = [process for process in others if read_groups(process) == own_groups]
+    for process in leftovers:
         with contextlib.suppress(ProcessLookupError):
             os.kill(int(process.name), signal.SIGTERM)
     for _ in range(round(_END_TIMEOUT_S / _POLL_INTERVAL_S)):
-        if not any(read_groups(process) == own for process in left):
+        if not any(read_groups(process) == own_groups for process in leftovers):
             return
         time.sleep(_POLL_INTERVAL_S)
 
@@ -101,12 +103,16 @@ def runs_replaced_code(pid: int) -> bool:
         return False
     rows = (line.split(maxsplit=5) for line in maps.splitlines() if line.endswith(" (deleted)"))
     deleted = {Path(row[5].removesuffix(" (deleted)")) for row in rows if row[1] == "r-xp"}
-    # A library's successor may have another version in its name.  Generated code has no successor.
+    # An updated library may have another version in its name, so any library counts.  Generated
+    # code does not count, because no file replaces it.
     return any(".so." in file.name or file.is_file() for file in deleted)
 
 
 def is_journal(descriptor: int) -> bool:
-    """Whether systemd has connected it to the journal.  Children inherit the variable alone."""
+    """Whether systemd has connected this descriptor to the journal.
+
+    The environment variable alone proves nothing, because child processes inherit it.
+    """
     try:
         status = os.fstat(descriptor)
     except OSError:
@@ -115,18 +121,18 @@ def is_journal(descriptor: int) -> bool:
 
 
 def detach() -> None:
-    """Go on in the background, with as many sockets as the system allows and no rights."""
+    """Fork into the background, raise the limit on open files, and become `nobody`."""
     if os.fork():
         os._exit(0)
     os.setsid()
     os.chdir("/")
-    nothing = os.open(os.devnull, os.O_RDWR)
-    # Errors may go into the journal.  Whoever has given us a pipe instead waits for its end.
+    null = os.open(os.devnull, os.O_RDWR)
+    # Stderr stays open if it is the journal.  A caller that gave us a pipe waits for it to close.
     descriptors = (0, 1) if is_journal(2) else (0, 1, 2)
-    for number in descriptors:
-        os.dup2(nothing, number)
-    _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
+    for descriptor in descriptors:
+        os.dup2(null, descriptor)
+    _, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (hard_limit, hard_limit))
     os.setgroups([])
     os.setgid(_NOBODY)
     os.setuid(_NOBODY)

@@ -8,13 +8,16 @@ _HASHED_NAMES = "????????.[0-9]*"
 
 
 def find_roots() -> str | None:
-    """Their file, or else their directory: on Ubuntu 22.04, OpenSSL's default file is absent."""
+    """Return the file of root certificates, or else their directory, or None.
+
+    The directory is needed on Ubuntu 22.04, where OpenSSL's default file is absent.
+    """
     paths = ssl.get_default_verify_paths()
     return paths.cafile or (paths.capath if paths.capath and _list_files(paths.capath) else None)
 
 
 def read_roots() -> bytes:
-    """As PEM; empty if the host has none."""
+    """Return the root certificates as PEM, or b"" if the host has none."""
     roots = find_roots()
     return b"\n".join(file.read_bytes() for file in _list_files(roots)) if roots else b""
 

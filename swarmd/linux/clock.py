@@ -1,4 +1,4 @@
-"""The Clock and Random ports of production.  The one place where time and chance are read."""
+"""The production Clock and Random ports, the only place where time and randomness are read."""
 
 import secrets
 import time
@@ -17,15 +17,15 @@ class SystemClock:
     """This machine's clocks."""
 
     def monotonic(self) -> Seconds:
-        """CLOCK_MONOTONIC: stands still while the machine sleeps."""
+        """Return CLOCK_MONOTONIC, which stands still while the machine sleeps."""
         return time.monotonic()  # noqa: TID251 - this is the port
 
     def wall(self) -> Timestamp:
-        """Nanoseconds since 1970."""
+        """Return the nanoseconds since 1970."""
         return time.time_ns()
 
     def boot(self) -> str:
-        """The kernel's id of the current boot."""
+        """Return the kernel's id of the current boot."""
         return _BOOT.read_text().strip()
 
 
@@ -36,17 +36,17 @@ class SystemRandom:
         self._source = secrets.SystemRandom()
 
     def uniform(self, low: float, high: float) -> float:
-        """A float in [low, high)."""
+        """Return a float in [low, high)."""
         return low + (high - low) * self._source.random()
 
     def below(self, count: int) -> int:
-        """An integer in [0, count)."""
+        """Return an integer in [0, count)."""
         return secrets.randbelow(count)
 
     def shuffled(self, items: Sequence[T]) -> list[T]:
-        """A new list, in a random order."""
+        """Return the items as a new list, in a random order."""
         return self._source.sample(items, len(items))
 
     def token(self, size_bytes: int) -> bytes:
-        """Unguessable bytes."""
+        """Return unguessable bytes."""
         return secrets.token_bytes(size_bytes)

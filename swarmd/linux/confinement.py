@@ -6,7 +6,7 @@ of the volume, and opens none of its devices.  It can still read and create both
 
 A chroot would have to hold the repository and root's key for ssh, and a link could lead to those.
 
-Before Linux 5.10 the kernel cannot refuse links.  `OldKernel` has the ways to do without that.
+Before Linux 5.10 the kernel cannot refuse to follow links.  `OldKernel` lists the alternatives.
 """
 
 import contextlib
@@ -38,7 +38,8 @@ _MS_SLAVE = 0x80000
 _RESTRICTIONS = _MS_NOSYMFOLLOW | _MS_NODEV | _MS_NOSUID | _MS_NOEXEC
 _ST_NOSYMFOLLOW = 0x2000
 _MNT_DETACH = 0x2
-#: Beside a volume's directory, where no container reaches it and the engine removes it too.
+#: This directory lies beside a volume's own, where no container reaches it and where the engine
+#: removes it with the volume.
 _LINK_TREE = "swarmd-links"
 _UPGRADE = "upgrade to Linux 5.10 or later"
 
@@ -50,26 +51,27 @@ class OldKernelError(ProgramError):
 
 
 class OldKernel(Enum):
-    """What becomes of a program if the kernel cannot refuse links."""
+    """What to do with a program if the kernel cannot refuse to follow links."""
 
+    #: Do not start the program.
     REFUSE = auto()
-    #: It has a chroot, or walks by descriptors, or no container has the volume.
+    #: Run it anyway, because it has a chroot, walks by descriptors, or no container has the volume.
     RUN = auto()
-    #: It reads a tree of hard links to the volume's files, which no container can rearrange.
+    #: Let it read a tree of hard links to the volume's files, which no container can rearrange.
     READ_LINK_TREE = auto()
 
 
 def confine_thread(volumes: Sequence[str], old_kernel: OldKernel = OldKernel.REFUSE) -> None:
     """Restrict these directories for the calling thread and its children, for as long as they live.
 
-    Raises ProgramError or OSError.  After READ_LINK_TREE, call `remove_link_trees` in any case.
+    Raises ProgramError or OSError.  After READ_LINK_TREE, call `remove_link_trees` even on failure.
     """
     if _libc.unshare(_CLONE_NEWNS):
         raise ProgramError(
             f"swarmd cannot create a mount namespace ({os.strerror(ctypes.get_errno())}): run it "
             "as root, with CAP_SYS_ADMIN and without RestrictNamespaces"
         )
-    # The host's mounts and unmounts still arrive here, and none of these reaches the host.
+    # The host's mounts and unmounts still propagate here, but this thread's do not reach the host.
     _mount(Path("/"), _MS_REC | _MS_SLAVE)
     for volume in (Path(path).resolve() for path in volumes):
         _mount(volume, _MS_BIND | _MS_REC)
@@ -80,12 +82,12 @@ def confine_thread(volumes: Sequence[str], old_kernel: OldKernel = OldKernel.REF
             continue
         if old_kernel is OldKernel.REFUSE:
             raise OldKernelError(f"this kernel cannot keep a copy inside its volume: {_UPGRADE}")
-        if os.access(volume, os.W_OK):  # nobody can rearrange a snapshot
+        if os.access(volume, os.W_OK):  # A read-only snapshot cannot be rearranged.
             _mount_link_tree(volume)
 
 
 def remove_link_trees(volumes: Sequence[str]) -> None:
-    """Remove what READ_LINK_TREE has made, also before a crash.  Raises OSError."""
+    """Remove the trees that READ_LINK_TREE has created, even before a crash.  Raises OSError."""
     for tree in (Path(path).resolve().with_name(_LINK_TREE) for path in volumes):
         # `shutil.rmtree` fails on a deep tree.
         if tree.exists() and subprocess.run(["rm", "-rf", tree], check=False).returncode:
@@ -111,12 +113,15 @@ def _mount_link_tree(volume: Path) -> None:
 
 
 def _link_directory(name: str, parent: int | None, target: Path) -> None:
-    """Each call names one entry of an open directory, so it follows no link."""
+    """Recreate a directory at `target`, with hard links to its files.
+
+    Each system call names one entry of an open directory, so no symbolic link is followed.
+    """
     directory = os.open(name, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW, dir_fd=parent)
     try:
         target.mkdir()
         for entry in os.listdir(directory):  # noqa: PTH208 - a descriptor
-            with contextlib.suppress(FileNotFoundError):  # it has vanished meanwhile
+            with contextlib.suppress(FileNotFoundError):  # The entry may have been deleted since.
                 if stat.S_ISDIR(os.lstat(entry, dir_fd=directory).st_mode):
                     _link_directory(entry, directory, target / entry)
                 else:
@@ -134,9 +139,9 @@ def _restrict(mount_point: Path) -> None:
 
 
 def enter_directory(path: str) -> None:
-    """Make it a confined thread's working directory.  Raises ProgramError or OSError.
+    """Change a confined thread's working directory to `path`.  Raises ProgramError or OSError.
 
-    A path below `/proc/self/fd` leads round the thread's mounts, so it is resolved first.
+    A path below `/proc/self/fd` would bypass the thread's mounts, so it is resolved first.
     """
     os.chdir(Path(path).resolve())
     if not Path().samefile(path):
@@ -144,7 +149,7 @@ def enter_directory(path: str) -> None:
 
 
 def list_mounts(directory: Path) -> list[Path]:
-    """The mount points below the directory.  Parents come before their children."""
+    """Return the mount points below the directory.  Parents come before their children."""
     lines = Path("/proc/thread-self/mountinfo").read_bytes().split(b"\n")
     paths = {_unescape(line.split(b" ")[4]) for line in lines if line}
     return sorted(Path(path) for path in paths if directory in Path(path).parents)

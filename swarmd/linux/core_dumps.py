@@ -7,16 +7,17 @@ from pathlib import Path
 def dump_no_core() -> None:
     """Disable core dumps for this process.
 
-    One byte, not none: where the kernel hands dumps to a program it ignores a limit of 0, and so does
-    Debian's systemd-coredump.  A limit of 1 means "no dump" in both cases (Linux, fs/coredump.c).
+    The limit is one byte rather than 0.  When the kernel pipes dumps to a program, it ignores a
+    limit of 0, and so does Debian's systemd-coredump.  A limit of 1 means "no dump" in both cases
+    (Linux, fs/coredump.c).
     """
     try:
         import resource  # noqa: PLC0415 - client commands start without it
-    except ModuleNotFoundError:  # not Unix: there is no such limit
+    except ModuleNotFoundError:  # Only Unix has such a limit.
         return
     try:
         resource.setrlimit(resource.RLIMIT_CORE, (1, 1))
     except ValueError:
-        # After `ulimit -c 0` only root may raise the limit.  Then a dump gets no memory.
-        with contextlib.suppress(OSError):  # not Linux
+        # After `ulimit -c 0` only root may raise the limit.  Exclude all memory from dumps instead.
+        with contextlib.suppress(OSError):  # Only Linux has this file.
             Path("/proc/self/coredump_filter").write_text("0", encoding="ascii")

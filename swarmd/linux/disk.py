@@ -1,9 +1,9 @@
-"""The Disk port of production: a directory of files that survive a power cut.
+"""The production Disk port: a directory of files that survive a power cut.
 
-A whole file is replaced by writing beside it, syncing, renaming, and syncing the folder: after a
-crash there is the old one or the new one.  Names that begin with a dot are this module's own.
-Blocking calls run in one thread, in the order they were given, so that the order of writes on the
-disk is the order in which the loop decided them.
+A file is replaced by writing a temporary file beside it, syncing that, renaming it, and syncing the
+folder.  A crash therefore leaves either the old file or the new one.  Names that begin with a dot
+are reserved for this module.  Blocking calls run in one thread, in the order they were given, so
+writes reach the disk in the order in which the event loop decided them.
 """
 
 import errno
@@ -20,32 +20,32 @@ from swarmd.ports.disk import FOLDERS
 
 T = TypeVar("T")
 
-#: Belongs to `log_files`.  It may have thousands of files, which must not slow a listing.
+#: This folder belongs to `log_files`.  It may have thousands of files, so listings skip it.
 LOGS_FOLDER = "task-logs"
 _LOCK = ".lock"
-#: Ends the names of files that are being written.
-_BESIDE = ".new"
+#: The suffix of files that are still being written.
+_TEMPORARY_SUFFIX = ".new"
 #: The page cache keeps a large write in folios of up to 2 MiB.  Each small change to one, such as a
 #: batch in the journal, then dirties and scans all of it.
-_PIECE_BYTES = 64 * 1024
+_MAX_WRITE_BYTES = 64 * 1024
 
 
 class FileDisk:
-    """Files under `root`, which is made (0700) if need be.
+    """The files under `root`, which is created with mode 0700 if it is missing.
 
-    Raises StateError if it cannot be made, has a broken link or is in use by another daemon.
+    Raises StateError if `root` cannot be created, has a broken link or is in use by another daemon.
     """
 
     def __init__(self, root: Path) -> None:
         self._root = root
         _check_links(root)
         self._lock = _lock(root)
-        for half_written in _find(root, f".*{_BESIDE}"):
-            half_written.unlink()  # of a process that was killed: it may hold a key
+        for half_written in _find(root, f".*{_TEMPORARY_SUFFIX}"):
+            half_written.unlink()  # A killed process left it, and it may hold a key.
         self._thread = CallThread("disk")
 
     def list(self, prefix: str = "") -> Sequence[str]:
-        """Names that begin with `prefix`, sorted."""
+        """Return the sorted names that begin with `prefix`."""
         names = (
             str(path.relative_to(self._root))
             for path in _find(self._root, "*")
@@ -54,7 +54,7 @@ class FileDisk:
         return sorted(name for name in names if name.startswith(prefix))
 
     def read(self, name: str) -> bytes | None:
-        """The whole file, or None if there is none."""
+        """Return the whole file, or None if it does not exist."""
         try:
             return self._path(name).read_bytes()
         except FileNotFoundError:
@@ -86,14 +86,15 @@ class FileDisk:
         path = self._path(name)
         _make_folder(path.parent)
         descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
-        # Also for an existing file: a killed process may have renamed it and not synced.
+        # Sync even if the file existed, because a killed process may have renamed it without
+        # syncing.
         _sync_folder(path.parent)
         return OpenFile(descriptor)
 
     async def run(self, call: Callable[[], T]) -> T:
         """Run blocking calls off the loop, one at a time, in the order they were given.
 
-        Cancelling the caller does not stop the call: it is finished, unseen.
+        Cancelling the caller does not stop the call.  It finishes, and its result is dropped.
         """
         return await self._thread.run(call)
 
@@ -116,11 +117,11 @@ class OpenFile:
         self._is_closed = False
 
     def size(self) -> int:
-        """Length in bytes."""
+        """Return the file's length in bytes."""
         return os.fstat(self._descriptor).st_size
 
     def pread(self, size: int, offset: int) -> bytes:
-        """At most `size` bytes from `offset`; shorter only at the end of the file."""
+        """Read `size` bytes at `offset`.  The result is shorter only at the end of the file."""
         parts = []
         while size and (part := os.pread(self._descriptor, size, offset)):
             parts.append(part)
@@ -129,11 +130,11 @@ class OpenFile:
         return b"".join(parts)
 
     def pwrite(self, data: bytes, offset: int) -> None:
-        """Write all of `data` at `offset`; not durable before `sync`."""
+        """Write all of `data` at `offset`.  It is not durable until `sync` returns."""
         rest = memoryview(data)
         while rest:
             # A full disk shows as a short write first and as ENOSPC at the next.
-            size = os.pwrite(self._descriptor, rest[:_PIECE_BYTES], offset)
+            size = os.pwrite(self._descriptor, rest[:_MAX_WRITE_BYTES], offset)
             rest = rest[size:]
             offset = offset + size
 
@@ -142,7 +143,7 @@ class OpenFile:
         os.ftruncate(self._descriptor, size)
 
     def sync(self) -> None:
-        """Returns when everything written is on the disk."""
+        """Wait until everything that was written is on the disk."""
         os.fdatasync(self._descriptor)
 
     def close(self) -> None:
@@ -155,31 +156,31 @@ class OpenFile:
 def replace_file(path: Path, data: bytes) -> None:
     """Write a file (0600) and its folders (0700), atomically and durably."""
     _make_folder(path.parent)
-    beside = path.parent / f".{path.name}{_BESIDE}"
-    descriptor = os.open(beside, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
+    temporary = path.parent / f".{path.name}{_TEMPORARY_SUFFIX}"
+    descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
     try:
         with closing(OpenFile(descriptor)) as file:
             file.pwrite(data, 0)
             os.fsync(descriptor)
     except OSError:
-        beside.unlink()  # half a file would keep the room that others need on a full disk
+        temporary.unlink()  # On a full disk, half a file would take space that other files need.
         raise
-    beside.replace(path)
+    temporary.replace(path)
     try:
         _sync_folder(path.parent)
     except OSError as error:
-        # Never ENOSPC, which tells callers that the old file is still there.
+        # Never raise ENOSPC here, because it tells callers that the old file is still in place.
         raise OSError(errno.EIO, f"cannot sync {path.parent}: {error.strerror}") from error
 
 
-def _links(root: Path) -> list[Path]:
-    """Those of our folders that are symbolic links; none if `root` cannot be read."""
+def _list_linked_folders(root: Path) -> list[Path]:
+    """Return the state folders that are symbolic links, or [] if `root` cannot be read."""
     return list(filter(os.path.islink, (root / name for name in FOLDERS)))
 
 
 def _check_links(root: Path) -> None:
-    """A disk that is not mounted must not look like an empty one."""
-    for link in _links(root):
+    """Refuse a broken link, because a disk that is not mounted must not look like an empty one."""
+    for link in _list_linked_folders(root):
         if not link.is_dir():
             raise StateError(
                 f"{link} links to {link.readlink()}, which is not a directory: "
@@ -188,16 +189,16 @@ def _check_links(root: Path) -> None:
 
 
 def _find(root: Path, pattern: str) -> Iterator[Path]:
-    """Like `rglob`, but also in our linked folders.  Other links lead to the operator's files."""
+    """Like `rglob`, but follow linked state folders.  Other links lead to the operator's files."""
     yield from root.glob(pattern)
-    links = _links(root)
+    links = _list_linked_folders(root)
     for folder in root.glob("*"):
         if folder in links or not (folder.is_symlink() or folder.name == LOGS_FOLDER):
             yield from folder.rglob(pattern)
 
 
 def _lock(root: Path) -> int:
-    """A descriptor whose lock says that this process owns `root`; the kernel frees it at death."""
+    """Lock `root`, and return the descriptor.  The kernel frees the lock when the process ends."""
     try:
         _make_folder(root)
         descriptor = os.open(root / _LOCK, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
@@ -214,14 +215,14 @@ def _lock(root: Path) -> int:
             "stop it first, or give this one another --state-dir"
         ) from None
     owner_line = f"{os.getpid()}\n".encode()
-    with suppress(OSError):  # a disk that is full; the lock is what counts
+    with suppress(OSError):  # The disk may be full.  Only the lock matters.
         os.pwrite(descriptor, owner_line, 0)
         os.ftruncate(descriptor, len(owner_line))
     return descriptor
 
 
 def _make_folder(folder: Path) -> None:
-    """With its parents, 0700, and durably."""
+    """Create a folder and its parents durably, with mode 0700."""
     if folder.is_dir():
         return
     _make_folder(folder.parent)

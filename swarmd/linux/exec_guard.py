@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-#: Between SIGTERM and SIGKILL.  A database's client uses it to cancel its query.
+#: The time between SIGTERM and SIGKILL.  A database's client uses it to cancel its query.
 _GRACE_S = 5.0
 _POLL_S = 0.25
 _RELEASED = b"released"
@@ -24,10 +24,10 @@ class _Process(NamedTuple):
 
 
 class ExecGuard:
-    """A child process that ends the command when this one exits or is killed, unless it is released.
+    """A child process that ends the command when its parent ends without calling `release`.
 
     Create it before the command starts, and before any thread.  The child calls `find_pid` only if
-    it was told no pid.
+    `watch` has not given it a pid.
     """
 
     def __init__(self, container_id: str, find_pid: Callable[[], int]) -> None:
@@ -36,28 +36,30 @@ class ExecGuard:
             try:
                 _detach(keep=reading)
                 with os.fdopen(reading, "rb") as parent:
-                    told = parent.read().split()
-                if _RELEASED not in told and (pid := int(told[0]) if told else find_pid()):
-                    _end_command(container_id, pid)
+                    messages = parent.read().split()
+                if _RELEASED not in messages:
+                    pid = int(messages[0]) if messages else find_pid()
+                    if pid:
+                        _end_command(container_id, pid)
             finally:
                 os._exit(0)
         os.close(reading)
 
     def watch(self, pid: int) -> None:
-        """Tell the command's pid on the host.  An engine that restarts would forget it."""
-        self._tell(b"%d " % pid)
+        """Give the guard the command's pid on the host, which a restarted engine would forget."""
+        self._send(b"%d " % pid)
 
     def release(self) -> None:
-        """Leave alone whatever the command has started."""
-        self._tell(_RELEASED)
+        """Tell the guard to leave the command and its children running."""
+        self._send(_RELEASED)
 
-    def _tell(self, word: bytes) -> None:
+    def _send(self, word: bytes) -> None:
         with contextlib.suppress(BrokenPipeError):
             os.write(self._writing, word)
 
 
 def _detach(keep: int) -> None:
-    """Outlast the signals to the parent's group or unit, and keep none of its pipes open."""
+    """Ignore the signals to the parent's group or unit, and close every descriptor but `keep`."""
     os.setsid()
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, signal.SIG_IGN)
@@ -70,7 +72,8 @@ def _end_command(container_id: str, pid: int) -> None:
     for number in (signal.SIGTERM, signal.SIGKILL):
         signalled: set[int] = set()
         for _ in range(round(_GRACE_S / _POLL_S)):
-            if not (members := _select_members(list(_list_processes(container_id)), sessions)):
+            members = _select_members(list(_list_processes(container_id)), sessions)
+            if not members:
                 return
             for member in members - signalled:
                 with contextlib.suppress(ProcessLookupError):
@@ -80,7 +83,7 @@ def _end_command(container_id: str, pid: int) -> None:
 
 
 def _select_members(processes: list[_Process], sessions: set[int]) -> set[int]:
-    """The pids in these sessions, and their descendants, whose own sessions it adds to `sessions`.
+    """Return the pids in these sessions and their descendants, and extend `sessions` by theirs.
 
     The runtime gives the command a session, which its orphans keep.  `su` starts another one.
     """
@@ -97,7 +100,7 @@ def _select_members(processes: list[_Process], sessions: set[int]) -> set[int]:
 
 
 def _list_processes(container_id: str) -> Iterator[_Process]:
-    """The living processes of the container, so that a wrong pid harms nothing outside it."""
+    """Yield the container's live processes only, so that a wrong pid harms nothing outside it."""
     for folder in Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):
             if container_id.encode() in (folder / "cgroup").read_bytes():

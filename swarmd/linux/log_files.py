@@ -17,7 +17,7 @@ from swarmd.linux.storage.free_space import commit_deletions, is_nearly_full
 from swarmd.linux.thread import CallThread
 from swarmd.ports import DiskSpace
 
-#: For a few megabytes of text, which take grep a hundredth of that with a usual pattern.
+#: grep's limit of CPU time.  A usual pattern takes a hundredth of it for a few megabytes of text.
 _CPU_S = 2
 _MEMORY_BYTES = 256 << 20
 _NO_MATCH = 1
@@ -32,9 +32,9 @@ class HostLogFiles:
         self._grepping = asyncio.Lock()
 
     async def list(self) -> Mapping[str, int]:
-        """See `LogFiles`.  Also deletes what a killed process has half written."""
+        """See `LogFiles`.  Also delete the files that a killed process has left half written."""
 
-        def sizes() -> Mapping[str, int]:
+        def list_sizes() -> Mapping[str, int]:
             found = {}
             for path in self._root.rglob("*.gz*"):
                 if path.match(".*.gz.new"):
@@ -43,23 +43,23 @@ class HostLogFiles:
                     found[str(path.relative_to(self._root))] = path.stat().st_size
             return found
 
-        return await self._thread.run(sizes)
+        return await self._thread.run(list_sizes)
 
     async def read(self, name: str, offset: int, size: int) -> bytes:
         """See `LogFiles`."""
 
-        def piece() -> bytes:
+        def read_piece() -> bytes:
             with (self._root / name).open("rb", buffering=0) as file:
                 return os.pread(file.fileno(), size, offset)
 
-        return await self._thread.run(piece)
+        return await self._thread.run(read_piece)
 
     async def write(self, name: str, data: bytes) -> None:
         """See `LogFiles`."""
         await self._thread.run(lambda: replace_file(self._root / name, data))
 
     async def delete(self, names: Sequence[str]) -> None:
-        """See `LogFiles`.  Folders go with their last file."""
+        """See `LogFiles`.  A folder is deleted with its last file."""
 
         def unlink() -> None:
             for name in names:
@@ -91,26 +91,26 @@ class HostLogFiles:
             # Every user of the host can read a command line, and a pattern may be a password.
             with (
                 programs.in_memory(text) as file,
-                programs.in_memory(f"{pattern}\n".encode()) as own,
+                programs.in_memory(f"{pattern}\n".encode()) as pattern_file,
             ):
-                path = f"/proc/self/fd/{own.fileno()}"
+                path = f"/proc/self/fd/{pattern_file.fileno()}"
                 ended = await programs.run(
                     [*limits, *grep, "-f", path],
                     environment={"LC_ALL": "C"},
                     stdin=file.fileno(),
                     stdout=lambda line: found.append(int(line[: line.index(b":")]) - 1),
-                    inherits=[own.fileno()],
+                    inherits=[pattern_file.fileno()],
                 )
         if ended.status in (0, _NO_MATCH):
             return found
-        said = ended.errors[-1].rpartition("grep: ")[2] if ended.errors else ""
-        said = said.removeprefix(f"{path}:1: ")
-        if ended.status < 0 or "exhausted" in said or "overflow" in said:
+        reason = ended.errors[-1].rpartition("grep: ")[2] if ended.errors else ""
+        reason = reason.removeprefix(f"{path}:1: ")
+        if ended.status < 0 or "exhausted" in reason or "overflow" in reason:
             raise BadRequestError(
                 "the pattern takes too much time or memory: "
                 "simplify it, and avoid back-references and large counts"
             )
-        raise BadRequestError(f"grep refuses the pattern: {said or ended.how}")
+        raise BadRequestError(f"grep refuses the pattern: {reason or ended.how}")
 
     def close(self) -> None:
         """Finish pending calls.  Blocks."""

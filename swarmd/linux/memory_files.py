@@ -1,9 +1,10 @@
-"""The MemoryFiles port of production: folders in a file system that never leaves memory.
+"""The production MemoryFiles port: folders in a file system that never leaves memory.
 
-The daemon mounts it when the first folder is written, and the engine's containers get parts of it as
-bind mounts.  It stays when the daemon ends.  Every call opens its root and makes sure that it is such
-a file system; all that follows goes through that descriptor, so nothing can be written beside it.
-A folder is made under a name that begins with a dot, and renamed when it is whole.
+The daemon mounts that file system when the first folder is written, and the engine's containers get
+parts of it as bind mounts.  It stays mounted when the daemon ends.  Every call opens the root,
+checks that it is such a file system, and then works through that descriptor, so nothing can be
+written to a disk by mistake.  A folder is created under a name that begins with a dot, and renamed
+once it is complete.
 """
 
 import asyncio
@@ -28,21 +29,21 @@ _NEW_FILE = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
 
 
 def root_for(state_dir: str) -> Path:
-    """Where the daemon with this state directory keeps its files in memory.
+    """Return the path at which the daemon with this state directory keeps its files in memory.
 
-    Two daemons of a machine have two state directories, and so do not meet.
+    Two daemons on one machine have different state directories, and so get different paths.
     """
     digest = hashlib.sha256(os.fsencode(Path(state_dir).resolve())).hexdigest()
     return Path(f"/run/swarmd-{digest[:12]}")
 
 
 def proxy_root_for(state_dir: str) -> Path:
-    """The same for its proxy of routes.  It exists while that may run."""
+    """Return the path of the routes proxy's files in memory.  It exists while the proxy may run."""
     return Path(f"{root_for(state_dir)}-proxy")
 
 
 def vrrp_root_for(state_dir: str) -> Path:
-    """The same for its keepalived."""
+    """Return the path of keepalived's files in memory."""
     return Path(f"{root_for(state_dir)}-vrrp")
 
 
@@ -51,34 +52,34 @@ class MountedFiles:
 
     def __init__(self, root: Path) -> None:
         self._root = root
-        #: one call at a time: none finds what another has half done
+        #: Calls run one at a time, so that none finds another's work half done.
         self._thread = ThreadPoolExecutor(max_workers=1, thread_name_prefix="memory files")
 
     def path(self, folder: str) -> str:
         """See `MemoryFiles`."""
-        return str(self._root / _checked(folder))
+        return str(self._root / _check_name(folder))
 
     async def has(self, folder: str) -> bool:
         """See `MemoryFiles`."""
-        return folder in await self.run(self._names)
+        return folder in await self.run(self._list_names)
 
     async def write(
         self, folder: str, files: Sequence[MemoryFile], *, uid: int = 0, gid: int = 0
     ) -> None:
         """See `MemoryFiles`."""
-        await self.run(partial(self._write, _checked(folder), files, (uid, gid)))
+        await self.run(partial(self._write, _check_name(folder), files, (uid, gid)))
 
     async def read(self, folder: str, name: str) -> bytes:
         """See `MemoryFiles`."""
-        return await self.run(partial(self._read, _checked(folder), _checked(name)))
+        return await self.run(partial(self._read, _check_name(folder), _check_name(name)))
 
     async def list(self) -> Sequence[str]:
         """See `MemoryFiles`."""
-        return sorted({name.lstrip(".") for name in await self.run(self._names)})
+        return sorted({name.lstrip(".") for name in await self.run(self._list_names)})
 
     async def remove(self, folder: str) -> None:
         """See `MemoryFiles`."""
-        await self.run(partial(self._remove, _checked(folder)))
+        await self.run(partial(self._remove, _check_name(folder)))
 
     async def clear(self) -> None:
         """See `MemoryFiles`."""
@@ -94,8 +95,8 @@ class MountedFiles:
 
     # ---- in the thread
 
-    def _opened(self) -> int | None:
-        """A descriptor of the root; None if nothing is mounted there."""
+    def _open_root(self) -> int | None:
+        """Return a descriptor of the root, or None if no memory file system is mounted there."""
         try:
             root = os.open(self._root, _FOLDER)
         except FileNotFoundError:
@@ -105,21 +106,21 @@ class MountedFiles:
         os.close(root)
         return None
 
-    def _mounted(self) -> int:
-        """The same, mounted if need be."""
-        root = self._opened()
+    def _open_or_mount_root(self) -> int:
+        """Return a descriptor of the root, after mounting it if necessary."""
+        root = self._open_root()
         if root is None:
             self._root.mkdir(mode=0o711, parents=True, exist_ok=True)
             mount_memory(self._root)
-            root = self._opened()
+            root = self._open_root()
         if root is None:
             raise OSError(
                 f"{self._root} is not in memory, although a memory file system was mounted there"
             )
         return root
 
-    def _names(self) -> Sequence[str]:
-        root = self._opened()
+    def _list_names(self) -> Sequence[str]:
+        root = self._open_root()
         if root is None:
             return ()
         with _closing(root):
@@ -127,40 +128,40 @@ class MountedFiles:
 
     def _write(self, folder: str, files: Sequence[MemoryFile], owner: tuple[int, int]) -> None:
         unfinished = f".{folder}"
-        with _closing(self._mounted()) as root:
+        with _closing(self._open_or_mount_root()) as root:
             _remove_tree(unfinished, root)
             try:
                 os.mkdir(unfinished, 0o700, dir_fd=root)
                 with _closing(os.open(unfinished, _FOLDER, dir_fd=root)) as inside:
                     for file in files:
-                        _put(file, inside)
+                        _write_file(file, inside)
                     os.fchown(inside, *owner)
-                    os.fchmod(inside, 0o700)  # whatever the daemon's umask is
+                    os.fchmod(inside, 0o700)  # The daemon's umask must not affect the mode.
                 _remove_tree(folder, root)
                 os.rename(unfinished, folder, src_dir_fd=root, dst_dir_fd=root)
             except OSError:
-                _remove_tree(unfinished, root)  # half of it would keep the room that others need
+                _remove_tree(unfinished, root)  # Half a folder would take space that others need.
                 raise
 
     def _read(self, folder: str, name: str) -> bytes:
         with (
-            _closing(self._mounted()) as root,
+            _closing(self._open_or_mount_root()) as root,
             _closing(os.open(folder, _FOLDER, dir_fd=root)) as inside,
             os.fdopen(os.open(name, _OLD_FILE, dir_fd=inside), "rb") as file,
         ):
             return file.read()
 
     def _remove(self, folder: str) -> None:
-        root = self._opened()
+        root = self._open_root()
         if root is not None:
             with _closing(root):
                 _remove_tree(folder, root)
                 _remove_tree(f".{folder}", root)
 
     def _clear(self) -> None:
-        while (root := self._opened()) is not None:
+        while (root := self._open_root()) is not None:
             with _closing(root):
-                # Whoever still has a part of it mounted keeps an empty one.
+                # Empty it first, because a container may still have a part of it mounted.
                 for name in _names_in(root):
                     _remove_tree(name, root)
             unmount(self._root)
@@ -181,7 +182,7 @@ def _names_in(root: int) -> list[str]:
         return [entry.name for entry in entries]
 
 
-def _put(file: MemoryFile, folder: int) -> None:
+def _write_file(file: MemoryFile, folder: int) -> None:
     assert "/" not in file.name, f"bad name {file.name!r}"
     with os.fdopen(os.open(file.name, _NEW_FILE, 0o600, dir_fd=folder), "wb") as written:
         written.write(file.data)
@@ -195,7 +196,7 @@ def _remove_tree(name: str, root: int) -> None:
         shutil.rmtree(name, dir_fd=root)
 
 
-def _checked(folder: str) -> str:
+def _check_name(folder: str) -> str:
     assert folder.partition("/")[0].strip(".") == folder, f"bad folder {folder!r}"
     assert folder, "a folder needs a name"
     return folder

@@ -25,18 +25,18 @@ class _Cgroup(NamedTuple):
 
     def cpu_ns(self) -> int:
         if self.is_v2:
-            return _field(self.cpu / "cpu.stat", "usage_usec") * 1000
+            return _read_field(self.cpu / "cpu.stat", "usage_usec") * 1000
         return int((self.cpu / "cpuacct.usage").read_bytes())
 
     def memory_bytes(self) -> int:
-        """The figure of `docker stats`, which is also 0 without a memory controller."""
+        """Return the figure of `docker stats`, which is also 0 without a memory controller."""
         total = "memory.current" if self.is_v2 else "memory.usage_in_bytes"
         cache = "inactive_file" if self.is_v2 else "total_inactive_file"
         try:
             used = int((self.memory / total).read_bytes())
         except FileNotFoundError:
             return 0
-        return max(0, used - _field(self.memory / "memory.stat", cache))
+        return max(0, used - _read_field(self.memory / "memory.stat", cache))
 
 
 class LinuxMeters:
@@ -54,7 +54,8 @@ class LinuxMeters:
         memory = self._proc / "meminfo"
         return Reading(
             cpu_ns=(user + nice + system + irq + softirq) * _TICK_NS,
-            memory_bytes=(_field(memory, "MemTotal:") - _field(memory, "MemAvailable:")) * 1024,
+            memory_bytes=(_read_field(memory, "MemTotal:") - _read_field(memory, "MemAvailable:"))
+            * 1024,
         )
 
     def containers(self, pids: Mapping[str, int]) -> Mapping[str, Reading]:
@@ -64,7 +65,7 @@ class LinuxMeters:
         readings = {}
         for container_id, pid in pids.items():
             with contextlib.suppress(OSError):
-                cgroup = known.get(container_id) or self._find(container_id, pid)
+                cgroup = known.get(container_id) or self._find_cgroup(container_id, pid)
                 reading = Reading(cpu_ns=cgroup.cpu_ns(), memory_bytes=cgroup.memory_bytes())
                 self._cgroups[container_id] = cgroup
                 readings[container_id] = reading
@@ -75,7 +76,7 @@ class LinuxMeters:
         space = await asyncio.to_thread(shutil.disk_usage, path)
         return DiskSpace(used_bytes=space.used, total_bytes=space.used + space.free)
 
-    def _find(self, container_id: str, pid: int) -> _Cgroup:
+    def _find_cgroup(self, container_id: str, pid: int) -> _Cgroup:
         paths = {}
         for line in os.fsdecode((self._proc / f"{pid}/cgroup").read_bytes()).split("\n"):
             controllers, _, path = line.partition(":")[2].partition(":/")
@@ -92,8 +93,8 @@ class LinuxMeters:
         raise ProcessLookupError(f"process {pid} is not in container {container_id}")
 
 
-def _field(file: Path, name: str) -> int:
-    """The number after `name`, in a file with a name and a number on each line."""
+def _read_field(file: Path, name: str) -> int:
+    """Return the number after `name`, in a file with a name and a number on each line."""
     _, found, rest = f"\n{file.read_text()}".partition(f"\n{name} ")
     if not found:
         raise OSError(f"{file} has no {name}")

@@ -9,12 +9,13 @@ import errno
 import os
 from pathlib import Path
 
-#: Not noexec: a config may be a script, and engines from 25 on leave a bind mount the flags it had.
+#: noexec is not set, because a config may be a script, and from version 25 on the engine keeps
+#: these flags on a bind mount.
 _FLAGS = 2 | 4  # nosuid, nodev
 _DETACH = 2
-#: Every container may read what carries it; the files' own modes decide who does.
+#: Every container may read files with this SELinux label, so the files' modes decide who does.
 _LABEL = "system_u:object_r:container_file_t:s0"
-#: Takes a label if SELinux's policy knows it.
+#: Writing a label to this file succeeds if SELinux's policy knows the label.
 _SELINUX = Path("/sys/fs/selinux/context")
 
 _libc = ctypes.CDLL(None, use_errno=True)
@@ -37,25 +38,25 @@ def mount_memory(folder: Path) -> None:
 def unmount(folder: Path) -> None:
     """Detach the newest mount on `folder`; processes that use it keep it until they end."""
     if _libc.umount2(os.fsencode(folder), _DETACH):
-        raise _failure(folder)
+        raise _make_os_error(folder)
 
 
 def is_memory(descriptor: int) -> bool:
     """Whether an open folder lies in a file system that never leaves memory.
 
-    The table of mounts says it; statfs does not know `noswap`.
+    It reads the table of mounts, because statfs does not report `noswap`.
     """
     lines = Path(f"/proc/self/fdinfo/{descriptor}").read_text().splitlines()
     mount_id = next(line.split()[1] for line in lines if line.startswith("mnt_id:"))
     with Path("/proc/self/mountinfo").open() as mounts:
         found = next((line for line in mounts if line.startswith(f"{mount_id} ")), "")
     kind, _, options = found.rpartition(" - ")[2].strip().partition(" ")
-    is_kept = "noswap" in options.rpartition(" ")[2].split(",")
-    return kind == "ramfs" or (kind == "tmpfs" and is_kept)
+    is_noswap = "noswap" in options.rpartition(" ")[2].split(",")
+    return kind == "ramfs" or (kind == "tmpfs" and is_noswap)
 
 
 def _has_labels() -> bool:
-    """Whether there is SELinux, and its policy knows containers: it refuses mounts with other labels."""
+    """Whether SELinux is present and knows the containers' label.  It refuses unknown labels."""
     try:
         _SELINUX.write_text(_LABEL)
     except OSError as error:
@@ -66,9 +67,9 @@ def _has_labels() -> bool:
 def _mount(kind: str, folder: Path, options: str) -> None:
     target = os.fsencode(folder)
     if _libc.mount(b"swarmd", target, kind.encode(), ctypes.c_ulong(_FLAGS), options.encode()):
-        raise _failure(folder)
+        raise _make_os_error(folder)
 
 
-def _failure(folder: Path) -> OSError:
+def _make_os_error(folder: Path) -> OSError:
     number = ctypes.get_errno()
     return OSError(number, os.strerror(number), str(folder))

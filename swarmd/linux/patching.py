@@ -19,7 +19,11 @@ _BLOCK_BYTES = 256 << 10
 async def patch_files(
     source: str, target: str, names: Sequence[str], old_kernel: OldKernel
 ) -> None:
-    """Raises ProgramError or OSError.  A file that fails keeps a wrong time, and is left to rsync."""
+    """Update the named files in `target` from those in `source`.
+
+    A file that fails keeps a wrong modification time, so rsync copies it later.  Raises
+    ProgramError or OSError.
+    """
     cancelled = threading.Event()
     thread = ThreadPoolExecutor(1, "confined")
 

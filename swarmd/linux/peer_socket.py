@@ -46,16 +46,17 @@ async def _to_peer(end: socket.socket, connection: Connection) -> None:
         while data := await asyncio.get_running_loop().sock_recv(end, _CHUNK_BYTES):
             connection.send(data)
             await connection.drain()
-            await asyncio.sleep(0)  # neither call waits while both ends keep up
+            await asyncio.sleep(0)  # Yield, since neither call does while both ends keep up.
     connection.close()
     end.shutdown(socket.SHUT_RD)
 
 
 async def _from_peer(connection: Connection, end: socket.socket, progress: Progress) -> None:
-    done = 0
+    received_bytes = 0
     with contextlib.suppress(ConnectionError):
         while True:
             frame = await connection.receive()
             await asyncio.get_running_loop().sock_sendall(end, frame)
-            progress(done := done + len(frame))
+            received_bytes += len(frame)
+            progress(received_bytes)
     end.shutdown(socket.SHUT_RDWR)

@@ -29,10 +29,10 @@ from swarmd.linux.confinement import (
     remove_link_trees,
 )
 
-#: restic removes its lock after an interrupt.
+#: The time that a program gets to end after each signal. restic uses it to remove its lock.
 _INTERRUPT_S = 5.0
 _POLL_S = 0.01
-_LOOK_S = 0.5
+_EXIT_CHECK_INTERVAL_S = 0.5
 _KEPT_LINES = 20
 _LINE_CHARS = 500
 _READ_BYTES = 1 << 16
@@ -40,20 +40,22 @@ _READ_BYTES = 1 << 16
 _LIBC = ctypes.CDLL(None, use_errno=True)
 _MFD_CLOEXEC = 1
 _CLONE_NEWUTS = 0x4000000
-#: Of swarmd's own variables, those that a program gets.
-_PASSED = re.compile(r"PATH|TMPDIR|SSL_CERT_(FILE|DIR)|(HTTPS?|NO)_PROXY|PYTHONPATH", re.IGNORECASE)
+#: The variables of swarmd's own environment that a program inherits.
+_PASSED_VARIABLES = re.compile(
+    r"PATH|TMPDIR|SSL_CERT_(FILE|DIR)|(HTTPS?|NO)_PROXY|PYTHONPATH", re.IGNORECASE
+)
 
 
 class Ended(msgspec.Struct, frozen=True):
     """How a program ended."""
 
     status: int
-    #: the last lines of its standard error
+    #: The last lines of the program's standard error.
     errors: Sequence[str]
 
     @property
     def how(self) -> str:
-        """For a program that has said nothing."""
+        """A phrase that describes the exit status, for a program that has printed no error."""
         return (
             f"was killed by signal {-self.status}"
             if self.status < 0
@@ -62,7 +64,7 @@ class Ended(msgspec.Struct, frozen=True):
 
 
 def find(name: str) -> str:
-    """The program that was shipped beside swarmd, or else the host's.  Raises ProgramError."""
+    """Return the program that was shipped beside swarmd, or else the host's.  Raises ProgramError."""
     found = shutil.which(name, path=Path(sys.executable).parent) or shutil.which(name)
     if found is None:
         raise ProgramError(f"{name} is not installed on this host: install it, and try again")
@@ -71,7 +73,7 @@ def find(name: str) -> str:
 
 @contextlib.contextmanager
 def in_memory(data: bytes) -> Iterator[IO[bytes]]:
-    """A file with this content that no disk holds."""
+    """Provide a file with this content that exists only in memory."""
     descriptor = _LIBC.memfd_create(b"swarmd", _MFD_CLOEXEC)
     if descriptor < 0:
         raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
@@ -94,12 +96,13 @@ async def run(  # noqa: PLR0913 - options of a process
     old_kernel: OldKernel = OldKernel.REFUSE,
     hostname: str = "",
 ) -> Ended:
-    """Run it to its end.  A function as `stdout` gets each line.  Raises ProgramError, OSError.
+    """Run a program to its end.  Raises ProgramError or OSError.
 
-    Its errors are also appended to `errors`, for a caller that stops waiting.  It `inherits` these
-    descriptors under the same numbers.  No link or device in the directories `volumes` leads it
-    anywhere: see `confinement`.  With a `hostname`, it takes that for the host's name: see
-    `can_set_hostname`.
+    If `stdout` is a function, it is called with each line.  Error lines are also appended to
+    `errors`, for a caller that stops waiting.  The program gets the descriptors in `inherits` under
+    the same numbers.  It can follow no link and open no device in the directories `volumes` (see
+    `confinement`).  If `hostname` is given, the program sees that as the host's name (see
+    `can_set_hostname`).
     """
     errors = error_lines() if errors is None else errors
 
@@ -107,9 +110,11 @@ async def run(  # noqa: PLR0913 - options of a process
         if text := line.decode(errors="replace").strip():
             errors.append(one_line(text[:_LINE_CHARS]))
 
-    passed = {name: value for name, value in os.environ.items() if _PASSED.fullmatch(name)}
+    passed = {
+        name: value for name, value in os.environ.items() if _PASSED_VARIABLES.fullmatch(name)
+    }
 
-    # Not asyncio's: see `kernel._Command`.
+    # This avoids asyncio's subprocesses, for the reasons in `kernel._Command`.
     def start() -> "subprocess.Popen[bytes]":
         if volumes:
             enter_directory(cwd)
@@ -125,20 +130,24 @@ async def run(  # noqa: PLR0913 - options of a process
         )
 
     async with _manage_process(start, volumes, old_kernel, hostname) as process:
-        _lose_protection(process.pid)
+        _raise_oom_score(process.pid)
         async with asyncio.TaskGroup() as group:
             pipes = ((process.stderr, on_error), (process.stdout, stdout))
             readers = [
-                group.create_task(_read_lines(pipe, take))
-                for pipe, take in pipes
-                if pipe and callable(take)
+                group.create_task(_read_lines(pipe, on_line))
+                for pipe, on_line in pipes
+                if pipe and callable(on_line)
             ]
-            # A child that it leaves behind may keep the pipes open.
-            while (await asyncio.wait(readers, timeout=_LOOK_S))[1] and process.poll() is None:
-                pass
-            for reader in (await asyncio.wait(readers, timeout=_LOOK_S))[1]:
+            # Wait for the pipes to close or the program to exit.  A child that it leaves behind may
+            # keep the pipes open.
+            while True:
+                _, pending = await asyncio.wait(readers, timeout=_EXIT_CHECK_INTERVAL_S)
+                if not pending or process.poll() is not None:
+                    break
+            _, pending = await asyncio.wait(readers, timeout=_EXIT_CHECK_INTERVAL_S)
+            for reader in pending:
                 reader.cancel()
-        await _exit_of(process)
+        await _wait_for_exit(process)
     return Ended(process.returncode, errors)
 
 
@@ -184,7 +193,7 @@ async def _manage_process(
                 await asyncio.wrap_future(thread.submit(confine_thread, volumes, old_kernel))
             if hostname:
                 await asyncio.wrap_future(thread.submit(_set_thread_hostname, hostname))
-            # It returns at once.  An `await` could be cancelled, and lose the process.
+            # `start` returns at once.  An `await` could be cancelled, which would lose the process.
             process = thread.submit(start).result()
         else:
             process = start()
@@ -193,29 +202,29 @@ async def _manage_process(
 
 
 def error_lines() -> deque[str]:
-    """An empty `errors` for `run`."""
+    """Return an empty buffer to pass as `errors` to `run`."""
     return deque(maxlen=_KEPT_LINES)
 
 
-def _lose_protection(pid: int) -> None:
-    """When memory runs out, the kernel spares swarmd.  It should not prefer this to a database."""
+def _raise_oom_score(pid: int) -> None:
+    """Undo swarmd's protection from the OOM killer, so that a database outlives this program."""
     with contextlib.suppress(OSError):
         Path(f"/proc/{pid}/oom_score_adj").write_text("500")
 
 
-async def _read_lines(pipe: IO[bytes], take: Callable[[bytes], None]) -> None:
+async def _read_lines(pipe: IO[bytes], on_line: Callable[[bytes], None]) -> None:
     rest = bytearray()
-    async for data in _chunks(pipe.fileno()):
+    async for data in _read_chunks(pipe.fileno()):
         *ends, start = data.split(b"\n")
         for end in ends:
-            take(bytes(rest + end))
+            on_line(bytes(rest + end))
             rest.clear()
         rest += start
     if rest:
-        take(bytes(rest))
+        on_line(bytes(rest))
 
 
-async def _chunks(descriptor: int) -> AsyncIterator[bytes]:
+async def _read_chunks(descriptor: int) -> AsyncIterator[bytes]:
     loop = asyncio.get_running_loop()
     readable = asyncio.Event()
     os.set_blocking(descriptor, False)
@@ -232,8 +241,8 @@ async def _chunks(descriptor: int) -> AsyncIterator[bytes]:
             yield data
 
 
-async def _exit_of(process: "subprocess.Popen[bytes]", within_s: float = math.inf) -> None:
-    """It has closed its output, or was signalled."""
+async def _wait_for_exit(process: "subprocess.Popen[bytes]", within_s: float = math.inf) -> None:
+    """Wait for the exit of a process that has closed its output or was signalled."""
     now = asyncio.get_running_loop().time
     deadline = now() + within_s
     while process.poll() is None and now() < deadline:  # noqa: ASYNC110 - nothing announces it
@@ -241,13 +250,13 @@ async def _exit_of(process: "subprocess.Popen[bytes]", within_s: float = math.in
 
 
 async def _end(process: "subprocess.Popen[bytes]") -> None:
-    """End it, unless it has ended, and its children."""
+    """End the process if it still runs, and then kill its children."""
     try:
         for number in (signal.SIGINT, signal.SIGKILL):
             if process.poll() is None:
                 os.killpg(process.pid, number)
-                # Not `asyncio.timeout`: in a cancelled task of Python 3.11.2 it raises CancelledError.
-                await _exit_of(process, _INTERRUPT_S)
+                # `asyncio.timeout` would raise CancelledError in a cancelled task of Python 3.11.2.
+                await _wait_for_exit(process, _INTERRUPT_S)
     finally:
         with contextlib.suppress(ProcessLookupError):
             os.killpg(process.pid, signal.SIGKILL)

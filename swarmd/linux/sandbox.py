@@ -16,7 +16,7 @@ from pathlib import Path
 
 from swarmd.errors import PreconditionError
 
-#: No distribution assigns it.  As `nobody`, the proxy could trace this process.
+#: No distribution assigns this uid.  If the process ran as `nobody`, the proxy could trace it.
 _UID = 65521
 _NAME = "swarmd"
 _ROOT_OPTIONS = f"size=512m,nr_inodes=200k,mode=700,uid={_UID},gid={_UID}"
@@ -51,7 +51,8 @@ def enter_sandbox(root: Path, sockets: Mapping[str, Path]) -> None:
     _check_readable()
     _check(_libc.unshare(_CLONE_NEWNS | _CLONE_NEWUTS | _CLONE_NEWIPC), "unshare")
     _mount("none", Path("/"), _MS_REC | _MS_SLAVE)
-    socket.sethostname(_NAME)  # the files of mounted folders remember which host has sent them
+    # The name is fixed because the files of mounted folders record which host has sent them.
+    socket.sethostname(_NAME)
     os.umask(0o022)
     root.mkdir()
     _mount("tmpfs", root, _MS_NOSUID | _MS_NODEV, _ROOT_OPTIONS)
@@ -70,7 +71,7 @@ def enter_sandbox(root: Path, sockets: Mapping[str, Path]) -> None:
 
 
 def _check_readable() -> None:
-    """Python imports modules after it has dropped its privileges."""
+    """Check that Python can still import modules after it has dropped its privileges."""
     for folder in (_PACKAGE, Path(ctypes.__file__).parent):
         if folder.exists() and not folder.stat().st_mode & stat.S_IROTH:
             raise PreconditionError(
@@ -80,7 +81,7 @@ def _check_readable() -> None:
 
 
 def _list_program_paths() -> list[str]:
-    """The host's programs and libraries, and what this Python may yet import; parents first."""
+    """Return the host's programs and libraries, and Python's import paths, with parents first."""
     system = (f"{prefix}/{name}" for prefix in ("", "/usr") for name in _PROGRAMS)
     paths = {*system, *_TLS_POLICY, *sys.path, f"{sys.base_prefix}/lib", str(_PACKAGE)}
     return sorted(path for path in paths - {"/"} if path.startswith("/") and Path(path).exists())
@@ -89,7 +90,10 @@ def _list_program_paths() -> list[str]:
 def _bind(source: Path, target: Path) -> None:
     if not target.exists():
         target.parent.mkdir(parents=True, exist_ok=True)
-        (target.mkdir if source.is_dir() else target.touch)()
+        if source.is_dir():
+            target.mkdir()
+        else:
+            target.touch()
     _mount(str(source), target, _MS_BIND)
     _mount("none", target, _MS_REMOUNT | _MS_BIND | _MS_RDONLY | _MS_NOSUID)
 
@@ -105,7 +109,8 @@ def _drop_privileges() -> None:
 
 
 def _mount(source: str, target: Path, flags: int, options: str = "") -> None:
-    name = os.fsencode(source)  # of a tmpfs also the type, which the other mounts ignore
+    # For a tmpfs the name is also the file system's type, which the other mounts ignore.
+    name = os.fsencode(source)
     result = _libc.mount(name, bytes(target), name, ctypes.c_ulong(flags), options.encode())
     _check(result, f"mount {target}")
 

@@ -1,6 +1,6 @@
-"""The TaskProbes port: a socket that is made in the container's network namespace.
+"""The TaskProbes port, which uses a socket in the container's network namespace.
 
-Only the status line of an answer is looked at, so no redirect is followed and no body is kept.
+Only the status line of an answer is examined, so no redirect is followed and no body is kept.
 """
 
 import asyncio
@@ -20,8 +20,8 @@ from swarmd.ports.task_probes import ProbeRequest
 _STATUS = re.compile(rb"HTTP/1\.[01] ([1-5]\d\d)(?:\s|$)")
 _INTERIM = range(100, 200)
 _PASSING = range(200, 400)
-_MOST_BYTES = 16 << 10
-_MOST_READS = 32
+_MAX_BYTES = 16 << 10
+_MAX_READS = 32
 
 
 class NamespaceProbes:
@@ -30,10 +30,10 @@ class NamespaceProbes:
     async def ask(self, request: ProbeRequest) -> str:
         """See `TaskProbes.ask`."""
         answer = bytearray()
-        with _socket_in(request) as stream:
+        with _open_socket_inside(request) as stream:
             try:
                 async with asyncio.timeout(request.timeout_s):
-                    await _connected(stream, request)
+                    await _connect(stream, request)
                     if request.scheme == "tcp":
                         return ""
                     await _read_answer(stream, request, answer)
@@ -44,7 +44,7 @@ class NamespaceProbes:
                 failure = "the TLS handshake failed"
             except OSError as error:
                 failure = os.strerror(error.errno or errno.ECONNRESET).lower()
-        if status := _status(bytes(answer)):
+        if status := _parse_status(bytes(answer)):
             return "" if status in _PASSING else f"status {status}"
         return failure
 
@@ -54,18 +54,18 @@ class NamespaceProbes:
 
 
 async def connect_inside(request: ProbeRequest) -> socket.socket:
-    """A connection from inside the container.  Raises ProcessLookupError, and other OSErrors."""
-    stream = _socket_in(request)
+    """Open a connection from inside the container.  Raises ProcessLookupError or another OSError."""
+    stream = _open_socket_inside(request)
     try:
         async with asyncio.timeout(request.timeout_s):
-            await _connected(stream, request)
+            await _connect(stream, request)
     except BaseException:
         stream.close()
         raise
     return stream
 
 
-def _socket_in(request: ProbeRequest) -> socket.socket:
+def _open_socket_inside(request: ProbeRequest) -> socket.socket:
     family = socket.AF_INET6 if ":" in request.address else socket.AF_INET
     try:
         namespace = os.open(f"/proc/{request.pid}/ns/net", os.O_RDONLY)
@@ -80,17 +80,17 @@ def _socket_in(request: ProbeRequest) -> socket.socket:
 
 
 def _check_owner(request: ProbeRequest) -> None:
-    """The number of a process that has ended is given to another, which may be the host's."""
+    """Check that the pid is still the container's, because a host process may have reused it."""
     file = os.open(f"/proc/{request.pid}/cgroup", os.O_RDONLY)
     try:
-        if request.container_id.encode() not in os.read(file, _MOST_BYTES):
+        if request.container_id.encode() not in os.read(file, _MAX_BYTES):
             raise ProcessLookupError(f"process {request.pid} is not the container's")
     finally:
         os.close(file)
 
 
-async def _connected(stream: socket.socket, request: ProbeRequest) -> None:
-    """The address is in the same namespace, so the kernel has usually connected at once."""
+async def _connect(stream: socket.socket, request: ProbeRequest) -> None:
+    """Connect the socket.  The address is in the same namespace, so that usually takes no wait."""
     target = (request.address, request.port)
     stream.connect_ex(target)
     code = stream.connect_ex(target)
@@ -111,34 +111,39 @@ async def _read_answer(stream: socket.socket, request: ProbeRequest, answer: byt
     """Read a short answer to its end, so that the server sees no broken connection."""
     if request.scheme == "http":
         loop = asyncio.get_running_loop()
-        await loop.sock_sendall(stream, _head(request))
+        await loop.sock_sendall(stream, _build_request(request))
         await _fill(answer, functools.partial(loop.sock_recv, stream))
         return
     reader, writer = await asyncio.open_connection(
-        sock=stream.dup(), ssl=_unverified(), server_hostname=_find_server_name(request)
+        sock=stream.dup(),
+        ssl=_make_unverified_context(),
+        server_hostname=_find_server_name(request),
     )
     try:
-        writer.write(_head(request))
+        writer.write(_build_request(request))
         await _fill(answer, reader.read)
     finally:
         writer.transport.abort()
 
 
 async def _fill(answer: bytearray, read: Callable[[int], Awaitable[bytes]]) -> None:
-    for _ in range(_MOST_READS):
-        if len(answer) >= _MOST_BYTES or not (more := await read(_MOST_BYTES - len(answer))):
+    for _ in range(_MAX_READS):
+        if len(answer) >= _MAX_BYTES:
+            return
+        more = await read(_MAX_BYTES - len(answer))
+        if not more:
             return
         answer += more
 
 
-def _status(answer: bytes) -> int:
-    """The final status, after any interim ones such as "103 Early Hints"; 0 if there is none."""
+def _parse_status(answer: bytes) -> int:
+    """Return the final status, after any interim ones such as "103 Early Hints", or 0 if none."""
     heads = (_STATUS.match(head) for head in answer.split(b"\r\n\r\n"))
     codes = (int(head[1]) if head else 0 for head in heads)
     return next((code for code in codes if code not in _INTERIM), 0)
 
 
-def _head(request: ProbeRequest) -> bytes:
+def _build_request(request: ProbeRequest) -> bytes:
     host = f"[{request.address}]" if ":" in request.address else request.address
     usual = (f"Host: {host}:{request.port}", "User-Agent: swarmd-probe", "Connection: close")
     headers = {line.partition(":")[0].lower(): line for line in (*usual, *request.headers)}
@@ -146,15 +151,18 @@ def _head(request: ProbeRequest) -> bytes:
 
 
 def _find_server_name(request: ProbeRequest) -> str:
-    """The domain name in the probe's own header `Host`; empty without one."""
+    """Return the domain name in the probe's own `Host` header, or "" if it has none."""
     headers = dict(line.lower().partition(":")[::2] for line in request.headers)
     host = headers.get("host", "").strip().partition(":")[0].removesuffix(".")
     return host if is_host(host) else ""
 
 
 @functools.cache
-def _unverified() -> ssl.SSLContext:
-    """No certificate names a task's address, and the connection never leaves the task."""
+def _make_unverified_context() -> ssl.SSLContext:
+    """Return a TLS context that does not verify the server.
+
+    No certificate names a task's address, and the connection never leaves the task.
+    """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE

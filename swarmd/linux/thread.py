@@ -12,7 +12,7 @@ from collections.abc import Callable
 from typing import Any, TypeVar
 
 T = TypeVar("T")
-#: Named, because the annotations of an inner function are evaluated at each call of the outer.
+#: This type has a name because an inner function's annotations are evaluated on each outer call.
 _Settle = Callable[[Any], object]
 
 
@@ -46,12 +46,12 @@ class CallThread:
         while job := self._calls.get():
             if not (self._skips_cancelled and job[1].cancelled()):
                 _call(*job)
-            del job  # it may hold a snapshot or a key
+            del job  # It may hold a snapshot or a key.
 
 
 def _call(call: Callable[[], T], future: asyncio.Future[T]) -> None:
     def answer(settle: _Settle, outcome: object) -> None:
-        with contextlib.suppress(RuntimeError):  # the loop is closed: nobody waits
+        with contextlib.suppress(RuntimeError):  # If the loop is closed, nobody waits.
             future.get_loop().call_soon_threadsafe(lambda: future.done() or settle(outcome))
 
     try:
@@ -61,7 +61,7 @@ def _call(call: Callable[[], T], future: asyncio.Future[T]) -> None:
 
 
 async def run_in_new_thread(name: str, call: Callable[[], T]) -> T:
-    """A call that hangs then holds up no other, and does not keep the daemon from stopping."""
+    """Run a call in its own thread, where a hang blocks neither other calls nor the daemon's exit."""
     thread = CallThread(name)
     try:
         return await thread.run(call)

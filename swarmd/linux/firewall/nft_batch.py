@@ -28,27 +28,29 @@ _NEWSETELEM = 12
 _DELSETELEM = 14
 _NEWOBJ = 18
 _DELOBJ = 20
-#: Verdicts.
+#: The codes of verdicts.
 _DROP = 0
 _GOTO = -4 & 0xFFFF_FFFF
 _APPEND = 0x800
-#: Refuses an element that exists.  The kernel would not count that transaction (`nftables`).
+#: Makes the kernel refuse an element that exists.  It would not count that transaction (see
+#: `nftables`).
 _EXCLUSIVE = 0x200
-#: Registers: the first two of 16 bytes, and the first of 4 bytes.  Both kinds share their memory.
-_FIRST = 1
-_SECOND = 2
-_FIRST_WORD = 8
+#: The first two 16-byte registers.
+_REGISTER_1 = 1
+_REGISTER_2 = 2
+#: The first 4-byte register.  Both kinds of registers share their memory.
+_REGISTER32_0 = 8
 _PROTOCOLS = {"tcp": 6, "udp": 17, "sctp": 132}
-#: (header, offset, length) of a packet's fields.
+#: The (header, offset, length) of each field of a packet.
 _FIELDS = {
     "ip saddr": (1, 12, 4),
     "ip daddr": (1, 16, 4),
     "udp sport": (2, 0, 2),
     "udp dport": (2, 2, 2),
 }
-#: Elements in one message; an attribute holds 64 KiB.
-_PORTION = 1000
-#: The kernel numbers anonymous maps.
+#: This many elements fit in the 64 KiB of one attribute.
+_ELEMENTS_PER_MESSAGE = 1000
+#: The name of an anonymous map, in which the kernel fills in a number.
 _MAP = "__map%d"
 _ANONYMOUS_CONSTANT_MAP = 0xB
 #: nft's data types.
@@ -63,15 +65,16 @@ _MARK = re.compile(r"meta mark set (0x[\da-f]+)")
 _DNAT = re.compile(r"(?:meta l4proto (tcp|udp|sctp) )?dnat (.+)")
 _TO_ONE = re.compile(r"to (?:([\d.]+|\[[\da-f:]+\]):(\d+)|([\d.]+|[\da-f:]+))")
 _ROUND_ROBIN = re.compile(r"(ip6? addr \. port )?to numgen inc mod (\d+) map \{ (.+) \}")
-_DRAW = re.compile(r"to numgen inc mod (\d+) map @(\w+)(?::(\d+))?")
+_NAMED_MAP_ROUND_ROBIN = re.compile(r"to numgen inc mod (\d+) map @(\w+)(?::(\d+))?")
 _TO_CHAIN = re.compile(r"goto (\w+)")
 _ZONE = re.compile(r"add @zones \{ (.+) : (\d+) \}")
 
 
 class _Family(NamedTuple):
     number: int
-    #: of an address: nft's data type, and its bytes
+    #: nft's data type for an address.
     kind: int
+    #: The length of an address in bytes.
     size: int
 
 
@@ -81,10 +84,12 @@ _FAMILIES = {"ip": _Family(socket.AF_INET, 7, 4), "ip6": _Family(socket.AF_INET6
 # Containers in the same networks get the same transaction.
 @lru_cache(maxsize=4)
 def encode_batch(text: str) -> bytes | None:
-    """The netlink batch of a transaction; None if it has a line that is not supported here."""
+    """Return a transaction as a netlink batch, or None if one of its lines is not supported."""
     try:
         body = [
-            message for n, line in enumerate(text.splitlines(), 1) for message in _messages(n, line)
+            encoded
+            for number, line in enumerate(text.splitlines(), 1)
+            for encoded in _encode_line(number, line)
         ]
     except (ValueError, KeyError, OSError, struct.error):  # inet_pton raises OSError
         return None
@@ -92,26 +97,26 @@ def encode_batch(text: str) -> bytes | None:
     return b"".join((message(_BEGIN, 0, head), *body, message(_END, 0, head)))
 
 
-def _messages(number: int, line: str) -> Iterator[bytes]:
-    verb, keyword, table, name, rest = _groups(_LINE, line)
+def _encode_line(number: int, line: str) -> Iterator[bytes]:
+    verb, keyword, table, name, rest = _parse_groups(_LINE, line)
     family = _FAMILIES[keyword]
     place = _fields({1: table, 2: name})
     if not rest:
-        yield _message(family, *_whole_object(verb, table, name))
+        yield _message(family, *_encode_object(verb, table, name))
     elif verb == "add rule":
-        maps, expressions = _rule(family, table, number, rest)
+        maps, expressions = _encode_rule(family, table, number, rest)
         yield from maps
         yield _message(family, _NEWRULE, CREATE | _APPEND, place + _nested(4, expressions))
     elif verb in ("add element", "delete element"):
         texts = rest.removeprefix("{ ").removesuffix(" }").split(", ")
-        elements = [_nested(1, _element(name, text)) for text in texts]
-        yield from _elements(family, place, elements, is_added=verb == "add element")
+        elements = [_nested(1, _encode_element(name, text)) for text in texts]
+        yield from _encode_elements(family, place, elements, is_added=verb == "add element")
     else:
         raise ValueError(line)
 
 
-def _whole_object(verb: str, table: str, name: str) -> tuple[int, int, bytes]:
-    """The kind, flags and attributes of a message about a regular chain or a counter."""
+def _encode_object(verb: str, table: str, name: str) -> tuple[int, int, bytes]:
+    """Return the kind, flags and attributes of a message about a regular chain or a counter."""
     chain = _fields({1: table, 3: name})
     counter = _fields({1: table, 2: name, 3: 1})  # the object's type is 1
     return {
@@ -123,60 +128,72 @@ def _whole_object(verb: str, table: str, name: str) -> tuple[int, int, bytes]:
     }[verb]
 
 
-def _element(name: str, text: str) -> bytes:
-    """A line does not tell the type of its set, so only sets with these names are supported."""
+def _encode_element(name: str, text: str) -> bytes:
+    """Encode a set's element.  A line omits the set's type, so only known names are supported."""
     key, _, value = text.partition(" : ")
     if name.startswith("slots_"):
-        return _data(1, struct.pack("=I", int(key))) + (_data(2, _value(value)) if value else b"")
+        encoded_key = _data(1, struct.pack("=I", int(key)))
+        return encoded_key + (_data(2, _encode_value(value)) if value else b"")
     if name.startswith("relay_"):
-        return _data(1, struct.pack("!H", int(key))) + (_data(2, _value(value)) if value else b"")
+        encoded_key = _data(1, struct.pack("!H", int(key)))
+        return encoded_key + (_data(2, _encode_value(value)) if value else b"")
     if name not in ("local", "ports", "served", "vips", "virtual"):
         raise ValueError(name)
-    goto = _verdict(2, {1: _GOTO, 2: _groups(_TO_CHAIN, value)[0]}) if value else b""
-    return _data(1, _value(key)) + goto
+    goto = _verdict(2, {1: _GOTO, 2: _parse_groups(_TO_CHAIN, value)[0]}) if value else b""
+    return _data(1, _encode_value(key)) + goto
 
 
-def _rule(family: _Family, table: str, map_id: int, rule: str) -> tuple[list[bytes], bytes]:
-    """The messages of the rule's anonymous map, if it has one, and the rule's expressions."""
+def _encode_rule(family: _Family, table: str, map_id: int, rule: str) -> tuple[list[bytes], bytes]:
+    """Return the messages for the rule's anonymous map, if any, and the rule's expressions."""
     if " dnat " in f" {rule}":
-        return _translation(family, table, map_id, rule)
+        return _encode_translation(family, table, map_id, rule)
     if rule == "drop":
-        drop = _field(1, 0) + _verdict(2, {1: _DROP})  # the register of verdicts
+        drop = _field(1, 0) + _verdict(2, {1: _DROP})  # Register 0 holds the verdict.
         return [], _nested(1, _field(1, "immediate") + _nested(2, drop))
     if found := _COUNT.fullmatch(rule):
-        return [], _expression("objref", {1: 1, 2: found[1]})  # type: counter; name
+        # The attributes are the object type "counter", and the counter's name.
+        return [], _expression("objref", {1: 1, 2: found[1]})
     if found := _MARK.fullmatch(rule):
-        mark = _load(_FIRST, struct.pack("=I", int(found[1], 16)))
-        return [], mark + _expression("meta", {2: 3, 3: _FIRST})  # mark; from
-    fields, zone = _groups(_ZONE, rule)
-    return [], _into_zone(fields.split(" . "), int(zone))
+        mark = _load(_REGISTER_1, struct.pack("=I", int(found[1], 16)))
+        # The attributes are the key "mark", and the source register.
+        return [], mark + _expression("meta", {2: 3, 3: _REGISTER_1})
+    fields, zone = _parse_groups(_ZONE, rule)
+    return [], _encode_zone_update(fields.split(" . "), int(zone))
 
 
-def _translation(family: _Family, table: str, map_id: int, rule: str) -> tuple[list[bytes], bytes]:
-    protocol, target = _groups(_DNAT, rule)
-    match = _is_protocol(protocol) if protocol else b""
+def _encode_translation(
+    family: _Family, table: str, map_id: int, rule: str
+) -> tuple[list[bytes], bytes]:
+    protocol, target = _parse_groups(_DNAT, rule)
+    match = _match_protocol(protocol) if protocol else b""
     if found := _TO_ONE.fullmatch(target):
-        load = _load(_FIRST, socket.inet_pton(family.number, found[3] or found[1].strip("[]")))
+        load = _load(_REGISTER_1, socket.inet_pton(family.number, found[3] or found[1].strip("[]")))
         return [], match + load + _dnat_to_port(family, found[2])
-    if found := _DRAW.fullmatch(target):
-        return [], match + _draw(found[1], {1: found[2]}) + _dnat_to_port(family, found[3])
-    ports, count, picks = _groups(_ROUND_ROBIN, target)
-    pick = _draw(count, {1: _MAP, 4: map_id})
-    maps = _map(family, table, map_id, picks.split(", "), has_ports=bool(ports))
-    return list(maps), match + pick + _dnat(family, _FIRST_WORD + family.size // 4 if ports else 0)
+    if found := _NAMED_MAP_ROUND_ROBIN.fullmatch(target):
+        pick = _encode_next_pick(found[1], {1: found[2]})
+        return [], match + pick + _dnat_to_port(family, found[3])
+    ports, count, picks = _parse_groups(_ROUND_ROBIN, target)
+    pick = _encode_next_pick(count, {1: _MAP, 4: map_id})
+    maps = _encode_map(family, table, map_id, picks.split(", "), has_ports=bool(ports))
+    port_register = _REGISTER32_0 + family.size // 4 if ports else 0
+    return list(maps), match + pick + _dnat(family, port_register)
 
 
-def _draw(count: str, of_map: dict[int, int | str | bytes]) -> bytes:
+def _encode_next_pick(count: str, map_fields: dict[int, int | str | bytes]) -> bytes:
     """Load the next value of a map, which is given by its name and, if it is new, its id."""
-    number = _expression("numgen", {1: _FIRST, 2: int(count), 3: 0})  # to; modulus; incremental
-    return number + _expression("lookup", {**of_map, 2: _FIRST, 3: _FIRST})  # from; to
+    # The attributes are the destination register, the modulus, and the type "incremental".
+    number = _expression("numgen", {1: _REGISTER_1, 2: int(count), 3: 0})
+    # Attributes 2 and 3 are the source and destination registers.
+    return number + _expression("lookup", {**map_fields, 2: _REGISTER_1, 3: _REGISTER_1})
 
 
 def _dnat_to_port(family: _Family, port: str | None) -> bytes:
-    return _load(_SECOND, _value(port)[:2]) + _dnat(family, _SECOND) if port else _dnat(family)
+    if not port:
+        return _dnat(family)
+    return _load(_REGISTER_2, _encode_value(port)[:2]) + _dnat(family, _REGISTER_2)
 
 
-def _map(
+def _encode_map(
     family: _Family, table: str, map_id: int, picks: list[str], *, has_ports: bool
 ) -> Iterator[bytes]:
     place = _fields({1: table, 2: _MAP})
@@ -185,7 +202,7 @@ def _map(
     if has_ports:
         kind = kind << 6 | _PORT
         size = size + 4
-    # flags; type and length of keys; type and length of values; id
+    # The attributes are the flags, the type and length of keys and of values, and the id.
     shape = _fields({3: _ANONYMOUS_CONSTANT_MAP, 4: _INTEGER, 5: 4, 6: kind, 7: size, 10: map_id})
     capacity = _nested(9, _fields({1: len(picks)}))
     yield _message(family, _NEWSET, CREATE, place + shape + capacity + packed(13, _HOST_ORDER))
@@ -195,39 +212,44 @@ def _map(
     before = blank[:12]
     between = blank[16:24]
     pairs = [pick.split(" : ") for pick in picks]
-    elements = [element.pack(before, int(key), between, _value(value)) for key, value in pairs]
-    yield from _elements(family, place + _fields({4: map_id}), elements, is_added=True)
+    elements = [
+        element.pack(before, int(key), between, _encode_value(value)) for key, value in pairs
+    ]
+    yield from _encode_elements(family, place + _fields({4: map_id}), elements, is_added=True)
 
 
-def _elements(
+def _encode_elements(
     family: _Family, place: bytes, elements: list[bytes], *, is_added: bool
 ) -> Iterator[bytes]:
     kind, flags = (_NEWSETELEM, CREATE | _EXCLUSIVE) if is_added else (_DELSETELEM, 0)
-    for start in range(0, len(elements), _PORTION):
-        portion = b"".join(elements[start : start + _PORTION])
+    for start in range(0, len(elements), _ELEMENTS_PER_MESSAGE):
+        portion = b"".join(elements[start : start + _ELEMENTS_PER_MESSAGE])
         yield _message(family, kind, flags, place + _nested(3, portion))
 
 
-def _into_zone(fields: list[str], zone: int) -> bytes:
+def _encode_zone_update(fields: list[str], zone: int) -> bytes:
     parts = [_FIELDS[field] for field in fields]
     key = b"".join(
         _expression("payload", {1: register, 2: header, 3: offset, 4: length})
-        for register, (header, offset, length) in enumerate(parts, _FIRST_WORD)
+        for register, (header, offset, length) in enumerate(parts, _REGISTER32_0)
     )
-    add = _expression("dynset", {1: "zones", 3: 0, 4: _FIRST, 5: _SECOND})  # set; add; key; value
-    return _is_protocol("udp") + key + _load(_SECOND, struct.pack("=H", zone)) + add
+    # The attributes are the set, the operation "add", and the registers of key and value.
+    add = _expression("dynset", {1: "zones", 3: 0, 4: _REGISTER_1, 5: _REGISTER_2})
+    return _match_protocol("udp") + key + _load(_REGISTER_2, struct.pack("=H", zone)) + add
 
 
 @lru_cache
-def _is_protocol(name: str) -> bytes:
-    load = _expression("meta", {1: _FIRST, 2: 16})  # to; l4proto
-    return load + _expression("cmp", {1: _FIRST, 2: 0, 3: bytes([_PROTOCOLS[name]])})  # equal
+def _match_protocol(name: str) -> bytes:
+    load = _expression("meta", {1: _REGISTER_1, 2: 16})  # Load the key "l4proto" into the register.
+    # Operation 0 is "equal".
+    return load + _expression("cmp", {1: _REGISTER_1, 2: 0, 3: bytes([_PROTOCOLS[name]])})
 
 
 @lru_cache
 def _dnat(family: _Family, port_register: int = 0) -> bytes:
     port = {5: port_register} if port_register else {}
-    return _expression("nat", {1: 1, 2: family.number, 3: _FIRST, **port})  # DNAT; family; address
+    # The attributes are the type DNAT, the family, and the address's register.
+    return _expression("nat", {1: 1, 2: family.number, 3: _REGISTER_1, **port})
 
 
 def _load(register: int, value: bytes) -> bytes:
@@ -235,11 +257,11 @@ def _load(register: int, value: bytes) -> bytes:
 
 
 @lru_cache(maxsize=32_768)
-def _value(text: str) -> bytes:
-    """An address, a protocol, a port, or several joined by " . "; each fills four bytes or more."""
+def _encode_value(text: str) -> bytes:
+    """Encode an address, a protocol, a port, or several joined by " . ", in 4 bytes or more each."""
     first, _, rest = text.partition(" . ")
     if rest:
-        return _value(first) + _value(rest)
+        return _encode_value(first) + _encode_value(rest)
     if text in _PROTOCOLS:
         return struct.pack("Bxxx", _PROTOCOLS[text])
     if ":" in text:
@@ -247,7 +269,7 @@ def _value(text: str) -> bytes:
     return socket.inet_pton(socket.AF_INET, text) if "." in text else struct.pack("!Hxx", int(text))
 
 
-def _groups(pattern: re.Pattern[str], text: str) -> tuple[str, ...]:
+def _parse_groups(pattern: re.Pattern[str], text: str) -> tuple[str, ...]:
     if found := pattern.fullmatch(text):
         return found.groups("")
     raise ValueError(text)

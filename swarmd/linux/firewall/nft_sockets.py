@@ -1,9 +1,9 @@
 """Sockets to nftables in the network namespaces of the host and of containers.
 
-Opening a socket in a container costs more than a small transaction.  Closing one blocks until the
-kernel has freed the rules that were last replaced there, about 10 ms.  So a socket stays open while
-it is used, and is closed in another thread.  It keeps its namespace and the devices there alive, so
-all are closed when a container ends.
+Opening a socket in a container costs more than a small transaction.  Closing one blocks for about
+10 ms, until the kernel has freed the rules that were last replaced there.  A socket therefore stays
+open while it is in use, and is closed in another thread.  An open socket keeps its namespace and
+the devices there alive, so all sockets are closed when a container ends.
 """
 
 import contextlib
@@ -25,11 +25,12 @@ T = TypeVar("T")
 _OWN_NAMESPACE = Path("/proc/self/ns/net")
 _LIBC = ctypes.CDLL(None, use_errno=True)
 _CLONE_NEWNET = 0x40000000
-#: An unused socket is closed after one or two such periods.  The periodic comparisons use it sooner.
+#: An unused socket is closed after one or two such periods.  The periodic checks of the rules use a
+#: socket more often than that.
 _LINGER_S = 6.0
-#: Unused sockets at most.
-_MOST_LINGERING = 256
-#: libnftables waits by select(), which takes no descriptor from this one on (FD_SETSIZE).
+#: The limit on unused sockets that stay open.
+_MAX_IDLE_SOCKETS = 256
+#: libnftables waits with select(), which accepts only descriptors below this (FD_SETSIZE).
 MOST_WATCHED = 1024
 
 
@@ -38,14 +39,15 @@ class NftSockets:
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        #: by `inode_of`: sockets used since the closing thread last woke, and those used before
+        #: The sockets used since the closing thread last woke, by their namespace's inode.
         self._fresh: dict[int, socket.socket] = {}
+        #: The sockets last used before that, which the thread closes when it wakes next.
         self._aging: dict[int, socket.socket] = {}
-        self._is_closing = False
+        self._is_closer_running = False
 
     @contextlib.contextmanager
     def of(self, namespace: int | None) -> Iterator[socket.socket]:
-        """A socket in an open namespace, or in this thread's.  Raises OSError."""
+        """Lend a socket in an open namespace, or in this thread's for None.  Raises OSError."""
         inode = inode_of(namespace)
         kernel = self._take(inode) or _open(namespace)
         is_kept = False
@@ -57,9 +59,9 @@ class NftSockets:
                 kernel.close()
 
     def each(self, pids: Iterable[int], use: Callable[[int, socket.socket], T]) -> dict[int, T]:
-        """Call `use` with the inode and a socket of each process's namespace, at the least cost.
+        """Call `use` with the inode and a socket of each process's namespace, and return the results.
 
-        Leaves out processes that are gone, and those where it raises OSError.
+        The results omit processes that are gone, and those for which `use` raises OSError.
         """
         results = {}
         for pid in pids:
@@ -84,11 +86,11 @@ class NftSockets:
     def release(self) -> None:
         """Close all unused sockets now, in another thread."""
         with self._lock:
-            due = (*self._aging.values(), *self._fresh.values())
+            idle = (*self._aging.values(), *self._fresh.values())
             self._aging = {}
             self._fresh = {}
-        if due:
-            _in_background(partial(_close, due))
+        if idle:
+            _in_background(partial(_close, idle))
 
     def _take(self, inode: int) -> socket.socket | None:
         with self._lock:
@@ -96,23 +98,23 @@ class NftSockets:
 
     def _keep(self, inode: int, kernel: socket.socket) -> bool:
         with self._lock:
-            if inode in self._fresh or len(self._fresh) + len(self._aging) >= _MOST_LINGERING:
+            if inode in self._fresh or len(self._fresh) + len(self._aging) >= _MAX_IDLE_SOCKETS:
                 return False
-            if not self._is_closing:
+            if not self._is_closer_running:
                 _in_background(self._close_unused)
-                self._is_closing = True
+                self._is_closer_running = True
             self._fresh[inode] = kernel
             return True
 
     def _close_unused(self) -> None:
-        """Returns when none is left."""
+        """Close the sockets that stay unused, and return when none is left."""
         while True:
             with self._lock:
-                due = self._aging
+                expired = self._aging
                 self._aging = self._fresh
                 self._fresh = {}
-                has_more = self._is_closing = bool(self._aging)
-            _close(due.values())
+                has_more = self._is_closer_running = bool(self._aging)
+            _close(expired.values())
             if not has_more:
                 return
             select((), (), (), _LINGER_S)  # `time.sleep` fails under libfaketime
@@ -128,7 +130,7 @@ def _close(sockets: Iterable[socket.socket]) -> None:
 
 
 def _open(namespace: int | None) -> socket.socket:
-    """It leaves the low descriptors to libnftables, if the limit of open files allows that."""
+    """Open a socket, and move it to a high descriptor if possible: libnftables needs the low ones."""
     with inside(namespace):
         kernel = nft_socket()
     try:
@@ -141,7 +143,7 @@ def _open(namespace: int | None) -> socket.socket:
 
 @contextlib.contextmanager
 def namespace_of(pid: int) -> Iterator[int | None]:
-    """Open the network namespace of a process; None for pid 0, which stands for the host.
+    """Open the network namespace of a process.  Yield None for pid 0, which stands for the host.
 
     Raises ProcessLookupError as `check_elsewhere` does.
     """
@@ -161,27 +163,27 @@ def namespace_of(pid: int) -> Iterator[int | None]:
 
 
 def check_elsewhere(pid: int) -> None:
-    """Raises ProcessLookupError if a process is gone, or is in this network namespace.
+    """Raise ProcessLookupError if a process is gone, or is in this network namespace.
 
-    The number of a process that has ended is given to another, and a container's table would take
-    the place of the host's.
+    The pid of a process that has ended can be reused by a process on the host.  A container's table
+    would then replace the host's.
     """
     try:
-        theirs = Path(f"/proc/{pid}/ns/net").stat().st_ino
+        inode = Path(f"/proc/{pid}/ns/net").stat().st_ino
     except FileNotFoundError as error:
         raise ProcessLookupError(f"process {pid} is gone") from error
-    if theirs == _OWN_NAMESPACE.stat().st_ino:
+    if inode == _OWN_NAMESPACE.stat().st_ino:
         raise ProcessLookupError(f"process {pid} is not in a container's network")
 
 
 def inode_of(namespace: int | None) -> int:
-    """What identifies an open namespace for as long as it exists; 0 for None."""
+    """Return the inode that identifies an open namespace while it exists, or 0 for None."""
     return 0 if namespace is None else os.fstat(namespace).st_ino
 
 
 @contextlib.contextmanager
 def inside(namespace: int | None) -> Iterator[None]:
-    """Move this thread into an open network namespace; with None it stays."""
+    """Run the block with this thread in an open network namespace, or where it is for None."""
     if namespace is None:
         yield
         return

@@ -19,16 +19,17 @@ from swarmd.linux.firewall.nft_sockets import MOST_WATCHED, NftSockets, inode_of
 from swarmd.linux.networking.netlink import nft_counters, nft_generation, nft_socket, send_change
 
 _LIBRARY = "libnftables.so.1"
-#: Begins the first transaction in a container.  Its namespace may have the number of an earlier one.
-_FIRST = "create table"
-#: Namespaces that are remembered: those of containers that are gone among them.
-_MOST = 10_000
-#: Free descriptors below `MOST_WATCHED` that there have to be: other threads open files meanwhile.
-_SPARE = 8
+#: The first transaction in a container begins like this.  Its namespace may have the inode of an
+#: earlier one.
+_FIRST_TRANSACTION_PREFIX = "create table"
+#: The limit on remembered namespaces, which include those of containers that are gone.
+_MAX_NAMESPACES = 10_000
+#: This many descriptors below `MOST_WATCHED` must be free, because other threads open files too.
+_SPARE_DESCRIPTORS = 8
 
 
 class CrowdedError(Exception):
-    """Nothing was done: so many files are open that the library would end the whole process."""
+    """Nothing was done, because so many files are open that the library would end the process."""
 
 
 class Nftables:
@@ -42,8 +43,9 @@ class Nftables:
         self._nft.nft_run_cmd_from_buffer.argtypes = [ctypes.c_void_p, ctypes.c_char_p]
         for name in ("nft_ctx_free", "nft_ctx_buffer_error", "nft_ctx_get_error_buffer"):
             getattr(self._nft, name).argtypes = [ctypes.c_void_p]
-        #: namespace → the kernel's count when our last transaction had ended; None = not ours alone
-        self._left: dict[int, int | None] = {}
+        #: For each namespace, the kernel's count of transactions after our last one.  It is None if
+        #: another program has written there too.
+        self._generations: dict[int, int | None] = {}
         self._sockets = sockets or NftSockets()
 
     def run(self, text: str, namespace: int | None = None) -> None:
@@ -53,18 +55,18 @@ class Nftables:
         """
         if self._send_directly(text, namespace):
             return
-        before = self._generation(namespace)
+        before = self._read_generation(namespace)
         with inside(namespace):
             self._run(text)
-        after = self._generation(namespace)
+        after = self._read_generation(namespace)
         inode = inode_of(namespace)
-        is_first = namespace is not None and text.startswith(_FIRST)
-        is_ours = is_first or before == self._left.get(inode, before)
-        # Another number: somebody else has written at the same time.
+        is_first = namespace is not None and text.startswith(_FIRST_TRANSACTION_PREFIX)
+        is_ours = is_first or before == self._generations.get(inode, before)
+        # If the count has risen by more than one, another program has written at the same time.
         self._remember(inode, after if is_ours and after - before <= 1 else None)
 
     def run_each(self, text: str, pids: Iterable[int], table: str) -> dict[int, dict[str, int]]:
-        """As `Kernel.nft_each`; nowhere if the transaction needs the library.  Blocks."""
+        """Implement `Kernel.nft_each`, but do nothing if the transaction needs the library.  Blocks."""
         batch = encode_batch(text)
         if batch is None:
             return {}
@@ -76,18 +78,18 @@ class Nftables:
         return self._sockets.each(pids, run)
 
     def is_touched(self, namespace: int | None = None) -> bool:
-        """Whether somebody else has written rules there since the last call.  Raises OSError."""
+        """Whether another program has written rules there since the last call.  Raises OSError."""
         inode = inode_of(namespace)
-        known = self._left.get(inode)
-        self._left[inode] = self._generation(namespace)
-        return known != self._left[inode]
+        known = self._generations.get(inode)
+        self._generations[inode] = self._read_generation(namespace)
+        return known != self._generations[inode]
 
-    def _generation(self, namespace: int | None) -> int:
+    def _read_generation(self, namespace: int | None) -> int:
         with self._sockets.of(namespace) as kernel:
             return nft_generation(kernel)
 
     def _send_directly(self, text: str, namespace: int | None) -> bool:
-        """Run a transaction without the library.  False = nothing was changed."""
+        """Run a transaction without the library.  Return False if it was not applied."""
         batch = encode_batch(text)
         if batch is None:
             return False
@@ -99,34 +101,34 @@ class Nftables:
         return True
 
     def _send(self, batch: bytes, inode: int, kernel: socket.socket) -> None:
-        before = self._left[inode] if inode in self._left else nft_generation(kernel)
+        before = self._generations[inode] if inode in self._generations else nft_generation(kernel)
         send_change(kernel, batch)
         self._remember(inode, None if before is None else before + 1)
 
     def _remember(self, inode: int, generation: int | None) -> None:
-        self._left.pop(inode, None)
-        self._left[inode] = generation
-        if len(self._left) > _MOST:
-            del self._left[next(iter(self._left))]
+        self._generations.pop(inode, None)
+        self._generations[inode] = generation
+        if len(self._generations) > _MAX_NAMESPACES:
+            del self._generations[next(iter(self._generations))]
 
     def _run(self, text: str) -> None:
-        _demand_room()
-        # Each with a context of its own: what it has cached of another namespace would be wrong.
+        _check_free_descriptors()
+        # Each transaction gets a new context, whose cache must not hold another namespace's state.
         context = self._nft.nft_ctx_new(0)
         try:
             self._nft.nft_ctx_buffer_error(context)
             if self._nft.nft_run_cmd_from_buffer(context, text.encode()):
-                words = self._nft.nft_ctx_get_error_buffer(context).decode(errors="replace")
-                raise OSError(f"nft: {words.strip()}")
+                message = self._nft.nft_ctx_get_error_buffer(context).decode(errors="replace")
+                raise OSError(f"nft: {message.strip()}")
         finally:
             self._nft.nft_ctx_free(context)
 
 
-def _demand_room() -> None:
-    """Where the library gets no socket, or one that it cannot watch, it ends the whole process."""
+def _check_free_descriptors() -> None:
+    """Raise unless the library can get a socket that it can watch, or it would end the process."""
     with contextlib.ExitStack() as held:
         probe = held.enter_context(nft_socket())
-        for _ in range(_SPARE - 1):
+        for _ in range(_SPARE_DESCRIPTORS - 1):
             spare = os.dup(probe.fileno())
             held.callback(os.close, spare)
             if spare >= MOST_WATCHED:

@@ -19,7 +19,7 @@ from swarmd.lib.layered import Members, changed_keys, edited
 _BLOCK = re.compile(r"^\t(chain|set|map) (\S+) \{\n(.*?)^\t\}$", re.MULTILINE | re.DOTALL)
 _COUNTER = re.compile(r"^\tcounter (\S+) \{$", re.MULTILINE)
 _ELEMENTS = re.compile(r"elements = \{(.*)\}", re.DOTALL)
-#: A range turns a set into a slower kind, so fewer ports are listed one by one.
+#: A range makes a set slower, so shorter runs of ports are listed one by one.
 _SHORTEST_RANGE = 16
 
 
@@ -28,7 +28,7 @@ class Chain(msgspec.Struct, frozen=True):
 
     name: str
     rules: tuple[str, ...]
-    #: see `hook`; empty = only other chains jump here
+    #: The declaration from `hook`, or empty for a chain that only other chains jump to.
     hook: str = ""
 
 
@@ -36,9 +36,9 @@ class Set(msgspec.Struct, frozen=True):
     """A named set or map."""
 
     name: str
-    #: "type ipv4_addr", or for a map "type ipv4_addr : verdict"
+    #: For example "type ipv4_addr", or for a map "type ipv4_addr : verdict".
     declaration: str
-    #: "KEY", or for a map "KEY : VALUE"
+    #: Each element is "KEY", or for a map "KEY : VALUE".
     elements: AbstractSet[str]
 
     @property
@@ -59,11 +59,11 @@ Part = Chain | Set | Counter
 class Table(msgspec.Struct, frozen=True):
     """One table.  An empty one does not exist in the kernel."""
 
-    #: with its family: "ip swarmd"
+    #: The name with its family, such as "ip swarmd".
     name: str
     chains: Mapping[str, Chain] = {}
     sets: Mapping[str, Set] = {}
-    #: somebody switched it off
+    #: Whether somebody has switched the table off.
     is_dormant: bool = False
     counters: Mapping[str, Counter] = {}
 
@@ -78,7 +78,10 @@ class Table(msgspec.Struct, frozen=True):
         return [*self.chains.values(), *self.sets.values(), *self.counters.values()]
 
     def having(self, parts: Iterable[Part], *, instead_of: Iterable[Part] = ()) -> "Table":
-        """This table with more parts, or with others.  The cost does not grow with the table."""
+        """Return this table with `parts` added, and with the parts in `instead_of` removed.
+
+        The cost does not grow with the table.
+        """
         new = list(parts)
         old = list(instead_of)
         chains = _replaced(self.chains, Chain, old, new)
@@ -93,19 +96,20 @@ P = TypeVar("P", Chain, Set, Counter)
 def _replaced(
     known: Mapping[str, P], kind: type[P], old: Iterable[Part], new: Iterable[Part]
 ) -> Mapping[str, P]:
-    gone, come = ({p.name: p for p in parts if isinstance(p, kind)} for parts in (old, new))
-    return edited(known, gone, come) if gone or come else known
+    removed = {part.name: part for part in old if isinstance(part, kind)}
+    added = {part.name: part for part in new if isinstance(part, kind)}
+    return edited(known, removed, added) if removed or added else known
 
 
 def hook(kind: str, place: str, priority: int) -> str:
-    """The declaration that attaches a base chain to a netfilter hook."""
+    """Return the declaration that attaches a base chain to a netfilter hook."""
     return f"type {kind} hook {place} priority {priority}; policy accept;"
 
 
 def changes(before: Table | None, wanted: Table) -> str:
-    """The transaction that turns one table into the other; empty if they are equal.
+    """Return the transaction that turns one table into the other, or "" if they are equal.
 
-    If nothing is known of `before`, the kernel refuses the transaction where the table exists.
+    If `before` is None, the transaction creates the table, and the kernel refuses it if one exists.
     """
     if before == wanted:
         return ""
@@ -115,13 +119,14 @@ def changes(before: Table | None, wanted: Table) -> str:
     if before is None:
         lines.insert(0, f"create table {wanted.name}")
     elif before.is_empty or before.is_dormant:
-        # Only then: a change of a table that somebody deleted must fail, not add a part of it.
+        # The table is added only in this case.  If somebody has deleted it, a change must fail
+        # rather than create a part of it.
         lines.insert(0, f"add table {wanted.name}")
     return "".join(f"{line}\n" for line in lines)
 
 
 def with_old_sets(before: Table | None, wanted: Table) -> Table:
-    """A step towards `wanted` that keeps the sets which it lacks, and what these may jump to.
+    """Return an intermediate table: `wanted`, plus the old sets and whatever they may jump to.
 
     A packet that is still in an old rule would find a deleted set empty.
     """
@@ -132,38 +137,40 @@ def with_old_sets(before: Table | None, wanted: Table) -> Table:
 
 
 def replacement(wanted: Table) -> str:
-    """The transaction that deletes and recreates a table, in any state.  It can lose a packet."""
+    """Return the transaction that deletes and recreates a table.  It can lose a packet."""
     return removal(wanted.name) + changes(Table(wanted.name), wanted)
 
 
 def removal(name: str) -> str:
-    """The transaction that deletes a table, whether it exists or not."""
+    """Return the transaction that deletes a table, whether it exists or not."""
     return f"add table {name}\ndelete table {name}\n"
 
 
 def _lines(before: Table, wanted: Table) -> Iterator[str]:
-    """An object is added before something refers to it, and deleted when nothing does."""
+    """Yield the lines that add each object before it is referred to, and delete it only after."""
     table = wanted.name
-    filled, unwanted = _difference(before.chains, wanted.chains)
+    changed_chains, unwanted_chains = _difference(before.chains, wanted.chains)
     changed_sets, unwanted_sets = _difference(before.sets, wanted.sets)
     counters, unwanted_counters = _difference(before.counters, wanted.counters)
     yield from _counter_lines("add", table, (counter.name for counter in counters))
-    for chain in filled:
+    for chain in changed_chains:
         yield from _empty_chain(table, before.chains.get(chain.name), chain)
-    yield from (f"flush chain {table} {name}" for name in unwanted)
+    yield from (f"flush chain {table} {name}" for name in unwanted_chains)
     for changed in changed_sets:
         yield from _set_lines(table, before.sets.get(changed.name), changed)
-    for chain in filled:
+    for chain in changed_chains:
         yield from (f"add rule {table} {chain.name} {rule}" for rule in chain.rules)
     yield from (f"delete {before.sets[name].keyword} {table} {name}" for name in unwanted_sets)
-    yield from (f"delete chain {table} {name}" for name in unwanted)
+    yield from (f"delete chain {table} {name}" for name in unwanted_chains)
     yield from _counter_lines("delete", table, unwanted_counters)
 
 
 def _difference(before: Mapping[str, P], wanted: Mapping[str, P]) -> tuple[list[P], list[str]]:
-    """The new or changed objects, and the names of those that are no longer wanted."""
+    """Return the new or changed objects, and the names of those that are no longer wanted."""
     names = changed_keys(before, wanted)
-    return [wanted[n] for n in names if n in wanted], [n for n in names if n not in wanted]
+    changed = [wanted[name] for name in names if name in wanted]
+    unwanted = [name for name in names if name not in wanted]
+    return changed, unwanted
 
 
 def _counter_lines(verb: str, table: str, names: Iterable[str]) -> list[str]:
@@ -172,7 +179,8 @@ def _counter_lines(verb: str, table: str, names: Iterable[str]) -> list[str]:
 
 def _empty_chain(table: str, before: Chain | None, wanted: Chain) -> Iterator[str]:
     if before is None or before.hook != wanted.hook:
-        yield f"add chain {table} {wanted.name}" + (wanted.hook and f" {{ {wanted.hook} }}")
+        declaration = f" {{ {wanted.hook} }}" if wanted.hook else ""
+        yield f"add chain {table} {wanted.name}{declaration}"
     if before is not None:
         yield f"flush chain {table} {wanted.name}"
 
@@ -188,16 +196,19 @@ def _set_lines(table: str, before: Set | None, wanted: Set) -> Iterator[str]:
 
 
 def element_lines(verb: str, place: str, elements: Iterable[str]) -> Iterator[str]:
-    """The line that adds or deletes set elements.
+    """Yield the line that adds or deletes set elements.
 
-    Yields nothing without elements: nft refuses that.
+    Yield nothing if there are no elements, because nft would refuse that line.
     """
     if text := ", ".join(elements):
         yield f"{verb} element {place} {{ {text} }}"
 
 
 def port_list(numbers: Iterable[int]) -> str:
-    """Ports as the elements of a set within a rule.  nft takes seconds for thousands of single ones."""
+    """Format ports as the elements of a set within a rule.
+
+    Long runs become ranges, because nft takes seconds for thousands of single ports.
+    """
     texts: list[str] = []
     for _, pairs in groupby(enumerate(sorted(numbers)), key=lambda pair: pair[1] - pair[0]):
         run = [number for _, number in pairs]
@@ -206,7 +217,7 @@ def port_list(numbers: Iterable[int]) -> str:
 
 
 def read_table(name: str, listed: str) -> Table | None:
-    """Parse the output of `nft --numeric-priority list table`; None if it has no table.
+    """Parse the output of `nft --numeric-priority list table`.  Return None if it has no table.
 
     nft prints some rules in other words than it was given.  `changes` then writes these again.
     """

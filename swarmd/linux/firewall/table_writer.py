@@ -1,4 +1,7 @@
-"""Writes tables of nftables by their differences, so that no packet is lost (`linux.firewall.ruleset`)."""
+"""Writes only the differences of nftables tables, so that no packet is lost.
+
+`linux.firewall.ruleset` computes them.
+"""
 
 import logging
 from collections.abc import Awaitable, Callable, Sequence
@@ -15,7 +18,7 @@ class TableWriter:
     def __init__(self, kernel: Kernel, *, pid: int = 0, written: Sequence[Table] = ()) -> None:
         self._kernel = kernel
         self._pid = pid
-        #: by name; None = the kernel has to be asked
+        #: The tables as last written, by name, or None if they must be read from the kernel.
         self._written: dict[str, Table] | None = {table.name: table for table in written}
 
     def forget(self) -> None:
@@ -35,9 +38,11 @@ class TableWriter:
         """
         known = self._written
         self._written = None
-        if known is None or await self._refusal(
-            "".join(changes(known.get(table.name), table) for table in wanted) + also
-        ):
+        needs_repair = True
+        if known is not None:
+            text = "".join(changes(known.get(table.name), table) for table in wanted) + also
+            needs_repair = bool(await self._try_transaction(text))
+        if needs_repair:
             await self._repair(wanted, await also_anew() if also_anew else "")
         self._written = {table.name: table for table in wanted}
 
@@ -46,15 +51,17 @@ class TableWriter:
             read_table(table.name, await list_table(self._kernel, table.name, pid=self._pid))
             for table in wanted
         ]
-        between = list(map(with_old_sets, listed, wanted))
-        reason = await self._refusal("".join(map(changes, listed, between)) + also)
-        # The hook of a chain and the type of a set cannot change.
-        if reason := reason or await self._refusal("".join(map(changes, between, wanted))):
+        intermediate = list(map(with_old_sets, listed, wanted))
+        reason = await self._try_transaction("".join(map(changes, listed, intermediate)) + also)
+        if not reason:
+            reason = await self._try_transaction("".join(map(changes, intermediate, wanted)))
+        # The hook of a chain and the type of a set cannot change, so such a table is replaced.
+        if reason:
             await self._kernel.nft("".join(map(replacement, wanted)) + also, pid=self._pid)
             log.info("replaced nftables tables that could not be changed", extra={"reason": reason})
 
-    async def _refusal(self, text: str) -> str:
-        """Runs a transaction.  Returns why the kernel refused it; empty if it did not."""
+    async def _try_transaction(self, text: str) -> str:
+        """Run a transaction, and return why the kernel refused it, or "" if it succeeded."""
         try:
             if text:
                 await self._kernel.nft(text, pid=self._pid)
@@ -66,17 +73,17 @@ class TableWriter:
 
 
 async def list_set(kernel: Kernel, table: str, name: str, *, pid: int = 0) -> frozenset[str] | None:
-    """The elements of a set; None if there is no such set."""
-    found = read_table(table, await _listed(kernel, pid, "list", "set", *table.split(), name))
+    """Return the elements of a set, or None if there is no such set."""
+    found = read_table(table, await _run_listing(kernel, pid, "list", "set", *table.split(), name))
     return frozenset(found.sets[name].elements) if found else None
 
 
 async def list_table(kernel: Kernel, name: str, *options: str, pid: int = 0) -> str:
-    """A table as nft prints it, without the values of counters; empty if there is none."""
-    return await _listed(kernel, pid, *options, "list", "table", *name.split())
+    """Return a table as nft prints it, without counter values, or "" if it does not exist."""
+    return await _run_listing(kernel, pid, *options, "list", "table", *name.split())
 
 
-async def _listed(kernel: Kernel, pid: int, *words: str) -> str:
+async def _run_listing(kernel: Kernel, pid: int, *words: str) -> str:
     enter = ("nsenter", "-t", str(pid), "-n", "--") if pid else ()
     try:
         return await kernel.output(*enter, "nft", "-ys", *words)

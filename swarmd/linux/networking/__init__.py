@@ -1,5 +1,9 @@
 """The kernel's links, routes, sockets and connections.
 
+The invariant is that a call of the Kernel port does not stall the event loop, however long the
+kernel holds its locks.  Most functions here block, so `kernel` runs them in threads, within the
+network namespace that they concern.
+
 kernel           the Kernel port, made of the following and of `firewall`
 listings         links, routes, rules and entries, as the kernel lists them
 rtnetlink        writes neighbours, forwarding entries and routes

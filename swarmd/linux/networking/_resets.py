@@ -2,10 +2,11 @@
 
 A socket on this machine is destroyed, as by `ss --kill`, so that a blocked read fails too.
 
-A client of a published port has its socket elsewhere, and accepts a reset only with the right sequence
-number, which conntrack does not tell.  So its connection is led to the host itself, and it is sent a
-*tickle*: a segment that makes it repeat its last acknowledgement.  The host answers that with a reset.
-The tickle is a SYN-ACK, because a router with NAT refuses other segments with wrong numbers.
+A client of a published port has its socket on another machine.  It accepts a reset only with the
+right sequence number, which conntrack does not report.  Its connection is therefore redirected to
+the host itself, and it is sent a "tickle": a segment that makes it repeat its last acknowledgement.
+The host answers that with a reset.  The tickle is a SYN-ACK, because a router with NAT drops other
+segments that have wrong sequence numbers.
 """
 
 import errno
@@ -17,19 +18,20 @@ from collections.abc import Collection, Iterable, Iterator
 from swarmd.linux.networking.conntrack import TcpFlow, find_backend, take_over
 from swarmd.linux.networking.netlink import ask, nft_socket
 
-#: linux/netlink.h: the protocol.
+#: The netlink protocol NETLINK_SOCK_DIAG (linux/netlink.h).
 _SOCK_DIAG = 4
 #: TCPDIAG_GETSOCK.  The kernel walks the sockets of all namespaces for each request, and unlike its
 #: successor, this one lists both families at once.
 _LIST = 18
 #: SOCK_DESTROY
 _DESTROY = 21
-#: ESTABLISHED, SYN_SENT, FIN_WAIT1 and FIN_WAIT2: those in which a socket waits for its peer.
+#: The states in which a socket waits for its peer: ESTABLISHED, SYN_SENT, FIN_WAIT1 and FIN_WAIT2.
 _WAITING = sum(1 << state for state in (1, 2, 4, 5))
 #: An inet_diag_req for all sockets in those states.
 _LIST_QUERY = struct.pack("=52xI4x", _WAITING)
-#: inet_diag_req_v2 up to the socket's id, and the place of that id in an inet_diag_msg.
+#: An inet_diag_req_v2 up to the socket's id.
 _REQUEST = struct.Struct("=BBxxI")
+#: The position of the socket's id in an inet_diag_msg.
 _ID = slice(4, 52)
 _ENDS = struct.Struct("!HH16s16s")
 _IPV4_MAPPED = bytes(10) + b"\xff\xff"
@@ -38,7 +40,7 @@ _SEND_TIMEOUT_S = 1.0
 
 
 def destroy_sockets(own: Iterable[str], peers: Iterable[str], vips: Iterable[str]) -> None:
-    """As `Kernel.reset_connections`, in this thread's network namespace.  Blocks."""
+    """Implement `Kernel.reset_connections` in this thread's network namespace.  Blocks."""
     sources = _pack(own)
     dead = _pack(peers)
     virtual = _pack(vips)
@@ -49,7 +51,8 @@ def destroy_sockets(own: Iterable[str], peers: Iterable[str], vips: Iterable[str
         for request, flow in _list_sockets(kernel):
             if flow.source in sources:
                 is_virtual = flow.destination in virtual
-                if (find_backend(conntrack, flow) if is_virtual else flow.destination) in dead:
+                backend = find_backend(conntrack, flow) if is_virtual else flow.destination
+                if backend in dead:
                     _destroy(kernel, request)
 
 
@@ -61,7 +64,7 @@ def _pack(addresses: Iterable[str]) -> set[bytes]:
 
 
 def _list_sockets(kernel: socket.socket) -> Iterator[tuple[bytes, TcpFlow]]:
-    """Yield each socket that waits for its peer: a request that names it, and its ends."""
+    """For each socket that waits for its peer, yield a request that names it, and its flow."""
     for body in ask(kernel, _LIST, _LIST_QUERY, "the TCP sockets", is_dump=True):
         family = body[0]
         size = 4 if family == socket.AF_INET else 16
@@ -80,13 +83,15 @@ def _destroy(kernel: socket.socket, request: bytes) -> None:
                 "the kernel lacks CONFIG_INET_DIAG_DESTROY: restart the clients, and install "
                 "a kernel with that option"
             ) from error
-        if error.errno not in (errno.ENOENT, errno.ESTALE):  # it has been closed meanwhile
+        # The socket may have been closed since.
+        if error.errno not in (errno.ENOENT, errno.ESTALE):
             raise
 
 
 def reset_clients(backends: Collection[str]) -> None:
-    """As `Kernel.reset_clients`.  Blocks.  Raises OSError after it has tried all clients."""
-    if not (flows := take_over(backends)):
+    """Implement `Kernel.reset_clients`.  Blocks.  Raises OSError after it has tried all clients."""
+    flows = take_over(backends)
+    if not flows:
         return
     failure: OSError | None = None
     with socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_RAW) as raw:
@@ -101,7 +106,7 @@ def reset_clients(backends: Collection[str]) -> None:
 
 
 def _build_tickle(flow: TcpFlow) -> bytes:
-    """An IPv4 packet to the flow's client.  The kernel fills in its length and its checksum."""
+    """Build an IPv4 packet to the flow's client.  The kernel fills in its length and checksum."""
     addresses = flow.destination + flow.source
     head = struct.pack("!HH8xBBH", flow.port, flow.source_port, 5 << 4, _SYN_ACK, 1024)
     covered = addresses + struct.pack("!HH", socket.IPPROTO_TCP, len(head) + 4) + head

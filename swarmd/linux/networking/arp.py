@@ -1,4 +1,4 @@
-"""Asks a link who has an IPv4 address, by the probes of RFC 5227, which change nobody's cache."""
+"""Finds who has an IPv4 address on a link, with RFC 5227 probes, which change no ARP cache."""
 
 import asyncio
 import contextlib
@@ -19,7 +19,7 @@ _WAIT_S = 0.2
 
 
 async def probe(interface: str, addresses: Collection[str]) -> dict[str, set[str]]:
-    """For each address, the MAC addresses that answer.  Raises OSError."""
+    """Return the MAC addresses that answer for each address.  Raises OSError."""
     owners: dict[str, set[str]] = {address: set() for address in addresses}
     with socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM) as link:
         link.bind((interface, _ETH_P_ARP))

@@ -7,8 +7,9 @@ A TCP client that reuses its source port, as load balancers do, could otherwise 
 - If a packet arrived after the client's reset, conntrack does not replace the entry.  It sends the
   new connection to the old backend.
 
-Here an entry is named by its reply, which has the backend's address.  That cannot hit a new connection.
-From Linux 5.8 to 5.15, kernels built before December 2021 have a broken filter, and list nothing.
+This module names an entry by its reply tuple, which has the backend's address, and so cannot hit a
+new connection.  Kernels from Linux 5.8 to 5.15 that were built before December 2021 have a broken
+filter, and list nothing.
 """
 
 import errno
@@ -33,7 +34,8 @@ from swarmd.linux.networking.netlink import (
 )
 from swarmd.ports import UdpFlow
 
-#: linux/netfilter/nfnetlink_conntrack.h: messages, an entry's attributes, and those inside them.
+#: From linux/netfilter/nfnetlink_conntrack.h: message types, an entry's attributes, and the
+#: attributes nested in those.
 _NEW = 0x100
 _GET = 0x101
 _DELETE = 0x102
@@ -66,28 +68,32 @@ _CLOSED = (b"\7", b"\10")
 _SYN_SENT = b"\1"
 _ESTABLISHED = b"\3"
 _CLOSE_WAIT = b"\5"
-#: How many entries the reader's network namespace has.
+#: Holds the number of entries in the reader's network namespace.
 _ENTRY_COUNT = Path("/proc/sys/net/netfilter/nf_conntrack_count")
-#: How many seconds an idle connection is tracked after one side has closed it.
+#: Holds the seconds for which an idle connection is tracked after one side has closed it.
 _CLOSE_WAIT_TIMEOUT = Path("/proc/sys/net/netfilter/nf_conntrack_tcp_timeout_close_wait")
 _DEFAULT_CLOSE_WAIT_S = 60
 _LONG_CLOSE_WAIT_S = 3600
-#: Of a new entry: its time-out's attribute and seconds, and IPS_SEEN_REPLY with IPS_CONFIRMED.
+#: The attribute of an entry's timeout.
 _TIMEOUT = 7
-_ENTRY_S = 10
+#: The timeout of an entry that this module creates.
+_ENTRY_TIMEOUT_S = 10
+#: The status of such an entry: IPS_SEEN_REPLY and IPS_CONFIRMED.
 _ANSWERED = 1 << 1 | 1 << 3
-#: The attributes of each direction's flags, and IP_CT_TCP_FLAG_BE_LIBERAL with its mask.
+#: The attributes of each direction's TCP flags.
 _TCP_FLAGS = (4, 5)
+#: IP_CT_TCP_FLAG_BE_LIBERAL with its mask.
 _LIBERAL = b"\10\10"
 #: NLM_F_EXCL
 _EXCLUSIVE = 0x200
-#: nfgenmsg
+#: The header of a request (struct nfgenmsg).
 _HEAD = bytes((socket.AF_INET, 0, 0, 0))
 _HEAD6 = bytes((socket.AF_INET6, 0, 0, 0))
-#: Requests at once; the socket's buffer holds an error for each.
-_PORTION = 100
-#: The kernel walks its table once for each address or port; for more, parsing all entries is quicker.
-_MOST_FILTERED = 16
+#: The number of requests sent at once.  The socket's buffer can hold an error for each.
+_REQUESTS_PER_SEND = 100
+#: The kernel walks its table once for each address or port that it filters by.  For more than this
+#: many, parsing all entries is quicker.
+_MAX_FILTERS = 16
 
 
 class TcpFlow(NamedTuple):
@@ -111,7 +117,7 @@ def _pack_tuple(flow: TcpFlow) -> bytes:
 
 
 def find_backend(kernel: socket.socket, flow: TcpFlow) -> bytes:
-    """The packed address that NAT leads a connection to; empty if unknown.  Raises OSError."""
+    """Return the packed address that NAT sends a connection to, or b"".  Raises OSError."""
     head, source = (_HEAD, _SOURCE) if len(flow.source) == 4 else (_HEAD6, _SOURCE6)
     query = head + packed(_ORIGINAL, _pack_tuple(flow))
     try:
@@ -122,7 +128,7 @@ def find_backend(kernel: socket.socket, flow: TcpFlow) -> bytes:
 
 
 def keep_half_closed() -> None:
-    """As `Kernel.keep_half_closed`, in this thread's network namespace.  Raises OSError."""
+    """Implement `Kernel.keep_half_closed` in this thread's network namespace.  Raises OSError."""
     if int(_CLOSE_WAIT_TIMEOUT.read_text()) == _DEFAULT_CLOSE_WAIT_S:
         _CLOSE_WAIT_TIMEOUT.write_text(str(_LONG_CLOSE_WAIT_S))
 
@@ -130,9 +136,10 @@ def keep_half_closed() -> None:
 def take_over(backends: Collection[str]) -> list[TcpFlow]:
     """Take the open connections away from these IPv4 addresses.  Blocks.  Raises OSError.
 
-    Returns the established ones, which lead to the host itself for some seconds.  Its firewall still
-    takes them for established.  Clients that are still connecting repeat their SYN, and get another
-    backend.  Half-closed connections are forgotten, so that their ports can be used again.
+    Return the established connections, which now lead to the host itself for a few seconds.  The
+    host's firewall still treats them as established.  Clients that are still connecting repeat
+    their SYN, and get another backend.  Half-closed connections are forgotten, so that their ports
+    can be used again.
     """
     with nft_socket() as kernel:
         entries = _list_entries(kernel, backends, (_SYN_SENT, _ESTABLISHED, _CLOSE_WAIT))
@@ -144,14 +151,14 @@ def take_over(backends: Collection[str]) -> list[TcpFlow]:
 
 
 def _build_entry(flow: TcpFlow) -> bytes:
-    """The request for an entry without NAT, which accepts any sequence numbers."""
+    """Build the request for an entry without NAT, which accepts any sequence numbers."""
     reply = TcpFlow(flow.destination, flow.port, flow.source, flow.source_port)
     tcp = packed(_STATE, _ESTABLISHED) + b"".join(packed(kind, _LIBERAL) for kind in _TCP_FLAGS)
     attributes = (
         packed(_ORIGINAL, _pack_tuple(flow)),
         packed(_REPLY, _pack_tuple(reply)),
         packed(_STATUS, _ANSWERED.to_bytes(4)),
-        packed(_TIMEOUT, _ENTRY_S.to_bytes(4)),
+        packed(_TIMEOUT, _ENTRY_TIMEOUT_S.to_bytes(4)),
         packed(_PROTOCOL_INFO, packed(_TCP, tcp)),
     )
     return message(_NEW, CREATE | _EXCLUSIVE, _HEAD + b"".join(attributes))
@@ -179,7 +186,7 @@ def forget_closed(backends: Collection[str]) -> None:
 def forget_udp_flows(
     is_stale: Callable[[UdpFlow], bool], ports: Collection[int], *, is_ipv6: bool
 ) -> None:
-    """As `Kernel.forget_udp_flows`, in this thread's network namespace.  Blocks."""
+    """Implement `Kernel.forget_udp_flows` in this thread's network namespace.  Blocks."""
     if _has_no_entries():
         return
     head = _HEAD6 if is_ipv6 else _HEAD
@@ -189,32 +196,37 @@ def forget_udp_flows(
 
 
 def _has_no_entries() -> bool:
-    """A new container often has none, and a listing would walk the table of all namespaces."""
+    """Whether this namespace has no entries, as is common in a new container.
+
+    This spares a listing, which would walk the table of all namespaces.
+    """
     try:
         return int(_ENTRY_COUNT.read_text()) == 0
-    except FileNotFoundError:  # the listing loads the module
+    except FileNotFoundError:  # The conntrack module is not loaded until the first listing.
         return False
 
 
 def _list_udp_flows(
     kernel: socket.socket, head: bytes, ports: Collection[int]
 ) -> Iterator[tuple[UdpFlow, bytes]]:
-    """Yield at least the flows to `ports`, or all if there are none; each with its reply."""
-    port_filters = ports if 0 < len(ports) <= _MOST_FILTERED else (0,)
+    """Yield at least the flows to `ports` (all flows if it is empty), each with its reply tuple."""
+    port_filters = ports if 0 < len(ports) <= _MAX_FILTERS else (0,)
     for port in port_filters:
         is_filtered = True
-        for body in dump(kernel, _GET, head + _udp_filter(port), _NEW, "the tracked connections"):
+        for body in dump(
+            kernel, _GET, head + _build_udp_filter(port), _NEW, "the tracked connections"
+        ):
             entry = body[len(head) :]
             flow = _read_udp_flow(entry, head[0])
             is_filtered = is_filtered and flow is not None and flow.port == port
             if flow is not None:
                 yield flow, attribute(entry, _REPLY)
-        if not is_filtered:  # the kernel has listed everything
+        if not is_filtered:  # The kernel has ignored the filter and listed everything.
             return
 
 
-def _udp_filter(port: int) -> bytes:
-    """The attributes that select UDP flows to a port; 0 = to any."""
+def _build_udp_filter(port: int) -> bytes:
+    """Build the attributes that select UDP flows to a port, or to any port if it is 0."""
     values = packed(_PROTOCOL, _UDP) + packed(_DESTINATION_PORT, port.to_bytes(2))
     fields = struct.pack("=I", _BY_PROTOCOL | (_BY_DESTINATION_PORT if port else 0))
     original = packed(_ORIGINAL, packed(_PORTS, values))
@@ -222,7 +234,7 @@ def _udp_filter(port: int) -> bytes:
 
 
 def _read_udp_flow(entry: bytes, family: int) -> UdpFlow | None:
-    """None for an entry of another protocol."""
+    """Parse an entry as a UDP flow.  Return None if it has another protocol."""
     original = attribute(entry, _ORIGINAL)
     ports = attribute(original, _PORTS)
     if attribute(ports, _PROTOCOL) != _UDP:
@@ -240,13 +252,13 @@ def _read_udp_flow(entry: bytes, family: int) -> UdpFlow | None:
 
 def _delete(kernel: socket.socket, head: bytes, replies: Iterable[bytes]) -> None:
     requests = [message(_DELETE, 0, head + packed(_REPLY, reply)) for reply in replies]
-    _send(kernel, requests, errno.ENOENT)  # those have expired, or were replaced
+    _send(kernel, requests, errno.ENOENT)  # A missing entry has expired or was replaced.
 
 
 def _send(kernel: socket.socket, requests: Sequence[bytes], harmless: int) -> None:
     errors: set[int] = set()
-    for start in range(0, len(requests), _PORTION):
-        kernel.send(b"".join(requests[start : start + _PORTION]))
+    for start in range(0, len(requests), _REQUESTS_PER_SEND):
+        kernel.send(b"".join(requests[start : start + _REQUESTS_PER_SEND]))
         errors.update(refusals(kernel))
     errors.discard(harmless)
     if number := min(errors, default=0):
@@ -256,26 +268,26 @@ def _send(kernel: socket.socket, requests: Sequence[bytes], harmless: int) -> No
 def _list_entries(
     kernel: socket.socket, addresses: Collection[str], states: Collection[bytes]
 ) -> list[bytes]:
-    """The TCP connections in these states that were translated to these addresses."""
+    """Return the TCP connections in these states that were translated to these addresses."""
     backends = {socket.inet_aton(address) for address in addresses}
     found = []
-    backend_filters = backends if len(backends) <= _MOST_FILTERED else (b"",)
+    backend_filters = backends if len(backends) <= _MAX_FILTERS else (b"",)
     for wanted in backend_filters:
         is_filtered = True
-        for body in dump(kernel, _GET, _query(wanted), _NEW, "the tracked connections"):
+        for body in dump(kernel, _GET, _build_query(wanted), _NEW, "the tracked connections"):
             entry = body[len(_HEAD) :]
             reply = attribute(entry, _REPLY)
             source = attribute(attribute(reply, _ADDRESSES), _SOURCE)
             is_filtered = is_filtered and source == wanted
             if source in backends and _read_state(entry) in states:
                 found.append(entry)
-        if not is_filtered:  # Linux before 5.8 has listed everything
+        if not is_filtered:  # Before Linux 5.8 the kernel ignores the filter and lists everything.
             break
     return found
 
 
-def _query(source: bytes) -> bytes:
-    """The request for entries whose replies come from `source`, or for all if it is empty."""
+def _build_query(source: bytes) -> bytes:
+    """Build the request for entries whose replies come from `source`, or for all if it is empty."""
     if not source:
         return _HEAD
     reply = packed(_REPLY, packed(_ADDRESSES, packed(_SOURCE, source)))
@@ -283,6 +295,6 @@ def _query(source: bytes) -> bytes:
 
 
 def _read_state(entry: bytes) -> bytes:
-    """Empty unless it is a translated TCP connection."""
+    """Return the state of a translated TCP connection, or b"" for any other entry."""
     state = attribute(attribute(attribute(entry, _PROTOCOL_INFO), _TCP), _STATE)
     return state if int.from_bytes(attribute(entry, _STATUS)) & _TRANSLATED else b""

@@ -1,8 +1,8 @@
-"""The Kernel port of production: netlink, libnftables, and `ip`, `bridge` and `iptables`.
+"""The production Kernel port: netlink, libnftables, and `ip`, `bridge` and `iptables`.
 
-Links, routes and entries are read without a process, and so is written what a task's start or end
-changes: a process would cost about 20 ms.  The rest runs in child processes.  At most a few run at
-once, each is bounded in time, and each is killed with the call that waits for it.
+A child process costs about 20 ms, so netlink is used to read links, routes and entries, and to
+write what a task's start or end changes.  Everything else runs in child processes.  Only a few run
+at once, each has a timeout, and each is killed when the call that waits for it is cancelled.
 """
 
 import asyncio
@@ -41,30 +41,31 @@ from swarmd.ports.kernel import NoSpareFileError
 
 T = TypeVar("T")
 
-#: Longest that a command may take; a table of thousands of rules takes a tenth of a second.
-_COMMAND_S = 30.0
-#: Commands at once: more only make each other slower, and the daemon with them.
-_PROCESSES = 4
-#: linux/in.h: a socket of either family may bind an address that the host lacks.
+#: The timeout of a command.  Even a table of thousands of rules takes only a tenth of a second.
+_COMMAND_TIMEOUT_S = 30.0
+#: The limit on commands that run at once.  More would only slow each other and the daemon.
+_MAX_PROCESSES = 4
+#: IP_FREEBIND (linux/in.h) lets a socket of either family bind an address that the host lacks.
 _FREEBIND = 15
 
 
 class LinuxKernel:
-    """`ports.Kernel` on this machine: in the network namespace that the daemon runs in."""
+    """Implements `ports.Kernel` in the network namespace that the daemon runs in."""
 
-    def __init__(self, *, command_s: Seconds = _COMMAND_S) -> None:
+    def __init__(self, *, command_s: Seconds = _COMMAND_TIMEOUT_S) -> None:
         self._command_s = command_s
-        self._slots = asyncio.Semaphore(_PROCESSES)
-        self._threads = ThreadPoolExecutor(_PROCESSES, thread_name_prefix="kernel")
-        # A caller that gave up reads the kernel again, and a late write would undo its repair.
+        self._slots = asyncio.Semaphore(_MAX_PROCESSES)
+        self._threads = ThreadPoolExecutor(_MAX_PROCESSES, thread_name_prefix="kernel")
+        # Cancelled calls are skipped, because a caller that gave up reads the kernel again, and a
+        # late write would undo its repair.
         self._nft_thread = CallThread("nftables", skips_cancelled=True)
         self._link_thread = CallThread("rtnetlink", skips_cancelled=True)
         # A long listing must not delay the entries of a task that starts.
         self._list_thread = CallThread("listings", skips_cancelled=True)
         self._conntrack_thread = CallThread("conntrack", skips_cancelled=True)
-        #: backends that wait for `forget_closed`, and the lock of the call that runs
-        self._unswept: set[str] = set()
-        self._sweeping = asyncio.Lock()
+        #: The backends that wait for the next `forget_closed` to run.
+        self._backends_to_forget: set[str] = set()
+        self._forget_lock = asyncio.Lock()
         for thread in (
             self._nft_thread,
             self._link_thread,
@@ -73,7 +74,7 @@ class LinuxKernel:
         ):
             weakref.finalize(self, thread.stop)
         self._sockets = NftSockets()
-        #: None: not installed, and `nft` is called
+        #: The library, or None if it is not installed.  The `nft` program is used then.
         self._nftables: Nftables | None = None
         with contextlib.suppress(OSError):
             self._nftables = Nftables(self._sockets)
@@ -81,115 +82,124 @@ class LinuxKernel:
     async def nft(self, text: str, *, pid: int = 0) -> None:
         """Run `text` as one atomic transaction.  Raises ProcessLookupError if the process is gone."""
         if self._nftables is None:
-            await self._nft_process(text, pid)
+            await self._run_nft_process(text, pid)
             return
         try:
             async with asyncio.timeout(self._command_s):
                 await self._nft_thread.run(partial(_transact, self._nftables, text, pid))
         except CrowdedError:
-            await self._nft_process(text, pid)
+            await self._run_nft_process(text, pid)
 
     async def nft_each(
         self, text: str, pids: Sequence[int], table: str = ""
     ) -> Mapping[int, Mapping[str, int]]:
-        """As `Kernel.nft_each`, for the transactions that need no library (`nft_batch`)."""
+        """Implement `Kernel.nft_each` for the transactions that need no library (`nft_batch`)."""
         if self._nftables is None:
             return {}
         async with asyncio.timeout(self._command_s):
             return await self._nft_thread.run(partial(self._nftables.run_each, text, pids, table))
 
     def release_namespaces(self) -> None:
-        """As `Kernel.release_namespaces`."""
+        """See `Kernel.release_namespaces`."""
         self._sockets.release()
 
     async def touched(self, pids: Collection[int]) -> Collection[int]:
-        """The pids in whose namespaces another program changed rules; none without libnftables."""
+        """Return the pids in whose namespaces another program has changed rules.
+
+        Without libnftables, the result is always empty.
+        """
         if self._nftables is None or not pids:
             return ()
-        return await self._nft_thread.run(partial(_touched, self._nftables, tuple(pids)))
+        return await self._nft_thread.run(partial(_list_touched, self._nftables, tuple(pids)))
 
     async def counters(self, table: str) -> Mapping[str, int]:
-        """As `Kernel.counters`, by nfnetlink and without a child process."""
+        """Implement `Kernel.counters` by nfnetlink, without a child process."""
         return (await self.container_counters(table, [0]))[0]
 
     async def counter(self, table: str, name: str) -> int | None:
-        """As `Kernel.counter`."""
-        return await self._nft_thread.run(partial(_counter, self._sockets, table, name))
+        """See `Kernel.counter`."""
+        return await self._nft_thread.run(partial(_read_counter, self._sockets, table, name))
 
     async def container_counters(
         self, table: str, pids: Collection[int]
     ) -> Mapping[int, Mapping[str, int]]:
-        """As `Kernel.container_counters`."""
-        # In the thread that writes rules, so that none of our transactions interrupts the listing.
-        return await self._nft_thread.run(partial(_counters, self._sockets, table, tuple(pids)))
+        """See `Kernel.container_counters`."""
+        # Use the thread that writes rules, so that none of our transactions interrupts the listing.
+        return await self._nft_thread.run(
+            partial(_read_counters, self._sockets, table, tuple(pids))
+        )
 
-    async def _nft_process(self, text: str, pid: int) -> None:
+    async def _run_nft_process(self, text: str, pid: int) -> None:
         if not pid:
-            await self._checked("nft", "-f", "-", text=text)
+            await self._run_checked("nft", "-f", "-", text=text)
             return
         check_elsewhere(pid)
         try:
-            await self._checked("nsenter", "-t", str(pid), "-n", "--", "nft", "-f", "-", text=text)
+            await self._run_checked(
+                "nsenter", "-t", str(pid), "-n", "--", "nft", "-f", "-", text=text
+            )
         except OSError:
-            check_elsewhere(pid)  # it may have ended since: then that is the error
+            check_elsewhere(pid)  # If the process has ended since, report that instead.
             raise
 
     async def ip(self, lines: Sequence[str]) -> None:
         """Run all lines as one `ip` batch, in order.  The OSError names a line that failed."""
-        await self._batch("ip", lines)
+        await self._run_batch("ip", lines)
 
     async def bridge(self, lines: Sequence[str]) -> None:
         """Run all lines as one `bridge` batch, in order.  The OSError names a line that failed."""
-        await self._batch("bridge", lines)
+        await self._run_batch("bridge", lines)
 
     async def entries(self, neighbours: Sequence[str], forwarding: Sequence[str]) -> None:
-        """As `Kernel.entries`: waking the thread costs more than a few entries do."""
-        first = parse_lines("ip", neighbours)
-        second = parse_lines("bridge", forwarding)
-        if first and second:
-            await self._by_rtnetlink(partial(send_requests, [*first, *second]))
+        """Implement `Kernel.entries` in one call to the thread, which costs more than a few entries."""
+        neighbour_requests = parse_lines("ip", neighbours)
+        forwarding_requests = parse_lines("bridge", forwarding)
+        if neighbour_requests and forwarding_requests:
+            await self._by_rtnetlink(
+                partial(send_requests, [*neighbour_requests, *forwarding_requests])
+            )
         else:
             await self.ip(neighbours)
             await self.bridge(forwarding)
 
     async def list_links(self, *, pid: int = 0) -> Sequence[Link]:
-        """As `Kernel.list_links`."""
-        return await self._listed(listings.links, pid)
+        """See `Kernel.list_links`."""
+        return await self._run_listing(listings.links, pid)
 
     async def list_routes(self, *, pid: int = 0, is_ipv6: bool = False) -> Sequence[Route]:
-        """As `Kernel.list_routes`."""
-        return await self._listed(partial(listings.routes, is_ipv6=is_ipv6), pid)
+        """See `Kernel.list_routes`."""
+        return await self._run_listing(partial(listings.routes, is_ipv6=is_ipv6), pid)
 
     async def has_route_to(self, address: str) -> bool:
-        """As `Kernel.has_route_to`."""
-        return await self._listed(partial(listings.has_route_to, address))
+        """See `Kernel.has_route_to`."""
+        return await self._run_listing(partial(listings.has_route_to, address))
 
     async def list_rules(self, *, is_ipv6: bool = False) -> Sequence[RoutingRule]:
-        """As `Kernel.list_rules`."""
-        return await self._listed(partial(listings.rules, is_ipv6=is_ipv6))
+        """See `Kernel.list_rules`."""
+        return await self._run_listing(partial(listings.rules, is_ipv6=is_ipv6))
 
     async def list_neighbours(self) -> Sequence[Entry]:
-        """As `Kernel.list_neighbours`."""
-        return await self._listed(listings.neighbours)
+        """See `Kernel.list_neighbours`."""
+        return await self._run_listing(listings.neighbours)
 
     async def list_forwarding(self) -> Sequence[Entry]:
-        """As `Kernel.list_forwarding`."""
-        return await self._listed(listings.forwarding)
+        """See `Kernel.list_forwarding`."""
+        return await self._run_listing(listings.forwarding)
 
     async def port_users(self, protocol: str, port: int) -> Sequence[PortUser]:
-        """As `Kernel.port_users`."""
-        return await self._listed(partial(port_users, protocol, port))
+        """See `Kernel.port_users`."""
+        return await self._run_listing(partial(port_users, protocol, port))
 
     async def hairpin_modes(self, bridge: str) -> Mapping[str, bool]:
-        """As `Kernel.hairpin_modes`, by rtnetlink and without a child process."""
+        """Implement `Kernel.hairpin_modes` by rtnetlink, without a child process."""
         return await self._by_rtnetlink(partial(hairpin_modes, bridge))
 
     async def forget_closed(self, backends: Collection[str]) -> None:
-        """As `Kernel.forget_closed`, by ctnetlink.  Calls that wait for their turn are merged."""
-        self._unswept.update(backends)
-        async with self._sweeping:
-            waiting = self._unswept
-            self._unswept = set()
+        """Implement `Kernel.forget_closed` by ctnetlink.  Calls that wait for their turn are merged."""
+        self._backends_to_forget.update(backends)
+        async with self._forget_lock:
+            waiting = self._backends_to_forget
+            self._backends_to_forget = set()
             if waiting:
                 await self._conntrack_thread.run(partial(forget_closed, waiting))
 
@@ -201,7 +211,7 @@ class LinuxKernel:
         is_ipv6: bool = False,
         pid: int = 0,
     ) -> None:
-        """As `Kernel.forget_udp_flows`, by ctnetlink."""
+        """Implement `Kernel.forget_udp_flows` by ctnetlink."""
         forget = partial(forget_udp_flows, is_stale, ports, is_ipv6=is_ipv6)
         await self._conntrack_thread.run(partial(_call_in, pid, forget))
 
@@ -213,29 +223,29 @@ class LinuxKernel:
         *,
         pid: int = 0,
     ) -> None:
-        """As `Kernel.reset_connections`, by sock_diag."""
+        """Implement `Kernel.reset_connections` by sock_diag."""
         destroy = partial(destroy_sockets, own, peers, vips)
         await self._conntrack_thread.run(partial(_call_in, pid, destroy))
 
     async def reset_clients(self, backends: Collection[str]) -> None:
-        """As `Kernel.reset_clients`, by ctnetlink and a raw socket."""
+        """Implement `Kernel.reset_clients` by ctnetlink and a raw socket."""
         await self._conntrack_thread.run(partial(reset_clients, backends))
 
     async def output(self, *argv: str) -> str:
         """Run a command and return its output.  Raises OSError with its message if it fails."""
-        return await self._checked(*argv)
+        return await self._run_checked(*argv)
 
     async def launch(self, *argv: str, timeout_s: float) -> None:
-        """Run a command that may take this long.  Raises OSError with its message if it fails."""
-        await self._checked(*argv, timeout_s=timeout_s)
+        """Run a command with its own timeout.  Raises OSError with its message if it fails."""
+        await self._run_checked(*argv, timeout_s=timeout_s)
 
     async def feed(self, text: str, *argv: str) -> str:
         """Like `output`, with `text` as the command's standard input."""
-        return await self._checked(*argv, text=text)
+        return await self._run_checked(*argv, text=text)
 
     async def run(self, *argv: str) -> int:
         """Run a command and return its exit status.  Raises OSError if the program is missing."""
-        status, _, _ = await self._process(argv, "")
+        status, _, _ = await self._run_process(argv, "")
         return status
 
     async def sysctl(self, name: str, value: str) -> None:
@@ -243,7 +253,7 @@ class LinuxKernel:
         await self._by_rtnetlink(partial(_write_setting, Path("/proc/sys", name), value))
 
     async def keep_half_closed(self, *, pid: int = 0) -> None:
-        """As `Kernel.keep_half_closed`."""
+        """See `Kernel.keep_half_closed`."""
         await self._nft_thread.run(partial(_call_in, pid, keep_half_closed))
 
     def hold_port(self, protocol: str, port: int, address: str) -> socket.socket:
@@ -251,7 +261,7 @@ class LinuxKernel:
 
         The upper half of the process's file descriptors is left for its other work.
         """
-        held = _bound(protocol, port, address)
+        held = _bind_socket(protocol, port, address)
         limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
         # The kernel gives out the lowest free number.
         if held.fileno() >= limit // 2:
@@ -262,14 +272,14 @@ class LinuxKernel:
     def is_port_served(self, protocol: str, port: int, address: str) -> bool:
         """Whether a program has bound the port.  Connections in TIME_WAIT do not count."""
         try:
-            _bound(protocol, port, address, socket.SO_REUSEADDR).close()
+            _bind_socket(protocol, port, address, socket.SO_REUSEADDR).close()
         except OSError:
             return True
         return False
 
     def has_ipv6(self) -> bool:
         """Whether IPv6 is enabled; `net.ipv6.conf.all.disable_ipv6` may have turned it off."""
-        # Unbuffered: the kernel would format a line for each container's interface.
+        # Read unbuffered, or the kernel would format a line for each container's interface.
         try:
             with Path("/proc/net/if_inet6").open("rb", buffering=0) as addresses:
                 return bool(addresses.read(1))
@@ -277,48 +287,51 @@ class LinuxKernel:
             return False
 
     async def links_gone(self) -> AsyncGenerator[str, None]:
-        """As `Kernel.links_gone`, by rtnetlink and without a child process."""
+        """Implement `Kernel.links_gone` by rtnetlink, without a child process."""
         async with aclosing(links_gone()) as names:
             async for name in names:
                 yield name
 
     async def rules_touched(self) -> AsyncGenerator[ChainName, None]:
-        """As `Kernel.rules_touched`, by nfnetlink and without a child process."""
+        """Implement `Kernel.rules_touched` by nfnetlink, without a child process."""
         async with aclosing(rules_touched()) as places:
             async for place in places:
                 yield place
 
-    async def _batch(self, tool: str, lines: Sequence[str]) -> None:
-        broken = [line for line in lines if not _is_one_command(line)]
-        whole = [line for line in lines if line not in broken] if broken else lines
-        if requests := parse_lines(tool, whole):
+    async def _run_batch(self, tool: str, lines: Sequence[str]) -> None:
+        invalid = [line for line in lines if not _is_one_command(line)]
+        valid = [line for line in lines if line not in invalid] if invalid else lines
+        if requests := parse_lines(tool, valid):
             await self._by_rtnetlink(partial(send_requests, requests))
-        elif whole:
-            await self._checked(tool, "-force", "-batch", "-", text="\n".join(whole) + "\n")
-        if broken:
-            raise OSError(f"{tool}: not run, as it is not one line: {broken[0]!r}")
+        elif valid:
+            await self._run_checked(tool, "-force", "-batch", "-", text="\n".join(valid) + "\n")
+        if invalid:
+            raise OSError(f"{tool}: not run, as it is not one line: {invalid[0]!r}")
 
-    async def _listed(self, listing: Callable[[], T], pid: int = 0) -> T:
+    async def _run_listing(self, listing: Callable[[], T], pid: int = 0) -> T:
         return await self._by_rtnetlink(partial(_call_in, pid, listing), self._list_thread)
 
     async def _by_rtnetlink(self, call: Callable[[], T], thread: CallThread | None = None) -> T:
-        """In a thread, because the kernel's lock of all links may be held for long."""
+        """Run a call in a thread, because the kernel's lock on all links may be held for long."""
         try:
             async with asyncio.timeout(self._command_s):
                 return await (thread or self._link_thread).run(call)
         except TimeoutError as error:
             raise TimeoutError(f"rtnetlink: timed out after {self._command_s} s") from error
 
-    async def _checked(self, *argv: str, text: str = "", timeout_s: float | None = None) -> str:
-        status, output, words = await self._process(argv, text, timeout_s)
+    async def _run_checked(self, *argv: str, text: str = "", timeout_s: float | None = None) -> str:
+        status, output, error_output = await self._run_process(argv, text, timeout_s)
         if status:
-            raise OSError(f"{' '.join(argv)}: {words.strip() or f'status {status}'}")
+            raise OSError(f"{' '.join(argv)}: {error_output.strip() or f'status {status}'}")
         return output
 
-    async def _process(
+    async def _run_process(
         self, argv: Sequence[str], text: str, timeout_s: float | None = None
     ) -> tuple[int, str, str]:
-        """(exit status, output, error output).  Raises TimeoutError, an OSError, if it takes too long."""
+        """Run a command, and return its exit status, output and error output.
+
+        Raises TimeoutError, which is an OSError, if the command takes too long.
+        """
         command = _Command(argv, text)
         timeout_s = timeout_s or self._command_s
         async with self._slots:
@@ -334,8 +347,8 @@ class LinuxKernel:
                     await asyncio.wait([running])
 
 
-def _bound(protocol: str, port: int, address: str, *options: int) -> socket.socket:
-    """Raises OSError if the port is in use."""
+def _bind_socket(protocol: str, port: int, address: str, *options: int) -> socket.socket:
+    """Return a socket that is bound to the port.  Raises OSError if the port is in use."""
     kind = socket.SOCK_DGRAM if protocol == "udp" else socket.SOCK_STREAM
     is_ipv6 = ":" in address
     held = socket.socket(socket.AF_INET6 if is_ipv6 else socket.AF_INET, kind)
@@ -368,13 +381,13 @@ class _Command:
         self._process: subprocess.Popen[str] | None = None
 
     def run(self) -> tuple[int, str, str]:
-        """Blocks until it has ended."""
+        """Run the command, and return its exit status, output and error output.  Blocks."""
         with self._lock:
             if not self._is_wanted:
                 return -signal.SIGKILL, "", ""
             self._process = self._start()
-        output, words = self._process.communicate(self._text)
-        return self._process.returncode, output, words
+        output, error_output = self._process.communicate(self._text)
+        return self._process.returncode, output, error_output
 
     def _start(self) -> "subprocess.Popen[str]":
         pipe = subprocess.PIPE
@@ -386,7 +399,7 @@ class _Command:
             raise FileNotFoundError(f"{self._argv[0]} is not installed") from error
 
     def kill(self) -> None:
-        """It does not start, or ends at once."""
+        """Kill the command, or keep it from starting."""
         with self._lock:
             self._is_wanted = False
             if self._process is not None:
@@ -408,8 +421,8 @@ def _transact(nftables: Nftables, text: str, pid: int) -> None:
         nftables.run(text, namespace)
 
 
-def _touched(nftables: Nftables, pids: Collection[int]) -> list[int]:
-    """Blocks, for less than a tenth of a millisecond each."""
+def _list_touched(nftables: Nftables, pids: Collection[int]) -> list[int]:
+    """Return the pids whose rules another program has changed.  Blocks for under 0.1 ms each."""
     found = []
     for pid in pids:
         with contextlib.suppress(ProcessLookupError), namespace_of(pid) as namespace:
@@ -418,12 +431,14 @@ def _touched(nftables: Nftables, pids: Collection[int]) -> list[int]:
     return found
 
 
-def _counter(sockets: NftSockets, table: str, name: str) -> int | None:
+def _read_counter(sockets: NftSockets, table: str, name: str) -> int | None:
     with sockets.of(None) as kernel:
         return nft_counter(kernel, table, name)
 
 
-def _counters(sockets: NftSockets, table: str, pids: Collection[int]) -> dict[int, dict[str, int]]:
+def _read_counters(
+    sockets: NftSockets, table: str, pids: Collection[int]
+) -> dict[int, dict[str, int]]:
     found = {}
     for pid in pids:
         with (
@@ -436,6 +451,6 @@ def _counters(sockets: NftSockets, table: str, pids: Collection[int]) -> dict[in
 
 
 def _write_setting(path: Path, value: str) -> None:
-    """Some settings, such as forwarding, wait for the same lock as rtnetlink."""
+    """Write a setting.  This can block, because some, such as forwarding, need rtnetlink's lock."""
     with contextlib.suppress(FileNotFoundError):
         path.write_text(value)

@@ -1,8 +1,8 @@
 """Lists links, routes, routing rules, and neighbour and forwarding entries by rtnetlink(7).
 
-What `ip` and `bridge` print differs between distributions.  Ubuntu's `ip` even crashes on the VXLAN
-devices of newer kernels.  Each function blocks, asks this thread's network namespace, and raises
-OSError.
+The output of `ip` and `bridge` differs between distributions, and Ubuntu's `ip` even crashes on the
+VXLAN devices of newer kernels.  Each function here blocks, queries this thread's network namespace,
+and raises OSError.
 """
 
 import errno
@@ -60,8 +60,9 @@ _GATEWAY = 5
 _TABLE = 15
 #: The types blackhole, unreachable and prohibit.
 _REJECTING = (6, 7, 8)
-#: The types local, broadcast and throw; the flag of a cached route.
+#: The types local, broadcast and throw.
 _LEADS_NOWHERE = (2, 3, 9)
+#: The flag of a cached route.
 _CACHED = 0x200
 
 #: linux/fib_rules.h: a rule has the header of a route, and the same attributes for source and table.
@@ -79,79 +80,79 @@ _Attributes = Mapping[int, bytes]
 
 
 def links() -> list[Link]:
-    """All links, with their addresses."""
+    """Return all links, with their addresses."""
     brief = packed(_FILTER, _WITHOUT_STATISTICS.to_bytes(4, sys.byteorder))
-    rows = list(_rows(_GETLINK, _LINK, socket.AF_UNSPEC, "links", brief))
-    names = {index: _text(found, _NAME) for (index, _), found in rows}
-    subnets, temporary = _addresses()
+    rows = list(_dump_rows(_GETLINK, _LINK, socket.AF_UNSPEC, "links", brief))
+    names = {index: _read_text(attributes, _NAME) for (index, _), attributes in rows}
+    subnets, temporary = _list_addresses()
     return [
         Link(
             name=names[index],
             index=index,
-            mac=found.get(_MAC, b"").hex(":"),
-            mtu=_number(found, _MTU),
+            mac=attributes.get(_MAC, b"").hex(":"),
+            mtu=_read_number(attributes, _MTU),
             is_up=bool(flags & _UP),
-            master=names.get(_number(found, _MASTER), ""),
-            peer=_number(found, _PEER),
-            alias=_text(found, _ALIAS),
-            kind=_text(info := attributes_of(found.get(_INFO, b"")), _KIND),
-            vxlan=_vxlan(info, names),
+            master=names.get(_read_number(attributes, _MASTER), ""),
+            peer=_read_number(attributes, _PEER),
+            alias=_read_text(attributes, _ALIAS),
+            kind=_read_text(info := attributes_of(attributes.get(_INFO, b"")), _KIND),
+            vxlan=_read_vxlan(info, names),
             subnets=tuple(subnets.get(index, ())),
             temporary=tuple(temporary.get(index, ())),
         )
-        for (index, flags), found in rows
+        for (index, flags), attributes in rows
     ]
 
 
-def _addresses() -> tuple[dict[int, list[str]], dict[int, list[str]]]:
-    """`Link.subnets` and `Link.temporary` by the index of the link."""
+def _list_addresses() -> tuple[dict[int, list[str]], dict[int, list[str]]]:
+    """Return `Link.subnets` and `Link.temporary`, each by the index of the link."""
     subnets: dict[int, list[str]] = {}
     temporary: dict[int, list[str]] = {}
-    rows = _rows(_GETADDR, _ADDRESS, socket.AF_UNSPEC, "addresses")
-    for (family, length, flags, index), found in rows:
+    rows = _dump_rows(_GETADDR, _ADDRESS, socket.AF_UNSPEC, "addresses")
+    for (family, length, flags, index), attributes in rows:
         if family in (socket.AF_INET, socket.AF_INET6):
-            # A point-to-point link has both.
-            address = _address(found, _OWN) or _address(found, _REMOTE)
+            # A point-to-point link has both attributes, and other links may have only the second.
+            address = _read_address(attributes, _OWN) or _read_address(attributes, _REMOTE)
             subnets.setdefault(index, []).append(f"{address}/{length}")
             if family == socket.AF_INET6 and flags & _TEMPORARY:
                 temporary.setdefault(index, []).append(address)
     return subnets, temporary
 
 
-def _vxlan(info: _Attributes, names: Mapping[int, str]) -> Vxlan | None:
-    if _text(info, _KIND) != "vxlan":
+def _read_vxlan(info: _Attributes, names: Mapping[int, str]) -> Vxlan | None:
+    if _read_text(info, _KIND) != "vxlan":
         return None
-    found = attributes_of(info.get(_DATA, b""))
+    attributes = attributes_of(info.get(_DATA, b""))
     return Vxlan(
-        vni=_number(found, _VNI),
-        local=_address(found, _LOCAL4) or _address(found, _LOCAL6),
-        port=int.from_bytes(found.get(_PORT, b""), "big"),
-        learning=bool(_number(found, _LEARNING)),
-        proxy=bool(_number(found, _PROXY)),
-        link=names.get(_number(found, _THROUGH), ""),
+        vni=_read_number(attributes, _VNI),
+        local=_read_address(attributes, _LOCAL4) or _read_address(attributes, _LOCAL6),
+        port=int.from_bytes(attributes.get(_PORT, b""), "big"),
+        learning=bool(_read_number(attributes, _LEARNING)),
+        proxy=bool(_read_number(attributes, _PROXY)),
+        link=names.get(_read_number(attributes, _THROUGH), ""),
     )
 
 
 def routes(*, is_ipv6: bool = False) -> list[Route]:
-    """As `Kernel.list_routes`."""
-    name_of = _names()
-    rows = _rows(_GETROUTE, _ROUTE, socket.AF_INET6 if is_ipv6 else socket.AF_INET, "routes")
+    """Implement `Kernel.list_routes`."""
+    name_of = _make_name_lookup()
+    rows = _dump_rows(_GETROUTE, _ROUTE, socket.AF_INET6 if is_ipv6 else socket.AF_INET, "routes")
     return [
         Route(
-            _prefix(_address(found, _DESTINATION), length) or "default",
-            name_of(_number(found, _DEVICE)),
-            _address(found, _GATEWAY),
-            _number(found, _TABLE) or table,
+            _format_prefix(_read_address(attributes, _DESTINATION), length) or "default",
+            name_of(_read_number(attributes, _DEVICE)),
+            _read_address(attributes, _GATEWAY),
+            _read_number(attributes, _TABLE) or table,
             protocol,
             kind in _REJECTING,
         )
-        for (length, _, table, protocol, kind, flags), found in rows
+        for (length, _, table, protocol, kind, flags), attributes in rows
         if kind not in _LEADS_NOWHERE and not flags & _CACHED
     ]
 
 
 def has_route_to(address: str) -> bool:
-    """The kernel's own lookup for an IPv4 address.  It follows routing rules, and sends nothing."""
+    """Ask the kernel for a route to an IPv4 address.  It follows routing rules, and sends nothing."""
     header = bytes([socket.AF_INET, 32]).ljust(_ROUTE.size, b"\0")
     try:
         route_query(_GETROUTE, header + packed(_DESTINATION, socket.inet_aton(address)), "a route")
@@ -162,59 +163,69 @@ def has_route_to(address: str) -> bool:
     return True
 
 
-def _prefix(address: str, length: int) -> str:
+def _format_prefix(address: str, length: int) -> str:
     if not length:
         return ""
     return address if length == (128 if ":" in address else 32) else f"{address}/{length}"
 
 
 def rules(*, is_ipv6: bool = False) -> list[RoutingRule]:
-    """As `Kernel.list_rules`."""
+    """Implement `Kernel.list_rules`."""
     family = socket.AF_INET6 if is_ipv6 else socket.AF_INET
     return [
         RoutingRule(
-            _number(found, _PRIORITY),
-            _number(found, _MARK),
-            _number(found, _MASK),
-            _number(found, _TABLE),
-            _prefix(_address(found, _SOURCE), length),
+            _read_number(attributes, _PRIORITY),
+            _read_number(attributes, _MARK),
+            _read_number(attributes, _MASK),
+            _read_number(attributes, _TABLE),
+            _format_prefix(_read_address(attributes, _SOURCE), length),
         )
-        for (_, length, *_), found in _rows(_GETRULE, _ROUTE, family, "routing rules")
+        for (_, length, *_), attributes in _dump_rows(_GETRULE, _ROUTE, family, "routing rules")
     ]
 
 
 def neighbours() -> list[Entry]:
-    """The permanent neighbour entries of both families."""
-    name_of = _names()
+    """Return the permanent neighbour entries of both families."""
+    name_of = _make_name_lookup()
     return [
-        Entry(name_of(index), found[_ENTRY_MAC].hex(":"), _address(found, _ENTRY_ADDRESS))
-        for (index, state), found in _rows(_GETNEIGH, _NEIGHBOUR, socket.AF_UNSPEC, "neighbours")
-        if state & _PERMANENT and _ENTRY_MAC in found
+        Entry(
+            name_of(index),
+            attributes[_ENTRY_MAC].hex(":"),
+            _read_address(attributes, _ENTRY_ADDRESS),
+        )
+        for (index, state), attributes in _dump_rows(
+            _GETNEIGH, _NEIGHBOUR, socket.AF_UNSPEC, "neighbours"
+        )
+        if state & _PERMANENT and _ENTRY_MAC in attributes
     ]
 
 
 def forwarding() -> list[Entry]:
-    """The forwarding entries that lead to another host."""
-    name_of = _names()
-    rows = _rows(_GETNEIGH, _NEIGHBOUR, socket.AF_BRIDGE, "forwarding entries")
+    """Return the forwarding entries that lead to another host."""
+    name_of = _make_name_lookup()
+    rows = _dump_rows(_GETNEIGH, _NEIGHBOUR, socket.AF_BRIDGE, "forwarding entries")
     return [
-        Entry(name_of(index), found[_ENTRY_MAC].hex(":"), _address(found, _ENTRY_ADDRESS))
-        for (index, _), found in rows
-        if _ENTRY_ADDRESS in found and _ENTRY_MAC in found
+        Entry(
+            name_of(index),
+            attributes[_ENTRY_MAC].hex(":"),
+            _read_address(attributes, _ENTRY_ADDRESS),
+        )
+        for (index, _), attributes in rows
+        if _ENTRY_ADDRESS in attributes and _ENTRY_MAC in attributes
     ]
 
 
-def _rows(
+def _dump_rows(
     request: int, header: struct.Struct, family: int, what: str, more: bytes = b""
 ) -> Iterator[tuple[tuple[int, ...], _Attributes]]:
-    """The fields of the header and the attributes of each answer."""
+    """Request a listing, and yield the header's fields and the attributes of each answer."""
     query = bytes([family]).ljust(header.size, b"\0") + more
     for body in route_dump(request, query, f"the {what}"):
         yield header.unpack_from(body), attributes_of(body, header.size)
 
 
-def _names() -> Callable[[int], str]:
-    """Looks up the names of links for one listing; empty for a link that is gone."""
+def _make_name_lookup() -> Callable[[int], str]:
+    """Return a cached lookup of link names by index.  It gives "" for a link that is gone."""
 
     @cache
     def name_of(index: int) -> str:
@@ -226,15 +237,15 @@ def _names() -> Callable[[int], str]:
     return name_of
 
 
-def _number(found: _Attributes, kind: int) -> int:
-    return int.from_bytes(found.get(kind, b""), sys.byteorder)
+def _read_number(attributes: _Attributes, kind: int) -> int:
+    return int.from_bytes(attributes.get(kind, b""), sys.byteorder)
 
 
-def _text(found: _Attributes, kind: int) -> str:
-    return found.get(kind, b"").rstrip(b"\0").decode(errors="replace")
+def _read_text(attributes: _Attributes, kind: int) -> str:
+    return attributes.get(kind, b"").rstrip(b"\0").decode(errors="replace")
 
 
-def _address(found: _Attributes, kind: int) -> str:
-    raw = found.get(kind, b"")
+def _read_address(attributes: _Attributes, kind: int) -> str:
+    raw = attributes.get(kind, b"")
     family = {4: socket.AF_INET, 16: socket.AF_INET6}.get(len(raw))
     return inet_ntop(family, raw) if family else ""

@@ -14,17 +14,20 @@ import socket
 import struct
 from collections.abc import AsyncGenerator, Iterator, Sequence
 
-#: linux/rtnetlink.h: the multicast groups of links and of both families' rules, the messages of
-#: deletions, the attribute of a link's name.
+#: linux/rtnetlink.h: the multicast groups of links and of both families' routing rules.
 _GROUPS = 0x1 | 0x80 | 0x40000
+#: The messages that report deletions.
 _DELLINK = 17
 _DELRULE = 33
+#: The attribute of a link's name.
 _IFNAME = 3
 _IFINFO_BYTES = 16
-#: linux/netlink.h: the message of an error, flags of requests, a flag of attributes.
+#: linux/netlink.h: the message of an error.
 _ERROR = 2
+#: Flags of requests.
 CREATE = 0x400
 _ACKNOWLEDGE = 0x4
+#: The flag of an attribute that holds other attributes.
 NESTED = 0x8000
 #: linux/if_link.h: messages of links, and the attributes that lead to a bridge port's hairpin mode.
 _GETLINK = 18
@@ -33,33 +36,41 @@ _LINK_INFO = 18
 _PORT_DATA = 5
 PORT_INFO = NESTED | 12
 HAIRPIN = 4
-#: linux/if_addr.h and linux/netlink.h: the question for all addresses, the end of an answer.
+#: linux/if_addr.h: the request for all addresses.
 _GETADDR = 22
+#: linux/netlink.h: the message that ends an answer.
 _DONE = 3
 _REQUEST = 0x1
 _REQUEST_ALL = 0x301
-#: The flag of a listing that changed while it was read, and how often one is read.
+#: The flag of a listing that changed while it was read.
 _INTERRUPTED = 0x10
-_READINGS = 5
+#: How often such a listing is read at most.
+_MAX_LISTING_ATTEMPTS = 5
 _IFADDR_BYTES = 8
-#: The multicast groups of IPv4 and IPv6 addresses, and the message of a new one.
+#: The multicast groups of IPv4 and IPv6 addresses.
 _ADDRESS_GROUPS = 0x10 | 0x100
+#: The message that reports a new address.
 _NEWADDR = 20
 _ADDRESS = 1
 _LOCAL = 2
-#: linux/netfilter/nfnetlink.h: the group of nftables, and its subsystem in a message's type.
+#: The netlink protocol of netfilter.
 _NETFILTER = 12
+#: linux/netfilter/nfnetlink.h: the multicast group of nftables.
 _NFTABLES_GROUP = 1 << 6
+#: The subsystem of nftables, as it appears in a message's type.
 _NFTABLES = 10 << 8
-#: nf_tables.h: messages; a transaction ends with NEWGEN.
-_NEWTABLE, _DELTABLE, _NEWRULE, _DELRULE_OF_CHAIN, _NEWGEN = (
-    _NFTABLES | n for n in (0, 2, 6, 8, 15)
-)
-#: The question for the count of transactions; its answer is a NEWGEN.
+#: nf_tables.h: message types.  A transaction ends with NEWGEN.
+_NEWTABLE = _NFTABLES | 0
+_DELTABLE = _NFTABLES | 2
+_NEWRULE = _NFTABLES | 6
+_DELRULE_OF_CHAIN = _NFTABLES | 8
+_NEWGEN = _NFTABLES | 15
+#: The request for the count of transactions, which is answered with a NEWGEN.
 _GETGEN = _NFTABLES | 16
 _GENERATION = 1
-#: The attributes of a table's name, in all messages, and of a rule's chain.
+#: The attribute of a table's name, in all messages.
 _TABLE = 1
+#: The attribute of a rule's chain.
 _CHAIN = 2
 _NFGEN_BYTES = 4
 #: Stateful objects: messages, attributes, the type of counters, and a counter's attribute of packets.
@@ -74,8 +85,9 @@ _PACKETS = 2
 _HEADER = struct.Struct("=IHHII")
 #: rtattr: length, type
 _ATTRIBUTE = struct.Struct("=HH")
-#: linux/filter.h: an instruction, and the codes that load 16 bits, jump if equal, and return.
+#: linux/filter.h: the layout of an instruction.
 _INSTRUCTION = struct.Struct("=HBBI")
+#: The instructions that load 16 bits, jump if equal, and return.
 _LOAD = 0x28
 _IF_EQUAL = 0x15
 _RETURN = 0x06
@@ -83,7 +95,7 @@ _ATTACH_FILTER = 26
 _ALIGN = 4
 _BUFFER_BYTES = 65536
 
-#: (table, chain) of a rule; without a chain the table itself.
+#: The (table, chain) of a rule.  An empty chain stands for the table itself.
 ChainName = tuple[str, str]
 
 
@@ -91,44 +103,47 @@ _IPAddress = ipaddress.IPv4Address | ipaddress.IPv6Address
 
 
 class AddressWatch:
-    """The addresses in one network namespace: listed once, then kept right by the kernel's news.
+    """The addresses in one network namespace, listed once and then updated by notifications.
 
-    A listing waits for the lock of the kernel's networking.  While many containers start or stop, that
-    takes seconds, in which the event loop would stand still.  The news is read without that lock.
+    A listing waits for the lock of the kernel's networking.  While many containers start or stop,
+    that takes seconds, during which the event loop would stand still.  Notifications need no lock.
     """
 
     def __init__(self) -> None:
-        self._news = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE)
-        self._news.bind((0, _ADDRESS_GROUPS))
-        #: by what tells two entries apart; several links may have the same address
+        self._notifications = socket.socket(
+            socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE
+        )
+        self._notifications.bind((0, _ADDRESS_GROUPS))
+        #: The addresses by the key from `_address_entry`, since several links may have the same
+        #: one.
         self._known: dict[bytes, _IPAddress] = {}
-        self._is_whole = False
+        self._is_complete = False
 
     def current(self) -> frozenset[_IPAddress]:
-        """With every change that the kernel has made by now.  Raises OSError."""
-        self._read_news()
-        if not self._is_whole:
+        """Return the addresses, with every change that the kernel has made so far.  Raises OSError."""
+        self._read_notifications()
+        if not self._is_complete:
             bodies = route_dump(_GETADDR, bytes(_IFADDR_BYTES), "the host's addresses")
             self._known = dict(map(_address_entry, bodies))
-            self._is_whole = True
+            self._is_complete = True
         return frozenset(self._known.values())
 
     def close(self) -> None:
-        """Release its socket."""
-        self._news.close()
+        """Close the socket."""
+        self._notifications.close()
 
-    def _read_news(self) -> None:
+    def _read_notifications(self) -> None:
         while True:
             try:
-                data = self._news.recv(_BUFFER_BYTES, socket.MSG_DONTWAIT)
+                data = self._notifications.recv(_BUFFER_BYTES, socket.MSG_DONTWAIT)
             except BlockingIOError:
                 return
             except OSError as error:
                 if error.errno != errno.ENOBUFS:
                     raise
-                self._is_whole = False  # the kernel dropped some
+                self._is_complete = False  # The kernel has dropped notifications.
                 continue
-            for kind, body in _messages(data):
+            for kind, body in _parse_messages(data):
                 key, address = _address_entry(body)
                 if kind == _NEWADDR:
                     self._known[key] = address
@@ -137,9 +152,9 @@ class AddressWatch:
 
 
 def _address_entry(body: bytes) -> tuple[bytes, _IPAddress]:
-    """A key for the link and the address on it, and the address."""
+    """Parse a message about an address.  Return a key that identifies the entry, and the address."""
     attributes = body[_IFADDR_BYTES:]
-    # At both ends of a link the address is the other's, if this side's is told as well.
+    # If the message also has a local address, as on a point-to-point link, this is the peer's.
     other = attribute(attributes, _ADDRESS)
     own = attribute(attributes, _LOCAL) or other
     # Only IPv4 allows one address twice on a link, with another prefix length or another peer.
@@ -153,60 +168,60 @@ def _own_watch() -> AddressWatch:
 
 
 def own_addresses() -> frozenset[_IPAddress]:
-    """The current addresses of this machine's interfaces.  Raises OSError."""
+    """Return the current addresses of this machine's interfaces.  Raises OSError."""
     return _own_watch().current()
 
 
 def nft_socket() -> socket.socket:
-    """A socket to nftables and conntrack in this thread's network namespace.  Raises OSError."""
+    """Open a socket to nftables and conntrack in this thread's namespace.  Raises OSError."""
     return socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _NETFILTER)
 
 
 def nft_generation(kernel: socket.socket) -> int:
-    """How often the rules of the socket's network namespace were changed.  Raises OSError."""
+    """Return the count of transactions in the socket's network namespace.  Raises OSError."""
     kernel.send(message(_GETGEN, 0, bytes(_NFGEN_BYTES)))
-    for kind, body in _messages(kernel.recv(_BUFFER_BYTES)):
+    for kind, body in _parse_messages(kernel.recv(_BUFFER_BYTES)):
         if kind == _NEWGEN:
             return int.from_bytes(attribute(body[_NFGEN_BYTES:], _GENERATION), "big")
     raise OSError(errno.EPROTO, "the kernel does not count the changes of nftables")
 
 
 def nft_counters(kernel: socket.socket, table: str) -> dict[str, int]:
-    """Packets by named counter in the socket's namespace, over all families.  Raises OSError."""
-    query = bytes(_NFGEN_BYTES) + _counters_of(table)
+    """Return the packets of each named counter in a table, over all families.  Raises OSError."""
+    query = bytes(_NFGEN_BYTES) + _select_counters(table)
     found: dict[str, int] = {}
     for body in dump(kernel, _GETOBJ, query, _NEWOBJ, "the counters of nftables"):
         attributes = body[_NFGEN_BYTES:]
-        name = _text(attributes, _OBJECT_NAME)
-        found[name] = found.get(name, 0) + _packets(attributes)
+        name = _read_text(attributes, _OBJECT_NAME)
+        found[name] = found.get(name, 0) + _read_packets(attributes)
     return found
 
 
 def nft_counter(kernel: socket.socket, table: str, name: str) -> int | None:
-    """Packets of an IPv4 table's counter; None if it is missing or refused.  Raises OSError."""
+    """Return an IPv4 counter's packets, or None if it is missing or refused.  Raises OSError."""
     head = bytes((socket.AF_INET, 0, 0, 0))
-    query = head + _counters_of(table) + packed(_OBJECT_NAME, name.encode() + b"\0")
+    query = head + _select_counters(table) + packed(_OBJECT_NAME, name.encode() + b"\0")
     kernel.send(message(_GETOBJ, 0, query))
-    kind, body = next(_messages(kernel.recv(_BUFFER_BYTES)))
-    return _packets(body[_NFGEN_BYTES:]) if kind == _NEWOBJ else None
+    kind, body = next(_parse_messages(kernel.recv(_BUFFER_BYTES)))
+    return _read_packets(body[_NFGEN_BYTES:]) if kind == _NEWOBJ else None
 
 
-def _counters_of(table: str) -> bytes:
+def _select_counters(table: str) -> bytes:
     return packed(_TABLE, table.encode() + b"\0") + packed(_OBJECT_TYPE, _COUNTER.to_bytes(4))
 
 
-def _packets(counter: bytes) -> int:
+def _read_packets(counter: bytes) -> int:
     return int.from_bytes(attribute(attribute(counter, _OBJECT_DATA), _PACKETS))
 
 
 def hairpin_modes(bridge: str) -> dict[str, bool]:
-    """The ports of a bridge, and whether each is in hairpin mode.  Raises OSError."""
+    """Return whether each port of a bridge is in hairpin mode.  Raises OSError."""
     query = bytes(_IFINFO_BYTES) + packed(_MASTER, struct.pack("=i", socket.if_nametoindex(bridge)))
     found = {}
     for body in route_dump(_GETLINK, query, f"the ports of {bridge}"):
         attributes = body[_IFINFO_BYTES:]
         port = attribute(attribute(attributes, _LINK_INFO), _PORT_DATA)
-        found[_text(attributes, _IFNAME)] = any(attribute(port, HAIRPIN))
+        found[_read_text(attributes, _IFNAME)] = any(attribute(port, HAIRPIN))
     return found
 
 
@@ -217,72 +232,75 @@ def message(kind: int, flags: int, body: bytes) -> bytes:
 
 def send_change(kernel: socket.socket, messages: bytes) -> None:
     """Send requests that the kernel answers only if they fail.  Raises OSError then."""
-    kernel.send(messages)  # returns when the kernel has handled them
+    kernel.send(messages)  # This returns once the kernel has handled them.
     for number in refusals(kernel):
         raise OSError(number, os.strerror(number))
 
 
 def refusals(kernel: socket.socket) -> Iterator[int]:
-    """The error number of each answer that waits in the socket."""
+    """Yield the error number of each answer that waits in the socket."""
     while True:
         try:
             answers = kernel.recv(_BUFFER_BYTES, socket.MSG_DONTWAIT)
         except BlockingIOError:
             return
-        kind, body = next(_messages(answers))
+        kind, body = next(_parse_messages(answers))
         yield -struct.unpack_from("=i", body)[0] if kind == _ERROR else errno.EPROTO
 
 
 def route_dump(request: int, query: bytes, what: str) -> list[bytes]:
-    """The body of each message in a listing of rtnetlink.  Raises OSError.
+    """Return the body of each message in an rtnetlink listing.  Raises OSError.
 
     A listing that changed meanwhile may lack entries, so it is read again, a few times at most.
     """
-    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE) as asked:
-        for _ in range(_READINGS):
-            asked.send(message(request, _REQUEST_ALL, query))
-            bodies, flags = _listing(asked, what)
+    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE) as kernel:
+        for _ in range(_MAX_LISTING_ATTEMPTS):
+            kernel.send(message(request, _REQUEST_ALL, query))
+            bodies, flags = _receive_answer(kernel, what)
             if not flags & _INTERRUPTED:
                 break
     return bodies
 
 
 def route_query(request: int, query: bytes, what: str) -> list[bytes]:
-    """As `route_dump`, for a question about one object.  The OSError has the kernel's number."""
-    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE) as asked:
-        return ask(asked, request, query, what)
+    """Like `route_dump`, but query one object.  An OSError carries the kernel's error number."""
+    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE) as kernel:
+        return ask(kernel, request, query, what)
 
 
 def ask(
     asked: socket.socket, request: int, query: bytes, what: str, *, is_dump: bool = False
 ) -> list[bytes]:
-    """The bodies of the answer to one request.  The OSError has the kernel's number."""
+    """Send one request on the socket `asked`, and return the bodies of the answer.
+
+    An OSError carries the kernel's error number, and names `what` was requested.
+    """
     asked.send(message(request, _REQUEST_ALL if is_dump else _ACKNOWLEDGE, query))
-    return _listing(asked, what)[0]
+    return _receive_answer(asked, what)[0]
 
 
-def _listing(asked: socket.socket, what: str) -> tuple[list[bytes], int]:
-    """The bodies of an answer, and all flags that its messages have."""
+def _receive_answer(kernel: socket.socket, what: str) -> tuple[list[bytes], int]:
+    """Receive an answer, and return its bodies and the union of its messages' flags."""
     bodies: list[bytes] = []
-    seen = 0
+    all_flags = 0
     while True:
-        for kind, flags, body in _flagged(asked.recv(_BUFFER_BYTES)):
-            seen |= flags
+        for kind, flags, body in _parse_flagged_messages(kernel.recv(_BUFFER_BYTES)):
+            all_flags |= flags
             if kind not in (_DONE, _ERROR):
                 bodies.append(body)
             elif (number := -struct.unpack_from("=i", body)[0]) > 0:
                 raise OSError(number, f"could not get {what}: {os.strerror(number)}")
             else:
-                return bodies, seen
+                return bodies, all_flags
 
 
 def dump(
     asked: socket.socket, request: int, query: bytes, answer: int, what: str
 ) -> Iterator[bytes]:
-    """The body of each message that answers a dump request."""
+    """Send a dump request on the socket `asked`, and yield the body of each answering message."""
     asked.send(message(request, _REQUEST_ALL, query))
     while True:
-        for kind, body in _messages(asked.recv(_BUFFER_BYTES)):
+        for kind, body in _parse_messages(asked.recv(_BUFFER_BYTES)):
             if kind == _DONE:
                 return
             if kind != answer:
@@ -295,7 +313,7 @@ async def links_gone() -> AsyncGenerator[str, None]:
 
     Raises OSError.
     """
-    async for data in _datagrams(socket.NETLINK_ROUTE, _GROUPS, only=(_DELLINK, _DELRULE)):
+    async for data in _receive_datagrams(socket.NETLINK_ROUTE, _GROUPS, only=(_DELLINK, _DELRULE)):
         names = deleted(data) if data else [""]
         for name in names:
             yield name
@@ -307,25 +325,25 @@ async def rules_touched() -> AsyncGenerator[ChainName, None]:
     ("", "") means that anything may have changed.  Raises OSError.
     """
     gone: set[str] = set()
-    async for data in _datagrams(_NETFILTER, _NFTABLES_GROUP):
+    async for data in _receive_datagrams(_NETFILTER, _NFTABLES_GROUP):
         places = touched(data, gone) if data else [("", "")]
         for place in places:
             yield place
 
 
-async def _datagrams(
+async def _receive_datagrams(
     family: int, groups: int, only: Sequence[int] = ()
 ) -> AsyncGenerator[bytes, None]:
-    """An empty one if the kernel dropped some."""
+    """Yield the kernel's notifications, and b"" whenever it has dropped some."""
     loop = asyncio.get_running_loop()
-    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, family) as news:
-        news.setblocking(False)
+    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, family) as notifications:
+        notifications.setblocking(False)
         if only:
-            _admit_only(news, only)
-        news.bind((0, groups))
+            _admit_only(notifications, only)
+        notifications.bind((0, groups))
         while True:
             try:
-                data = await loop.sock_recv(news, _BUFFER_BYTES)
+                data = await loop.sock_recv(notifications, _BUFFER_BYTES)
             except OSError as error:
                 if error.errno != errno.ENOBUFS:
                     raise
@@ -333,7 +351,7 @@ async def _datagrams(
             yield data
 
 
-def _admit_only(news: socket.socket, kinds: Sequence[int]) -> None:
+def _admit_only(notifications: socket.socket, kinds: Sequence[int]) -> None:
     """Let the kernel drop datagrams whose first message is of another kind.  Raises OSError.
 
     A container's start causes dozens of notifications, and each would wake the daemon.
@@ -343,45 +361,46 @@ def _admit_only(news: socket.socket, kinds: Sequence[int]) -> None:
     steps = [(_LOAD, 0, 0, 4), *tests, (_RETURN, 0, 0, 0), (_RETURN, 0, 0, _BUFFER_BYTES)]
     code = ctypes.create_string_buffer(b"".join(_INSTRUCTION.pack(*step) for step in steps))
     program = struct.pack("HP", len(steps), ctypes.addressof(code))
-    news.setsockopt(socket.SOL_SOCKET, _ATTACH_FILTER, program)
+    notifications.setsockopt(socket.SOL_SOCKET, _ATTACH_FILTER, program)
 
 
 def deleted(data: bytes) -> Iterator[str]:
-    """The names of the links that a netlink datagram reports as deleted; "" for a routing rule."""
-    for kind, body in _messages(data):
+    """Yield the names of the links that a datagram reports as deleted, and "" for a routing rule."""
+    for kind, body in _parse_messages(data):
         if kind == _DELLINK:
-            yield _text(body[_IFINFO_BYTES:], _IFNAME)
+            yield _read_text(body[_IFINFO_BYTES:], _IFNAME)
         elif kind == _DELRULE:
             yield ""
 
 
 def touched(data: bytes, gone: set[str]) -> Iterator[ChainName]:
-    """The nftables changes in a netlink datagram; each (table, chain) once.
+    """Yield the (table, chain) of each nftables change in a netlink datagram, once.
 
-    `gone` has the tables that the transaction under way has deleted and not made again.
+    `gone` carries state between calls: the tables that the current transaction has deleted and not
+    created again.
     """
     rules: dict[ChainName, None] = {}
-    for kind, body in _messages(data):
+    for kind, body in _parse_messages(data):
         attributes = body[_NFGEN_BYTES:]
         if kind == _DELTABLE:
-            gone.add(_text(attributes, _TABLE))
+            gone.add(_read_text(attributes, _TABLE))
         elif kind == _NEWTABLE:
-            gone.discard(_text(attributes, _TABLE))
+            gone.discard(_read_text(attributes, _TABLE))
         elif kind in (_NEWRULE, _DELRULE_OF_CHAIN):
-            rules[_text(attributes, _TABLE), _text(attributes, _CHAIN)] = None
+            rules[_read_text(attributes, _TABLE), _read_text(attributes, _CHAIN)] = None
         elif kind == _NEWGEN:
             yield from ((table, "") for table in sorted(gone))
             gone.clear()
     yield from rules
 
 
-def _messages(data: bytes) -> Iterator[tuple[int, bytes]]:
-    """(type, body) of each."""
-    return ((kind, body) for kind, _, body in _flagged(data))
+def _parse_messages(data: bytes) -> Iterator[tuple[int, bytes]]:
+    """Return the (type, body) of each message."""
+    return ((kind, body) for kind, _, body in _parse_flagged_messages(data))
 
 
-def _flagged(data: bytes) -> Iterator[tuple[int, int, bytes]]:
-    """(type, flags, body) of each message."""
+def _parse_flagged_messages(data: bytes) -> Iterator[tuple[int, int, bytes]]:
+    """Yield the (type, flags, body) of each message."""
     start = 0
     while start + _HEADER.size <= len(data):
         length, kind, flags, _, _ = _HEADER.unpack_from(data, start)
@@ -391,13 +410,13 @@ def _flagged(data: bytes) -> Iterator[tuple[int, int, bytes]]:
         start += _aligned(length)
 
 
-def _text(attributes: bytes, wanted: int) -> str:
-    """The attribute of that kind; empty if there is none: then anything may be meant."""
+def _read_text(attributes: bytes, wanted: int) -> str:
+    """Return an attribute as text.  A missing one gives "", which callers take to mean anything."""
     return attribute(attributes, wanted).rstrip(b"\0").decode(errors="replace")
 
 
 def attribute(attributes: bytes, wanted: int) -> bytes:
-    """The value of the first attribute of that kind; empty if there is none."""
+    """Return the value of the first attribute of that kind, or b"" if there is none."""
     start = 0
     while start + _ATTRIBUTE.size <= len(attributes):
         length, kind = _ATTRIBUTE.unpack_from(attributes, start)
@@ -410,7 +429,7 @@ def attribute(attributes: bytes, wanted: int) -> bytes:
 
 
 def attributes_of(data: bytes, start: int = 0) -> dict[int, bytes]:
-    """The value of each attribute from `start` on, by its kind."""
+    """Return the value of each attribute from `start` on, by its kind."""
     found = {}
     last = len(data) - _ATTRIBUTE.size
     while start <= last:

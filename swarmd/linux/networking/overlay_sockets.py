@@ -7,7 +7,7 @@ from swarmd.model.networking.devices import TO_OVERLAY
 
 
 def overlay_socket(address: str, kind: socket.SocketKind, protocol: int = 0) -> socket.socket:
-    """A non-blocking socket of the family of `address`, not yet connected.  Raises OSError."""
+    """Open an unconnected, non-blocking socket of the family of `address`.  Raises OSError."""
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
     created = socket.socket(family, kind | socket.SOCK_NONBLOCK, protocol)
     # A process that may not set a mark cannot have created overlays either.

@@ -12,26 +12,31 @@ from functools import partial
 
 from swarmd.linux.networking.netlink import CREATE, HAIRPIN, PORT_INFO, message, packed, send_change
 
-#: linux/rtnetlink.h: messages; a route's attributes, type, the scope of a link, and the scope that matches any.
+#: linux/rtnetlink.h: message types.
 _SETLINK = 19
 _NEWROUTE = 24
 _DELROUTE = 25
 _NEWNEIGH = 28
 _DELNEIGH = 29
+#: A route's attributes.
 _DESTINATION = 1
 _DEVICE = 4
 _GATEWAY = 5
 _TABLE = 15
+#: A route's type.
 _UNICAST = 1
+#: The scope of a link, and the scope that matches any.
 _LINK_SCOPE = 253
 _ANY_SCOPE = 255
 #: The flag of a gateway that needs no route of its own.
 _ONLINK = 4
 _REPLACE = CREATE | 0x100
-#: linux/neighbour.h: an attribute, two states and two flags.
+#: linux/neighbour.h: the attribute of an entry's MAC address.
 _MAC = 2
+#: An entry's states.
 _NOARP = 0x40
 _PERMANENT = 0x80
+#: An entry's flags.
 _SELF = 2
 _MASTER = 4
 #: ndmsg: family, device, state, flags
@@ -46,7 +51,7 @@ Request = tuple[str, Callable[[], bytes]]
 
 
 def parse_lines(tool: str, lines: Sequence[str]) -> list[Request] | None:
-    """The requests of a batch; None if it has a line that is not supported here."""
+    """Return the requests for a batch, or None if one of its lines is not supported."""
     requests: list[Request] = []
     for line in (f"{tool} {line}" for line in lines):
         for pattern, encode in _FORMS:
@@ -66,7 +71,7 @@ def send_requests(requests: Sequence[Request]) -> None:
             try:
                 send_change(kernel, encode())
             except (OSError, ValueError, struct.error) as error:
-                # A bridge forgets learned addresses by itself.
+                # A learned address may be gone already, because a bridge forgets those by itself.
                 if not (isinstance(error, FileNotFoundError) and _FORGET.fullmatch(line)):
                     failure = failure or f"{line}: {error}"
     if failure:
@@ -74,34 +79,34 @@ def send_requests(requests: Sequence[Request]) -> None:
 
 
 def _set_neighbour(address: str, mac: str, device: str) -> bytes:
-    return message(_NEWNEIGH, _REPLACE, _neighbour(address, device) + _mac(mac))
+    return message(_NEWNEIGH, _REPLACE, _encode_neighbour(address, device) + _encode_mac(mac))
 
 
 def _delete_neighbour(address: str, device: str) -> bytes:
-    return message(_DELNEIGH, 0, _neighbour(address, device))
+    return message(_DELNEIGH, 0, _encode_neighbour(address, device))
 
 
-def _neighbour(address: str, device: str) -> bytes:
+def _encode_neighbour(address: str, device: str) -> bytes:
     head = _NEIGHBOUR.pack(_family(address), socket.if_nametoindex(device), _PERMANENT, 0)
-    return head + _address(_DESTINATION, address)
+    return head + _encode_address(_DESTINATION, address)
 
 
-def _forwarding(kind: int, flags: int, mac: str, device: str, node: str) -> bytes:
+def _encode_forwarding(kind: int, flags: int, mac: str, device: str, node: str) -> bytes:
     index = socket.if_nametoindex(device)
     head = _NEIGHBOUR.pack(socket.AF_BRIDGE, index, _NOARP | _PERMANENT, _SELF)
-    return message(kind, flags, head + _mac(mac) + _address(_DESTINATION, node))
+    return message(kind, flags, head + _encode_mac(mac) + _encode_address(_DESTINATION, node))
 
 
-def _forget(mac: str, device: str) -> bytes:
+def _delete_learned_address(mac: str, device: str) -> bytes:
     head = _NEIGHBOUR.pack(socket.AF_BRIDGE, socket.if_nametoindex(device), _NOARP, _MASTER)
-    return message(_DELNEIGH, 0, head + _mac(mac))
+    return message(_DELNEIGH, 0, head + _encode_mac(mac))
 
 
 def _set_route(address: str, gateway: str, device: str, table: str, protocol: str) -> bytes:
     scope, flags = (0, _ONLINK) if gateway else (_LINK_SCOPE, 0)
     head = _ROUTE.pack(socket.AF_INET, 32, int(protocol), scope, _UNICAST, flags)
     next_hop = packed(_DEVICE, struct.pack("=i", socket.if_nametoindex(device)))
-    next_hop += _address(_GATEWAY, gateway) if gateway else b""
+    next_hop += _encode_address(_GATEWAY, gateway) if gateway else b""
     return message(_NEWROUTE, _REPLACE, head + _route_key(address, table) + next_hop)
 
 
@@ -111,7 +116,7 @@ def _delete_route(address: str, table: str, protocol: str) -> bytes:
 
 
 def _route_key(address: str, table: str) -> bytes:
-    return _address(_DESTINATION, address) + packed(_TABLE, struct.pack("=I", int(table)))
+    return _encode_address(_DESTINATION, address) + packed(_TABLE, struct.pack("=I", int(table)))
 
 
 def _set_hairpin(device: str) -> bytes:
@@ -123,11 +128,11 @@ def _family(address: str) -> int:
     return socket.AF_INET6 if ":" in address else socket.AF_INET
 
 
-def _address(kind: int, address: str) -> bytes:
+def _encode_address(kind: int, address: str) -> bytes:
     return packed(kind, socket.inet_pton(_family(address), address))
 
 
-def _mac(mac: str) -> bytes:
+def _encode_mac(mac: str) -> bytes:
     return packed(_MAC, bytes.fromhex(mac.replace(":", "")))
 
 
@@ -139,10 +144,10 @@ _FORMS: tuple[tuple[re.Pattern[str], Callable[..., bytes]], ...] = (
     (re.compile(r"ip neigh del (\S+) dev (\S+)"), _delete_neighbour),
     (
         re.compile(f"bridge fdb replace {_ENTRY} permanent"),
-        partial(_forwarding, _NEWNEIGH, _REPLACE),
+        partial(_encode_forwarding, _NEWNEIGH, _REPLACE),
     ),
-    (re.compile(f"bridge fdb del {_ENTRY}"), partial(_forwarding, _DELNEIGH, 0)),
-    (_FORGET, _forget),
+    (re.compile(f"bridge fdb del {_ENTRY}"), partial(_encode_forwarding, _DELNEIGH, 0)),
+    (_FORGET, _delete_learned_address),
     (re.compile(rf"ip route replace ([\d.]+) via (\S+) dev (\S+) onlink {_IN_TABLE}"), _set_route),
     (re.compile(rf"ip route replace ([\d.]+) ()dev (\S+) {_IN_TABLE}"), _set_route),
     (re.compile(rf"ip route del ([\d.]+) {_IN_TABLE}"), _delete_route),

@@ -9,7 +9,7 @@ from typing import NamedTuple
 _TIME_WAIT = "06"
 _LISTEN = "0A"
 _IPV4_MAPPED = bytes(10) + b"\xff\xff"
-#: With more in one table, reading them takes longer than the wait that it could save.
+#: Reading a table with more sockets would take longer than the wait that it could save.
 _MAX_SOCKETS = 5_000
 
 
@@ -21,7 +21,8 @@ class _Socket(NamedTuple):
 def is_idle(pid: int) -> bool:
     """Whether the process's namespace has a TCP server, no connection to one, and no UDP socket.
 
-    UDP does not show its clients, and a runtime such as gVisor shows no server.  SCTP counts like UDP.
+    Any UDP or SCTP socket counts as busy, because it does not show its clients.  So does a
+    namespace without a server, because a runtime such as gVisor shows none.
     """
     try:
         if any(_read_sockets(pid, "udp")) or _has_sctp(pid):
@@ -43,7 +44,7 @@ def _has_sctp(pid: int) -> bool:
 
 
 def _read_sockets(pid: int, protocol: str) -> Iterator[_Socket]:
-    """Yield all but those on the loopback, such as the engine's resolver.  Raises OSError."""
+    """Yield the sockets, except those on loopback such as the engine's resolver.  Raises OSError."""
     for path in Path(f"/proc/{pid}/net/{protocol}"), Path(f"/proc/{pid}/net/{protocol}6"):
         if not path.exists():  # a kernel without IPv6, or a process that has ended
             continue
@@ -59,7 +60,7 @@ def _read_sockets(pid: int, protocol: str) -> Iterator[_Socket]:
 
 
 def _is_loopback(address: str) -> bool:
-    """The kernel prints an address as 32-bit words in the host's byte order."""
+    """Whether an address, printed as 32-bit words in the host's byte order, is a loopback one."""
     words = struct.iter_unpack(">I", bytes.fromhex(address))
     packed = b"".join(struct.pack("=I", *word) for word in words)
     return ipaddress.ip_address(packed.removeprefix(_IPV4_MAPPED)).is_loopback

@@ -1,5 +1,9 @@
 """Pools, and the files of volumes.
 
+The invariant is that a volume's content cannot lead the daemon to the host's other files.
+Containers can rearrange a volume while the daemon works in it as root.  So `trees` and `staging`
+work through open directories, and `tar` runs confined (`linux.confinement`).
+
 pool          the Pool port: btrfs
 pool_setup    makes, enlarges and removes a pool
 _scrub_speed  limits how fast a pool is scrubbed

@@ -1,4 +1,4 @@
-"""A file system's free space, for those who delete until there is enough.  The functions block."""
+"""Checks a file system's free space, for code that deletes files to make room.  It blocks."""
 
 import contextlib
 import fcntl
@@ -6,14 +6,14 @@ import os
 import shutil
 from pathlib import Path
 
-#: As much as images leave free, or a tenth of a small disk.
+#: A disk is nearly full below this, which is what images leave free, or below a tenth of its size.
 _LOW_BYTES = 2 << 30
 #: linux/btrfs.h
 _BTRFS_IOC_SYNC = 0x9408
 
 
 def is_nearly_full(directory: str | Path) -> bool:
-    """False if it cannot be measured."""
+    """Whether the directory's disk is nearly full.  False if that cannot be measured."""
     try:
         space = shutil.disk_usage(directory)
     except OSError:
@@ -22,8 +22,8 @@ def is_nearly_full(directory: str | Path) -> bool:
 
 
 def commit_deletions(directory: str | Path) -> None:
-    """Have deleted files count as free space.  btrfs would wait for its next commit, up to 30 s."""
-    with contextlib.suppress(OSError):  # another file system
+    """Make deleted files count as free space now.  btrfs would wait up to 30 s for its commit."""
+    with contextlib.suppress(OSError):  # Other file systems refuse the call.
         descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
         try:
             fcntl.ioctl(descriptor, _BTRFS_IOC_SYNC)

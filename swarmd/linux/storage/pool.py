@@ -1,4 +1,4 @@
-"""The Pool port, by the `btrfs` command."""
+"""Implements the Pool port with the `btrfs` command."""
 
 import asyncio
 import contextlib
@@ -37,12 +37,12 @@ from swarmd.ports.pool import MissingParentError, PoolFile, PoolInfo, Scrub
 from swarmd.ports.volumes import Progress
 
 NO_PROGRAM = "btrfs is not installed: install the package btrfs-progs"
-#: The label of a pool that grows by itself.  It has it from its first moment.
+#: The file system label of a pool that grows automatically.  It is set when the pool is created.
 GROWING_LABEL = "swarmd-growing"
 _BTRFS_MAGIC = 0x9123683E
 #: The root directory of every subvolume has this inode number.
 _SUBVOLUME_INODE = 256
-#: As the engine's directory of volumes: a container of a remapped user must pass through.
+#: The mode of the engine's directory of volumes, which a remapped user must be able to traverse.
 _DIRECTORY_MODE = 0o701
 #: Before 6.10.1, `btrfs receive` finds no source of a clone in a snapshot that its own host has sent.
 _MISSING_PARENT = re.compile("cannot find parent|did not find source subvol")
@@ -50,7 +50,7 @@ _DISK_FAULT = re.compile("Read-only file system|Input/output error")
 _PROBE_FILE = ".probe"
 _SCRUB_FILE = ".scrub"
 #: The exit status of a scrub that has found uncorrectable errors.
-_DAMAGED = 3
+_SCRUB_DAMAGE_STATUS = 3
 #: BTRFS_IOC_GET_SUBVOL_INFO, and some fields of its `btrfs_ioctl_get_subvol_info_args`.
 _GET_SUBVOL_INFO = 0x81F8943C
 _SUBVOL_INFO_BYTES = 504
@@ -82,27 +82,31 @@ def is_btrfs(path: Path) -> bool:
 
 
 def locate_file(engine_root: Path) -> Path:
-    """The file of a pool that has no device."""
+    """Return the path of the file that backs a pool without a device."""
     return engine_root / f"{POOL_NAME}.img"
 
 
 def locate_growth_note(engine_root: Path) -> Path:
-    """The file that has the goal of a growth, in bytes, from before its start until its end."""
+    """Return the path of the note that holds the target size in bytes while the pool grows."""
     return engine_root / f"{POOL_NAME}.growth"
 
 
 def allocate(file: Path, size_bytes: int, start: int = 0) -> None:
-    """Reserve the file's blocks.  `posix_fallocate` may fall back to writes, which would damage it."""
-    span = ctypes.c_int64(start), ctypes.c_int64(size_bytes - start)
+    """Reserve the file's blocks from `start` up to `size_bytes`.
+
+    This avoids `posix_fallocate`, which may fall back to writes that would damage the pool.
+    """
+    offset = ctypes.c_int64(start)
+    length = ctypes.c_int64(size_bytes - start)
     with file.open("r+b") as opened:
-        if _libc.fallocate64(opened.fileno(), 0, *span):
+        if _libc.fallocate64(opened.fileno(), 0, offset, length):
             raise _make_os_error(file)
         os.fsync(opened.fileno())
 
 
 def follow_link(volume: Volume) -> Volume:
-    """The engine's volume with the path of its files in the pool, if it is there."""
-    if volume.driver == "local" and not volume.options:  # any other may hang
+    """Return the volume with the path of its files in the pool, if it links there."""
+    if volume.driver == "local" and not volume.options:  # Access to any other volume may hang.
         with contextlib.suppress(OSError):
             if path := resolve_link(volume.path, str(Path(volume.path).readlink())):
                 return msgspec.structs.replace(volume, path=path, link=volume.path)
@@ -121,7 +125,7 @@ def inspect_pool(engine_root: Path) -> PoolInfo | None:
     except ProgramError:
         return PoolInfo(path=str(path), problem=NO_PROGRAM) if place is path else None
     is_separate = path.is_mount()
-    # The file comes first, so that a concurrent growth is either unfinished, or shows in the space.
+    # Inspect the file first, so that a concurrent growth shows as unfinished or in the space.
     file = _inspect_file(engine_root) if is_separate else None
     space = _measure(place)
     if file and file.grows:
@@ -136,10 +140,10 @@ def _measure(path: Path) -> DiskSpace:
 
 
 def _count_unwritten(pool: Path) -> int:
-    """The room of writes that are still in memory, which `statfs` takes for free."""
+    """Return the bytes of writes that are still in memory, which `statfs` counts as free."""
     try:
         return int((_locate_in_sysfs(pool) / "allocation/data/bytes_may_use").read_text())
-    except OSError:  # without /sys, they count once they are on the disk
+    except OSError:  # Without /sys, they count only once they are on the disk.
         return 0
 
 
@@ -153,8 +157,9 @@ def _inspect_file(engine_root: Path) -> PoolFile | None:
     except FileNotFoundError:
         unfinished = 0
     else:
-        unfinished = max(int(goal) if goal.isdigit() else 0, size)  # a crash may leave it empty
-    label = _ask(engine_root / POOL_NAME, _GET_LABEL, _LABEL_BYTES).partition(b"\0")[0]
+        # A crash may leave the note empty.
+        unfinished = max(int(goal) if goal.isdigit() else 0, size)
+    label = _read_ioctl(engine_root / POOL_NAME, _GET_LABEL, _LABEL_BYTES).partition(b"\0")[0]
     return PoolFile(
         size_bytes=size,
         grows=label == GROWING_LABEL.encode(),
@@ -164,19 +169,20 @@ def _inspect_file(engine_root: Path) -> PoolFile | None:
 
 
 def _differs(tree: Path, snapshot: Path) -> bool:
-    """A snapshot has its origin's id, and the number of the last transaction that changed that.
+    """Whether the tree may have changed since the snapshot was taken.
 
+    A snapshot records its origin's id, and the last transaction that had changed the origin.
     Writes that btrfs replays from its log after a crash show only in the tree's generation.
     """
-    live, taken = (_ask(path, _GET_SUBVOL_INFO, _SUBVOL_INFO_BYTES) for path in (tree, snapshot))
-    written_in, taken_in = (
-        int.from_bytes(field, sys.byteorder) for field in (live[_GENERATION], taken[_OTRANSID])
-    )
+    live = _read_ioctl(tree, _GET_SUBVOL_INFO, _SUBVOL_INFO_BYTES)
+    taken = _read_ioctl(snapshot, _GET_SUBVOL_INFO, _SUBVOL_INFO_BYTES)
+    written_in = int.from_bytes(live[_GENERATION], sys.byteorder)
+    taken_in = int.from_bytes(taken[_OTRANSID], sys.byteorder)
     is_same = (taken[_PARENT_UUID], taken[_CTRANSID]) == (live[_UUID], live[_CTRANSID])
     return not is_same or written_in > taken_in
 
 
-def _ask(directory: Path, request: int, size: int) -> bytes:
+def _read_ioctl(directory: Path, request: int, size: int) -> bytes:
     descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
     try:
         return fcntl.ioctl(descriptor, request, bytes(size))
@@ -185,17 +191,17 @@ def _ask(directory: Path, request: int, size: int) -> bytes:
 
 
 def _locate_in_sysfs(directory: Path) -> Path:
-    fsid = uuid.UUID(bytes=_ask(directory, _GET_FS_INFO, _FS_INFO_BYTES)[_FSID])
+    fsid = uuid.UUID(bytes=_read_ioctl(directory, _GET_FS_INFO, _FS_INFO_BYTES)[_FSID])
     return Path(f"/sys/fs/btrfs/{fsid}")
 
 
 def _list_devices(btrfs: Path) -> list[Path]:
-    """The directories in /sys of the file system's block devices."""
+    """Return the directories in /sys of the file system's block devices."""
     return list(_locate_in_sysfs(btrfs).glob("devices/*"))
 
 
 def bypass_page_cache(pool: Path) -> None:
-    """Have the pool's loop device write directly to its file, which no mount option asks for.
+    """Make the pool's loop device write directly to its file.  No mount option can ask for that.
 
     Commits get faster, and nothing is cached twice.  A disk that cannot do it works as before.
     """
@@ -207,7 +213,11 @@ def bypass_page_cache(pool: Path) -> None:
 
 
 def _count_disk_writes(pool: Path) -> int:
-    """A loop device completes nothing during a flush, so the disk below its file is asked."""
+    """Return how many writes the disk under the pool has completed.
+
+    For a pool in a file this is the disk below that file, because a loop device completes nothing
+    during a flush.
+    """
     place = pool.parent if locate_file(pool.parent).exists() else pool
     if is_btrfs(place):
         files = [device / "stat" for device in _list_devices(place)]
@@ -222,7 +232,10 @@ def _is_usable(place: Path) -> bool:
 
 
 def _inspect_and_refill(engine_root: Path) -> PoolInfo | None:
-    """`fstrim` makes the pool's file sparse, and before util-linux 2.38 no option keeps it off."""
+    """Inspect the pool, and reserve its file's blocks again if the file has become sparse.
+
+    `fstrim` makes the file sparse, and before util-linux 2.38 no mount option prevents that.
+    """
     info = inspect_pool(engine_root)
     file = locate_file(engine_root)
     if info and not info.problem and file.exists():
@@ -247,9 +260,9 @@ class BtrfsPool:
         return await asyncio.to_thread(_inspect_and_refill, Path(engine_root))
 
     async def probe(self, path: str, *, should_write: bool) -> str:
-        """See `Pool`.  In a process, since nothing ends a call that a frozen file system holds."""
+        """See `Pool`.  It uses a process, because a call to a frozen file system cannot be ended."""
         if not await asyncio.to_thread(_is_usable, Path(path)):
-            return ""  # containers may still write to a pool that was unmounted here
+            return ""  # Containers may still write to a pool that was unmounted here.
         # Removing what is absent fails on a read-only file system, and blocks on a frozen one.
         argv = ["rmdir", f"{path}/{_PROBE_FILE}.absent"]
         if should_write:
@@ -262,7 +275,7 @@ class BtrfsPool:
         """See `Pool`."""
         try:
             return await asyncio.to_thread(_count_disk_writes, Path(path))
-        except OSError:  # such as a file on ZFS or NFS
+        except OSError:  # No disk is known for a file on ZFS or NFS, for example.
             return 0
 
     async def scrub(self, path: str) -> Scrub:
@@ -270,10 +283,10 @@ class BtrfsPool:
         options = ("-B", "-f", "-c3", *await find_limit_options())
         with limit_scrub_speed(await asyncio.to_thread(_locate_in_sysfs, Path(path))):
             ended = await programs.run(("btrfs", "scrub", "start", *options, path))
-        if ended.status != _DAMAGED:
+        if ended.status != _SCRUB_DAMAGE_STATUS:
             _check(ended)
-        outcome = Scrub(at=time.time_ns(), has_found_damage=ended.status == _DAMAGED)
-        with contextlib.suppress(OSError):  # a full or read-only pool is reported as such
+        outcome = Scrub(at=time.time_ns(), has_found_damage=ended.status == _SCRUB_DAMAGE_STATUS)
+        with contextlib.suppress(OSError):  # A full or read-only pool is reported elsewhere.
             await asyncio.to_thread(
                 Path(path, _SCRUB_FILE).write_bytes, msgspec.json.encode(outcome)
             )
@@ -306,7 +319,7 @@ class BtrfsPool:
         await _create_subvolume(Path(tree))
 
     async def clone(self, snapshot: str, tree: str, volumes: Sequence[str]) -> None:
-        """See `Pool`.  Nothing else of another node's making stays where root would use it."""
+        """See `Pool`.  Anything but the volumes is deleted, because another node has made it."""
         partial = Path(tree + PARTIAL_SUFFIX)
         await self.delete(str(partial))
         await asyncio.to_thread(_make_directories, partial.parent)
@@ -329,7 +342,8 @@ class BtrfsPool:
         """See `Pool`."""
         former = Path(mountpoint).with_name("swarmd-replaced")
         await self.delete(str(former))
-        _exchange_for_link(Path(mountpoint), Path(path), former)  # no cancellation may overtake it
+        # This is not awaited, so that a cancellation cannot overtake it.
+        _exchange_for_link(Path(mountpoint), Path(path), former)
         await asyncio.to_thread(_sync_directory, former.parent)
         await self.delete(str(former))
 
@@ -347,20 +361,21 @@ class BtrfsPool:
                 f"a snapshot would leave out the subvolume {nested[0].partition(' path ')[2]}: "
                 "make it a plain directory"
             )
-        partial = await self._begin(snapshot)
+        partial = await self._create_partial(snapshot)
         await _btrfs("subvolume", "snapshot", "-r", tree, partial / SUBVOLUME)
         await asyncio.to_thread(partial.rename, snapshot)
         await asyncio.to_thread(_sync_directory, partial.parent)
 
     async def has_changed(self, tree: str, snapshot: str) -> bool:
         """See `Pool`.  Writes that are still in memory count only after a flush."""
-        paths = Path(tree), Path(snapshot) / SUBVOLUME
-        if await asyncio.to_thread(_differs, *paths):
+        live = Path(tree)
+        taken = Path(snapshot) / SUBVOLUME
+        if await asyncio.to_thread(_differs, live, taken):
             return True
         ended = await programs.run(("sync", "--file-system", tree))
-        return bool(ended.status) or await asyncio.to_thread(_differs, *paths)
+        return bool(ended.status) or await asyncio.to_thread(_differs, live, taken)
 
-    async def _begin(self, snapshot: str) -> Path:
+    async def _create_partial(self, snapshot: str) -> Path:
         partial = Path(snapshot + PARTIAL_SUFFIX)
         # `btrfs receive` finds a parent only below a mount of a subvolume.
         await _create_subvolume(partial.parent)
@@ -384,7 +399,7 @@ class BtrfsPool:
         reserve_bytes: int,
     ) -> None:
         """See `Pool`.  The stream is applied in a chroot, and can open no device that it makes."""
-        partial = await self._begin(snapshot)
+        partial = await self._create_partial(snapshot)
         is_full = False
         directory = str(partial.parent)
         # The free space counts a write only once it has reached the disk.
@@ -396,8 +411,9 @@ class BtrfsPool:
             usage = shutil.disk_usage(directory)
             grown_bytes = usage.total - before.total
             free = min(usage.free, before.free + grown_bytes - done_bytes)
-            if is_full := free < reserve_bytes:
-                raise ConnectionAbortedError  # a closed connection would still deliver its buffer
+            is_full = free < reserve_bytes
+            if is_full:
+                raise ConnectionAbortedError  # A closed connection would still deliver its buffer.
 
         argv = ("btrfs", "receive", "--chroot", "-e", "-m", directory, str(partial))
         try:
@@ -454,11 +470,14 @@ async def _create_subvolume(path: Path) -> None:
     if not await asyncio.to_thread(path.exists):
         await asyncio.to_thread(_make_directories, path.parent)
         await _btrfs("subvolume", "create", path)
-    await asyncio.to_thread(path.chmod, _DIRECTORY_MODE)  # whatever the umask
+    await asyncio.to_thread(path.chmod, _DIRECTORY_MODE)  # The umask must not affect the mode.
 
 
 async def _verify(partial: Path, volumes: Sequence[str]) -> None:
-    """`btrfs receive` makes a subvolume read-only once its stream has ended."""
+    """Raise ProgramError unless a complete snapshot with these volumes was received.
+
+    `btrfs receive` makes a subvolume read-only once its stream has ended.
+    """
     subvolume = partial / SUBVOLUME
     is_alone = await asyncio.to_thread(_list_entries, partial) == [subvolume]
     if not (is_alone and _is_subvolume(subvolume)):
@@ -492,7 +511,7 @@ def _list_entries(directory: Path) -> list[Path]:
 
 
 def _list_subvolumes(path: Path) -> list[Path]:
-    """Those at the path and up to two levels below it, innermost first."""
+    """Return the subvolumes at the path and up to two levels below it, innermost first."""
     entries = _list_entries(path)
     below = [inner for entry in entries for inner in _list_entries(entry)]
     return list(filter(_is_subvolume, (*below, *entries, path)))
@@ -511,7 +530,7 @@ def _list_strays(tree: Path, volumes: Sequence[str]) -> list[Path]:
 
 
 def _make_directories(directory: Path) -> None:
-    """One of the pool's top level, and on the engine's own disk the pool itself."""
+    """Create a top-level directory of the pool, and the pool's own if it is on the engine's disk."""
     if not _is_usable(directory.parent if directory.parent.exists() else directory.parents[1]):
         raise ProgramError(f"the pool is not mounted: run `mount {directory.parent}`")
     for path in (directory.parent, directory):
@@ -520,7 +539,10 @@ def _make_directories(directory: Path) -> None:
 
 
 def _add_volume(path: Path, volume_id: str) -> bool:
-    """Returns whether it is new.  An engine that remaps users gives volumes to its own root."""
+    """Create a volume's directory, and return whether it is new.
+
+    If the engine remaps users, the directory belongs to the remapped root.
+    """
     if path.exists():
         return False
     remapped = re.fullmatch(r"([0-9]+)\.([0-9]+)", path.parents[4].name)
@@ -542,7 +564,10 @@ def _set_volume_id(path: Path, volume_id: str) -> None:
 
 
 def _exchange_for_link(mountpoint: Path, path: Path, former: Path) -> None:
-    """The link is relative, so that it survives a move of the engine's data directory."""
+    """Atomically replace the mount point by a link to `path`, and move it to `former`.
+
+    The link is relative, so that it survives a move of the engine's data directory.
+    """
     text = os.path.relpath(path, mountpoint.parent)
     if (
         not resolve_link(str(mountpoint), text)

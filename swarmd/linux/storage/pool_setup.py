@@ -38,13 +38,13 @@ from swarmd.model.storage.saves import KEPT_DAYS
 
 FSTAB = Path("/etc/fstab")
 MIN_BYTES = 1 << 30
-#: What a file of a given size leaves free on the engine's disk.
+#: The space that a pool's file must leave free on the engine's disk.
 _RESERVE_BYTES = 1 << 30
 #: The pool's writes wait during an allocation, so a large one is made in parts.
 _ALLOCATION_BYTES = 1 << 30
-#: A host boots without its pool, and its engine starts after it.
+#: The host boots even if the pool is missing, and the engine starts after the pool is mounted.
 _OPTIONS = "noatime,nofail,x-systemd.before=docker.service"
-#: A discard would make the file sparse, and a pool whose disk is full then stops.
+#: A discard would make the file sparse, and the pool would then fail when its disk is full.
 _FILE_OPTIONS = f"loop,nodiscard,X-fstrim.notrim,{_OPTIONS}"
 _DEVICE_OPTIONS = f"{_OPTIONS},x-systemd.device-timeout=20s"
 _SCRUB_END_TRIES = 20
@@ -58,7 +58,7 @@ def check_programs() -> None:
 
 
 def create_in_file(engine_root: Path, size_bytes: int, *, grows: bool = False) -> None:
-    """Make the pool of a new file, all of whose blocks are allocated."""
+    """Create the pool in a new file, all of whose blocks are allocated."""
     _check_absent(engine_root)
     if is_btrfs(engine_root):
         raise PreconditionError("the engine's disk is btrfs, and serves as the pool: nothing to do")
@@ -88,7 +88,7 @@ def _check_device(device: Path) -> None:
 
 
 def create_on_device(engine_root: Path, device: Path) -> None:
-    """Make the pool of an empty block device."""
+    """Create the pool on an empty block device."""
     _check_absent(engine_root)
     _check_device(device)
     _run("mkfs.btrfs", device)
@@ -100,7 +100,7 @@ def create_on_device(engine_root: Path, device: Path) -> None:
 
 
 def _check_kernel(*, needs_loop: bool) -> None:
-    with contextlib.suppress(ProgramError):  # it may be built in
+    with contextlib.suppress(ProgramError):  # btrfs may be built into the kernel.
         _run("modprobe", "btrfs")
     if "btrfs" not in Path("/proc/filesystems").read_text().split():
         raise PreconditionError("its kernel lacks btrfs: install that module")
@@ -112,9 +112,9 @@ class HostPoolMaker:
     """See `ports.pool.PoolMaker`."""
 
     def __init__(self) -> None:
-        #: A thread goes on when its caller is cancelled.
+        #: This lock is for threads, because a thread keeps running when its caller is cancelled.
         self._lock = threading.Lock()
-        #: A pool that hangs must not hold a thread for each caller.
+        #: Callers wait here, so that a pool that hangs does not hold a thread for each of them.
         self._growing = asyncio.Lock()
 
     async def check(self, engine_root: str, device: str) -> int:
@@ -162,24 +162,27 @@ def grow(engine_root: Path, size_bytes: int | None) -> None:
             if size_bytes is None
             else "this pool is on a device: enlarge that, and run this command without --size"
         )
-    if size_bytes is not None and size_bytes < (present := file.stat().st_size):
-        raise InvalidArgumentError(f"the pool has {size_text(present)}: it cannot shrink")
+    if size_bytes is not None:
+        present = file.stat().st_size
+        if size_bytes < present:
+            raise InvalidArgumentError(f"the pool has {size_text(present)}: it cannot shrink")
     _enlarge(engine_root, size_bytes)
 
 
 def _enlarge(engine_root: Path, size_bytes: int | None) -> None:
-    """The file grows first, then its loop device, then btrfs.  So the pool is sound after each step."""
+    """Grow the file, then its loop device, then btrfs, so that the pool is sound after each step."""
     path = engine_root / POOL_NAME
     file = locate_file(engine_root)
-    if not path.is_mount():  # the engine's disk may be btrfs too
+    if not path.is_mount():  # Otherwise this could resize the engine's own btrfs disk.
         raise PreconditionError(f"the pool is not mounted: run `mount {path}`")
     if size_bytes is None:
         _run("btrfs", "filesystem", "resize", "max", path)
         return
     note = locate_growth_note(engine_root)
     with file.open("rb") as opened:
-        fcntl.flock(opened, fcntl.LOCK_EX)  # the daemon and a command may both be here
-        if (added_bytes := size_bytes - file.stat().st_size) > 0:
+        fcntl.flock(opened, fcntl.LOCK_EX)  # The daemon and a command may do this at once.
+        added_bytes = size_bytes - file.stat().st_size
+        if added_bytes > 0:
             _check_room(engine_root, added_bytes)
             _extend(file, size_bytes, note)
         devices = _run("losetup", "--noheadings", "--output=NAME", "--associated", file)
@@ -197,7 +200,7 @@ def _write_note(note: Path, size_bytes: int) -> None:
 
 
 def _extend(file: Path, size_bytes: int, note: Path) -> None:
-    """A failed allocation keeps what it has got, which may be the whole disk: give that back."""
+    """Extend the file.  Shrink it back after a failed allocation, which may have filled the disk."""
     present = file.stat().st_size
     _write_note(note, size_bytes)
     try:
@@ -205,7 +208,7 @@ def _extend(file: Path, size_bytes: int, note: Path) -> None:
             allocate(file, min(start + _ALLOCATION_BYTES, size_bytes), start)
     except OSError:
         os.truncate(file, present)
-        _write_note(note, present)  # an earlier growth may still be unfinished
+        _write_note(note, present)  # An earlier growth may still be unfinished.
         raise
 
 
@@ -247,8 +250,8 @@ def remove(engine_root: Path, *, is_in_swarm: bool = True) -> None:
 
 
 def _unmount(path: Path) -> None:
-    """A scrub keeps the pool busy, and its program does so for a moment after it is cancelled."""
-    with contextlib.suppress(ProgramError):  # none runs
+    """Cancel any scrub, and unmount the pool.  A cancelled scrub keeps it busy for a moment."""
+    with contextlib.suppress(ProgramError):  # Cancelling fails if no scrub runs.
         _run("btrfs", "scrub", "cancel", path)
         for _ in range(_SCRUB_END_TRIES):
             with contextlib.suppress(ProgramError):
@@ -268,18 +271,18 @@ def _read_links(engine_root: Path) -> dict[str, Path]:
 
 
 def list_volumes(engine_root: Path) -> list[str]:
-    """The engine's volumes that are in the pool."""
+    """Return the names of the engine's volumes that are in the pool."""
     return sorted(_read_links(engine_root))
 
 
 def list_orphans(engine_root: Path) -> list[Path]:
-    """The files of volumes that were removed while the pool was not mounted."""
+    """Return the directories of volumes that were removed while the pool was not mounted."""
     paths = (engine_root / POOL_NAME / LIVE).glob("*/*/_data")
     return sorted(set(paths) - set(_read_links(engine_root).values()))
 
 
 def list_snapshot_slots(engine_root: Path) -> list[str]:
-    """The slots of which the pool has snapshots."""
+    """Return the slots of which the pool has snapshots."""
     return sorted({path.parent.name for path in (engine_root / POOL_NAME / SNAPSHOTS).glob("*/*")})
 
 
@@ -306,7 +309,7 @@ def _check_room(directory: Path, size_bytes: int) -> None:
 
 
 def _mount(engine_root: Path, source: str, options: str, device: Path | None = None) -> None:
-    """`device` is for a source that udev has not named yet."""
+    """Mount the pool and add it to fstab.  Pass `device` if udev may not know `source` yet."""
     path = engine_root / POOL_NAME
     with contextlib.ExitStack() as undo:
         path.mkdir(exist_ok=True)

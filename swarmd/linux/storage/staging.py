@@ -22,7 +22,10 @@ _PRIVATE = 0o700
 
 @contextlib.contextmanager
 def _pin(path: Path, start: Path = Path("/")) -> Iterator[Path]:
-    """A path that stays with the directory which is at `path` below `start` now."""
+    """Open the directory at `path` below `start`, and yield a path through its descriptor.
+
+    That path keeps leading to the same directory, even if the directory is renamed or replaced.
+    """
     descriptor = os.open(start, os.O_RDONLY | os.O_DIRECTORY)
     try:
         for part in path.relative_to(path.anchor).parts:
@@ -40,7 +43,7 @@ def _pin(path: Path, start: Path = Path("/")) -> Iterator[Path]:
 
 
 def _locate_area(root: Path) -> Path:
-    """The staging area.  A rename crosses no mount, so a mount point has it inside."""
+    """Return the staging area: beside `root`, or inside a mount point, as renames cross no mount."""
     is_mounted = root in list_mounts(root.parent) or (root.is_dir() and root.is_mount())
     return (root if is_mounted else root.parent) / f".{root.name}.swarmd-incoming"
 
@@ -66,8 +69,9 @@ def create(root: str, name: str) -> None:
 
 
 def _check_renames(area: Path, root: Path) -> None:
-    """A folder with a project quota lets files be renamed out, but not in."""
-    (probe := area / ".swarmd-probe").mkdir()
+    """Check that files can be renamed into `root`, which a project quota forbids."""
+    probe = area / ".swarmd-probe"
+    probe.mkdir()
     with _pin(root) as folder:
         try:
             probe.rename(folder / probe.name).rmdir()
@@ -80,7 +84,8 @@ def _check_renames(area: Path, root: Path) -> None:
 @contextlib.contextmanager
 def open_staged(root: str, name: str) -> Iterator[str]:
     """See `VolumeFiles.open_staged`."""
-    with _pin(area := _locate_area(Path(root))) as pinned, _pin(Path(name), pinned) as staged:
+    area = _locate_area(Path(root))
+    with _pin(area) as pinned, _pin(Path(name), pinned) as staged:
         _check_private(pinned, area)
         yield str(staged)
 
@@ -124,22 +129,27 @@ def _replace_entries(target: Path, staged: Path, kept: Path, area: Path) -> None
         (parent / target.name).mkdir(exist_ok=True)
     with _pin(target) as folder, contextlib.ExitStack() as stack:
         renames = []
-        if old := set(os.listdir(folder)) - {area.name if area.parent == target else ""}:
-            (stack.enter_context(_pin(kept.parent)) / kept.name).mkdir(_PRIVATE)
-            _check_private(aside := stack.enter_context(_pin(kept)), kept)
+        old_names = set(os.listdir(folder))
+        if area.parent == target:
+            old_names.discard(area.name)
+        if old_names:
+            kept_parent = stack.enter_context(_pin(kept.parent))
+            (kept_parent / kept.name).mkdir(_PRIVATE)
+            aside = stack.enter_context(_pin(kept))
+            _check_private(aside, kept)
             if kept.parent == target.parent:
                 _copy_access(folder, aside)
-            renames = _pair(old, folder, aside)
-        _rename_all(renames + _pair(os.listdir(staged), staged, folder))
+            renames = _list_renames(old_names, folder, aside)
+        _rename_all(renames + _list_renames(os.listdir(staged), staged, folder))
         _copy_access(staged, folder)
 
 
-def _pair(names: Iterable[str], source: Path, target: Path) -> list[tuple[str, str]]:
+def _list_renames(names: Iterable[str], source: Path, target: Path) -> list[tuple[str, str]]:
     return [(f"{source}/{name}", f"{target}/{name}") for name in names]
 
 
 def _rename_all(renames: Sequence[tuple[Path | str, Path | str]]) -> None:
-    """All or none: a database would take a folder that is left empty for a new one."""
+    """Rename all or none, because a database would take a folder that is left empty for a new one."""
     with contextlib.ExitStack() as undo:
         for old, new in renames:
             os.rename(old, new)

@@ -12,17 +12,32 @@ from swarmd.linux.confinement import OldKernel
 from swarmd.ports.volumes import ARCHIVED_ATTRIBUTES
 
 _COMMON = (
-    *("tar", "--file=-", "--numeric-owner", "--blocking-factor=128", "--xattrs"),
+    "tar",
+    "--file=-",
+    "--numeric-owner",
+    "--blocking-factor=128",
+    "--xattrs",
     *(f"--xattrs-include={prefix}*" for prefix in ARCHIVED_ATTRIBUTES),
 )
 _PACK = (
-    *(*_COMMON, "--create", "--format=posix", "--sparse"),
-    *("--pax-option=delete=atime,delete=ctime", "--warning=no-file-ignored", "."),
+    *_COMMON,
+    "--create",
+    "--format=posix",
+    "--sparse",
+    "--pax-option=delete=atime,delete=ctime",
+    "--warning=no-file-ignored",
+    ".",
 )
 _UNPACK = (
-    *(*_COMMON, "--extract", "--same-owner", "--same-permissions", "--read-full-records"),
-    # It reads to the end of its input, and not just to the first end of an archive.
-    *("--ignore-zeros", "--warning=no-timestamp", "--warning=no-unknown-keyword"),
+    *_COMMON,
+    "--extract",
+    "--same-owner",
+    "--same-permissions",
+    "--read-full-records",
+    # Read to the end of the input, and not just to the first end of an archive.
+    "--ignore-zeros",
+    "--warning=no-timestamp",
+    "--warning=no-unknown-keyword",
     "--block-number",
 )
 #: Empties the target of each symbolic link, which the kernel then refuses to create.  So an empty
@@ -34,7 +49,7 @@ _END_OF_ARCHIVE = b"block %d: ** Block of NULs **"
 _BLOCK_BYTES = 512
 _FILES_CHANGED = 1
 _CHUNK_BYTES = 256 << 10
-#: How tar complains of `..`, of an absolute path, and of a path through a link.
+#: The phrases in tar's errors about `..`, an absolute path, and a path through a link.
 _ESCAPES = ("contains '..'", "Removing leading", "Not a directory", "symbolic links")
 
 
@@ -52,13 +67,15 @@ async def unpack(path: str, chunks: AsyncIterator[bytes]) -> None:
     """See `VolumeFiles.unpack`."""
     size = 0
     last_lines = deque[bytes](maxlen=2)
-    argv, old_kernel = (
-        (_UNPACK, OldKernel.REFUSE)
-        if await programs.can_refuse_links(path)
-        else (_UNPACK_WITHOUT_LINKS, OldKernel.RUN)
-    )
+    argv: tuple[str, ...]
+    if await programs.can_refuse_links(path):
+        argv = _UNPACK
+        old_kernel = OldKernel.REFUSE
+    else:
+        argv = _UNPACK_WITHOUT_LINKS
+        old_kernel = OldKernel.RUN
     async with _start(path, argv, last_lines.append, old_kernel) as (pipe, running):
-        with contextlib.suppress(ConnectionError):  # tar has ended, and says why
+        with contextlib.suppress(ConnectionError):  # If tar has ended early, its errors say why.
             async for chunk in chunks:
                 await asyncio.get_running_loop().sock_sendall(pipe, chunk)
                 size += len(chunk)
@@ -97,9 +114,9 @@ async def _start(
     on_line: Callable[[bytes], None] | None = None,
     old_kernel: OldKernel = OldKernel.REFUSE,
 ) -> AsyncIterator[tuple[socket.socket, Awaitable[programs.Ended]]]:
-    """A socket to tar's input and output, and its outcome.  It has ended when the block is left.
+    """Start tar, and yield a socket to its input and output, and an awaitable for its outcome.
 
-    With `on_line`, the output goes there instead.
+    With `on_line`, the output goes there instead.  tar has ended once the block is left.
     """
     ours, theirs = socket.socketpair()
 

@@ -1,4 +1,4 @@
-"""The Tree port.  Each part of a path is opened from the one before, so no planted link leads out."""
+"""The Tree port.  It opens each part of a path from the one before, so no link leads outside."""
 
 import contextlib
 import ctypes
@@ -18,7 +18,7 @@ from swarmd.ports.trees import ROOT, Entry, EntryKind, Tree
 
 T = TypeVar("T")
 
-#: Beside a volume's files.  It also shows that the volume has been filled.
+#: This folder lies beside a volume's files.  Its presence also shows that the volume was filled.
 _STAGING = "swarmd-staging"
 _CHUNK_BYTES = 1 << 20
 _SELINUX_LABEL = "security.selinux"
@@ -30,7 +30,7 @@ def run_with_trees(paths: Sequence[str], work: Callable[..., T]) -> T:
     with contextlib.ExitStack() as stack:
         trees = {}
         for path in sorted(paths):
-            # A container could lock the volume's own directory.
+            # Lock the parent, because a container could lock the volume's own directory.
             lock = os.open(Path(path).parent, os.O_RDONLY | os.O_DIRECTORY)
             stack.callback(os.close, lock)
             fcntl.flock(lock, fcntl.LOCK_EX)
@@ -48,7 +48,7 @@ class _HostTree:
 
     @contextlib.contextmanager
     def _pin(self, path: str) -> Iterator[Path]:
-        """A path that stays with what is there now, even if that is a link or is replaced."""
+        """Yield a path that leads to the entry now at `path`, even if that is a link or is replaced."""
         descriptor = os.open(self._root, os.O_PATH | os.O_NOFOLLOW)
         try:
             for part in _split(path):
@@ -61,7 +61,7 @@ class _HostTree:
 
     @contextlib.contextmanager
     def locate(self, path: str) -> Iterator[Path]:
-        """A path in the pinned parent, for calls that do not follow their last part."""
+        """Yield a path in the pinned parent, for calls that do not follow a link in the last part."""
         *parents, name = _split(path)
         with self._pin("/".join([*parents, "."])) as parent:
             yield parent / name
@@ -167,7 +167,7 @@ class _HostTree:
         sync_file_system(self._descriptor)
 
     def discard_staged(self) -> None:
-        """Also what a crash has left."""
+        """Delete the staged files, including those that a crash has left."""
         if self._staging.exists() and any(self._staging.iterdir()):
             shutil.rmtree(self._staging)
             self._staging.mkdir(mode=0o700)
@@ -192,7 +192,11 @@ def _set_access(path: Path, entry: Entry) -> None:
 
 
 def _copy_label(source: Path, target: Path) -> None:
-    """A file keeps the SELinux label of where it was made.  The engine relabels only at a start."""
+    """Copy the SELinux label of `source` to `target`.
+
+    A file keeps the label of the folder where it was created, and the engine relabels files only
+    when a container starts.
+    """
     try:
         os.setxattr(target, _SELINUX_LABEL, os.getxattr(source, _SELINUX_LABEL))
     except OSError as error:

@@ -159,7 +159,7 @@ def open_sockets():
 
 @pytest.mark.parametrize("room", [0, 1])
 def test_one_socket_serves_a_namespace_and_is_closed_later_if_there_is_room(monkeypatch, room):
-    monkeypatch.setattr("swarmd.linux.firewall.nft_sockets._MOST_LINGERING", room)
+    monkeypatch.setattr("swarmd.linux.firewall.nft_sockets._MAX_IDLE_SOCKETS", room)
     first, change = CHANGES["addresses"]
     may_close = threading.Event()
     monkeypatch.setattr("swarmd.linux.firewall.nft_sockets.select", lambda *_: may_close.wait())

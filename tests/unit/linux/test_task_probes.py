@@ -36,7 +36,9 @@ def request(port: int, scheme: str = "http", timeout_s: float = 60) -> ProbeRequ
 @pytest.fixture
 def here(monkeypatch: pytest.MonkeyPatch) -> None:
     kind = socket.SOCK_STREAM | socket.SOCK_NONBLOCK
-    monkeypatch.setattr(task_probes, "_socket_in", lambda _: socket.socket(socket.AF_INET, kind))
+    monkeypatch.setattr(
+        task_probes, "_open_socket_inside", lambda _: socket.socket(socket.AF_INET, kind)
+    )
 
 
 @pytest.mark.usefixtures("here")
