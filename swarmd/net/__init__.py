@@ -13,5 +13,7 @@
     https              the Signers port: requests to external CAs
     addresses          "host:port" to its parts and back (pure)
 
-Nothing here knows what the frames mean.
+The invariant is that each resource which a peer can take has a limit.  `frames` limits the size of
+a frame, `serve` the open calls, `rpc` the unread items of a stream, and `connection_limits` the
+connections.  Nothing here knows what the payloads mean.
 """

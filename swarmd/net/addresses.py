@@ -1,4 +1,4 @@
-"""Addresses: "10.0.0.1:2377", "[fd00::1]:2377"; and URLs as they may be shown."""
+"""Parses and formats addresses such as "10.0.0.1:2377" and "[fd00::1]:2377", and redacts URLs."""
 
 import ipaddress
 
@@ -7,7 +7,7 @@ from swarmd.ports import Address
 
 
 def split_address(address: Address) -> tuple[str, int]:
-    """(host, port) without the brackets.  Raises InvalidArgumentError."""
+    """Return the host, without brackets, and the port.  Raises InvalidArgumentError."""
     host, colon, port = address.rpartition(":")
     if not colon or not port.isdecimal() or int(port) > 65535:
         raise InvalidArgumentError(f'"{address}" is not an address: write HOST:PORT')
@@ -19,7 +19,7 @@ def split_address(address: Address) -> tuple[str, int]:
 
 
 def ip_in(address: str) -> str:
-    """The IP address in a "host:port" that another node sent; empty if there is none, or it has a zone."""
+    """Return the IP address in a peer's "host:port", or "" if it is invalid or has an IPv6 zone."""
     try:
         host = str(ipaddress.ip_address(split_address(Address(address))[0]))
     except (InvalidArgumentError, ValueError):
@@ -33,7 +33,7 @@ def join_address(host: str, port: int) -> Address:
 
 
 def printable_url(url: str) -> str:
-    """The URL without its user name and password."""
-    scheme, mark, rest = url.partition("://")
-    place, slash, path = rest.partition("/")
-    return f"{scheme}{mark}{place.rpartition('@')[2]}{slash}{path}"
+    """Return the URL without its user name and password."""
+    scheme, separator, rest = url.partition("://")
+    authority, slash, path = rest.partition("/")
+    return f"{scheme}{separator}{authority.rpartition('@')[2]}{slash}{path}"

@@ -3,8 +3,8 @@
     async with RpcConnection(connection) as rpc:
         answer = await rpc.call("node.heartbeat", payload, timeout_s=5)
 
-One task reads the connection and hands answers out; it lives as long as the `async with` (or
-`run()`, for an owner that has a TaskGroup of its own).  When the connection ends every open call
+One task reads the connection and delivers the answers.  It lives as long as the `async with` block,
+or as `run()` for an owner that has its own TaskGroup.  When the connection ends, every open call
 fails, and so does every later one.
 """
 
@@ -29,7 +29,7 @@ from swarmd.net.rpc import (
 )
 from swarmd.ports import Connection, Peer, Seconds
 
-#: How a call ends: an answer, or why there will be none.
+#: How a call ends: with an answer, or with the reason why there will be none.
 Outcome = Reply | Error | str
 
 
@@ -39,11 +39,11 @@ class RpcConnection:
     def __init__(self, connection: Connection) -> None:
         self._connection = connection
         self._calls = Calls()
-        #: id → who waits for the outcome
+        #: The future of each open call, by the call's id.
         self._waiting: dict[int, asyncio.Future[Outcome]] = {}
-        #: id → what a stream's reader has not taken yet
+        #: The unread items of each open stream, by the call's id.
         self._streams: dict[int, _Stream] = {}
-        #: why nothing can be called any more
+        #: Why the connection has ended, or None while it is open.
         self._ended: str | None = None
         self._reader: asyncio.Task[None] | None = None
         self._is_retired = False
@@ -55,7 +55,7 @@ class RpcConnection:
 
     @property
     def is_open(self) -> bool:
-        """False once the connection has ended: another is needed."""
+        """Whether calls can still be made.  Once the connection has ended, a new one is needed."""
         return self._ended is None
 
     async def __aenter__(self) -> Self:
@@ -82,7 +82,7 @@ class RpcConnection:
             while True:
                 answer = decode_answer(await self._connection.receive())
                 if self._calls.answered(answer):
-                    self._hand_out(answer)
+                    self._deliver(answer)
         except (ConnectionError, WireError) as error:
             reason = str(error)
         finally:
@@ -130,7 +130,7 @@ class RpcConnection:
             case Error():
                 raise raised_by(outcome, is_from_manager=self.peer.role == "manager")
             case reason:
-                raise _no_answer(method, reason, is_write=is_write)
+                raise _make_no_answer_error(method, reason, is_write=is_write)
 
     async def stream(self, method: str, payload: bytes) -> AsyncGenerator[bytes, None]:
         """Yield a stream's items until its handler ends.  Raises its error, or UnavailableError.
@@ -156,13 +156,13 @@ class RpcConnection:
             case Error():
                 raise raised_by(item, is_from_manager=self.peer.role == "manager")
             case reason:
-                raise _no_answer(method, reason, is_write=False)
+                raise _make_no_answer_error(method, reason, is_write=False)
 
     def _check_open(self) -> None:
         if self._ended is not None:
             raise UnavailableError(self._ended)
 
-    def _hand_out(self, answer: Answer) -> None:
+    def _deliver(self, answer: Answer) -> None:
         waiter = self._waiting.get(answer.id)
         stream = self._streams.get(answer.id)
         match answer:
@@ -200,33 +200,33 @@ class RpcConnection:
 
 
 class _Stream:
-    """What came for one stream and was not read yet; bounded by the credit that was given."""
+    """The unread items of one stream, which are bounded by the credit that was granted."""
 
     def __init__(self) -> None:
         self._items: deque[bytes] = deque()
-        #: how it ended: well, with the handler's error, or for a reason that is no answer
+        #: How the stream ended: normally, with the handler's error, or with a local reason.
         self._ended: End | Error | str | None = None
-        self._news = asyncio.Event()
+        self._changed = asyncio.Event()
 
     def add(self, item: bytes) -> None:
         self._items.append(item)
-        self._news.set()
+        self._changed.set()
 
     def end(self, how: End | Error | str) -> None:
         if self._ended is None:
             self._ended = how
-            self._news.set()
+            self._changed.set()
 
     async def next(self) -> bytes | End | Error | str:
-        """The next item, or how the stream ended."""
+        """Wait for the next item, and return it or how the stream ended."""
         while not self._items:
             if self._ended is not None:
                 return self._ended
-            self._news.clear()
-            await self._news.wait()
+            self._changed.clear()
+            await self._changed.wait()
         return self._items.popleft()
 
 
-def _no_answer(method: str, reason: str, *, is_write: bool) -> UnavailableError:
+def _make_no_answer_error(method: str, reason: str, *, is_write: bool) -> UnavailableError:
     kind = OutcomeUnknownError if is_write else UnavailableError
     return kind(f"no answer to {method}: {reason}")

@@ -22,6 +22,7 @@ class Limits(msgspec.Struct, frozen=True, kw_only=True):
 
     handshakes: int = 1024
     handshakes_of_address: int = 256
+    #: Strangers are peers without a certificate.
     strangers: int = 256
     strangers_of_address: int = 128
     of_node: int = 16
@@ -36,16 +37,20 @@ class Quota:
     def __init__(
         self, what: str, most_of_one: int, most: int | None = None, *, takes_all: bool = False
     ) -> None:
-        """With `most`, peers are addresses.  `takes_all` makes room even for the busiest one."""
-        #: in the plural, for the log
+        """Allow `most_of_one` connections per peer, and `most` in total.
+
+        If `most` is given, peers are IP addresses, and are also counted by network.  With
+        `takes_all`, a new connection always evicts an old one, even if its peer is the busiest.
+        """
+        #: What kind of connections these are, in the plural, for the log.
         self.what = what
         self._most_of_one = most_of_one
         self._most = most
         self._takes_all = takes_all
-        #: peer → its connections, oldest first
+        #: The connections of each peer, oldest first.
         self._entries: dict[str, list[QuotaEntry]] = {}
-        self._network: dict[str, str] = {}
-        self._of_network: Counter[str] = Counter()
+        self._network_by_peer: dict[str, str] = {}
+        self._count_by_network: Counter[str] = Counter()
         self._total = 0
 
     def is_full(self, who: str) -> bool:
@@ -53,55 +58,59 @@ class Quota:
         return self._total == self._most or len(self._entries.get(who, ())) >= self._most_of_one
 
     def enter(self, who: str, entry: "QuotaEntry") -> bool:
-        """Count a connection of `who`, perhaps in place of another; False if there is no room."""
+        """Count a connection of the peer `who`, perhaps evicting another.  Return False if refused."""
         network = who if self._most is None else network_of(who)
-        own = len(self._entries.get(who, ()))
-        if own >= self._most_of_one:
+        peer_count = len(self._entries.get(who, ()))
+        if peer_count >= self._most_of_one:
             if not self._takes_all:
                 return False
             self._entries[who][0].evict()
         elif self._total == self._most:
             busiest = max(self._entries, key=self._load)
-            alike = self._of_network[network] + (network != self._network[busiest])
-            if not self._takes_all and self._load(busiest) <= (alike, own + 1):
+            # Evict only from a peer that is busier than the newcomer would become.
+            network_count = self._count_by_network[network]
+            if network != self._network_by_peer[busiest]:
+                network_count += 1
+            if not self._takes_all and self._load(busiest) <= (network_count, peer_count + 1):
                 return False
             self._entries[busiest][0].evict()
         self._entries.setdefault(who, []).append(entry)
-        self._network[who] = network
-        self._of_network[network] += 1
+        self._network_by_peer[who] = network
+        self._count_by_network[network] += 1
         self._total += 1
         return True
 
     def _load(self, who: str) -> tuple[int, int]:
-        return self._of_network[self._network[who]], len(self._entries[who])
+        return self._count_by_network[self._network_by_peer[who]], len(self._entries[who])
 
     def leave(self, who: str, entry: "QuotaEntry") -> None:
         """Release a connection of `who`.  Call once for each successful `enter`."""
-        network = self._network[who]
+        network = self._network_by_peer[who]
         self._total -= 1
         self._entries[who].remove(entry)
-        self._of_network[network] -= 1
+        self._count_by_network[network] -= 1
         if not self._entries[who]:
-            del self._entries[who], self._network[who]
-        if not self._of_network[network]:
-            del self._of_network[network]
+            del self._entries[who], self._network_by_peer[who]
+        if not self._count_by_network[network]:
+            del self._count_by_network[network]
 
     def check(self) -> None:
         """Assert the invariant."""
-        assert self._total == self._of_network.total() == sum(map(len, self._entries.values()))
+        assert self._total == self._count_by_network.total()
+        assert self._total == sum(map(len, self._entries.values()))
         assert self._most is None or self._total <= self._most
         assert all(0 < len(entries) <= self._most_of_one for entries in self._entries.values())
 
 
 class QuotaEntry:
-    """Where one connection is counted: in one quota at a time.  `close` ends the connection."""
+    """Records the one quota in which a connection is counted.  `close` ends the connection."""
 
     def __init__(self, close: Callable[[], None]) -> None:
         self._close = close
         self._held: tuple[Quota, str] | None = None
 
     def take(self, quota: Quota, who: str) -> bool:
-        """Leave the current quota and enter `quota`; False if that is full."""
+        """Leave the current quota and enter `quota`.  Return False if that is full."""
         self.leave()
         if quota.enter(who, self):
             self._held = quota, who

@@ -1,8 +1,8 @@
-"""SSL contexts from Credentials, and a Peer from a verified certificate.
+"""Builds SSL contexts from Credentials, and a Peer from a verified certificate.
 
-Between nodes: TLS 1.3 alone, no session tickets (a resumed session would not show its certificate
-again), names checked by node and cluster id instead of host name.  `ssl` loads keys from files
-only; they go through a memory file, so that no key reaches a disk.
+Connections between nodes use only TLS 1.3, and no session tickets, because a resumed session would
+not show its certificate again.  Peers are checked by node and cluster id instead of by host name.
+`ssl` loads keys only from files, so they pass through a file in memory and never reach a disk.
 """
 
 import functools
@@ -14,7 +14,7 @@ from swarmd.linux.programs import in_memory
 from swarmd.ports import SINCE, Credentials, Peer, Timestamp
 
 _ROLES = {"swarm-manager": "manager", "swarm-worker": "worker"}
-_SECOND = 1_000_000_000
+_NS_PER_S = 1_000_000_000
 #: X509_V_FLAG_NO_CHECK_TIME of OpenSSL, for which `ssl` has no name.
 _NO_CHECK_TIME = ssl.VerifyFlags(0x200000)
 
@@ -22,32 +22,32 @@ _NO_CHECK_TIME = ssl.VerifyFlags(0x200000)
 # A certificate is renewed rarely, and an agent storm must not parse the same key 10,000 times.
 @functools.lru_cache(maxsize=16)
 def server_context(credentials: Credentials) -> ssl.SSLContext:
-    """Accepts clients without a certificate, and those with one of a trusted root.
+    """Return a context that accepts clients with a trusted certificate, or with none.
 
     Raises ssl.SSLError if certificate and key do not belong together.
     """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.num_tickets = 0
-    _furnish(context, credentials)
+    _configure(context, credentials)
     context.verify_mode = ssl.CERT_OPTIONAL if credentials.trusted else ssl.CERT_NONE
     return context
 
 
 @functools.lru_cache(maxsize=16)
 def client_context(credentials: Credentials) -> ssl.SSLContext:
-    """Verifies the server against the trusted roots; without roots it takes any, unverified."""
+    """Return a context that verifies the server against the trusted roots, if there are any."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
-    _furnish(context, credentials)
+    _configure(context, credentials)
     context.verify_mode = ssl.CERT_REQUIRED if credentials.trusted else ssl.CERT_NONE
     return context
 
 
 @functools.lru_cache(maxsize=4)
 def web_context(credentials: Credentials) -> ssl.SSLContext:
-    """A context for HTTPS, which verifies the server's host name and its chain to a trusted root."""
+    """Return a context for HTTPS, which verifies the server's host name and its chain of trust."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    _furnish(context, credentials)
+    _configure(context, credentials)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     context.verify_flags &= ~_NO_CHECK_TIME
     return context
@@ -55,25 +55,26 @@ def web_context(credentials: Credentials) -> ssl.SSLContext:
 
 @functools.cache
 def public_context() -> ssl.SSLContext:
-    """A context for HTTPS that trusts the host's CAs.  The first call blocks while it reads them."""
+    """Return a context for HTTPS that trusts the host's CAs.  The first call blocks to read them."""
     return ssl.create_default_context()
 
 
 def api_context(default: Credentials, named: Mapping[str, Credentials]) -> ssl.SSLContext:
-    """A server's context that shows one of `named` to a client that asks for it by name.
+    """Return a server's context that presents one of `named` to a client that asks for it by SNI.
 
-    `trusted` are the clients' own certificates.  A client without one is accepted too.
+    The credentials' `trusted` certificates are the clients' own.  A client without a certificate is
+    accepted too.
     """
 
-    def made(credentials: Credentials) -> ssl.SSLContext:
+    def make_context(credentials: Credentials) -> ssl.SSLContext:
         context = server_context.__wrapped__(credentials)
         context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
         context.minimum_version = ssl.TLSVersion.TLSv1_2  # docker-py 5 speaks nothing newer
         context.options |= ssl.OP_NO_TICKET | ssl.OP_NO_RENEGOTIATION
         return context
 
-    context = made(default)
-    others = {name: made(item) for name, item in named.items()}
+    context = make_context(default)
+    others = {name: make_context(item) for name, item in named.items()}
 
     def choose(connection: ssl.SSLObject | ssl.SSLSocket, name: str | None, _: object) -> None:
         if name in others:
@@ -84,34 +85,34 @@ def api_context(default: Credentials, named: Mapping[str, Credentials]) -> ssl.S
 
 
 def peer_of(connection: ssl.SSLObject | None, host: str) -> Peer:
-    """Who is at the other end; only `host` is known if its certificate was not verified."""
-    found = connection.getpeercert() if connection is not None else None
-    if not found:
+    """Return the peer's identity.  Only `host` is known if its certificate was not verified."""
+    certificate = connection.getpeercert() if connection is not None else None
+    if not certificate:
         return Peer(host=host)
     # Typeshed knows the values as a union of everything that any field may be.
-    parts = chain.from_iterable(_parts(found["subject"]))  # a part may have several names
+    parts = chain.from_iterable(_parts(certificate["subject"]))  # A part may have several names.
     subject = {str(name): str(value) for name, value in parts}
     return Peer(
         node_id=subject.get("commonName", ""),
         role=_ROLES.get(subject.get("organizationalUnitName", ""), ""),
         cluster_id=subject.get("organizationName", ""),
-        serial=format(int(str(found["serialNumber"]), 16), "x"),
-        expires_at=_moment(found["notAfter"]),
-        valid_from=_since(found) or _moment(found["notBefore"]),
+        serial=format(int(str(certificate["serialNumber"]), 16), "x"),
+        expires_at=_parse_time(certificate["notAfter"]),
+        valid_from=_read_since(certificate) or _parse_time(certificate["notBefore"]),
         host=host,
     )
 
 
-def _since(found: Mapping[str, object]) -> Timestamp:
-    """What a certificate of an external CA says among its names; 0 = nothing."""
-    names = found.get("subjectAltName") or ()
+def _read_since(certificate: Mapping[str, object]) -> Timestamp:
+    """Return the start time that an external CA's certificate has among its names, or 0."""
+    names = certificate.get("subjectAltName") or ()
     assert isinstance(names, tuple)
     texts = [str(name).removeprefix(SINCE) for _, name in names if str(name).startswith(SINCE)]
-    return int(texts[0]) * _SECOND if texts and texts[0].isdecimal() else 0
+    return int(texts[0]) * _NS_PER_S if texts and texts[0].isdecimal() else 0
 
 
-def _moment(text: object) -> Timestamp:
-    return int(ssl.cert_time_to_seconds(str(text))) * _SECOND
+def _parse_time(text: object) -> Timestamp:
+    return int(ssl.cert_time_to_seconds(str(text))) * _NS_PER_S
 
 
 def _parts(names: object) -> tuple[tuple[tuple[str, str], ...], ...]:
@@ -119,18 +120,18 @@ def _parts(names: object) -> tuple[tuple[tuple[str, str], ...], ...]:
     return names
 
 
-def _furnish(context: ssl.SSLContext, credentials: Credentials) -> None:
+def _configure(context: ssl.SSLContext, credentials: Credentials) -> None:
     context.minimum_version = ssl.TLSVersion.TLSv1_3
-    # A root that a user made with `openssl req -x509` says less than strict verification asks for.
+    # A root that a user made with `openssl req -x509` lacks fields that strict mode requires.
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
-    # Who judges the peer looks at the clock (`ca.authorize`): one that comes late may get another.
+    # Expiry is checked by `ca.authorize` instead, so that an expired peer can still renew.
     context.verify_flags |= _NO_CHECK_TIME
     if credentials.trusted:
         context.load_verify_locations(cadata=credentials.trusted)
     if credentials.certificate:
-        _load(context, f"{credentials.certificate}\n{credentials.key}")
+        _load_chain(context, f"{credentials.certificate}\n{credentials.key}")
 
 
-def _load(context: ssl.SSLContext, chain: str) -> None:
+def _load_chain(context: ssl.SSLContext, chain: str) -> None:
     with in_memory(chain.encode()) as file:
         context.load_cert_chain(f"/proc/self/fd/{file.fileno()}")

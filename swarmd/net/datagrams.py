@@ -1,4 +1,4 @@
-"""The Datagrams port of production: one bound UDP socket."""
+"""The production Datagrams port: one bound UDP socket."""
 
 import asyncio
 import logging
@@ -39,7 +39,7 @@ class UDPDatagrams(asyncio.DatagramProtocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """The socket is ready: keep its transport."""
-        # uvloop's UDP transport is none of asyncio's classes.
+        # uvloop's UDP transport does not subclass asyncio's.
         self._transport = cast("asyncio.DatagramTransport", transport)
 
     def datagram_received(self, data: bytes, addr: tuple[str, int]) -> None:

@@ -1,4 +1,4 @@
-"""The Signers port of production: HTTPS with certificates at both ends."""
+"""The production Signers port: HTTPS with certificates at both ends."""
 
 import asyncio
 import ssl
@@ -15,15 +15,15 @@ from swarmd.ports import Credentials, Seconds
 #: Source: swarmkit ca/external.go.
 ANSWER_S: Seconds = 5.0
 MOST_BYTES = 256 << 10
-_PORT = 443
+_HTTPS_PORT = 443
 
 
 class HTTPSigners:
     """Sends signing requests to external CAs over HTTPS."""
 
     async def ask(self, url: str, body: bytes, shown: Credentials) -> bytes:
-        """As `Signers.ask`."""
-        _place(url)
+        """See `Signers.ask`."""
+        _parse_url(url)
         timeout = aiohttp.ClientTimeout(total=ANSWER_S)
         headers = {"Content-Type": "application/json"}
         try:
@@ -36,33 +36,33 @@ class HTTPSigners:
                 text = await up_to(MOST_BYTES, answer.content.iter_any())
         except (aiohttp.ClientError, OSError, ValueError) as error:
             raise UnavailableError(
-                f"the external CA at {printable_url(url)} did not sign: {_words(error)}"
+                f"the external CA at {printable_url(url)} did not sign: {_describe_error(error)}"
             ) from error
         if answer.status != 200:
-            said = text[:200].decode(errors="replace")
+            excerpt = text[:200].decode(errors="replace")
             raise UnavailableError(
-                f"the external CA at {printable_url(url)} did not sign: it answered {answer.status} {said}"
+                f"the external CA at {printable_url(url)} did not sign: it answered {answer.status} {excerpt}"
             )
         return text
 
     async def reach(self, url: str, shown: Credentials) -> None:
-        """As `Signers.reach`."""
-        host, port = _place(url)
+        """See `Signers.reach`."""
+        host, port = _parse_url(url)
         try:
             async with asyncio.timeout(ANSWER_S):
                 _, writer = await asyncio.open_connection(host, port, ssl=web_context(shown))
         except (OSError, ValueError) as error:
             raise UnavailableError(
-                f"the external CA at {printable_url(url)} cannot be reached: {_words(error)}"
+                f"the external CA at {printable_url(url)} cannot be reached: {_describe_error(error)}"
             ) from error
         writer.close()
 
 
-def _place(url: str) -> tuple[str, int]:
-    """(host, port).  Raises UnavailableError unless it is a URL of HTTPS."""
+def _parse_url(url: str) -> tuple[str, int]:
+    """Return the host and port.  Raises UnavailableError unless it is a valid HTTPS URL."""
     try:
         parts = urlsplit(url)
-        port = parts.port or _PORT
+        port = parts.port or _HTTPS_PORT
     except ValueError:
         raise UnavailableError(
             f"the external CA's URL has no valid host and port: {printable_url(url)}"
@@ -74,9 +74,9 @@ def _place(url: str) -> tuple[str, int]:
     return parts.hostname, port
 
 
-def _words(error: Exception) -> str:
+def _describe_error(error: Exception) -> str:
     if isinstance(error, aiohttp.InvalidURL):
-        return "its URL is not valid"  # the error's own text is the URL, with its password
+        return "its URL is not valid"  # The error's own text is the URL, with its password.
     if isinstance(error, aiohttp.ClientConnectorCertificateError):
         error = error.certificate_error
     if isinstance(error, ssl.SSLCertVerificationError):

@@ -1,4 +1,4 @@
-"""The Prometheus port of production: instant queries over HTTP."""
+"""The production Prometheus port: instant queries over HTTP."""
 
 import math
 from typing import Any
@@ -55,16 +55,16 @@ class HTTPPrometheus:
 
 
 def number_in(url: str, status: int, body: bytes) -> float:
-    """The result in a response from `url`.  Raises UnavailableError."""
+    """Return the single number in a response from `url`.  Raises UnavailableError."""
     try:
-        return _number(url, msgspec.json.decode(body, type=_Answer))
+        return _read_number(url, msgspec.json.decode(body, type=_Answer))
     except (*UNREADABLE, OverflowError, ValueError, LookupError, TypeError) as error:
         raise UnavailableError(
             f"{url} did not return a single number (HTTP {status}): check the URL and the query"
         ) from error
 
 
-def _number(url: str, answer: _Answer) -> float:
+def _read_number(url: str, answer: _Answer) -> float:
     result = answer.data.result
     if answer.status != "success":
         raise UnavailableError(f"Prometheus at {url} refused the query: {answer.error[:200]}")

@@ -1,17 +1,17 @@
-"""Calls and streams, many at a time on one connection: the protocol, without I/O.
+"""The RPC protocol, without I/O: many calls and streams at a time on one connection.
 
 A frame is a msgpack array `[kind, ...]`.  One end calls, the other answers:
 
     caller  → Call(id, method, payload, is_stream)   Credit(id, size)   Cancel(id)
     answers → Reply(id, payload)   Item(id, payload)   End(id)   Error(id, code, message, details)
 
-A stream is paced by credit: the answering end sends items while it has any, the caller grants it
-again for what its reader has taken.  So a slow reader of one stream holds at most
-STREAM_WINDOW_BYTES and one item here, and nobody else's call waits for it.
+A stream is paced by credit.  The answering end sends items while it has credit, and the caller
+grants more for the items that its reader has taken.  A slow reader therefore buffers at most
+STREAM_WINDOW_BYTES and one more item, and delays no other call.
 
-A call ends in exactly one of Reply, Error, and End; what comes for an id that is not known (a
-cancelled call) is dropped.  An error travels as the name of its class in `errors`, its sentence and
-its parts, and is raised as that class at the caller.
+A call ends with exactly one of Reply, Error and End.  A message for an unknown id, as of a
+cancelled call, is dropped.  An error travels as the name of its class in `errors`, its message and
+its attributes, and is raised as that class at the caller.
 """
 
 from collections.abc import Mapping
@@ -30,9 +30,9 @@ from swarmd.old_errors import resolve_code
 STREAM_WINDOW_BYTES = 1024 * 1024
 #: The longest payload; the rest of the frame is the envelope.
 MAX_PAYLOAD_BYTES = MAX_FRAME_BYTES - 1024
-#: The longest text of an error: it may repeat what the caller wrote.
+#: The limit on an error's text, which may repeat the caller's input.
 MAX_ERROR_CHARS = 4096
-#: The part with an error's steps, as JSON.  An older node skips it for its underscore.
+#: The detail that holds an error's advice as JSON.  Older nodes skip it for its underscore.
 _ADVICE_PART = "_advice"
 
 
@@ -62,10 +62,10 @@ class Error(msgspec.Struct, frozen=True, array_like=True, tag=3):
     """The refusal of a call or the failure of a stream."""
 
     id: int
-    #: a class of swarmd.errors
+    #: The name of a class in `swarmd.errors`.
     code: str
     message: str
-    #: the error's parts
+    #: The error's attributes.
     details: Mapping[str, str | int]
 
 
@@ -145,7 +145,7 @@ def check_payload(payload: bytes) -> bytes:
 
 
 def error_of(call_id: int, error: SwarmError) -> Error:
-    """The message that carries `error`.
+    """Return the message that carries `error`.
 
     A package's own class is sent as its nearest shared base class.
     """
@@ -163,14 +163,15 @@ def error_of(call_id: int, error: SwarmError) -> Error:
 
 
 def raised_by(error: Error, *, is_from_manager: bool = False) -> SwarmError:
-    """The exception for a received error; an unknown class becomes SwarmError.
+    """Return the exception for a received error.  An unknown class becomes SwarmError.
 
-    Only a manager's steps stay steps, because users take them for commands that are safe to paste.
+    Only a manager's advice is kept as steps, because users take those for commands that are safe to
+    paste.
     """
     kind = _CLASSES.get(error.code, SwarmError)
     parts = dict(error.details)
     code = resolve_code(parts.pop("code", ""), error.message[:MAX_ERROR_CHARS])
-    # Not made by its own __init__, whose parts another version may have changed.
+    # Bypass the class's `__init__`, whose parameters may differ in the sender's version.
     raised = kind.__new__(kind, error.message)
     if kind is not SwarmError:
         vars(raised).update(
@@ -187,19 +188,19 @@ def _read_advice(part: str | int | None) -> Advice | None:
     try:
         return decode_advice(msgspec.json.decode(part)) if isinstance(part, str) else None
     except UNREADABLE:
-        return None  # the error's sentence has the steps too
+        return None  # The error's message has the steps too.
 
 
 class Calls:
-    """A caller's open calls: gives ids, matches answers."""
+    """Tracks a caller's open calls: it assigns their ids and matches the answers to them."""
 
     def __init__(self) -> None:
         self._next_id = 1
-        #: id → whether it is a stream
+        #: Whether each open call is a stream, by its id.
         self._open: dict[int, bool] = {}
 
     def begin(self, method: str, payload: bytes, *, is_stream: bool) -> Call:
-        """A new call, to be sent.  Raises InvalidArgumentError if the payload is too long."""
+        """Open a call and return its message.  Raises InvalidArgumentError for too long a payload."""
         check_payload(payload)
         call = Call(id=self._next_id, method=method, payload=payload, is_stream=is_stream)
         self._open[call.id] = is_stream
@@ -207,13 +208,13 @@ class Calls:
         return call
 
     def cancel(self, call_id: int) -> Cancel | None:
-        """Forget a call; None if it had ended."""
+        """Forget a call, and return the Cancel to send, or None if the call has already ended."""
         return None if self._open.pop(call_id, None) is None else Cancel(id=call_id)
 
     def answered(self, answer: Answer) -> bool:
         """Whether `answer` belongs to an open call, which it ends unless it is an item.
 
-        Raises WireError if it is an answer of the other sort: a reply to a stream, say.
+        Raises WireError if the answer is of the wrong kind, such as a Reply to a stream.
         """
         is_stream = self._open.get(answer.id)
         if is_stream is None:
@@ -239,7 +240,7 @@ class Reading:
         self._taken_bytes = 0
 
     def taken(self, size_bytes: int) -> Credit | None:
-        """Count an item that was read; now and then that makes a credit to be sent."""
+        """Count an item that was read, and return a Credit to send after each quarter of a window."""
         self._taken_bytes += max(size_bytes, 1)
         if self._taken_bytes < STREAM_WINDOW_BYTES // 4:
             return None
@@ -252,7 +253,7 @@ class Window:
     """How far one stream may be ahead of its reader, at the answering end."""
 
     def __init__(self) -> None:
-        #: bytes that may be sent; the item that takes it to zero or below may be of any size
+        #: The bytes that may still be sent.  The item that uses them up may be of any size.
         self.credit_bytes = STREAM_WINDOW_BYTES
 
     @property
@@ -261,7 +262,7 @@ class Window:
         return self.credit_bytes > 0
 
     def sent(self, size_bytes: int) -> None:
-        """An item went out.  An empty one counts too: it costs memory there as well."""
+        """Count an item that was sent.  An empty one counts too, because it costs the reader memory."""
         self.credit_bytes -= max(size_bytes, 1)
 
     def granted(self, size_bytes: int) -> None:

@@ -36,14 +36,14 @@ from swarmd.ports import Connection, Peer
 
 log = logging.getLogger(__name__)
 
-#: Answers with one payload, or with a stream of them.
+#: A handler answers with one payload, or with a stream of them.
 Handler = Callable[[Peer, bytes], Awaitable[bytes] | AsyncGenerator[bytes, None]]
-#: The present handler of a method; None if this node does not answer it now.
+#: Returns the current handler of a method, or None if this node does not answer it now.
 Find = Callable[[str], Handler | None]
 #: Raises NotPermittedError if the peer may not call the method.
 Permit = Callable[[str, Peer], None]
 
-#: A node has one session, a few writes and log streams; this is far more, and still bounded.
+#: The limit on a node's open calls.  It normally has one session, and a few writes and log streams.
 MOST_CALLS = 1024
 #: A peer without a certificate only requests the root certificate or joins.
 MOST_CALLS_OF_STRANGER = 8
@@ -52,11 +52,12 @@ MOST_HELD_BYTES = 32 * 1024 * 1024
 
 
 async def serve(connection: Connection, find: Find, permit: Permit) -> None:
-    """Answer calls until the connection ends; the handlers still running are cancelled then.
+    """Answer calls until the connection ends, and then cancel the handlers that still run.
 
-    `find` is asked at every call: a connection outlives the role of the node that answers on it.
-    A SwarmError that a handler raises is the caller's answer; any other error is a bug: logged
-    here, "internal error" there.  The connection is closed when this returns.
+    `find` is called for every call, because the node's role may change while the connection lasts.
+    A SwarmError that a handler raises is sent to the caller.  Any other error is a bug, which is
+    logged here and reported to the caller as "internal error".  The connection is closed when this
+    returns.
     """
     server = _Server(connection, find, permit)
     try:
@@ -76,18 +77,18 @@ class _Server:
         self._connection = connection
         self._find = find
         self._permit = permit
-        #: id → the task that answers it
+        #: The task that answers each open call, by the call's id.
         self._tasks: dict[int, asyncio.Task[None]] = {}
-        #: id → credit of a stream
+        #: The flow control of each open stream, by the call's id.
         self._pacers: dict[int, _Pacer] = {}
-        #: of open calls: what was asked, and answers that the peer has not read
+        #: The bytes of the open calls' requests, and of the answers that the peer has not read.
         self._held_bytes = 0
 
     async def read(self, group: asyncio.TaskGroup) -> None:
         """Start, cancel and pace calls as the caller says."""
         while True:
             try:
-                await self._take(decode_question(await self._connection.receive()), group)
+                await self._dispatch(decode_question(await self._connection.receive()), group)
             except (ConnectionError, WireError) as error:
                 log.debug(
                     "peer closed its connection",
@@ -95,7 +96,7 @@ class _Server:
                 )
                 return
 
-    async def _take(self, question: Question, group: asyncio.TaskGroup) -> None:
+    async def _dispatch(self, question: Question, group: asyncio.TaskGroup) -> None:
         match question:
             case Call():
                 await self._begin(question, group)
@@ -112,59 +113,59 @@ class _Server:
             task.cancel()
 
     async def _begin(self, call: Call, group: asyncio.TaskGroup) -> None:
-        """Answer in a task of its own, or refuse: then nothing more is read before that is sent."""
-        if refusal := self._refusal(call):
-            await self._tell(error_of(call.id, UnavailableError(refusal)))
+        """Start a task for the call, or refuse it.  Reading pauses until a refusal has been sent."""
+        if refusal := self._find_refusal(call):
+            await self._send_answer(error_of(call.id, UnavailableError(refusal)))
             return
         task = group.create_task(self._answer(call))
         self._tasks[call.id] = task
         self._held_bytes += len(call.payload)
-        task.add_done_callback(lambda _: self._ended(call))
+        task.add_done_callback(lambda _: self._on_call_ended(call))
 
-    def _refusal(self, call: Call) -> str:
-        """Why there is no room for it; empty if there is."""
-        most = MOST_CALLS if self._connection.peer.node_id else MOST_CALLS_OF_STRANGER
-        if len(self._tasks) >= most or call.id in self._tasks:
+    def _find_refusal(self, call: Call) -> str:
+        """Return why there is no room for the call, or "" if there is."""
+        max_calls = MOST_CALLS if self._connection.peer.node_id else MOST_CALLS_OF_STRANGER
+        if len(self._tasks) >= max_calls or call.id in self._tasks:
             return f"{len(self._tasks)} calls are open on this connection"
-        # One call always has room, however long it is.
+        # A single call always has room, however large it is.
         if self._tasks and self._held_bytes + len(call.payload) > MOST_HELD_BYTES:
             return f"{self._held_bytes} bytes are held for the open calls of this connection"
         return ""
 
-    def _ended(self, call: Call) -> None:
+    def _on_call_ended(self, call: Call) -> None:
         del self._tasks[call.id]
         self._held_bytes -= len(call.payload)
 
     async def _answer(self, call: Call) -> None:
         try:
-            await self._tell(await self._outcome(call))
+            await self._send_answer(await self._run_handler(call))
         except ConnectionError as error:
             log.debug(
                 "could not send an answer", extra={"method": call.method, "reason": str(error)}
             )
 
-    async def _outcome(self, call: Call) -> Reply | End | Error:
-        """How the call ends.  Raises ConnectionError if there is nobody to tell any more."""
+    async def _run_handler(self, call: Call) -> Reply | End | Error:
+        """Run the handler, and return the final message.  Raises ConnectionError if the peer is gone."""
         try:
-            handler = self._permitted(call.method)
+            handler = self._get_permitted_handler(call.method)
             result = handler(self._connection.peer, call.payload)
             if call.is_stream:
                 await self._answer_stream(call, result)
                 return End(id=call.id)
-            return Reply(id=call.id, payload=check_payload(await _once(call.method, result)))
+            return Reply(id=call.id, payload=check_payload(await _await_reply(call.method, result)))
         except SwarmError as error:
             return error_of(call.id, error)
         except ConnectionError:
             raise
         except Exception:
-            # The last frame above a handler: its bug must not end its neighbours' calls.
+            # Catch everything here, so that a bug in one handler does not end the other calls.
             log.exception(
                 "internal error in a call from another node", extra={"method": call.method}
             )
             return error_of(call.id, SwarmError(f"internal error in {call.method}"))
 
-    async def _tell(self, answer: Reply | End | Error) -> None:
-        """Returns when the peer has read most of what was sent: until then its call stays open."""
+    async def _send_answer(self, answer: Reply | End | Error) -> None:
+        """Send an answer, and keep its call open until the peer has read most of what was sent."""
         size_bytes = len(answer.payload) if isinstance(answer, Reply) else 0
         self._held_bytes += size_bytes
         try:
@@ -191,7 +192,7 @@ class _Server:
         finally:
             del self._pacers[call.id]
 
-    def _permitted(self, method: str) -> Handler:
+    def _get_permitted_handler(self, method: str) -> Handler:
         self._permit(method, self._connection.peer)
         handler = self._find(method)
         if handler is None:
@@ -199,7 +200,9 @@ class _Server:
         return handler
 
 
-async def _once(method: str, result: Awaitable[bytes] | AsyncGenerator[bytes, None]) -> bytes:
+async def _await_reply(
+    method: str, result: Awaitable[bytes] | AsyncGenerator[bytes, None]
+) -> bytes:
     if isinstance(result, AsyncGenerator):
         raise InvalidArgumentError(f"{method} answers with a stream")
     return await result
@@ -218,7 +221,7 @@ class _Pacer:
             self._opened.set()
 
     async def sent(self, size_bytes: int) -> None:
-        """Count an item; returns when the next may follow."""
+        """Count an item, and wait until the next one may be sent."""
         self._window.sent(size_bytes)
         while not self._window.is_open:
             self._opened.clear()

@@ -1,8 +1,8 @@
-"""The Network port of production: frames over TLS 1.3 over TCP, and UDP datagrams.
+"""The production Network port: frames over TLS 1.3 over TCP, and UDP datagrams.
 
-A connection's two queues are bounded: reading stops while `receive` is behind, `drain` waits while
-the peer is.  Frames that arrived before an end are still handed out; then `receive` raises, with
-the reason in words.
+Both queues of a connection are bounded: reading pauses while the caller of `receive` falls behind,
+and `drain` waits while the peer does.  Frames that arrived before the connection ended are still
+delivered.  After them, `receive` raises an error with the reason.
 
 Frames that are sent in one step of the loop leave together, in as few TLS records and system calls
 as they fit into.
@@ -34,15 +34,16 @@ from swarmd.ports import Address, Connection, Credentials, Peer, Seconds
 
 log = logging.getLogger(__name__)
 
-#: From the first SYN to the end of the handshake.
+#: The time allowed from the first SYN to the end of the handshake.
 CONNECT_TIMEOUT_S: Seconds = 5.0
-#: Connections that the kernel accepts for a daemon that stands still.  Beyond them its host seems dead.
+#: The number of connections that the kernel accepts for a daemon that is stalled.  Beyond that, the
+#: host appears dead.
 BACKLOG = 4096
-#: Received and not yet taken: reading stops above it.  A longer frame still gets through.
+#: Reading pauses while more than this is received and unread.  A longer frame still gets through.
 MOST_UNREAD_BYTES = 1024 * 1024
-#: Sent and not yet taken by the kernel: `drain` waits above it.
+#: `drain` waits while more than this is sent and not yet taken by the kernel.
 MOST_UNSENT_BYTES = 256 * 1024
-#: Sent and not yet encrypted: more than this does not wait for the end of the loop's step.
+#: Frames are gathered until the end of the loop's step, or until they reach this size.
 MOST_GATHERED_BYTES = 64 * 1024
 #: Maximum frame from a peer without a certificate, since partial frames hold memory.
 STRANGER_FRAME_BYTES = 64 * 1024
@@ -50,8 +51,9 @@ STRANGER_FRAME_BYTES = 64 * 1024
 TOLD_EVERY_S: Seconds = 60.0
 #: A peer whose kernel has acknowledged nothing for so long is gone (RFC 5482, RFC 1122 §4.2.3.6).
 DEAD_AFTER_S = 8
-#: When an idle connection is first probed, and the pause between two probes.
+#: How long a connection is idle before it is first probed.
 PROBE_AFTER_S = 4
+#: The pause between two probes.
 PROBE_AGAIN_S = 1
 
 
@@ -69,8 +71,8 @@ class TLSNetwork:
     ) -> "StreamListener":
         """Serve connections; port 0 takes a free one.
 
-        Each connection gets a task with `accept` in it, and is closed when that returns.  What
-        `accept` raises is logged.  Raises OSError if the address cannot be bound.
+        Each connection gets a task that runs `accept`, and is closed when that returns.  Errors
+        from `accept` are logged.  Raises OSError if the address cannot be bound.
         """
         listener = StreamListener(credentials, accept, self._limits)
         host, port = split_address(address)
@@ -101,10 +103,10 @@ class TLSNetwork:
             reason = f"no answer within {CONNECT_TIMEOUT_S:g} s"
             raise ConnectionAbortedError(f"cannot connect to {address}: {reason}") from None
         except OSError as error:
-            # Refused, there is a host: that is worth a type of its own to whoever asks if it lives.
+            # A refusal proves that the host is up, so it keeps its type for liveness checks.
             is_refused = isinstance(error, ConnectionRefusedError)
             kind = ConnectionRefusedError if is_refused else ConnectionAbortedError
-            raise kind(f"cannot connect to {address}: {_words(error)}") from error
+            raise kind(f"cannot connect to {address}: {_describe_error(error)}") from error
         finally:
             if connection is None:
                 connected.cancel()
@@ -112,7 +114,7 @@ class TLSNetwork:
         return connection
 
     async def knock(self, address: Address) -> bool:
-        """As `Network.knock`."""
+        """See `Network.knock`."""
         loop = asyncio.get_running_loop()
         try:
             transport, _ = await loop.create_connection(asyncio.Protocol, *split_address(address))
@@ -135,17 +137,17 @@ class TLSNetwork:
         return protocol
 
     def is_own(self, host: str) -> bool:
-        """As `Network.is_own`."""
-        # Not by binding it: with `ip_nonlocal_bind`, as keepalived wants it, any address can be bound.
+        """See `Network.is_own`."""
+        # Binding would be no test: with `ip_nonlocal_bind`, as for keepalived, any address binds.
         address = ip_address(host.partition("%")[0])
         return address.is_loopback or address in own_addresses()
 
     def addresses(self) -> Collection[str]:
-        """As `Network.addresses`."""
+        """See `Network.addresses`."""
         return frozenset(map(str, own_addresses()))
 
     def source_to(self, host: str) -> str:
-        """As `Network.source_to`; nothing is sent."""
+        """See `Network.source_to`.  No packet is sent."""
         with _datagram_socket(host) as probe:
             try:
                 probe.connect((host, 9))
@@ -156,7 +158,7 @@ class TLSNetwork:
 
 
 def _datagram_socket(host: str) -> socket.socket:
-    """Of the family of an IP address."""
+    """Open a UDP socket of the family of an IP address."""
     return socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET, socket.SOCK_DGRAM)
 
 
@@ -178,11 +180,11 @@ class StreamListener:
             "connections without a certificate", limits.strangers_of_address, limits.strangers
         )
         self._nodes = Quota("connections of one node", limits.of_node)
-        #: when a refusal was last logged
-        self._told_at = -TOLD_EVERY_S
-        #: set once bound
+        #: When a refusal was last logged.
+        self._refusal_logged_at = -TOLD_EVERY_S
+        #: The server, once the port is bound.
         self.server: asyncio.Server | None = None
-        #: one per open connection
+        #: The task of each open connection.
         self._tasks: set[asyncio.Task[None]] = set()
 
     @property
@@ -199,45 +201,45 @@ class StreamListener:
             task.cancel()
 
     def new_protocol(self) -> asyncio.Protocol:
-        """The protocol for a new connection, with the current credentials."""
-        return _Arrival(server_context(self._credentials()), self._greet, self._begin)
+        """Return the protocol for a new connection, with the current credentials."""
+        return _IncomingProtocol(server_context(self._credentials()), self._greet, self._begin)
 
-    def _greet(self, place: QuotaEntry, host: str) -> None:
-        self._has_room(place, self._handshakes, host)
+    def _greet(self, entry: QuotaEntry, host: str) -> None:
+        self._admit(entry, self._handshakes, host)
 
-    def _has_room(self, place: QuotaEntry, quota: Quota, who: str) -> bool:
+    def _admit(self, entry: QuotaEntry, quota: Quota, who: str) -> bool:
         now = asyncio.get_running_loop().time()
-        if quota.is_full(who) and now - self._told_at >= TOLD_EVERY_S:
-            self._told_at = now
+        if quota.is_full(who) and now - self._refusal_logged_at >= TOLD_EVERY_S:
+            self._refusal_logged_at = now
             log.warning(
                 "refusing a connection: there are too many", extra={"of": quota.what, "who": who}
             )
-        return place.take(quota, who)
+        return entry.take(quota, who)
 
-    def _begin(self, connection: "StreamConnection", place: QuotaEntry) -> None:
+    def _begin(self, connection: "StreamConnection", entry: QuotaEntry) -> None:
         peer = connection.peer
         quota, who = (self._nodes, peer.node_id) if peer.node_id else (self._strangers, peer.host)
-        if not self._has_room(place, quota, who):
+        if not self._admit(entry, quota, who):
             connection.close()
             return
-        task = asyncio.get_running_loop().create_task(self._own(connection))
+        task = asyncio.get_running_loop().create_task(self._serve(connection))
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
-    async def _own(self, connection: "StreamConnection") -> None:
+    async def _serve(self, connection: "StreamConnection") -> None:
         try:
             await self._accept(connection)
         except ConnectionError as error:
             log.debug("connection lost", extra={"peer": connection.peer, "reason": str(error)})
         except Exception:
-            # The last frame above a connection: what fails here ends this connection alone.
+            # Catch everything here, so that a failure ends only this connection.
             log.exception("connection failed", extra={"peer": connection.peer})
         finally:
             connection.close()
 
 
-class _Arrival(TLSProtocol):
-    """A connection from elsewhere: it has a place among the others until its last packet."""
+class _IncomingProtocol(TLSProtocol):
+    """An incoming connection, which counts against the limits until it is closed."""
 
     def __init__(
         self,
@@ -247,26 +249,26 @@ class _Arrival(TLSProtocol):
     ) -> None:
         super().__init__(
             context,
-            lambda: StreamConnection(lambda connection: begin(connection, self._place)),
+            lambda: StreamConnection(lambda connection: begin(connection, self._quota_entry)),
             server_side=True,
         )
         self._greet = greet
-        self._place = QuotaEntry(self._make_room)
+        self._quota_entry = QuotaEntry(self._evict)
 
-    def _make_room(self) -> None:
-        self._failed = lambda _: None  # a flood must not fill the log
+    def _evict(self) -> None:
+        self._failed = lambda _: None  # A flood must not fill the log.
         self.abort()
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Begin the handshake; at a limit, an older one ends."""
-        # There is no name any more if the peer has already gone.
+        """Begin the handshake.  If there are too many, an older one is ended."""
+        # There is no peer name if the peer has already gone.
         host = str((transport.get_extra_info("peername") or ("",))[0])
-        self._greet(self._place, host)
+        self._greet(self._quota_entry, host)
         super().connection_made(transport)
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Stop counting the connection against the limits."""
-        self._place.leave()
+        self._quota_entry.leave()
         super().connection_lost(exc)
 
 
@@ -278,17 +280,19 @@ class StreamConnection(asyncio.Protocol):
         self._transport: asyncio.Transport | None = None
         self._peer = Peer()
         self._decoder = FrameDecoder()
-        #: received, in order
+        #: The received frames, in order.
         self._frames: deque[bytes] = deque()
         self._unread_bytes = 0
-        self._most_unread_bytes = MOST_UNREAD_BYTES
-        #: why there will be no more frames
+        self._max_unread_bytes = MOST_UNREAD_BYTES
+        #: Why there will be no more frames, or None while the connection is open.
         self._ended: ConnectionError | None = None
-        #: those who wait in receive (one) and in drain
+        #: The future of the one task that waits in `receive`.
         self._receiver: asyncio.Future[None] | None = None
+        #: The futures of the tasks that wait in `drain`.
         self._drainers: list[asyncio.Future[None]] = []
         self._is_write_paused = False
-        #: sent in this step of the loop, headers and frames by turns, and not yet encrypted
+        #: The headers and frames that were sent in this step of the loop, and are not yet
+        #: encrypted.
         self._gathered: list[bytes] = []
         self._gathered_bytes = 0
 
@@ -298,7 +302,7 @@ class StreamConnection(asyncio.Protocol):
         return self._peer
 
     def send(self, frame: bytes) -> None:
-        """Queue a frame; lost silently if the connection has ended."""
+        """Queue a frame.  It is dropped silently if the connection has ended."""
         if self._ended is not None:
             return
         if not self._gathered:
@@ -309,13 +313,13 @@ class StreamConnection(asyncio.Protocol):
             self._flush()
 
     def pending_bytes(self) -> int:
-        """The number of queued bytes that the kernel has not taken yet."""
+        """Return the number of queued bytes that the kernel has not taken yet."""
         if self._ended is not None:
             return 0
         return self._gathered_bytes + self._tls_transport.get_write_buffer_size()
 
     async def drain(self) -> None:
-        """Returns when less than MOST_UNSENT_BYTES are queued."""
+        """Wait until less than MOST_UNSENT_BYTES are queued."""
         while self._is_write_paused and self._ended is None:
             waiter: asyncio.Future[None] = asyncio.get_running_loop().create_future()
             self._drainers.append(waiter)
@@ -324,13 +328,13 @@ class StreamConnection(asyncio.Protocol):
             finally:
                 self._drainers.remove(waiter)
         if self._ended is not None:
-            raise _again(self._ended)
+            raise _copy_error(self._ended)
 
     async def receive(self) -> bytes:
-        """The next frame.  One caller at a time."""
+        """Wait for the next frame and return it.  Only one task may call this at a time."""
         while not self._frames:
             if self._ended is not None:
-                raise _again(self._ended)
+                raise _copy_error(self._ended)
             assert self._receiver is None, "two tasks receive from one connection"
             self._receiver = asyncio.get_running_loop().create_future()
             try:
@@ -339,7 +343,7 @@ class StreamConnection(asyncio.Protocol):
                 self._receiver = None
         frame = self._frames.popleft()
         self._unread_bytes -= len(frame)
-        if self._unread_bytes <= self._most_unread_bytes // 2:
+        if self._unread_bytes <= self._max_unread_bytes // 2:
             self._tls_transport.resume_reading()
         return frame
 
@@ -350,10 +354,10 @@ class StreamConnection(asyncio.Protocol):
             self._end(ConnectionAbortedError("the connection was closed at this end"))
             self._tls_transport.close()
 
-    # What the TLS protocol calls.
+    # The TLS protocol calls the following methods.
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """The handshake is done."""
+        """Identify the peer, now that the handshake is done, and call `ready`."""
         self._transport = cast("asyncio.Transport", transport)
         self._transport.set_write_buffer_limits(high=MOST_UNSENT_BYTES)
         _watch_peer(cast("socket.socket", transport.get_extra_info("socket")))
@@ -361,7 +365,7 @@ class StreamConnection(asyncio.Protocol):
         self._peer = peer_of(tls, str(transport.get_extra_info("peername")[0]))
         if not self._peer.node_id:
             self._decoder = FrameDecoder(STRANGER_FRAME_BYTES)
-            self._most_unread_bytes = STRANGER_FRAME_BYTES
+            self._max_unread_bytes = STRANGER_FRAME_BYTES
         self._ready(self)
 
     def data_received(self, data: bytes) -> None:
@@ -376,7 +380,7 @@ class StreamConnection(asyncio.Protocol):
             return
         self._frames.extend(frames)
         self._unread_bytes += sum(map(len, frames))
-        if self._unread_bytes > self._most_unread_bytes:
+        if self._unread_bytes > self._max_unread_bytes:
             self._tls_transport.pause_reading()
         if frames:
             self._wake_receiver()
@@ -433,7 +437,7 @@ class StreamConnection(asyncio.Protocol):
 def _client_protocol(
     credentials: Credentials, connected: "asyncio.Future[StreamConnection]"
 ) -> TLSProtocol:
-    """A client's protocol that reports to `connected`: the connection, or why there is none."""
+    """Return a client's protocol, which resolves `connected` with the connection or an error."""
 
     def ready(connection: StreamConnection) -> None:
         if not connected.done():
@@ -448,7 +452,7 @@ def _client_protocol(
 
 
 def _watch_peer(stream: socket.socket) -> None:
-    """Have the kernel end the connection DEAD_AFTER_S after it last heard of the peer's."""
+    """Have the kernel end the connection once it has not heard from the peer for DEAD_AFTER_S."""
     stream.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, PROBE_AFTER_S)
     stream.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, PROBE_AGAIN_S)
     probes = (DEAD_AFTER_S - PROBE_AFTER_S) // PROBE_AGAIN_S
@@ -457,13 +461,13 @@ def _watch_peer(stream: socket.socket) -> None:
     stream.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
 
 
-def _again(error: ConnectionError) -> ConnectionError:
-    """A fresh copy: an exception that is raised twice drags its first traceback along."""
+def _copy_error(error: ConnectionError) -> ConnectionError:
+    """Return a copy, because an exception that is raised twice keeps its first traceback."""
     return type(error)(*error.args)
 
 
-def _words(error: OSError) -> str:
-    """The system's sentence without asyncio's wrapping, or our own."""
+def _describe_error(error: OSError) -> str:
+    """Return the system's text for the error without asyncio's additions, or else our own text."""
     if isinstance(error, socket.gaierror):
-        return str(error.strerror)  # its numbers are not the system's
+        return str(error.strerror)  # Its error numbers are not those of errno.
     return os.strerror(error.errno) if error.errno else str(error)

@@ -1,4 +1,4 @@
-"""TLS as an asyncio protocol, over memory: with half-close, and with little memory per connection.
+"""TLS as an asyncio protocol on memory buffers, with half-close and little memory per connection.
 
 asyncio's own TLS keeps a buffer of 256 KiB per connection and cannot half-close: when a client ends
 its side (`docker exec` does when stdin ends) the loop drops the connection and the answer with it.
@@ -6,11 +6,12 @@ This protocol stands between a raw transport and any asyncio.Protocol, at either
 
     loop.create_server(lambda: TLSProtocol(context, factory, server_side=True), host, port)
 
-Data go through OpenSSL in slices of one record (16 KiB), so its buffers stay that small.
-A peer's close_notify is the end of its side: the application's `eof_received` decides whether to
-go on writing.  A TCP end without close_notify is a cut (RFC 8446, §6.1): the application gets
-ConnectionResetError.  A client that is refused learns so at its first read, not in the handshake:
-TLS 1.3 has no later message (RFC 8446, §4.4.2.4); its error says that in words.
+Data goes through OpenSSL in slices of one record (16 KiB), so its buffers stay that small.  A
+peer's close_notify ends its side of the connection, and the application's `eof_received` decides
+whether to keep writing.  If TCP ends without a close_notify, the stream was truncated (RFC 8446,
+§6.1), and the application gets ConnectionResetError.  In TLS 1.3, a client whose certificate is
+refused learns that at its first read and not in the handshake (RFC 8446, §4.4.2.4), which its error
+explains.
 """
 
 import asyncio
@@ -33,7 +34,7 @@ SHUTDOWN_TIMEOUT_S: Seconds = 10.0
 class TLSProtocol(asyncio.Protocol):
     """One connection.  `factory` makes the application's protocol once the handshake is done.
 
-    `failed` is called, instead of `factory`, with the reason if there will be no handshake.
+    If the handshake fails, `failed` is called with the reason instead.
     """
 
     def __init__(
@@ -46,36 +47,37 @@ class TLSProtocol(asyncio.Protocol):
     ) -> None:
         self._incoming = ssl.MemoryBIO()
         self._outgoing = ssl.MemoryBIO()
-        #: OpenSSL's side of the connection
+        #: OpenSSL's state of the connection.
         self.tls = context.wrap_bio(self._incoming, self._outgoing, server_side=server_side)
         self._factory = factory
         self._failed = failed
         self._is_server = server_side
         self._raw: asyncio.Transport | None = None
-        #: the application; None before the handshake is done
+        #: The application's protocol, or None until the handshake is done.
         self.application: asyncio.Protocol | None = None
         self._timer: asyncio.TimerHandle | None = None
-        #: why the application's connection is lost, if not by its own wish
+        #: Why the connection was lost, unless the application has closed it.
         self._reason: ConnectionError | None = None
         self._has_received = False
         self._is_reading = True
-        #: inside the read loop, where OpenSSL must not be asked to shut down
+        #: Whether `_pump` is running, during which OpenSSL must not be asked to shut down.
         self._is_pumping = False
-        #: the peer's side has ended
-        self._has_ended = False
-        #: our side: asked to end; ended
+        #: Whether the peer has ended its side.
+        self._has_peer_ended = False
+        #: Whether our side was asked to end.
         self._is_ending = False
+        #: Whether our side has ended.
         self._has_shut_down = False
-        #: the transport is to be closed once our side has ended
+        #: Whether the transport must be closed once our side has ended.
         self._is_closing = False
-        #: the raw transport is gone
+        #: Whether the raw transport is gone.
         self._is_lost = False
 
-    # What the raw transport calls.
+    # The raw transport calls the following methods.
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Begin the handshake."""
-        # uvloop's transports are none of asyncio's classes.
+        # uvloop's transports do not subclass asyncio's.
         self._raw = cast("asyncio.Transport", transport)
         loop = asyncio.get_running_loop()
         self._timer = loop.call_later(HANDSHAKE_TIMEOUT_S, self._give_up_handshake)
@@ -85,15 +87,15 @@ class TLSProtocol(asyncio.Protocol):
         """Process encrypted bytes from the peer."""
         self._has_received = True
         view = memoryview(data)
-        for at in range(0, len(view), SLICE_BYTES):
-            self._incoming.write(view[at : at + SLICE_BYTES])
+        for offset in range(0, len(view), SLICE_BYTES):
+            self._incoming.write(view[offset : offset + SLICE_BYTES])
             self._pump()
 
     def eof_received(self) -> bool:
         """Handle the peer's FIN: a half-close after a close_notify, a truncated stream without one."""
-        if not self._has_ended and self._reason is None:
+        if not self._has_peer_ended and self._reason is None:
             self._reason = ConnectionResetError("the stream was cut: it ended without close_notify")
-        return self._has_ended and not self._is_closing
+        return self._has_peer_ended and not self._is_closing
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Notify the application, or call `failed` if the handshake was not finished."""
@@ -116,7 +118,7 @@ class TLSProtocol(asyncio.Protocol):
         if self.application is not None:
             self.application.resume_writing()
 
-    # What the application's transport calls.
+    # The application's transport calls the following methods.
 
     @property
     def raw(self) -> asyncio.Transport:
@@ -130,19 +132,20 @@ class TLSProtocol(asyncio.Protocol):
         return self._is_ending or self.raw.is_closing()
 
     def write(self, data: bytes | bytearray | memoryview) -> None:
-        """Encrypt and send; ignored once our side has ended, as asyncio's transports do."""
+        """Encrypt and send.  Like asyncio's transports, ignore the data once our side has ended."""
         if self._is_ending:
             return
         view = memoryview(data)
-        for at in range(0, len(view), SLICE_BYTES):
-            self.tls.write(view[at : at + SLICE_BYTES])
+        for offset in range(0, len(view), SLICE_BYTES):
+            self.tls.write(view[offset : offset + SLICE_BYTES])
             self._flush()
 
     def write_eof(self) -> None:
         """Close the sending direction; the peer can still send."""
         self._is_ending = True
-        # Shutting down makes OpenSSL look for the peer's answer, and what it finds there instead is
-        # a fatal error: what was received is read first, also when the application has paused.
+        # Shutting down makes OpenSSL look for the peer's close_notify, and any other data that it
+        # finds is a fatal error.  So the received data is read first, even if the application has
+        # paused.
         unread = self._is_pumping or self._has_unread
         if not self._has_shut_down and (self._is_closing or not unread):
             self._has_shut_down = True
@@ -156,7 +159,7 @@ class TLSProtocol(asyncio.Protocol):
             self._close_raw()
 
     def abort(self) -> None:
-        """End both sides now; before the handshake too."""
+        """End both sides now, even before the handshake is done."""
         if self._raw is not None and not self._is_lost:
             self._raw.abort()
 
@@ -174,18 +177,18 @@ class TLSProtocol(asyncio.Protocol):
     @property
     def is_reading(self) -> bool:
         """Whether reading is not paused and the peer may still send."""
-        return self._is_reading and not self._has_ended
+        return self._is_reading and not self._has_peer_ended
 
-    # Between the two.
+    # The following methods move data between the two.
 
     def _read_backlog(self) -> None:
-        """The socket is read only afterwards: its FIN would overtake the buffered close_notify."""
+        """Decrypt the buffered bytes first, or the socket's FIN would overtake their close_notify."""
         self._pump()
         if self._is_reading and not self.raw.is_closing():
             self.raw.resume_reading()
 
     def _pump(self) -> None:
-        """Move the handshake and the incoming data on as far as they go."""
+        """Advance the handshake, and decrypt as much incoming data as possible."""
         if self._is_pumping or self.raw.is_closing():
             return
         self._is_pumping = True
@@ -217,7 +220,7 @@ class TLSProtocol(asyncio.Protocol):
         return True
 
     def _read(self) -> None:
-        while self._is_reading and not self._has_ended and not self._is_closing:
+        while self._is_reading and not self._has_peer_ended and not self._is_closing:
             try:
                 data = self.tls.read(SLICE_BYTES)
             except ssl.SSLWantReadError:
@@ -228,11 +231,11 @@ class TLSProtocol(asyncio.Protocol):
             if data:
                 self.application.data_received(data)
             else:
-                self._has_ended = True
+                self._has_peer_ended = True
                 if not self.application.eof_received():
                     self._is_closing = True
             if not self._has_unread:
-                return  # another read would only raise, which costs as much as decrypting
+                return  # Another read would only raise, which costs as much as decrypting.
 
     @property
     def _has_unread(self) -> bool:
@@ -246,7 +249,7 @@ class TLSProtocol(asyncio.Protocol):
         try:
             self.tls.unwrap()
         except ssl.SSLWantReadError:
-            pass  # our close_notify is written; the peer's comes, or not
+            pass  # Our close_notify is written.  The peer's may or may not follow.
         except ssl.SSLError as error:
             log.debug("TLS connection ended without a proper close", extra={"reason": str(error)})
         self._flush()
@@ -261,14 +264,14 @@ class TLSProtocol(asyncio.Protocol):
         self.raw.close()
 
     def _fail(self, error: ssl.SSLError) -> None:
-        """OpenSSL gave up: its alert is still sent, and nothing else."""
+        """Handle a fatal error of OpenSSL: send its alert, and nothing more."""
         if self._reason is None:
-            self._reason = ConnectionAbortedError(self._in_words(error))
+            self._reason = ConnectionAbortedError(self._describe_error(error))
             self._reason.__cause__ = error.with_traceback(None)
         self._flush()
         self._is_ending = self._is_closing = self._has_shut_down = True
 
-    def _in_words(self, error: ssl.SSLError) -> str:
+    def _describe_error(self, error: ssl.SSLError) -> str:
         reason = (error.reason or str(error)).lower().replace("_", " ")
         if isinstance(error, ssl.SSLCertVerificationError):
             return f"the peer's certificate is not accepted: {error.verify_message}"
@@ -288,7 +291,7 @@ class TLSProtocol(asyncio.Protocol):
             reason = ConnectionAbortedError(str(reason))
         if self._failed is not None:
             self._failed(reason)
-        elif self._has_received:  # otherwise somebody only checked that the port is open
+        elif self._has_received:  # Without data, somebody has only checked that the port is open.
             peer = self.raw.get_extra_info("peername")
             log.info("TLS handshake failed", extra={"peer": peer, "reason": str(reason)})
 
@@ -321,7 +324,7 @@ class TLSTransport(asyncio.Transport):
         self._protocol.application = protocol
 
     def get_protocol(self) -> asyncio.BaseProtocol:
-        """The application's protocol."""
+        """Return the application's protocol."""
         assert self._protocol.application is not None
         return self._protocol.application
 
@@ -358,7 +361,7 @@ class TLSTransport(asyncio.Transport):
         return self._protocol.is_reading
 
     def pause_reading(self) -> None:
-        """No data_received until resume_reading."""
+        """Stop calling data_received until resume_reading is called."""
         self._protocol.pause_reading()
 
     def resume_reading(self) -> None:
@@ -370,9 +373,9 @@ class TLSTransport(asyncio.Transport):
         self._protocol.raw.set_write_buffer_limits(high, low)
 
     def get_write_buffer_limits(self) -> tuple[int, int]:
-        """The write buffer's watermarks: (low, high)."""
+        """Return the write buffer's low and high watermarks."""
         return self._protocol.raw.get_write_buffer_limits()
 
     def get_write_buffer_size(self) -> int:
-        """Encrypted bytes that the kernel has not taken."""
+        """Return the number of encrypted bytes that the kernel has not taken yet."""
         return self._protocol.raw.get_write_buffer_size()
