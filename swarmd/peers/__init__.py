@@ -1,5 +1,10 @@
 """Calls between nodes: who this node is, whom it trusts, and its connections.
 
+The invariant is that a call is answered only for a caller who may make it.  `identity` holds the
+node's certificate and the roots that it trusts, `methods` lists who may make each call, and `trust`
+checks the caller's certificate against that list before any handler runs.  `trust` also checks the
+servers that this node connects to.
+
 identity           the node's identity on disk
 sealed_keys        encrypts its keys with the unlock key
 addresses          chooses its listen and advertise addresses

@@ -18,25 +18,25 @@ from swarmd.net.addresses import ip_in, join_address, split_address
 from swarmd.peers.identity import Identity
 from swarmd.ports import Address, Network
 
-#: Nobody's (RFC 5737, RFC 3849): the way there is the way to everybody that no other route names.
-_ANYBODY = {4: "192.0.2.1", 6: "2001:db8::1"}
+#: Addresses that nobody has (RFC 5737, RFC 3849), so the route to them is the default route.
+_UNROUTED_HOSTS = {4: "192.0.2.1", 6: "2001:db8::1"}
 
 
 def placed(identity: Identity, network: Network) -> Identity:
-    """The identity with the address that the node has at the moment."""
+    """Return the identity with the address that the node has now."""
     if identity.home and network.is_own(identity.home):
         return msgspec.structs.replace(moved(identity, identity.home), home="")
     if network.is_own(identity.host):
         return msgspec.structs.replace(identity, is_address_own=True)
     if not identity.is_address_own:
         return identity
-    hosts = [split_address(Address(m.address))[0] for m in identity.managers]
+    hosts = [split_address(Address(manager.address))[0] for manager in identity.managers]
     version = ipaddress.ip_address(identity.host).version
-    for host in (*(host for host in hosts if host != identity.host), _ANYBODY[version]):
+    for host in (*(host for host in hosts if host != identity.host), _UNROUTED_HOSTS[version]):
         source = network.source_to(host)
         if source and _is_as_private(source, identity.host):
             return moved(identity, source)
-    return identity  # it has none, and may get one
+    return identity  # The machine has no suitable address now, but may get one later.
 
 
 def _is_as_private(new: str, old: str) -> bool:
@@ -47,17 +47,17 @@ def _is_as_private(new: str, old: str) -> bool:
 
 
 def moved(identity: Identity, host: str) -> Identity:
-    """A copy of the identity that uses `host`, another address of this machine."""
+    """Return a copy of the identity that uses `host`, another address of this machine."""
 
-    def instead(address: str) -> Address:
+    def replace_host(address: str) -> Address:
         old, port = split_address(Address(address))
         return join_address(host if old == identity.host else old, port)
 
     data_path = identity.data_path_address
     return msgspec.structs.replace(
         identity,
-        listen_address=instead(identity.listen_address),
-        advertise_address=instead(identity.advertise_address),
+        listen_address=replace_host(identity.listen_address),
+        advertise_address=replace_host(identity.advertise_address),
         data_path_address=host if data_path == identity.host else data_path,
         is_address_own=True,
         home=identity.home or identity.host,
@@ -67,15 +67,15 @@ def moved(identity: Identity, host: str) -> Identity:
 def elsewhere(
     managers: Sequence[ManagerAddress], node_id: NodeID, gossips_at: Address
 ) -> Sequence[ManagerAddress]:
-    """The managers, with the host of `node_id` updated to the one that it gossips from."""
+    """Return the managers, with the host of `node_id` set to the one that it gossips from."""
     host = ip_in(gossips_at)
     if not host:
         return managers
 
-    def followed(manager: ManagerAddress) -> ManagerAddress:
+    def with_current_host(manager: ManagerAddress) -> ManagerAddress:
         old, port = split_address(Address(manager.address))
         if manager.node_id != node_id or old == host:
             return manager
         return msgspec.structs.replace(manager, address=join_address(host, port))
 
-    return [followed(manager) for manager in managers]
+    return [with_current_host(manager) for manager in managers]

@@ -1,6 +1,7 @@
 """Chooses a node's listen and advertise addresses, with Docker's rules and messages.
 
-Pure: the machine's interfaces are given.  Source: moby daemon/cluster/listen_addr.go.
+The functions are pure: the caller passes the machine's interfaces.  Source: moby
+daemon/cluster/listen_addr.go.
 """
 
 import ipaddress
@@ -18,43 +19,48 @@ from swarmd.model.node import Node
 from swarmd.net.addresses import join_address, split_address
 from swarmd.ports import Address, Link, Network
 
-#: Interfaces on which nobody reaches a node: the loopback's, and bridges of containers and machines.
-_INWARD = re.compile(
+#: The interfaces on which no other node can reach this one: loopback, and the bridges of containers
+#: and virtual machines.
+_INTERNAL_INTERFACES = re.compile(
     r"lo|docker0|docker_gwbridge|br-[0-9a-f]{12}|swb\d+|veth.*|(virbr|lxcbr|lxdbr|podman|cni)\d+"
 )
-_LISTEN = "listen address must be an IP address or network interface (with optional port number)"
-_ADVERTISE = (
+_BAD_LISTEN = (
+    "listen address must be an IP address or network interface (with optional port number)"
+)
+_BAD_ADVERTISE = (
     "advertise address must be a non-zero IP address or network interface "
     "(with optional port number)"
 )
-_DEFAULT_ADVERTISE = (
+_BAD_DEFAULT_ADVERTISE = (
     "default advertise address must be a non-zero IP address or network interface "
     "(without a port number)"
 )
-_DATA_PATH = (
+_BAD_DATA_PATH = (
     "data path address must be a non-zero IP address or network interface (without a port number)"
 )
 
-#: interface → its addresses
+#: The addresses of each interface, by its name.
 Interfaces = Mapping[str, Sequence[str]]
 
 
 class Addresses(msgspec.Struct, frozen=True, kw_only=True):
     """A node's listen, advertise and data path addresses."""
 
-    #: the listen address and the advertised address
+    #: The address at which the node listens.
     listen: Address
+    #: The address that other nodes are told to connect to.
     advertise: Address
-    #: for VXLAN; empty = the advertised one
+    #: The address for VXLAN, or empty to use the advertised one.
     data_path: str = ""
 
 
 def interfaces(links: Iterable[Link]) -> Interfaces:
-    """The interfaces that are up, with their lasting addresses."""
+    """Return the interfaces that are up, with their addresses other than temporary ones."""
     return {
         link.name: lasting
         for link in links
-        if link.is_up and (lasting := [a for a in link.addresses if a not in link.temporary])
+        if link.is_up
+        and (lasting := [address for address in link.addresses if address not in link.temporary])
     }
 
 
@@ -64,10 +70,13 @@ def cards(links: Iterable[Link]) -> Interfaces:
 
 
 def on_the_way(remotes: Sequence[str], network: Network) -> Interfaces:
-    """This machine's source address towards the managers it is joining; empty if unknown."""
+    """Return this machine's source address towards the managers that it is joining.
+
+    The result has the form of `Interfaces`, with "" as the name, and is empty if no route is known.
+    """
     for remote in remotes:
         host = split_address(manager_address(remote))[0]
-        with suppress(ValueError):  # a name
+        with suppress(ValueError):  # A host name is skipped.
             source = network.source_to(str(ipaddress.ip_address(host)))
             if source and not ipaddress.ip_address(source).is_loopback:
                 return {"": [source]}
@@ -90,15 +99,17 @@ def manager_address(text: str) -> Address:
 
 
 def port_of(node: Node | None, own_address: str) -> int:
-    """The TCP port of another node; this node's own port if the other's is unknown."""
+    """Return the TCP port of another node, or this node's own port if the other's is unknown."""
     if node is not None and node.member is not None:
         return split_address(Address(node.member.address))[1]
-    told = node.description.port if node is not None and node.description is not None else 0
-    return told or split_address(Address(own_address))[1]
+    reported_port = (
+        node.description.port if node is not None and node.description is not None else 0
+    )
+    return reported_port or split_address(Address(own_address))[1]
 
 
 def gossip_address(listen: Address) -> Address:
-    """The UDP address for gossip of a node with this listen address."""
+    """Return the UDP address for gossip of a node with this listen address."""
     return join_address(split_address(listen)[0], GOSSIP_PORT)
 
 
@@ -109,51 +120,52 @@ def resolve(
     system: Interfaces,
     first: Interfaces = MappingProxyType({}),
 ) -> tuple[Address, Address]:
-    """(listen address, advertised address), both with a port.  Raises BadRequestError.
+    """Return the listen and the advertised address, both with a port.  Raises BadRequestError.
 
     The default advertise address is the only address in `first`, or else the machine's only
     address.
     """
-    listen_host, port = _host_port(listen or LISTEN_ADDRESS, NODE_PORT, _LISTEN)
-    listen_host = _address(listen_host, system, _LISTEN)
+    listen_host, port = _parse_host_port(listen or LISTEN_ADDRESS, NODE_PORT, _BAD_LISTEN)
+    listen_host = _resolve_host(listen_host, system, _BAD_LISTEN)
     is_everywhere = ipaddress.ip_address(listen_host).is_unspecified
     if not is_everywhere:
-        _check_way(listen_host, system, "listen")
+        _check_reachable(listen_host, system, "listen")
     if advertise or default_advertise:
-        refusal = _ADVERTISE if advertise else _DEFAULT_ADVERTISE
-        host, advertised_port = _host_port(advertise or default_advertise, port, refusal)
-        host = _specified(_address(host, system, refusal), refusal)
-        _check_way(host, system, "advertise")
+        refusal = _BAD_ADVERTISE if advertise else _BAD_DEFAULT_ADVERTISE
+        host, advertised_port = _parse_host_port(advertise or default_advertise, port, refusal)
+        host = _check_specified(_resolve_host(host, system, refusal), refusal)
+        _check_reachable(host, system, "advertise")
     else:
         host = listen_host
         advertised_port = port
         if is_everywhere:
-            host = _only_address(first) or _only_address(system)
+            host = _find_only_address(first) or _find_only_address(system)
     if not host:
         raise BadRequestError("could not find the system's IP address").with_code(
             ErrorCode.ADDRESS_NEEDED
         )
-    if ":" in host and listen_host == "0.0.0.0":  # noqa: S104  as clients say "everywhere"
+    # Clients send 0.0.0.0 to mean all addresses, whatever the family.
+    if ":" in host and listen_host == "0.0.0.0":  # noqa: S104
         listen_host = "::"
     return join_address(listen_host, port), join_address(host, advertised_port)
 
 
 def resolve_data_path(wished: str, system: Interfaces) -> str:
-    """The address for VXLAN, without a port; empty = the advertised one.  Raises BadRequestError."""
+    """Return the IP address for VXLAN, or "" to use the advertised one.  Raises BadRequestError."""
     if not wished:
         return ""
-    host = _specified(_address(wished, system, _DATA_PATH), _DATA_PATH)
+    host = _check_specified(_resolve_host(wished, system, _BAD_DATA_PATH), _BAD_DATA_PATH)
     if "%" in host:
         raise BadRequestError(
             f"data path address {host} has a zone, which other nodes cannot use: "
             "give an address that they can reach"
         )
-    _check_way(host, system, "data path")
+    _check_reachable(host, system, "data path")
     return host
 
 
-def _host_port(text: str, port: int, refusal: str) -> tuple[str, int]:
-    """`text` without and with a port; an IPv6 address with one is in brackets."""
+def _parse_host_port(text: str, port: int, refusal: str) -> tuple[str, int]:
+    """Split `text` into host and port, which defaults to `port`.  IPv6 with a port needs brackets."""
     host = text
     colon = ""
     number = ""
@@ -161,47 +173,52 @@ def _host_port(text: str, port: int, refusal: str) -> tuple[str, int]:
         host, _, rest = text[1:].partition("]")
         colon = rest[:1]
         number = rest[1:]
-        is_written = text.endswith("]") or colon == ":"
+        is_well_formed = text.endswith("]") or colon == ":"
     else:
-        is_written = True
+        is_well_formed = True
         if text.count(":") == 1:
             host, colon, number = text.partition(":")
-    if not is_written or (colon and not (number.isdecimal() and 0 < int(number) < 1 << 16)):
+    if not is_well_formed or (colon and not (number.isdecimal() and 0 < int(number) < 1 << 16)):
         raise BadRequestError(refusal)
     return host, int(number or port)
 
 
-def _specified(host: str, refusal: str) -> str:
+def _check_specified(host: str, refusal: str) -> str:
     if ipaddress.ip_address(host).is_unspecified:
         raise BadRequestError(refusal)
     return host
 
 
-def _check_way(host: str, system: Interfaces, of: str) -> None:
-    """Docker takes any address; with one that leads to no single machine the swarm has one node for ever.
+def _check_reachable(host: str, system: Interfaces, purpose: str) -> None:
+    """Refuse an address that leads to no single machine.
 
-    Two machines on one cable may have nothing but IPv4's link-local addresses, which are used without a
-    zone.
+    Docker accepts any address, and the swarm then never gets a second node.  A link-local IPv4
+    address of this machine is allowed, because two machines on one cable may have nothing else, and
+    it needs no zone.
     """
     address = ipaddress.ip_address(host)
-    is_nobodys = address.is_multicast or (address.version == 4 and address.is_reserved)
+    is_unassignable = address.is_multicast or (address.version == 4 and address.is_reserved)
     is_own = any(host in addresses for addresses in system.values())
-    if is_nobodys or (address.is_link_local and (address.version == 6 or not is_own)):
+    if is_unassignable or (address.is_link_local and (address.version == 6 or not is_own)):
         raise BadRequestError(
-            f"other nodes cannot reach {of} address {host}: give one of this machine's that `ip "
+            f"other nodes cannot reach {purpose} address {host}: give one of this machine's that `ip "
             "address` shows with 'scope global', or one that a router forwards to it"
         )
 
 
-def _address(host: str, system: Interfaces, refusal: str) -> str:
-    """An interface's only address, an IP address as it is, or a refusal."""
+def _resolve_host(host: str, system: Interfaces, refusal: str) -> str:
+    """Return an interface's only address, or an IP address as it is.  Raises BadRequestError."""
     if host not in system:
         try:
             return str(ipaddress.ip_address(host))
         except ValueError:
             raise BadRequestError(refusal) from None
-    known = [a for a in system[host] if not ipaddress.ip_address(a).is_link_local] or system[host]
-    addresses = [a for a in known if ipaddress.ip_address(a).version == 4] or known
+    known = [
+        address for address in system[host] if not ipaddress.ip_address(address).is_link_local
+    ] or system[host]
+    addresses = [
+        address for address in known if ipaddress.ip_address(address).version == 4
+    ] or known
     if len(addresses) > 1:
         version = ipaddress.ip_address(addresses[0]).version
         raise BadRequestError(
@@ -211,12 +228,15 @@ def _address(host: str, system: Interfaces, refusal: str) -> str:
     return addresses[0]
 
 
-def _only_address(system: Interfaces) -> str:
-    """The one of IPv4, else of IPv6; empty if there is none.  Raises BadRequestError if there are more."""
+def _find_only_address(system: Interfaces) -> str:
+    """Return the machine's only IPv4 address, or else its only IPv6 address, or "".
+
+    Raises BadRequestError if there are several.
+    """
     usable = [
         (address, name)
         for name, addresses in system.items()
-        if not _INWARD.fullmatch(name)
+        if not _INTERNAL_INTERFACES.fullmatch(name)
         for address in map(ipaddress.ip_address, addresses)
         if not address.is_link_local
     ]

@@ -23,39 +23,43 @@ from swarmd.peers import methods
 from swarmd.ports import Connection, Peer, Seconds
 
 _CHUNK_BYTES = 256 * 1024
-#: Begins the answer if no connection is made; the reason follows.
+#: The start of the error message if no connection can be made.  The reason follows it.
 UNREACHED = "the node of this container cannot be reached: "
-#: A node that does not know of visits ends the connection without a word.
-_OLD = "its swarmd is older than this one, or is stopping: try again after its upgrade"
-#: A visitor's role is checked so often.
-_CHECK_S: Seconds = 1.0
-#: How a node's answer may begin.  A client would follow a redirect, with its rights on this manager.
+#: The reason given when a node closes the connection silently, as one without tunnels does.
+_OLDER_NODE_REASON = (
+    "its swarmd is older than this one, or is stopping: try again after its upgrade"
+)
+#: The interval at which the connecting manager's role is checked again.
+_ROLE_CHECK_INTERVAL_S: Seconds = 1.0
+#: The allowed starts of a node's answer.  Redirects are excluded, because a client would follow one
+#: with its rights on this manager.
 _ANSWER = re.compile(rb"HTTP/1\.[01] (101|[245][0-9][0-9]) ")
 _ANSWER_BYTES = len("HTTP/1.1 200 ")
-_NO_ANSWER = "the node of this container answered with a redirect, or not in HTTP: run the command on that node"
+_BAD_ANSWER_MESSAGE = "the node of this container answered with a redirect, or not in HTTP: run the command on that node"
 
 
 class ApiTunnels:
     """Unix sockets that proxy to other nodes' APIs, until `close`."""
 
     def __init__(self, dial: Callable[[NodeID], Awaitable[Connection]], folder: Path) -> None:
-        #: raises UnavailableError
+        #: Connects to a node.  It raises UnavailableError.
         self._dial = dial
-        #: made when somebody visits, and root's alone; a socket's path may have 108 bytes
+        #: The folder of the sockets, which is created on first use and is private to root.  Its
+        #: path must be short, because a socket's path is limited to 108 bytes.
         self._folder = folder
-        #: node → who serves its socket
+        #: The server of each node's socket, by the node's id.
         self._servers: dict[str, asyncio.Server] = {}
 
     async def socket_of(self, node_id: NodeID) -> str:
-        """The path of the socket for a node's API, created on first use.  Raises OSError."""
+        """Return the path of the socket for a node's API, creating it on first use.  Raises OSError."""
         if not self._servers:
-            self.close()  # a daemon that was killed has left it
+            self.close()  # A daemon that was killed may have left the folder.
             self._folder.mkdir(mode=0o700)
         path = str(self._folder / node_id)
         if node_id not in self._servers:
 
             async def visit(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-                await self._visit(node_id, reader, writer)
+                await self._tunnel(node_id, reader, writer)
 
             self._servers[node_id] = await asyncio.start_unix_server(visit, path)
         return path
@@ -67,7 +71,7 @@ class ApiTunnels:
         self._servers.clear()
         shutil.rmtree(self._folder, ignore_errors=True)
 
-    async def _visit(
+    async def _tunnel(
         self, node_id: NodeID, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
     ) -> None:
         try:
@@ -75,12 +79,12 @@ class ApiTunnels:
             try:
                 refusal = (await connection.receive()).decode(errors="replace")
             except ConnectionError:
-                refusal = _OLD
+                refusal = _OLDER_NODE_REASON
             if refusal:
                 connection.close()
                 raise UnavailableError(refusal)
         except SwarmError as error:
-            writer.write(_refused(f"{UNREACHED}{error}", ErrorCode.UNREACHABLE))
+            writer.write(_build_error_response(f"{UNREACHED}{error}", ErrorCode.UNREACHABLE))
             writer.close()
             return
         await carry(connection, reader, writer, is_visitor=True)
@@ -94,7 +98,7 @@ async def admit(
     async def close_when_demoted() -> None:
         try:
             while True:
-                await asyncio.sleep(_CHECK_S)
+                await asyncio.sleep(_ROLE_CHECK_INTERVAL_S)
                 permit(methods.VISIT, connection.peer)
         except NotPermittedError:
             receiving.cancel()
@@ -126,14 +130,16 @@ async def carry(
 ) -> None:
     """Copy bytes both ways until both sides have finished, or one disconnects.
 
-    An empty frame is a half-close: `docker exec -i` closes its input and keeps reading.
+    An empty frame is a half-close, because `docker exec -i` closes its input and keeps reading.
+    `is_visitor` is true at the manager's end, which checks how the node's answer begins.
     """
     try:
         async with asyncio.TaskGroup() as group:
             group.create_task(_send(connection, reader))
-            group.create_task((_receive_answer if is_visitor else _receive)(connection, writer))
+            copy_from_peer = _receive_answer if is_visitor else _receive
+            group.create_task(copy_from_peer(connection, writer))
     except* ConnectionError:
-        pass  # one end is gone, and the other has nobody to talk to
+        pass  # One end is gone, so there is nothing more to copy.
     finally:
         connection.close()
         writer.close()
@@ -154,7 +160,7 @@ async def _receive_answer(connection: Connection, writer: asyncio.StreamWriter) 
         writer.write(first)
         await _receive(connection, writer)
     else:
-        writer.write(_refused(_NO_ANSWER) if first else b"")
+        writer.write(_build_error_response(_BAD_ANSWER_MESSAGE) if first else b"")
         writer.write_eof()
 
 
@@ -165,8 +171,8 @@ async def _receive(connection: Connection, writer: asyncio.StreamWriter) -> None
     writer.write_eof()
 
 
-def _refused(message: str, code: ErrorCode = ErrorCode.UNAVAILABLE) -> bytes:
-    """An answer as the engine gives it."""
+def _build_error_response(message: str, code: ErrorCode = ErrorCode.UNAVAILABLE) -> bytes:
+    """Build an HTTP 503 response in the engine's format."""
     status = HTTPStatus.SERVICE_UNAVAILABLE
     body = msgspec.json.encode({"message": message})
     head = (

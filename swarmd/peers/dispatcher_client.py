@@ -25,49 +25,52 @@ from swarmd.ports import Seconds
 from swarmd.wire.packed import pack, unpack
 
 CALL_S: Seconds = 5.0
-#: A report waits for a commit, a payload may be a megabyte.
+#: The longer timeout of a report, which waits for a commit, and of a payload of up to a megabyte.
 SLOW_CALL_S: Seconds = 20.0
 
 
 class RpcDispatcher:
-    """`agent.dispatcher.DispatcherClient` at one address."""
+    """Implements `agent.dispatcher.DispatcherClient` for the manager at one address."""
 
     def __init__(self, links: ConnectionPool, address: str) -> None:
         self._links = links
         self.address = address
         self._is_given_up = False
-        #: it has answered that it does not lead
+        #: Whether the manager has answered that it is not the leader.
         self.is_follower = False
-        #: how long the session's next message is waited for, while it is: for ever, until given up
-        self._patience: asyncio.Timeout | None = None
+        #: The timeout of the current wait for the session's next message.  It never expires unless
+        #: `give_up` is called.
+        self._receive_timeout: asyncio.Timeout | None = None
 
     async def open(self, request: SessionRequest) -> AsyncGenerator[SessionMessage, None]:
         """See `DispatcherClient`.  Also raises UnavailableError after `give_up`."""
         items = self._links.stream(self.address, methods.SESSION, pack(request))
         try:
             async with aclosing(items):
-                while (item := await self._next(items)) is not None:
+                while (item := await self._receive_next(items)) is not None:
                     yield unpack(item, SessionMessage)
         except NoLeaderError:
             self.is_follower = True
             raise
 
-    async def _next(self, items: AsyncGenerator[bytes, None]) -> bytes | None:
+    async def _receive_next(self, items: AsyncGenerator[bytes, None]) -> bytes | None:
         now = asyncio.get_running_loop().time()
         try:
-            async with asyncio.timeout_at(now if self._is_given_up else None) as self._patience:
+            async with asyncio.timeout_at(
+                now if self._is_given_up else None
+            ) as self._receive_timeout:
                 return await anext(items, None)
         except TimeoutError:
             if not self._is_given_up:
                 raise
             raise UnavailableError(f"{self.address} was given up") from None
         finally:
-            self._patience = None
+            self._receive_timeout = None
 
     def give_up(self) -> None:
         """End the session at once, even during a hanging read, because the manager is dead."""
         self._is_given_up = True
-        expire(self._patience)
+        expire(self._receive_timeout)
 
     async def assignments(self, session_id: str) -> AsyncGenerator[Assignments, None]:
         """See `DispatcherClient`."""
@@ -104,7 +107,7 @@ class RpcDispatcher:
 
     async def publish_logs(self, batch: LogBatch) -> bool:
         """See `DispatcherClient`."""
-        # As long as it takes: a person may pause their pager.
+        # There is no timeout, because the reader may pause their pager.
         return bool(await self._call(methods.PUBLISH_LOGS, pack(batch), None))
 
     async def close(self) -> None:

@@ -9,7 +9,7 @@ from swarmd.model.node import Node, NodeState
 from swarmd.ports import Seconds
 from swarmd.store.view import View
 
-_AT_ONCE = 32
+_MAX_CONCURRENT_CALLS = 32
 
 
 async def for_ready_nodes(
@@ -20,7 +20,10 @@ async def for_ready_nodes(
     all_s: Seconds,
     among: Collection[str] | None = None,
 ) -> None:
-    """Call `ask` for each ready node.  A node that fails, or takes too long, is skipped."""
+    """Call `ask` for each ready node, or for the ready ones `among` these ids.
+
+    A node is skipped if it fails or takes longer than `each_s`.  All calls end after `all_s`.
+    """
     chosen = view.nodes().values() if among is None else filter(None, map(view.node, sorted(among)))
     nodes = (node for node in chosen if node.status.state is NodeState.READY)
 
@@ -32,5 +35,7 @@ async def for_ready_nodes(
 
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(all_s), asyncio.TaskGroup() as group:
-            for _ in range(_AT_ONCE if among is None else min(_AT_ONCE, len(among))):
+            for _ in range(
+                _MAX_CONCURRENT_CALLS if among is None else min(_MAX_CONCURRENT_CALLS, len(among))
+            ):
                 group.create_task(work())

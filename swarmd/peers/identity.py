@@ -21,15 +21,17 @@ from swarmd.ports import Address, Credentials, Disk, Timestamp
 from swarmd.ports.disk import FOLDERS
 
 NAME = "node.json"
-#: For a node whose files are damaged.  The rest of the directory says whose data this host has.
+#: The advice for a node whose files are damaged.  It keeps the rest of the state directory, which
+#: records whose data this host has.
 REJOIN_STEPS = (
     f"move only {NAME}, raft and agent out of the state directory, and start swarmd. On another "
     "manager run `swarmd node demote NODE` for this node, or `swarmd recover` if this was one of "
     "two managers. Join again. When the old node is shown as down, run `swarmd node rm ID` for it. "
     "If this was the only manager, restore a backup instead of joining: `swarmd restore FILE`"
 )
-#: File formats: with unencrypted keys, and with encrypted keys.
+#: The format of a file with unencrypted keys.
 OPEN_FORMAT = 1
+#: The format of a file with encrypted keys.
 SEALED_FORMAT = 2
 RAFT_KEY_BYTES = 32
 
@@ -40,46 +42,47 @@ class Identity(msgspec.Struct, frozen=True, kw_only=True):
     format: int = OPEN_FORMAT
     node_id: NodeID
     cluster_id: ClusterID
-    #: the role that the certificate has
+    #: The role that the certificate states.
     role: Role
     certificate: str
     key: str
-    #: PEM of the roots that this node trusts
+    #: The root certificates that this node trusts, as PEM.
     trusted: str
-    #: "host:port" bound for managers and agents, and as others reach it
+    #: The "host:port" at which the node listens for managers and agents.
     listen_address: str
+    #: The "host:port" at which other nodes reach it.
     advertise_address: str
-    #: the host had the advertised address at the last check; False for an address that only leads
-    #: to the host, such as a cloud's public address or a router's
+    #: Whether the host had the advertised address at the last check.  It is False for an address
+    #: that only leads to the host, such as a cloud's public address or a router's.
     is_address_own: bool = False
-    #: the node's original address if it has moved; it returns when the host has that address again
+    #: The node's original address, if it has moved.  It moves back when the host has it again.
     home: str = ""
-    #: address for VXLAN; empty = the advertised one
+    #: The address for VXLAN, or empty to use the advertised one.
     data_path_address: str = ""
-    #: managers last known
+    #: The managers as last known.
     managers: tuple[ManagerAddress, ...] = ()
     gossip_keys: tuple[bytes, ...] = ()
-    #: id of this disk among the raft members; empty on a worker
+    #: This disk's id among the Raft members.  It is empty on a worker.
     raft_id: str = ""
-    #: key under which journal and snapshots are sealed
+    #: The key with which the journal and snapshots are encrypted.
     raft_key: bytes = b""
-    #: the previous key, which some of those files may still use; empty if there is none
+    #: The previous key, if any, which some of those files may still use.
     former_raft_key: bytes = b""
-    #: `swarm init` has not finished; the next start undoes it
+    #: Whether `swarm init` has not finished.  The next start then undoes it.
     is_founding: bool = False
-    #: availability that a joining node asked for
+    #: The availability that the node asked for when it joined.
     availability: Availability = Availability.ACTIVE
-    #: as the leader last said
+    #: The demoted managers, as the leader last reported them.
     demoted: tuple[Demoted, ...] = ()
-    #: the epoch of the swarm that this node takes part in (`Cluster.begun_at`)
+    #: The epoch of the swarm that this node takes part in (`Cluster.begun_at`).
     begun_at: Timestamp = 0
-    #: this manager's recovery or restore has not finished; the next start resumes it
+    #: Whether this manager's recovery or restore has not finished.  The next start resumes it.
     is_beginning_anew: bool = False
-    #: the certificate's key was once on this disk unencrypted, so it must be replaced
+    #: Whether the certificate's key was once on this disk unencrypted, and must be replaced.
     is_key_to_change: bool = False
-    #: what the keys are sealed with on the disk; the key itself is not written
+    #: The lock that encrypts the keys on the disk.  Its own key is never written.
     lock: Lock = Lock()
-    #: the keys of a locked manager, as `sealed_keys` wrote them; the fields above have none then
+    #: The encrypted keys of a locked manager (`sealed_keys`).  The key fields above are then empty.
     sealed: bytes = b""
 
     def __repr__(self) -> str:
@@ -91,7 +94,7 @@ class Identity(msgspec.Struct, frozen=True, kw_only=True):
         return bool(self.sealed)
 
     def at(self, listen: Address, advertise: Address) -> "Identity":
-        """A copy of this identity with other listen and advertise addresses."""
+        """Return a copy of this identity with other listen and advertise addresses."""
         return msgspec.structs.replace(
             self,
             listen_address=listen,
@@ -122,7 +125,7 @@ class Identity(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def load(disk: Disk) -> Identity | None:
-    """Read the identity from disk; None if the node is in no swarm.  Raises StateError."""
+    """Read the identity from disk.  Return None if the node is in no swarm.  Raises StateError."""
     content = disk.read(NAME)
     if content is None:
         return None

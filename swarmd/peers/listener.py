@@ -10,11 +10,11 @@ from swarmd.ports.bundle import Ports
 
 log = logging.getLogger(__name__)
 
-#: Interval at which open connections are checked for expired certificates and removed nodes.
+#: The interval at which open connections are checked for expired certificates and removed nodes.
 JUDGE_S = 1.0
-#: So many are checked in that time; more take longer.  Each call is authorized as well.
+#: The number of connections checked per interval.  Each call is also authorized by itself.
 JUDGED_TOGETHER = 5_000
-#: Time limit of a connection without a certificate; a join takes half of it at most.
+#: The time limit of a connection without a certificate.  A join takes at most half of it.
 STRANGER_S: Seconds = 30.0
 
 
@@ -33,11 +33,11 @@ class PeerListener:
         self._serve = serve
         self._is_over = is_over
         self._listener: Listener | None = None
-        #: open connections → when they were accepted, on the monotonic clock
+        #: When each open connection was accepted, on the monotonic clock.
         self._connections: dict[Connection, Seconds] = {}
 
     async def listen(self, address: Address) -> None:
-        """Listen at this address instead of the last.  Raises OSError, and then changes nothing."""
+        """Move to this address.  Raises OSError, and then keeps listening at the previous one."""
         listener = await self._ports.network.listen(address, self._credentials, self._accept)
         if self._listener is not None:
             self._listener.close()

@@ -30,9 +30,9 @@ from swarmd.wire.packed import pack, unpack
 
 log = logging.getLogger(__name__)
 
-#: Rounds over the live managers before a dead one is tried, since that call may be slow.
+#: The number of rounds over the live managers before a dead one is tried, which may be slow.
 ROUNDS_OF_LIVING = 3
-#: Timeout for asking a manager who leads; it answers from memory.
+#: The timeout for asking a manager who the leader is, which it answers from memory.
 DIRECTORY_CALL_S: Seconds = 2.0
 _RENEWAL_CALL_S: Seconds = 3.0
 
@@ -40,7 +40,7 @@ _RENEWAL_CALL_S: Seconds = 3.0
 class Directory(msgspec.Struct, frozen=True, kw_only=True):
     """A manager's list of all managers, and which of them is the leader."""
 
-    #: its address; empty if it knows of none
+    #: The leader's address, or empty if the manager knows no leader.
     leader: str
     managers: tuple[ManagerAddress, ...]
 
@@ -74,25 +74,30 @@ class ManagerPicker:
         self._links = links
         self._identity = identity
         self._manager = manager
-        #: told of all managers, as one of them knows them
+        #: Called with the list of all managers whenever one of them has sent it.
         self._learn = learn
-        #: address of the manager last asked; empty before the first
+        #: The address of the manager that was last chosen, or empty before the first session.
         self.leader = ""
         self._client: RpcDispatcher | None = None
         self._dead: set[NodeID] = set()
         self._turn = 0
 
     async def connect(self) -> RpcDispatcher:
-        """A client for the next session.  Raises NoLeaderError if no manager is known."""
-        self.leader = self._leader() or await self._told() or self._next()
+        """Return a client for the next session.  Raises NoLeaderError if no manager is known."""
+        self.leader = (
+            self._get_raft_leader() or await self._ask_follower() or self._pick_next_manager()
+        )
         self._client = RpcDispatcher(self._links, self.leader)
         return self._client
 
     async def renew_leases(self, request: LeaseRenewal) -> int:
         """Ask all managers at once, and return the first extension.  Raises SwarmError."""
-        own = self._identity()
+        identity = self._identity()
         answers = list[int]()
-        addresses = [own.own_door if m.node_id == own.node_id else m.address for m in own.managers]
+        addresses = [
+            identity.own_door if manager.node_id == identity.node_id else manager.address
+            for manager in identity.managers
+        ]
 
         async def ask(address: str) -> None:
             with contextlib.suppress(SwarmError, TimeoutError):
@@ -110,11 +115,11 @@ class ManagerPicker:
         return answers[0]
 
     def on_liveness(self, node_id: NodeID, *, is_alive: bool) -> bool:
-        """Handle gossip's report on a node.  True if a manager thought dead is alive again."""
+        """Handle gossip's report on a node.  Return True if a manager thought dead is alive again."""
         if is_alive:
             was_dead = node_id in self._dead
             self._dead.discard(node_id)
-            return was_dead and self._is_heard(node_id)
+            return was_dead and self._renew_connections(node_id)
         self._dead.add(node_id)
         self._turn = 0
         if self._client is not None and self._is_dead(self._client.address):
@@ -122,15 +127,20 @@ class ManagerPicker:
             self._client.give_up()
         return False
 
-    def _is_heard(self, node_id: NodeID) -> bool:
-        """On connections from before, what was lost is sent again after ever longer pauses."""
-        addresses = [m.address for m in self._identity().managers if m.node_id == node_id]
+    def _renew_connections(self, node_id: NodeID) -> bool:
+        """Use new connections to the node, and return whether it is a manager.
+
+        On the old connections, TCP would resend what was lost only after ever longer pauses.
+        """
+        addresses = [
+            manager.address for manager in self._identity().managers if manager.node_id == node_id
+        ]
         for address in addresses:
             self._links.renew(address)
         return bool(addresses)
 
-    def _leader(self) -> str:
-        """As this node's Raft has it; empty if it has none, or one that is dead or not heard any more."""
+    def _get_raft_leader(self) -> str:
+        """Return the leader's address from the local Raft, or "" if it is unknown, dead or silent."""
         manager = self._manager()
         if manager is None:
             return ""
@@ -144,8 +154,8 @@ class ManagerPicker:
             return ""
         return "" if self._is_dead(address) else address
 
-    async def _told(self) -> str:
-        """The leader as the manager has it that was asked last in vain; empty if it cannot say."""
+    async def _ask_follower(self) -> str:
+        """If the last manager was a follower, ask it for the leader's address.  Return "" otherwise."""
         if self._client is None or not self._client.is_follower or self._is_dead(self.leader):
             return ""
         try:
@@ -163,12 +173,12 @@ class ManagerPicker:
             self._learn(directory.managers)
         return "" if self._is_dead(directory.leader) else directory.leader
 
-    def _next(self) -> str:
+    def _pick_next_manager(self) -> str:
         managers = self._identity().managers
         if not managers:
             raise NoLeaderError
-        living = [m for m in managers if m.node_id not in self._dead]
-        dead = [m for m in managers if m.node_id in self._dead]
+        living = [manager for manager in managers if manager.node_id not in self._dead]
+        dead = [manager for manager in managers if manager.node_id in self._dead]
         turns = [*living * ROUNDS_OF_LIVING, *dead]
         address = turns[self._turn % len(turns)].address
         self._turn += 1
@@ -176,4 +186,6 @@ class ManagerPicker:
 
     def _is_dead(self, address: str) -> bool:
         managers = self._identity().managers
-        return any(m.address == address and m.node_id in self._dead for m in managers)
+        return any(
+            manager.address == address and manager.node_id in self._dead for manager in managers
+        )

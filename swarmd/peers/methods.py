@@ -4,7 +4,7 @@ from collections.abc import Mapping
 
 from swarmd.ca.authorize import Access
 
-#: What a connection is for: its first frame.
+#: The first frame of a connection, which says what the connection is for.
 RPC = b"rpc"
 RAFT = b"raft"
 API = b"api"
@@ -12,6 +12,7 @@ VOLUME = b"volume"
 ARCHIVE = b"archive"
 SNAPSHOT = b"snapshot"
 
+#: The names of the calls.  "A → B" in a comment means that the request is A and the answer B.
 ROOT = "ca.root"
 JOIN = "ca.join"
 RENEW = "ca.renew"
@@ -41,10 +42,10 @@ OFFER_IMAGE = "images.offer"
 SEND_IMAGE = "images.send"
 NEEDED_IMAGES = "images.needed"
 LIST_BUILT = "images.built"
-#: Pull → NodeImage.  Pulls an image as its policy says, and tells what the node has then.
+#: Pull → NodeImage.  It pulls an image as its policy says, and reports what the node then has.
 ENSURE_IMAGE = "images.ensure"
 KEEP_BUILT = "images.keep"
-#: A list of Pull → for each, whether the node has the image.  It holds those against prunes.
+#: A list of Pull → whether the node has each image.  The node protects those from prunes.
 HOLD_IMAGES = "images.hold"
 SEND_LAYERS = "images.layers"
 SEND_FOLDER = "artifacts.send-folder"
@@ -102,15 +103,16 @@ CLOCK = "manager.clock"
 QUORUM = "manager.quorum"
 FORWARD = "api.forward"
 DISCOVER = "api.discover"
-#: not a call: the permission to open a Raft connection
+#: This is no call, but the permission to open a Raft connection.
 STEP = "raft.step"
-#: not a call: the permission to connect to a node's API
+#: This is no call, but the permission to connect to a node's API.
 VISIT = "api.visit"
-#: not a call: the permission to ask a node for a volume or a snapshot; its session says for which
+#: This is no call, but the permission to ask a node for a volume or a snapshot.  The node's session
+#: says which ones.
 COPY_VOLUME = "volumes.copy"
-#: not a call: the permission to send or fetch the archive of an import or export
+#: This is no call, but the permission to send or fetch the archive of an import or export.
 COPY_ARCHIVE = "volumes.archive"
-#: not a call: the permission that a node needs to be told the leader's address
+#: This is no call, but the permission that a node needs to be told the leader's address.
 FOUND = "node.found"
 
 RULES: Mapping[str, Access] = {

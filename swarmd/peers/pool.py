@@ -1,4 +1,4 @@
-"""Calls to managers: one connection for each address, made when it is needed, kept while it lives.
+"""Outgoing connections to other nodes: one for each address, opened on demand and then reused.
 
 The peer's certificate is checked before anything is sent.  Every node has a valid certificate, so
 otherwise a worker at a manager's old address could pose as that manager.
@@ -17,13 +17,13 @@ from swarmd.ports import Address, Connection, Credentials, Network, Peer, Second
 
 CONNECT_S: Seconds = 3.0
 
-#: Verifies (peer, its address, the expected node id or empty). Raises NotPermittedError if the peer
-#: is not trusted.
+#: A check of (peer, its address, the expected node id or ""), which raises NotPermittedError if the
+#: peer is not trusted.
 Judge = Callable[[Peer, str, str], None]
 
 
 def address_of(node: Node, own_address: str) -> str:
-    """Where a node listens for other nodes."""
+    """Return the address at which a node listens for other nodes."""
     if node.member:
         return node.member.address
     return join_address(node.status.addr, port_of(node, own_address))
@@ -38,9 +38,9 @@ class ConnectionPool:
         self._network = network
         self._credentials = credentials
         self._judge = judge
-        #: by address, those that take new calls
+        #: The connections that take new calls, by address.
         self._open: dict[str, RpcConnection] = {}
-        #: the others, until their last calls end, with their addresses
+        #: The connections that only finish their open calls, with their addresses.
         self._retired: dict[RpcConnection, str] = {}
         self._dialling: dict[str, asyncio.Lock] = {}
         self._new: asyncio.Queue[tuple[str, RpcConnection]] = asyncio.Queue()
@@ -66,7 +66,9 @@ class ConnectionPool:
     def drop(self, address: str) -> None:
         """Close all connections to `address`, so that their calls fail now and can go elsewhere."""
         self.renew(address)
-        for link in [link for link, there in self._retired.items() if there == address]:
+        for link in [
+            link for link, link_address in self._retired.items() if link_address == address
+        ]:
             del self._retired[link]
             link.close()
 
@@ -98,14 +100,14 @@ class ConnectionPool:
         timeout_s: Seconds | None,
         is_write: bool = False,
     ) -> bytes:
-        """As `RpcConnection.call`; UnavailableError also if the node cannot be reached."""
+        """Like `RpcConnection.call`.  Also raises UnavailableError if the node is unreachable."""
         link = await self.to(address)
         return await link.call(method, payload, timeout_s=timeout_s, is_write=is_write)
 
     async def stream(
         self, address: str, method: str, payload: bytes
     ) -> AsyncGenerator[bytes, None]:
-        """As `RpcConnection.stream`; UnavailableError also if the node cannot be reached."""
+        """Like `RpcConnection.stream`.  Also raises UnavailableError if the node is unreachable."""
         link = await self.to(address)
         items = link.stream(method, payload)
         try:
@@ -123,15 +125,15 @@ class ConnectionPool:
         timeout_s: Seconds,
         is_write: bool = False,
     ) -> bytes:
-        """As `call`, over a connection of its own; needs no `run`."""
+        """Like `call`, but over a connection of its own, so it works without `run`."""
         async with RpcConnection(await self.dial(address, RPC)) as link:
             return await link.call(method, payload, timeout_s=timeout_s, is_write=is_write)
 
     async def to(self, address: str) -> RpcConnection:
-        """The connection to a node.  Raises UnavailableError if it cannot be reached."""
+        """Return the connection to an address, dialling if needed.  Raises UnavailableError."""
         async with self._dialling.setdefault(address, asyncio.Lock()):
             link = self._open.get(address)
-            if link is None or not link.is_open or not self._is_welcome(link.peer, address):
+            if link is None or not link.is_open or not self._is_still_trusted(link.peer, address):
                 self.renew(address)
                 link = RpcConnection(await self._dial_current(address))
                 self._open[address] = link
@@ -139,7 +141,7 @@ class ConnectionPool:
             return link
 
     async def _dial_current(self, address: str) -> Connection:
-        """Dial again if the certificate was renewed meanwhile: the old one may have another role."""
+        """Dial, and again if our certificate was renewed meanwhile: the old may have another role."""
         while True:
             shown = self._credentials().certificate
             connection = await self.dial(address, RPC)
@@ -148,7 +150,7 @@ class ConnectionPool:
             connection.close()
 
     async def to_node(self, node: Node, own_address: str) -> RpcConnection:
-        """The connection to this very node.  Raises UnavailableError.
+        """Return the connection to this node, after checking its id.  Raises UnavailableError.
 
         Nodes behind one router share its address, and one must not get another's credentials.
         """
@@ -159,15 +161,15 @@ class ConnectionPool:
         return link
 
     async def answers(self, address: str, node_id: str) -> bool:
-        """Whether this very node accepts a new connection at the address."""
+        """Whether the node with this id accepts a new connection at the address."""
         try:
             (await self.dial(address, RPC, node_id=node_id)).close()
         except UnavailableError:
             return False
         return True
 
-    def _is_welcome(self, peer: Peer, address: str) -> bool:
-        """Still: it may have been demoted since it was dialled."""
+    def _is_still_trusted(self, peer: Peer, address: str) -> bool:
+        """Whether the peer still passes the check.  It may have been demoted since it was dialled."""
         try:
             self._judge(peer, address, "")
         except NotPermittedError:
@@ -186,7 +188,7 @@ class ConnectionPool:
             raise UnavailableError(f"{address} does not answer").with_code(
                 ErrorCode.UNREACHABLE
             ) from None
-        except ConnectionError as error:  # which names the address
+        except ConnectionError as error:  # Its message names the address.
             raise UnavailableError(str(error)).with_code(ErrorCode.UNREACHABLE) from error
         try:
             self._judge(connection.peer, address, node_id)

@@ -18,13 +18,13 @@ from swarmd.ports.bundle import Ports
 
 NONCE_BYTES = 12
 
-_WRONG = "swarm could not be unlocked: invalid key provided"
+_WRONG_KEY_MESSAGE = "swarm could not be unlocked: invalid key provided"
 
 _replace = msgspec.structs.replace
 
 
 class _Keys(msgspec.Struct, frozen=True, array_like=True):
-    """What is sealed."""
+    """The keys that are encrypted together."""
 
     key: str
     raft_key: bytes
@@ -42,7 +42,7 @@ async def save(identity: Identity, ports: Ports) -> None:
 
 
 def at_rest(identity: Identity, crypto: Crypto, nonce: bytes) -> Identity:
-    """The identity in its stored form.  `nonce` must be NONCE_BYTES random bytes."""
+    """Return the identity in its stored form.  `nonce` must be NONCE_BYTES random bytes."""
     if not identity.lock.key:
         return _replace(identity, format=OPEN_FORMAT)
     keys = _Keys(
@@ -62,15 +62,15 @@ def at_rest(identity: Identity, crypto: Crypto, nonce: bytes) -> Identity:
 
 
 def opened(identity: Identity, key: bytes, crypto: Crypto) -> Identity:
-    """The identity with its keys decrypted.  Raises WrongKeyError with Docker's message."""
+    """Return the identity with its keys decrypted.  Raises WrongKeyError with Docker's message."""
     nonce = identity.sealed[:NONCE_BYTES]
     seal = identity.sealed[NONCE_BYTES:]
     if len(key) != KEY_BYTES:
-        raise WrongKeyError(_WRONG)
+        raise WrongKeyError(_WRONG_KEY_MESSAGE)
     try:
         keys = msgspec.msgpack.decode(crypto.unseal(key, nonce, seal), type=_Keys)
     except (WireError, msgspec.DecodeError):
-        raise WrongKeyError(_WRONG) from None
+        raise WrongKeyError(_WRONG_KEY_MESSAGE) from None
     return _replace(
         identity,
         key=keys.key,

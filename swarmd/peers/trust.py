@@ -1,7 +1,7 @@
 """Decides which peers to trust, from certificates, local records and the leader's last message.
 
-A manager has the records; a worker knows its managers and who was demoted from its last session, and
-keeps both on its disk.
+A manager has the swarm's records.  A worker learns from its last session which nodes are managers
+and which were demoted, and keeps both on its disk.
 """
 
 from collections.abc import Callable
@@ -36,18 +36,19 @@ class Trust:
         clock: Clock,
         crypto: Crypto,
     ) -> None:
-        #: the records; None on a worker
         self._identity = identity
+        #: Returns the swarm's records, or None on a worker.
         self._view = view
         self._clock = clock
         self._crypto = crypto
-        #: what calls are judged by, and what that was made from
+        #: The cached policy by which calls are authorized.
         self._policy = AccessPolicy(rules=methods.RULES, cluster_id=identity().cluster_id)
-        self._made_from: tuple[Cluster | None, tuple[Demoted, ...]] = (None, ())
-        #: own certificate, and since when it is valid
-        self._own: tuple[str, Timestamp] = ("", 0)
+        #: The values from which that policy was built.
+        self._policy_inputs: tuple[Cluster | None, tuple[Demoted, ...]] = (None, ())
+        #: This node's certificate, and the time from which it is valid.
+        self._own_validity: tuple[str, Timestamp] = ("", 0)
 
-    # ---- who calls
+    # ---- incoming calls
 
     def permit(self, method: str, peer: Peer) -> None:
         """Check that `peer` may call `method`.
@@ -56,12 +57,12 @@ class Trust:
         forwards.
         """
         # The records of a former epoch of the swarm do not know who leads it now.
-        standing = None if method == methods.SUMMON else self._standing(peer)
-        known = self._known()
-        if method == methods.FORWARD and _was_manager(peer, known, standing):
-            # Said to the client of a manager that was demoted and has not heard of it.
+        standing = None if method == methods.SUMMON else self._read_peer_standing(peer)
+        policy = self._get_policy()
+        if method == methods.FORWARD and _was_manager(peer, policy, standing):
+            # This error reaches the client of a manager that does not know yet that it was demoted.
             raise NotManagerError(IS_WORKER)
-        authorize(method, peer, known, self._clock.wall(), standing)
+        authorize(method, peer, policy, self._clock.wall(), standing)
 
     def believes_member(self, peer: Peer) -> bool:
         """Whether the peer may send Raft messages."""
@@ -73,46 +74,62 @@ class Trust:
 
     def is_over(self, peer: Peer) -> bool:
         """Whether to close a connection, as for a removed node or an expired certificate."""
-        return has_ended(peer, self._known(), self._clock.wall(), self._standing(peer))
+        return has_ended(
+            peer, self._get_policy(), self._clock.wall(), self._read_peer_standing(peer)
+        )
 
-    # ---- who answers
+    # ---- outgoing connections
 
     def judge_manager(self, peer: Peer, address: str, node_id: str) -> None:
         """Raise NotPermittedError unless the peer is the manager expected at `address`."""
         now = self._clock.wall()
-        own = self._identity()
-        authorize_server(peer, self._known(), now, self._standing(peer), node_id=node_id)
-        if peer.node_id == own.node_id:
-            return  # a backup may have the former node at this address
-        known = [m.node_id for m in own.managers if m.address == address]
-        # One that came while this node was away may have the address of one that went.
-        if known and peer.node_id not in known and peer.valid_from <= self._own_valid_from():
-            raise NotPermittedError(f"{peer.host} is node {peer.node_id}, not {known[0]}")
+        identity = self._identity()
+        authorize_server(
+            peer, self._get_policy(), now, self._read_peer_standing(peer), node_id=node_id
+        )
+        if peer.node_id == identity.node_id:
+            return  # After a restore, the records may have the former node at this address.
+        expected_ids = [
+            manager.node_id for manager in identity.managers if manager.address == address
+        ]
+        # A manager that joined while this node was away may have the address of one that left.
+        if (
+            expected_ids
+            and peer.node_id not in expected_ids
+            and peer.valid_from <= self._own_valid_from()
+        ):
+            raise NotPermittedError(f"{peer.host} is node {peer.node_id}, not {expected_ids[0]}")
 
     def judge_node(self, peer: Peer, _address: str, node_id: str) -> None:
         """Raise NotPermittedError unless the peer is in this swarm, and is `node_id` if given."""
-        authorize(methods.FOUND, peer, self._known(), self._clock.wall(), self._standing(peer))
+        authorize(
+            methods.FOUND,
+            peer,
+            self._get_policy(),
+            self._clock.wall(),
+            self._read_peer_standing(peer),
+        )
         if node_id and peer.node_id != node_id:
             raise NotPermittedError(f"{peer.host} is node {peer.node_id}, not {node_id}")
 
-    # ---- what is known
+    # ---- what the checks are based on
 
-    def _known(self) -> AccessPolicy:
+    def _get_policy(self) -> AccessPolicy:
         view = self._view()
-        told = self._identity().demoted
+        demoted = self._identity().demoted
         cluster = view.cluster if view is not None else None
-        if self._made_from[0] is not cluster or self._made_from[1] is not told:
-            self._made_from = (cluster, told)
+        if self._policy_inputs[0] is not cluster or self._policy_inputs[1] is not demoted:
+            self._policy_inputs = (cluster, demoted)
             if cluster is not None:
-                self._policy = access_policy(methods.RULES, cluster, told)
+                self._policy = access_policy(methods.RULES, cluster, demoted)
             else:
                 cluster_id = self._identity().cluster_id
                 self._policy = AccessPolicy(
-                    rules=methods.RULES, cluster_id=cluster_id, demoted=told
+                    rules=methods.RULES, cluster_id=cluster_id, demoted=demoted
                 )
         return self._policy
 
-    def _standing(self, peer: Peer) -> Standing | None:
+    def _read_peer_standing(self, peer: Peer) -> Standing | None:
         view = self._view()
         if view is None:
             return None
@@ -120,14 +137,16 @@ class Trust:
 
     def _own_valid_from(self) -> Timestamp:
         certificate = self._identity().certificate
-        if certificate != self._own[0]:
-            self._own = (certificate, self._crypto.facts(certificate).not_before)
-        return self._own[1]
+        if certificate != self._own_validity[0]:
+            self._own_validity = (certificate, self._crypto.facts(certificate).not_before)
+        return self._own_validity[1]
 
 
-def _was_manager(peer: Peer, known: AccessPolicy, standing: Standing | None) -> bool:
-    """It is a worker, or a manager again that still shows its certificate of before."""
-    if peer.node_id in known.removed or standing is None or not standing.role:
+def _was_manager(peer: Peer, policy: AccessPolicy, standing: Standing | None) -> bool:
+    """Whether the peer is now a worker, or a manager again that still shows its old certificate."""
+    if peer.node_id in policy.removed or standing is None or not standing.role:
         return False
     shows_manager = peer.role == Role.MANAGER
-    return standing.role == Role.WORKER or (shows_manager and not is_manager(peer, known, standing))
+    return standing.role == Role.WORKER or (
+        shows_manager and not is_manager(peer, policy, standing)
+    )
