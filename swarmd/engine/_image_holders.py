@@ -1,6 +1,6 @@
-"""Keeps images from prunes, each by a container that never runs.
+"""Protects images from prunes, each with a "holder": a container that never runs.
 
-Both image stores spare an image that a container has.  The containerd store spares only the name by
+Both image stores keep an image that a container uses.  The containerd store keeps only the name by
 which the container was created, so a holder uses the same reference as a task.
 """
 
@@ -18,7 +18,7 @@ from swarmd.model.storage.writers import COMPOSE_PROJECT_LABEL, COMPOSE_SERVICE_
 from swarmd.ports.engine import EngineImage
 from swarmd.wire.container import CLUSTER_LABEL
 
-#: Its value is the reference of the image.
+#: The label of a holder.  Its value is the image's reference.
 _LABEL = "swarmd.keeps-image"
 _NAME_PREFIX = "swarmd-image-"
 #: A container inherits the labels of its image, and these would give it an owner.
@@ -40,7 +40,10 @@ class _Container(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
 
 
 async def list_holders(calls: EngineCalls) -> dict[str, str]:
-    """Map each holder's name to its reference.  An image can give any container the label."""
+    """Map each holder's name to its image's reference.
+
+    The name is checked too, because any container can inherit the label from its image.
+    """
     filters = msgspec.json.encode({"label": [_LABEL]}).decode()
     listed = await calls.call("GET", "/containers/json", {"all": "1", "filters": filters})
     return {
@@ -52,14 +55,14 @@ async def list_holders(calls: EngineCalls) -> dict[str, str]:
 
 
 async def hold_images(engine: _Engine, calls: EngineCalls, references: Collection[str]) -> None:
-    """As `Engine.hold_images`.  New holders come first, so that no image is without one."""
+    """Implement `Engine.hold_images`.  New holders are created before old ones are removed."""
     holders = await list_holders(calls)
     errors = []
     wanted = set()
     for reference in sorted(references):
         try:
             wanted.add(await _hold_image(engine, reference, holders))
-        except EngineError as error:  # the other images still get theirs
+        except EngineError as error:  # The other images still get their holders.
             if error.is_unreachable:
                 raise
             errors.append(error)
@@ -71,14 +74,14 @@ async def hold_images(engine: _Engine, calls: EngineCalls, references: Collectio
 
 
 async def _hold_image(engine: _Engine, reference: str, holders: Collection[str]) -> str:
-    """Return the name of the image's holder; empty if the engine lacks the image."""
+    """Ensure that the image has a holder, and return its name, or "" if the image is missing."""
     name = _name_holder(reference, "")
     if name in holders:
         return name
     image = await engine.inspect_image(reference)
     if image is None:
         return ""
-    if is_mutable(reference):  # a tag that has moved needs another holder
+    if is_mutable(reference):  # A tag that has moved needs another holder.
         name = _name_holder(reference, image.id)
     if name not in holders:
         await engine.create_container(name, _build_request(reference, image))

@@ -14,7 +14,7 @@ from swarmd.engine.calls import EngineCalls
 from swarmd.errors import EngineError
 from swarmd.ports.engine import EngineImage
 
-#: It is always the same, so that the next attempt removes a container that a crash has left.
+#: The name is always the same, so that the next attempt removes a container that a crash has left.
 _CONTAINER_NAME = "swarmd-inspects-image"
 
 
@@ -24,7 +24,7 @@ class IncompleteImages:
     def __init__(self, calls: EngineCalls) -> None:
         self._calls = calls
         self._lock = asyncio.Lock()
-        #: by the id of an image
+        #: The volumes that each image declares, by the image's id.
         self._volumes: dict[str, tuple[str, ...]] = {}
 
     async def complete(self, image: EngineImage) -> EngineImage:
@@ -38,7 +38,8 @@ class IncompleteImages:
                 except EngineError as error:
                     if error.status != 404:
                         raise
-                    return image  # it is of another platform, or was just removed: no task runs it
+                    # The image is for another platform or was just removed, so no task runs it.
+                    return image
         return msgspec.structs.replace(image, volumes=self._volumes[image.id])
 
     async def _read_volumes(self, image_id: str) -> tuple[str, ...]:

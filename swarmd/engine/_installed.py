@@ -14,7 +14,7 @@ _EXPORT_SILENCE_S = 120.0
 
 
 async def inspect_writes(calls: EngineCalls, container: ComposeContainer) -> Writes:
-    """As `Engine.inspect_writes`."""
+    """Implement `Engine.inspect_writes`."""
     path = f"/containers/{container.id}"
     found = observe.decoded(await calls.call("GET", f"{path}/json", {"size": "1"}), dict[str, Any])
     targets = [mount["Destination"] for mount in found["Mounts"] or ()]
@@ -30,7 +30,7 @@ async def inspect_writes(calls: EngineCalls, container: ComposeContainer) -> Wri
 async def export_directory(
     calls: EngineCalls, container_id: str, path: str
 ) -> AsyncGenerator[bytes, None]:
-    """As `Engine.export_directory`.  With the dot, the archive's names begin below the directory."""
+    """Implement `Engine.export_directory`.  The path's "/." makes the archive's names relative."""
     route = f"/containers/{container_id}/archive"
     query = {"path": f"{path}/."}
     async with calls.stream("GET", route, query, silence_s=_EXPORT_SILENCE_S) as answer:
@@ -39,7 +39,7 @@ async def export_directory(
 
 
 async def find_same_image(calls: EngineCalls, container: ComposeContainer) -> EngineImage | None:
-    """The image that has the container's tag now, if it includes the container's manifest.
+    """Return the image that has the container's tag now, if it includes the container's manifest.
 
     In the containerd store each build has a new attestation, and so a new id.  The engine drops the
     former image, while Compose keeps a container whose content has not changed.
@@ -54,5 +54,8 @@ async def find_same_image(calls: EngineCalls, container: ComposeContainer) -> En
             return None
         raise
     manifests = observe.decoded(data, dict[str, Any]).get("Manifests") or ()
-    is_same = any(m["ID"] == container.manifest_digest and m["Available"] for m in manifests)
+    is_same = any(
+        manifest["ID"] == container.manifest_digest and manifest["Available"]
+        for manifest in manifests
+    )
     return observe.image(data) if is_same else None

@@ -23,7 +23,7 @@ async def remove_image(
     inspect: Callable[[str], Awaitable[EngineImage | None]],
     delete: Callable[[str], Awaitable[object]],
 ) -> None:
-    """Call `delete` as often as it takes.  Raises EngineError."""
+    """Remove an image, repeating `delete` while a full disk makes it fail.  Raises EngineError."""
     if image := await inspect(reference):
         for _ in (*image.tags, *image.repo_digests):
             try:
@@ -33,9 +33,9 @@ async def remove_image(
                     raise
             else:
                 return
-            left = await inspect(image.id)
-            if left is None or (left.tags and reference != image.id):
-                return  # it is gone, or another name needs it
+            remaining = await inspect(image.id)
+            if remaining is None or (remaining.tags and reference != image.id):
+                return  # The image is gone, or another name needs it.
             reference = image.id
     await delete(reference)
 
@@ -43,9 +43,10 @@ async def remove_image(
 async def discard_partial_pulls(
     calls: EngineCalls, fetch_info: Callable[[], Awaitable[EngineInfo]]
 ) -> None:
-    """From 27.4 on, the containerd store keeps a cancelled pull for 8 hours, or until a prune.
+    """Free the space of cancelled pulls if the disk is nearly full.
 
-    A prune may also fail the pulls that are under way, so only a nearly full disk gets one.
+    From Engine 27.4 on, the containerd store keeps a cancelled pull for 8 hours, or until a prune.
+    A prune may also fail the pulls in progress, so only a nearly full disk gets one.
     """
     if not observe.has_containerd_store(await calls.call("GET", "/info")):
         return

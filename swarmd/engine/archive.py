@@ -18,10 +18,10 @@ DIGEST = re.compile(r"sha256:[0-9a-f]{64}")
 #: The largest manifest that registries accept.  Configs have the same limit here.
 DOCUMENT_BYTES = 4 << 20
 _ALL_DOCUMENTS_BYTES = 32 << 20
-_MOST_FILES = 4096
+_MAX_FILES = 4096
 TAR_BLOCK_BYTES = 512
 _PAX_SIZE = re.compile(rb"^\d+ size=(\d{1,18})$", re.MULTILINE)
-#: The kernel's name of an architecture → the platforms of images that run on it, the best first.
+#: For the kernel's name of an architecture, the image platforms that run on it, the best first.
 _PLATFORMS = {
     "x86_64": ("amd64",),
     "i686": ("386",),
@@ -31,8 +31,8 @@ _PLATFORMS = {
     "armv6l": ("arm/v6", "arm/v5"),
     "armv5tel": ("arm/v5",),
 }
-#: The 32-bit programs that a 64-bit processor runs too.
-_NARROWER = {"x86_64": "386", "aarch64": "arm"}
+#: The 32-bit architecture that a 64-bit processor also runs.
+_32_BIT_ARCHITECTURES = {"x86_64": "386", "aarch64": "arm"}
 _SYNONYMS = {"arm": "arm/v7", "arm64/v8": "arm64", "amd64/v1": "amd64"}
 
 
@@ -63,66 +63,72 @@ class _Document(msgspec.Struct, frozen=True):
 
 
 def pinned_digest(reference: str) -> str:
-    """The digest or image id in a reference; empty if it has only a tag."""
+    """Return the digest or image id in a reference, or "" if it has only a tag."""
     digest = reference.rpartition("@")[2]
     return digest if DIGEST.fullmatch(digest) else ""
 
 
 def is_foreign(architecture: str, machine: str) -> bool:
-    """Whether an image's architecture is known not to run on a kernel's, short of emulation."""
+    """Whether an image's architecture is known to need emulation on the kernel's `machine`."""
     if not architecture or machine not in _PLATFORMS:
         return False
-    return architecture not in (_PLATFORMS[machine][0].partition("/")[0], _NARROWER.get(machine))
+    return architecture not in (
+        _PLATFORMS[machine][0].partition("/")[0],
+        _32_BIT_ARCHITECTURES.get(machine),
+    )
 
 
 def platform_of(machine: str) -> str:
-    """The platform of the images that suit a kernel's architecture best: x86_64 → linux/amd64."""
+    """Return the best image platform for a kernel's architecture, such as linux/amd64 for x86_64."""
     return list_platforms(machine)[0]
 
 
 def list_platforms(machine: str) -> list[str]:
-    """The platforms of the images that suit a kernel's architecture, the best first."""
+    """Return the image platforms that suit a kernel's architecture, the best first."""
     return [f"linux/{name}" for name in _PLATFORMS.get(machine, (machine,))]
 
 
 def layers_of(config: bytes) -> tuple[str, ...]:
-    """The digests of an image's uncompressed layers, the lowest first."""
-    return (_parsed(config).rootfs or _RootFS()).diff_ids or ()
+    """Return the digests of an image's uncompressed layers, the lowest first."""
+    return (_parse_document(config).rootfs or _RootFS()).diff_ids or ()
 
 
 def layer_sizes(manifest: bytes) -> dict[str, int]:
-    """The size of each layer of a manifest, by its digest."""
-    return {layer.digest: layer.size for layer in _parsed(manifest).layers or ()}
+    """Return the size of each layer of a manifest, by its digest."""
+    return {layer.digest: layer.size for layer in _parse_document(manifest).layers or ()}
 
 
 def digest_of(data: bytes) -> str:
-    """The digest by which images refer to this content."""
+    """Return the digest by which images refer to this content."""
     return f"sha256:{hashlib.sha256(data).hexdigest()}"
 
 
 def manifests_under(digest: str, read: Callable[[str], bytes | None]) -> list[bytes]:
-    """The document with this digest and, of an index, the manifests that `read` finds."""
+    """Return the document with this digest and, if it is an index, the manifests `read` finds."""
     if (top := read(digest)) is None:
         return []
-    return [top, *filter(None, (read(manifest.digest) for manifest in _parsed(top).manifests))]
+    return [
+        top,
+        *filter(None, (read(manifest.digest) for manifest in _parse_document(top).manifests)),
+    ]
 
 
-def _parsed(data: bytes) -> _Document:
+def _parse_document(data: bytes) -> _Document:
     try:
         return msgspec.json.decode(data, type=_Document)
     except UNREADABLE:
         return _Document()
 
 
-def _platform(config: _Document, listed: _Platform | None) -> str:
-    """Such as linux/arm/v7.  Older images have their variant only in the index."""
+def _format_platform(config: _Document, listed: _Platform | None) -> str:
+    """Return a platform such as linux/arm/v7.  Older images have their variant only in the index."""
     variant = (listed and listed.variant) or config.variant
     name = f"{config.architecture}/{variant}".removesuffix("/")
     return f"{config.os}/{_SYNONYMS.get(name, name)}"
 
 
 def make_tar_header(name: str, size: int, mode: int = 0o644) -> bytes:
-    """The block that begins a file in a tar archive."""
+    """Return the block that begins a file in a tar archive."""
     import tarfile  # noqa: PLC0415 - an idle daemon does not need it
 
     info = tarfile.TarInfo(name)
@@ -135,18 +141,19 @@ class _File:
     """The file that is being received."""
 
     def __init__(self, name: str, size: int, *, is_pax: bool) -> None:
-        #: in the rewritten archive; empty if it is left out
+        #: The file's name in the rewritten archive, or empty if it is left out.
         self.name = name
         self.size = size
+        #: The number of bytes that have yet to arrive.
         self.left = size
         self.is_pax = is_pax
         self.hash = hashlib.sha256()
-        #: stays empty if the file is too large for a document
+        #: The content so far.  It stays empty if the file is too large to be a document.
         self.content = bytearray()
 
 
 class Rewriter:
-    """Passes on the content of each file of an archive under a number, and hashes it.
+    """Rewrites a tar archive so that each file has a number as its name, and hashes the files.
 
     It leaves out the files whose names end in one of `skipped`.  `prefix` begins each new name.
     """
@@ -156,20 +163,27 @@ class Rewriter:
         self._skipped = skipped
         self._prefix = prefix
         self._documents: dict[str, bytes] = {}
-        #: digest → name in the rewritten archive, and size
+        #: Each file's name in the rewritten archive, by its digest.
         self._names: dict[str, str] = {}
+        #: Each file's size, by its digest.
         self._sizes: dict[str, int] = {}
         self._buffer = bytearray()
         self._file: _File | None = None
-        self.bytes_fed = self._count = self._padding = self._next_size = 0
+        self.bytes_fed = 0
+        #: The number of files so far.
+        self._count = 0
+        #: The bytes that fill the last block of the current file.
+        self._padding = 0
+        #: The next file's size if a PAX header has announced it, or else 0.
+        self._next_size = 0
         self._has_ended = False
 
     def allow(self, most_bytes: int) -> None:
-        """Set another limit of the archive's size."""
+        """Change the limit on the archive's size."""
         self._room = most_bytes
 
     def feed(self, chunk: bytes) -> bytes:
-        """The next part of the rewritten archive.  Raises WireError."""
+        """Consume a chunk, and return the next part of the rewritten archive.  Raises WireError."""
         self.bytes_fed += len(chunk)
         if self.bytes_fed > self._room:
             raise WireError("the archive is too large for the free space on this node's disk")
@@ -177,18 +191,17 @@ class Rewriter:
         parts = []
         while not self._has_ended:
             if self._file is not None and self._buffer:
-                parts.append(self._content(self._file))
+                parts.append(self._consume_content(self._file))
             elif len(self._buffer) >= self._padding + TAR_BLOCK_BYTES:
-                parts.append(
-                    self._begin(self._take(self._padding + TAR_BLOCK_BYTES)[-TAR_BLOCK_BYTES:])
-                )
+                header = self._take(self._padding + TAR_BLOCK_BYTES)[-TAR_BLOCK_BYTES:]
+                parts.append(self._begin_file(header))
             else:
                 return b"".join(parts)
         self._buffer.clear()
         return b"".join(parts)
 
     def finish(self) -> bytes:
-        """The last part of the rewritten archive.  Raises WireError."""
+        """Return the last part of the rewritten archive.  Raises WireError."""
         if not self._has_ended:
             raise WireError("the archive is truncated")
         files = self._last_files().items()
@@ -199,7 +212,7 @@ class Rewriter:
         return b"".join(parts) + bytes(2 * TAR_BLOCK_BYTES)
 
     def _last_files(self) -> dict[str, bytes]:
-        """What makes the archive loadable, by name."""
+        """Return the final files that make the archive loadable, by name."""
         return {}
 
     def _take(self, count: int) -> bytes:
@@ -207,7 +220,7 @@ class Rewriter:
         del self._buffer[:count]
         return data
 
-    def _begin(self, block: bytes) -> bytes:
+    def _begin_file(self, block: bytes) -> bytes:
         import tarfile  # noqa: PLC0415 - an idle daemon does not need it
 
         if not any(block):
@@ -218,8 +231,8 @@ class Rewriter:
         except tarfile.HeaderError as error:
             raise WireError(f"the archive is damaged: {error}") from error
         self._count += 1
-        if self._count > _MOST_FILES:
-            raise WireError(f"the archive has more than {_MOST_FILES} files")
+        if self._count > _MAX_FILES:
+            raise WireError(f"the archive has more than {_MAX_FILES} files")
         size = self._next_size or max(info.size, 0)
         self._next_size = 0
         self._padding = -size % TAR_BLOCK_BYTES
@@ -230,7 +243,7 @@ class Rewriter:
         self._file = _File(name, size, is_pax=info.type == tarfile.XHDTYPE)
         return make_tar_header(name, size) if name else b""
 
-    def _content(self, file: _File) -> bytes:
+    def _consume_content(self, file: _File) -> bytes:
         data = self._take(file.left)
         file.left -= len(data)
         if not file.name:
@@ -245,7 +258,8 @@ class Rewriter:
         digest = f"sha256:{file.hash.hexdigest()}"
         self._names[digest] = file.name
         self._sizes[digest] = file.size
-        if file.is_pax and (size := _PAX_SIZE.search(file.content)):  # of a layer above 8 GiB
+        # A layer above 8 GiB has its size in a PAX header.
+        if file.is_pax and (size := _PAX_SIZE.search(file.content)):
             self._next_size = int(size[1])
         elif file.content.lstrip().startswith(b"{"):
             self._documents[digest] = bytes(file.content)
@@ -266,7 +280,7 @@ class ArchiveVerifier(Rewriter):
         self._documents |= {digest_of(data): data for data in manifests}
 
     def _last_files(self) -> dict[str, bytes]:
-        for _, (config, *layers) in sorted(self._images(), key=lambda image: image[0]):
+        for _, (config, *layers) in sorted(self._list_images(), key=lambda image: image[0]):
             if config and all(layers):
                 return {
                     "manifest.json": msgspec.json.encode([{"Config": config, "Layers": layers}])
@@ -274,26 +288,32 @@ class ArchiveVerifier(Rewriter):
         raise WireError(f"the archive does not match the image's digest for {self._platforms[0]}")
 
     def manifests(self) -> list[bytes]:
-        """What another node needs to verify a copy of this copy."""
+        """Return the manifests that another node needs to verify its own copy of this image."""
         return manifests_under(self._digest, self._documents.get)
 
-    def _images(self) -> Iterator[tuple[int, list[str | None]]]:
-        """For each image that runs here: its rank, and the files of its config and layers."""
-        index = _parsed(self._documents.get(self._digest, b""))
+    def _list_images(self) -> Iterator[tuple[int, list[str | None]]]:
+        """For each image that runs here, yield its rank and the file names of its config and layers."""
+        index = _parse_document(self._documents.get(self._digest, b""))
         listed = {manifest.digest: manifest.platform for manifest in index.manifests}
         for data in self.manifests():
-            manifest = _parsed(data)
-            own = digest_of(data)
+            manifest = _parse_document(data)
+            manifest_digest = digest_of(data)
             # In the classic image store, an image id is the digest of the config itself.
-            config_id = (manifest.config or _Descriptor()).digest or own
-            config = _parsed(self._documents.get(config_id, b""))
+            config_id = (manifest.config or _Descriptor()).digest or manifest_digest
+            config = _parse_document(self._documents.get(config_id, b""))
             # Without an index, the spec has chosen the platform.
-            platform = _platform(config, listed[own]) if own in listed else self._platforms[0]
+            platform = (
+                _format_platform(config, listed[manifest_digest])
+                if manifest_digest in listed
+                else self._platforms[0]
+            )
             if config.rootfs is None or platform not in self._platforms:
                 continue
-            compressed = {n: layer.digest for n, layer in enumerate(manifest.layers or ())}
+            compressed = {
+                position: layer.digest for position, layer in enumerate(manifest.layers or ())
+            }
             layers = (
-                self._names.get(diff_id) or self._names.get(compressed.get(n, ""))
-                for n, diff_id in enumerate(config.rootfs.diff_ids or ())
+                self._names.get(diff_id) or self._names.get(compressed.get(position, ""))
+                for position, diff_id in enumerate(config.rootfs.diff_ids or ())
             )
             yield self._platforms.index(platform), [self._names.get(config_id), *layers]

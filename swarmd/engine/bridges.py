@@ -11,7 +11,7 @@ from swarmd.ports import Engine
 from swarmd.wire.container_networks import GATEWAY_PRIORITY
 
 _ICC_OPTION = "com.docker.network.bridge.enable_icc"
-#: With their defaults.  They apply to a container only while the bridge is its gateway.
+#: These options and their defaults apply to a container only while the bridge is its gateway.
 _GATEWAY_OPTIONS = {
     "com.docker.network.bridge.host_binding_ipv4": "0.0.0.0",  # noqa: S104
     "com.docker.network.bridge.enable_ip_masquerade": "true",
@@ -22,7 +22,8 @@ _GATEWAY_OPTIONS = {
 async def find_bridges(engine: Engine, names: Iterable[str]) -> dict[str, bool]:
     """Map the user's bridges among these networks to whether they are internal.  Raises EngineError.
 
-    One that keeps its containers apart is left out, because an overlay would connect them.
+    A bridge that isolates its containers from each other is left out, because an overlay would
+    connect them.
     """
     bridges = {}
     for name in sorted(set(names).difference(PREDEFINED_NETWORKS)):
@@ -37,7 +38,10 @@ async def find_bridges(engine: Engine, names: Iterable[str]) -> dict[str, bool]:
 
 
 async def _keeps_limits(engine: Engine, options: Mapping[str, str]) -> bool:
-    """An older engine may make the overlay the gateway, and so open ports that were private."""
+    """Whether the bridge's gateway options still apply once a container joins an overlay too.
+
+    An older engine may make the overlay the gateway, and so open ports that were private.
+    """
     if all(options.get(key, default) == default for key, default in _GATEWAY_OPTIONS.items()):
         return True
     return (parse_version((await engine.info()).api_version) or OLDEST_API) >= GATEWAY_PRIORITY

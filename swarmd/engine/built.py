@@ -1,8 +1,9 @@
-"""The archives of built images, which lack the layers that their receiver has.  Pure.
+"""Pure code for the archives of built images, which omit the layers that their receiver has.
 
-A built image is named by the digest of its config, and the config lists the digests of the layers.
-So the name verifies all of it.  An archive has them uncompressed, because only then do they have
-the same digests in both of Docker's image stores.  It may be compressed as a whole.
+A built image is named by the digest of its config, and the config lists the digests of the layers,
+so the name verifies the whole image.  An archive holds the layers uncompressed, because only then
+do they have the same digests in both of Docker's image stores.  The archive as a whole may be
+compressed.
 """
 
 import itertools
@@ -28,7 +29,7 @@ class _RootFS(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class _Config(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """What `deploy.ship.archives.config_of` writes."""
+    """An image's config, as `deploy.ship.archives.config_of` writes it."""
 
     rootfs: _RootFS
     architecture: str = ""
@@ -39,10 +40,10 @@ class _Config(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 def _layers_for_engine(config: bytes) -> tuple[str, ...]:
-    """The layers of a config in which an engine cannot find others.  Raises WireError.
+    """Return a config's layers, checking that an engine cannot read others.  Raises WireError.
 
-    An engine ignores the case of keys, and merges repeated ones.  It takes any layer that it has
-    by its digest alone.
+    An engine ignores the case of keys, and merges repeated ones, so such keys could hide other
+    layers.  The engine would accept any layer that it has by its digest alone.
     """
     try:
         json.loads(config, object_pairs_hook=_check_unique)
@@ -57,19 +58,22 @@ def _check_unique(pairs: Sequence[tuple[str, object]]) -> None:
 
 
 def chains(layers: Sequence[str]) -> list[str]:
-    """For each layer, the digest of it and all below it.  An engine reuses a layer only by that."""
+    """Return each layer's chain id: the digest of that layer and all below it.
+
+    An engine reuses a layer only by its chain id.
+    """
     return list(
         itertools.accumulate(layers, lambda below, layer: digest_of(f"{below} {layer}".encode()))
     )
 
 
 def count_known(layers: Sequence[str], known: Container[str]) -> int:
-    """How many of the lowest layers a receiver has, if it has these `chains`."""
+    """Return how many of the lowest layers a receiver has, given its `known` chain ids."""
     return len(list(itertools.takewhile(known.__contains__, chains(layers))))
 
 
 def without_known(layers: Sequence[str], known: Container[str]) -> Rewriter:
-    """Takes the layers that a receiver has out of the archive of `docker save`.
+    """Return a rewriter that drops the receiver's known layers from a `docker save` archive.
 
     Before Engine 25 the files are not named by their digests, so all of them stay.
     """
@@ -81,17 +85,18 @@ def without_known(layers: Sequence[str], known: Container[str]) -> Rewriter:
 class BuiltVerifier(Rewriter):
     """Makes an untrusted archive load as the image `name`, if it matches `digest`.
 
-    `known` has the `chains` in the engine, each with its layer's size.  That is 0 in the classic
-    image store, which needs none.
+    `known` maps the chain ids in the engine to their layers' sizes.  The size is 0 in the classic
+    image store, which does not need it.
     """
 
     def __init__(self, name: str, digest: str, known: Mapping[str, int], most_bytes: int) -> None:
-        # The containerd store takes two uploads of one file name for the same file.
+        # The prefix is needed because the containerd store takes two uploads with the same file
+        # name for the same file.
         super().__init__(most_bytes, prefix=f"{digest[-16:]}-")
         self._name = name
         self._digest = digest
         self._known = known
-        #: after `finish`: how many of the lowest layers the engine had
+        #: How many of the lowest layers the engine already had.  `finish` sets it.
         self.known_count = 0
 
     def _last_files(self) -> dict[str, bytes]:
@@ -106,22 +111,25 @@ class BuiltVerifier(Rewriter):
         listed = {"Config": self._names[self._digest], "RepoTags": [self._name], "Layers": files}
         sizes = [self._known[layer] for layer in chains(layers[:count])]
         sizes += [self._sizes[layer] for layer in layers[count:]]
-        layout = self._layout(layers, sizes) if all(sizes) else {}
+        layout = self._build_layout(layers, sizes) if all(sizes) else {}
         return layout | {"manifest.json": msgspec.json.encode([listed])}
 
-    def _layout(self, layers: Sequence[str], sizes: Sequence[int]) -> dict[str, bytes]:
-        """The containerd store reads this instead.  It may name content that the store has."""
+    def _build_layout(self, layers: Sequence[str], sizes: Sequence[int]) -> dict[str, bytes]:
+        """Return the OCI layout, which the containerd store reads.  It may name existing content."""
         manifest = msgspec.json.encode(
             {
                 "schemaVersion": 2,
                 "mediaType": f"{_OCI}.manifest.v1+json",
-                "config": _described("config.v1+json", self._digest, self._sizes[self._digest]),
+                "config": _build_descriptor(
+                    "config.v1+json", self._digest, self._sizes[self._digest]
+                ),
                 "layers": [
-                    _described("layer.v1.tar", *pair) for pair in zip(layers, sizes, strict=True)
+                    _build_descriptor("layer.v1.tar", *pair)
+                    for pair in zip(layers, sizes, strict=True)
                 ],
             }
         )
-        entry = _described("manifest.v1+json", digest_of(manifest), len(manifest))
+        entry = _build_descriptor("manifest.v1+json", digest_of(manifest), len(manifest))
         entry["annotations"] = {"io.containerd.image.name": self._name}
         return {
             f"{self._prefix}manifest": manifest,
@@ -130,5 +138,5 @@ class BuiltVerifier(Rewriter):
         }
 
 
-def _described(kind: str, digest: str, size: int) -> dict[str, object]:
+def _build_descriptor(kind: str, digest: str, size: int) -> dict[str, object]:
     return {"mediaType": f"{_OCI}.{kind}", "digest": digest, "size": size}

@@ -21,10 +21,11 @@ from swarmd.engine.version import NEWEST_API, OLDEST_API, ApiVersion, parse_vers
 from swarmd.errors import EngineError
 from swarmd.lib.reading import up_to
 
-#: A create or a start on a busy machine takes seconds; Docker's own clients wait for ever.
+#: The timeout of a call.  A create or a start takes seconds on a busy machine, and Docker's own
+#: clients have no timeout.
 CALL_S = 120.0
-#: A refusal is a sentence; what is longer is cut.
-_REFUSAL_BYTES = 64 * 1024
+#: The body of an error response is cut off after this.
+_MAX_ERROR_BYTES = 64 * 1024
 _CHUNK_BYTES = 256 * 1024
 _VANISHED_CONTENT = re.compile(r"(content digest|snapshot) \S+( does not exist)?: not found")
 _STORE_RETRIES = 4
@@ -35,45 +36,45 @@ NO_QUERY: Query = {}
 
 
 class EngineCalls:
-    """HTTP to one engine; every failure is an EngineError, with status 0 if there was no answer."""
+    """Makes HTTP calls to one engine.  Each failure is an EngineError, with status 0 if unanswered."""
 
     def __init__(self, socket_path: str, *, call_s: float = CALL_S) -> None:
         self._path = socket_path
-        #: seconds that a call which is no stream may take
+        #: The timeout of a call that is not a stream.
         self._call_s = call_s
-        self._pool: aiohttp.ClientSession | None = None
-        #: as negotiated; None before the first call and after the engine was away
+        self._session: aiohttp.ClientSession | None = None
+        #: The negotiated version, or None before the first call and after an outage.
         self._version: ApiVersion | None = None
 
     async def open(self) -> None:
         """Open the HTTP session.  Unlike the constructor, this needs a running event loop."""
-        self._pool = aiohttp.ClientSession(
+        self._session = aiohttp.ClientSession(
             connector=aiohttp.UnixConnector(path=self._path, limit=0, force_close=True),
             read_bufsize=_CHUNK_BYTES,
         )
 
     async def close(self) -> None:
-        """Ends all calls and streams."""
-        if self._pool is not None:
-            await self._pool.close()
+        """Close the HTTP session, which ends all calls and streams."""
+        if self._session is not None:
+            await self._session.close()
 
     def forget_version(self) -> None:
         """Negotiate the API version again on the next call: the engine may have been upgraded."""
         self._version = None
 
     async def api_version(self) -> ApiVersion:
-        """The version that calls are made in.  Raises EngineError when none can be agreed on."""
+        """Return the API version, negotiating it if needed.  Raises EngineError if none fits."""
         if self._version is None:
-            with self._reaching():
+            with self._translating_errors():
                 async with (
                     asyncio.timeout(self._call_s),
                     await self._request("GET", "/_ping") as answer,
                 ):
-                    await self._check(answer)
-                    said = answer.headers.get("Api-Version", "")
-            offered = parse_version(said)
+                    await self._raise_for_status(answer)
+                    header = answer.headers.get("Api-Version", "")
+            offered = parse_version(header)
             if offered is None or offered < OLDEST_API:
-                message = f"the engine offers API {said or '(none)'}; swarmd needs {OLDEST_API}"
+                message = f"the engine offers API {header or '(none)'}; swarmd needs {OLDEST_API}"
                 raise EngineError(400, message)
             self._version = min(offered, NEWEST_API)
         return self._version
@@ -83,12 +84,12 @@ class EngineCalls:
     ) -> bytes:
         """Make a request, and return the whole response body."""
         path = f"/v{await self.api_version()}{path}"
-        with self._reaching():
+        with self._translating_errors():
             async with (
                 asyncio.timeout(self._call_s),
                 await self._request(method, path, query, body=body) as answer,
             ):
-                await self._check(answer)
+                await self._raise_for_status(answer)
                 data: bytes = await answer.read()
                 return data
 
@@ -109,9 +110,9 @@ class EngineCalls:
     async def upload(self, path: str, query: Query, body: AsyncIterator[bytes]) -> bytes:
         """POST a body of any size, and return the response body.  The caller sets the timeout."""
         path = f"/v{await self.api_version()}{path}"
-        with self._reaching():
+        with self._translating_errors():
             async with await self._request("POST", path, query, body=body) as answer:
-                await self._check(answer)
+                await self._raise_for_status(answer)
                 data: bytes = await answer.read()
                 return data
 
@@ -127,13 +128,13 @@ class EngineCalls:
     ) -> AsyncIterator[aiohttp.ClientResponse]:
         """Yield a streaming response.  Reading fails after `silence_s` without data."""
         path = f"/v{await self.api_version()}{path}"
-        with self._reaching():
+        with self._translating_errors():
             async with asyncio.timeout(silence_s or self._call_s):
                 answer = await self._request(
                     method, path, query, headers=headers, silence_s=silence_s
                 )
             async with answer:
-                await self._check(answer)
+                await self._raise_for_status(answer)
                 yield answer
 
     async def _request(
@@ -146,28 +147,28 @@ class EngineCalls:
         headers: Mapping[str, str] = NO_QUERY,
         silence_s: float | None = None,
     ) -> aiohttp.ClientResponse:
-        """The head of the answer; its body is read, or not, by whoever enters it."""
-        assert self._pool is not None, "used outside of its `async with`"
+        """Send a request, and return the response before its body has been read."""
+        assert self._session is not None, "used outside of its `async with`"
         url = URL(f"http://engine{path}?{urlencode(query)}", encoded=True)
         if isinstance(body, bytes):
             headers = {**headers, "Content-Type": "application/json"}
         timeout = aiohttp.ClientTimeout(total=None, sock_read=silence_s)
-        return await self._pool.request(
+        return await self._session.request(
             method, url, data=body, headers=headers, timeout=timeout, allow_redirects=False
         )
 
-    async def _check(self, answer: aiohttp.ClientResponse) -> None:
-        """Raise what the engine refused, in its words."""
+    async def _raise_for_status(self, answer: aiohttp.ClientResponse) -> None:
+        """Raise EngineError with the engine's own message if the response is an error."""
         if answer.status < 400:
             return
-        message = observe.problem(await up_to(_REFUSAL_BYTES, answer.content.iter_any()))
+        message = observe.problem(await up_to(_MAX_ERROR_BYTES, answer.content.iter_any()))
         if answer.status == 400 and "client version" in message:
             self.forget_version()
         raise EngineError(answer.status, message)
 
     @contextlib.contextmanager
-    def _reaching(self) -> Iterator[None]:
-        """Turns whatever breaks on the way to the engine into EngineError with status 0."""
+    def _translating_errors(self) -> Iterator[None]:
+        """Turn any failure to reach the engine into an EngineError with status 0."""
         try:
             yield
         except TimeoutError as error:

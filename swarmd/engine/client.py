@@ -41,22 +41,22 @@ from swarmd.ports import Container, EngineEvent, EngineInfo, EngineNetwork, LogC
 from swarmd.ports.compose import ComposeContainer, Writes
 from swarmd.ports.engine import EngineImage, Exec, Writer
 
-#: From here on the content type of a log tells whether it is framed.
-_FRAMING_TOLD = ApiVersion(1, 42)
+#: From this version on, the content type of a log tells whether it is framed.
+_LOG_CONTENT_TYPE_SINCE = ApiVersion(1, 42)
 #: A pull reports its progress many times a second, but is silent while it verifies a large layer.
 _PULL_SILENCE_S = 600.0
 #: A stop lasts as long as the container's grace period.
 _STOP_TIMEOUT_S = 3600.0
 _LOADED = re.compile(rf"{DIGEST.pattern}|(?<=Loaded image: )[\w./:-]+")
-#: How the line of a pull's progress begins that tells what was pulled.
-_DIGEST = "Digest: "
+#: The start of the progress line that reports the pulled digest.
+_DIGEST_PREFIX = "Digest: "
 _DISCARD_TIMEOUT_S = 5.0
 
 _T = TypeVar("_T")
 
 
 class DockerEngine:
-    """`ports.Engine` on the engine behind a unix socket.  `async with` opens and closes its pool."""
+    """Implements `ports.Engine` over a unix socket.  `async with` opens and closes its session."""
 
     def __init__(self, socket_path: str, *, call_s: float = CALL_S) -> None:
         self._calls = EngineCalls(socket_path, call_s=call_s)
@@ -71,15 +71,15 @@ class DockerEngine:
         await self._calls.close()
 
     async def api_version(self) -> ApiVersion:
-        """The negotiated API version.  Raises EngineError if there is no common one."""
+        """Return the negotiated API version.  Raises EngineError if there is no common one."""
         return await self._calls.api_version()
 
     async def info(self) -> EngineInfo:
-        """The engine's info.  Its `api_version` is the negotiated one."""
+        """Return the engine's info.  Its `api_version` is the negotiated one."""
         version = await self.api_version()
         info = await self._calls.call("GET", "/info")
         found = observe.info(info, await self._calls.call("GET", "/version"), str(version))
-        # The engine makes its default network anew at each start, unless containers live on.
+        # The engine recreates its default network at each start, unless containers keep running.
         bridge = await self.inspect_network("bridge")
         is_unlimited = observe.logs_to_json(info) and await sets_no_size(self._socket_path)
         found = msgspec.structs.replace(
@@ -91,8 +91,8 @@ class DockerEngine:
             return msgspec.structs.replace(found, containerd_dir=await containerd_dir())
         return found
 
-    async def _inspected(self, path: str, read: Callable[[bytes], _T]) -> _T | None:
-        """The object at `path`; None if the engine has none."""
+    async def _inspect(self, path: str, read: Callable[[bytes], _T]) -> _T | None:
+        """Fetch and parse the object at `path`.  Return None if the engine has none."""
         try:
             return read(await self._calls.call("GET", path))
         except EngineError as error:
@@ -103,7 +103,7 @@ class DockerEngine:
     # -- containers
 
     async def list_containers(self, label: str) -> Sequence[str]:
-        """The ids of the containers with this label, newest first."""
+        """Return the ids of the containers with this label, newest first."""
         query = {"all": "1", **_label_filter(label)}
         return observe.identifiers(await self._calls.call("GET", "/containers/json", query))
 
@@ -119,8 +119,8 @@ class DockerEngine:
         return observe.members(listed, without_label)
 
     async def inspect_container(self, reference: str) -> Container | None:
-        """Inspect a container by id or name; None if it does not exist."""
-        return await self._inspected(f"/containers/{_quoted(reference)}/json", observe.container)
+        """Inspect a container by id or name.  Return None if it does not exist."""
+        return await self._inspect(f"/containers/{_quote(reference)}/json", observe.container)
 
     async def create_container(
         self, name: str, body: bytes, on_warning: Callable[[str], None] | None = None
@@ -137,19 +137,19 @@ class DockerEngine:
 
     async def start_container(self, container_id: str) -> None:
         """Start a container.  No error if it is already running."""
-        await self._calls.call("POST", f"/containers/{_quoted(container_id)}/start")
+        await self._calls.call("POST", f"/containers/{_quote(container_id)}/start")
 
     async def kill_container(self, container_id: str, signal: str) -> None:
         """Send a container a signal.  No error if it is not running or does not exist."""
-        with _forgiving(404, 409):
-            path = f"/containers/{_quoted(container_id)}/kill"
+        with _ignoring_statuses(404, 409):
+            path = f"/containers/{_quote(container_id)}/kill"
             await self._calls.call("POST", path, {"signal": signal} if signal else NO_QUERY)
 
     async def remove_container(self, container_id: str, *, keeps_volumes: bool = False) -> None:
-        """As `Engine.remove_container`; no error either if it is being removed."""
+        """See `Engine.remove_container`.  A removal that is already in progress is no error."""
         try:
-            with _forgiving(404):
-                path = f"/containers/{_quoted(container_id)}"
+            with _ignoring_statuses(404):
+                path = f"/containers/{_quote(container_id)}"
                 query = {"force": "1", "v": "0" if keeps_volumes else "1"}
                 await self._calls.call("DELETE", path, query)
         except EngineError as error:
@@ -157,48 +157,48 @@ class DockerEngine:
                 raise
 
     async def list_compose_containers(self, project: str) -> Sequence[ComposeContainer]:
-        """All containers that Docker Compose has made for a project, by name."""
+        """Return all containers that Docker Compose has created for a project, sorted by name."""
         found = [
-            await self._inspected(f"/containers/{container_id}/json", compose.parse_container)
+            await self._inspect(f"/containers/{container_id}/json", compose.parse_container)
             for container_id in await self.list_containers(f"{COMPOSE_PROJECT_LABEL}={project}")
         ]
         return sorted(filter(None, found), key=lambda container: container.name)
 
     async def inspect_writes(self, container: ComposeContainer) -> Writes:
-        """As `Engine.inspect_writes`."""
+        """See `Engine.inspect_writes`."""
         return await _installed.inspect_writes(self._calls, container)
 
     def export_directory(self, container_id: str, path: str) -> AsyncGenerator[bytes, None]:
-        """As `Engine.export_directory`."""
+        """See `Engine.export_directory`."""
         return _installed.export_directory(self._calls, container_id, path)
 
     async def find_image_of(self, container: ComposeContainer) -> EngineImage | None:
-        """As `Engine.find_image_of`."""
+        """See `Engine.find_image_of`."""
         image = await self.inspect_image(container.image_id)
         return image or await _installed.find_same_image(self._calls, container)
 
     async def stop_container(self, container_id: str) -> None:
         """Stop a container, and wait for its end.  No error if it is stopped or does not exist."""
-        with _forgiving(404):
-            path = f"/containers/{_quoted(container_id)}/stop"
+        with _ignoring_statuses(404):
+            path = f"/containers/{_quote(container_id)}/stop"
             async with self._calls.stream("POST", path, NO_QUERY, silence_s=_STOP_TIMEOUT_S):
                 return
 
     async def set_restart_policy(self, container_id: str, name: str, max_retries: int) -> None:
         """Change a container's restart policy.  No error if it does not exist."""
         policy = {"RestartPolicy": {"Name": name, "MaximumRetryCount": max_retries}}
-        with _forgiving(404):
-            path = f"/containers/{_quoted(container_id)}/update"
+        with _ignoring_statuses(404):
+            path = f"/containers/{_quote(container_id)}/update"
             await self._calls.call("POST", path, body=msgspec.json.encode(policy))
 
     async def create_exec(self, container_id: str, body: bytes) -> str:
-        """Make a command in a running container, and return its id."""
-        path = f"/containers/{_quoted(container_id)}/exec"
+        """Create an exec instance in a running container, and return its id."""
+        path = f"/containers/{_quote(container_id)}/exec"
         return observe.identifier(await self._calls.call("POST", path, body=body))
 
     async def start_exec(self, exec_id: str) -> None:
         """Start a command, and do not wait for its end.  No error if it was started before."""
-        path = f"/exec/{_quoted(exec_id)}/start"
+        path = f"/exec/{_quote(exec_id)}/start"
         try:
             await self._calls.call("POST", path, body=b'{"Detach":true}')
         except EngineError as error:
@@ -206,8 +206,8 @@ class DockerEngine:
                 raise
 
     async def inspect_exec(self, exec_id: str) -> Exec | None:
-        """Inspect a command; None if the engine does not know it."""
-        return await self._inspected(f"/exec/{_quoted(exec_id)}/json", observe.execution)
+        """Inspect an exec instance.  Return None if the engine does not know it."""
+        return await self._inspect(f"/exec/{_quote(exec_id)}/json", observe.execution)
 
     async def logs(
         self,
@@ -219,10 +219,10 @@ class DockerEngine:
         streams: tuple[bool, bool],
         details: bool = False,
     ) -> AsyncGenerator[LogChunk, None]:
-        """Lines as the log driver has them, with their newline.  Ends when the container has ended."""
-        path = f"/containers/{_quoted(container_id)}"
+        """Yield a container's log lines with their newlines, at most until the container ends."""
+        path = f"/containers/{_quote(container_id)}"
         version = await self._calls.api_version()
-        is_tty = version < _FRAMING_TOLD and observe.is_tty(
+        is_tty = version < _LOG_CONTENT_TYPE_SINCE and observe.is_tty(
             await self._calls.call("GET", path + "/json")
         )
         query = {
@@ -235,7 +235,7 @@ class DockerEngine:
             **({"details": "1"} if details else {}),
         }
         async with self._calls.stream("GET", path + "/logs", query) as answer:
-            if version >= _FRAMING_TOLD:
+            if version >= _LOG_CONTENT_TYPE_SINCE:
                 is_tty = answer.content_type == "application/vnd.docker.raw-stream"
             splitter = LogSplitter(is_tty=is_tty, has_details=details)
             async for chunk in answer.content.iter_any():
@@ -245,7 +245,7 @@ class DockerEngine:
                 yield line
 
     async def events(self) -> AsyncGenerator[EngineEvent, None]:
-        """Container events from the moment of the first `anext`; always ends with EngineError."""
+        """Yield container events from the first `anext` on.  It always ends with EngineError."""
         query = {"filters": '{"type":["container"]}'}
         lines = Lines()
         async with self._calls.stream("GET", "/events", query) as answer:
@@ -279,30 +279,31 @@ class DockerEngine:
         ) as answer:
             async for chunk in answer.content.iter_any():
                 for line in lines.feed(chunk):
-                    answered()  # progress begins with the registry's answer
-                    # The status was 200 long ago; a failure is only told in the progress.
+                    answered()  # Progress begins once the registry has answered.
+                    # The status 200 is already sent, so a failure shows only in the progress.
                     status, error = observe.pull_progress(line)
                     if error:
                         raise EngineError(500, error)
-                    digest = status.removeprefix(_DIGEST) if status.startswith(_DIGEST) else digest
+                    if status.startswith(_DIGEST_PREFIX):
+                        digest = status.removeprefix(_DIGEST_PREFIX)
         return digest
 
     async def list_images(self) -> Sequence[str]:
-        """The ids of all images."""
+        """Return the ids of all images."""
         return observe.identifiers(await self._calls.read_image_store("/images/json", {"all": "1"}))
 
     async def image_names(self, prefix: str) -> Sequence[str]:
-        """The tags of all images that begin with `prefix`."""
+        """Return all image tags that begin with `prefix`."""
         names = observe.image_names(await self._calls.read_image_store("/images/json"))
         return sorted(name for name in names if name.startswith(prefix))
 
     async def inspect_image(self, reference: str) -> EngineImage | None:
-        """Inspect an image by name or id; None if it does not exist."""
-        image = await self._inspected(f"/images/{_quoted(reference)}/json", observe.image)
+        """Inspect an image by name or id.  Return None if it does not exist."""
+        image = await self._inspect(f"/images/{_quote(reference)}/json", observe.image)
         return await self._incomplete_images.complete(image) if image else None
 
     async def keep_image(self, reference: str) -> str:
-        """As `Engine.keep_image`.  In the containerd store, BuildKit drops the image that had a tag."""
+        """See `Engine.keep_image`.  In the containerd store, BuildKit drops a tag's former image."""
         image = await self.inspect_image(reference)
         if image is None or not observe.has_containerd_store(
             await self._calls.call("GET", "/info")
@@ -310,22 +311,22 @@ class DockerEngine:
             return ""
         repository = f"swarmd-kept/{short_image(reference).partition(':')[0]}"
         query = {"repo": repository, "tag": image.id.partition(":")[2][:12]}
-        await self._calls.call("POST", f"/images/{_quoted(image.id)}/tag", query)
+        await self._calls.call("POST", f"/images/{_quote(image.id)}/tag", query)
         return f"{repository}:{query['tag']}"
 
     async def hold_images(self, references: Collection[str]) -> None:
-        """Let exactly these images have a container that never runs, so that no prune takes them."""
+        """Protect exactly these images from prunes, each with a container that never runs."""
         await _image_holders.hold_images(self, self._calls, references)
 
     async def list_held_images(self) -> Collection[str]:
-        """The references of the images that have such a container."""
+        """Return the references of the images that `hold_images` protects."""
         return set((await _image_holders.list_holders(self._calls)).values())
 
     async def remove_image(self, image_id: str) -> bool:
-        """Remove an image, but not its parents.  False if it is in use."""
+        """Remove an image, but not its parents.  Return False if it is in use."""
 
         async def delete(name: str) -> None:
-            await self._calls.call("DELETE", f"/images/{_quoted(name)}", {"noprune": "1"})
+            await self._calls.call("DELETE", f"/images/{_quote(name)}", {"noprune": "1"})
 
         try:
             await _removal.remove_image(image_id, self.inspect_image, delete)
@@ -338,14 +339,14 @@ class DockerEngine:
         return True
 
     async def save_image(self, image_id: str) -> AsyncGenerator[bytes, None]:
-        """The archive of `docker save`, in chunks."""
-        path = f"/images/{_quoted(image_id)}/get"
+        """Yield the archive of `docker save` in chunks."""
+        path = f"/images/{_quote(image_id)}/get"
         async with self._calls.stream("GET", path, NO_QUERY, silence_s=_PULL_SILENCE_S) as answer:
             async for chunk in answer.content.iter_any():
                 yield chunk
 
     async def image_manifests(self, digest: str) -> Sequence[bytes]:
-        """The registry's index and manifests of a pulled image; empty if they are not found."""
+        """Return the registry's index and manifests of a pulled image, as far as they are found."""
         return await read_manifests((await self.info()).root_dir, digest)
 
     async def load_image(self, archive: AsyncIterator[bytes]) -> str:
@@ -354,15 +355,16 @@ class DockerEngine:
         for line in answer.splitlines():
             if error := observe.pull_progress(line)[1]:
                 raise EngineError(500, error)
-            if b"Error unpacking image" in line:  # the containerd store reports it as progress
+            # The containerd store reports this error as progress.
+            if b"Error unpacking image" in line:
                 raise EngineError(500, line.decode(errors="replace"))
         if (loaded := _LOADED.search(answer.decode(errors="replace"))) is None:
             raise EngineError(500, "the engine found no image in the archive")
         return loaded[0]
 
     async def inspect_volume(self, name: str) -> Volume | None:
-        """Inspect a volume; None if it does not exist."""
-        volume = await self._inspected(f"/volumes/{_quoted(name)}", volumes.inspected)
+        """Inspect a volume.  Return None if it does not exist."""
+        volume = await self._inspect(f"/volumes/{_quote(name)}", volumes.inspected)
         return volume and follow_link(volume)
 
     async def create_volume(self, name: str, labels: Mapping[str, str]) -> Volume:
@@ -375,11 +377,11 @@ class DockerEngine:
         """Remove a volume if it exists.  Raises EngineError 409 while a container has it."""
         if name in await self._list_held():
             await self.remove_container(volumes.name_holder(name))
-        with _forgiving(404):
-            await self._calls.call("DELETE", f"/volumes/{_quoted(name)}")
+        with _ignoring_statuses(404):
+            await self._calls.call("DELETE", f"/volumes/{_quote(name)}")
 
     async def hold_volumes(self, names: Collection[str]) -> None:
-        """Let exactly these volumes have a container that never runs, so that no prune takes them."""
+        """Protect exactly these volumes from prunes, each with a container that never runs."""
         held = await self._list_held()
         errors = []
         for name in sorted(held.symmetric_difference(names)):
@@ -387,16 +389,17 @@ class DockerEngine:
             try:
                 if name in held:
                     await self.remove_container(holder)
-                elif await self.inspect_volume(name):  # or the engine would create it
+                elif await self.inspect_volume(name):  # A holder would create a missing volume.
                     await self._create_holder(name)
-            except EngineError as error:  # the other volumes still get theirs
+            except EngineError as error:  # The other volumes still get their holders.
                 if error.is_unreachable:
                     raise
                 errors.append(error)
         if errors:
             raise errors[0]
         if held and not names:
-            with contextlib.suppress(EngineError):  # a prune has taken it, or will
+            # If this fails, a prune has removed the image or will do so.
+            with contextlib.suppress(EngineError):
                 await self.remove_image(volumes.HOLDER_IMAGE)
 
     async def _create_holder(self, volume: str) -> None:
@@ -418,7 +421,7 @@ class DockerEngine:
         return volumes.parse_held(listed)
 
     async def list_volumes(self) -> Sequence[Volume]:
-        """All volumes, with the containers that mount them."""
+        """Return all volumes, with the containers that mount them."""
         listed = await self._calls.call("GET", "/volumes")
         containers = await self._calls.call("GET", "/containers/json", {"all": "1"})
         return [follow_link(volume) for volume in volumes.listed(listed, containers)]
@@ -426,7 +429,7 @@ class DockerEngine:
     async def list_writers(
         self, cluster_id: str, *, with_stopped: bool = False
     ) -> Sequence[Writer]:
-        """The containers that can write to volumes or folders; empty if all of them are tasks."""
+        """Return the containers that can write to volumes or folders, or () if all are tasks."""
         listed = await self._calls.call("GET", "/containers/json", {"all": "1"})
         writers = [
             writer
@@ -441,10 +444,10 @@ class DockerEngine:
 
     async def _starts_with_engine(self, container_id: str) -> bool:
         path = f"/containers/{container_id}/json"
-        return bool(await self._inspected(path, volumes.starts_with_engine))
+        return bool(await self._inspect(path, volumes.starts_with_engine))
 
     async def disk_usage(self) -> Mapping[str, int]:
-        """As `Engine.disk_usage`."""
+        """See `Engine.disk_usage`."""
         has_containerd_store = observe.has_containerd_store(await self._calls.call("GET", "/info"))
         usage = await self._calls.read_image_store("/system/df")
         sizes = volumes.parse_disk_usage(usage, has_containerd_store=has_containerd_store)
@@ -452,16 +455,16 @@ class DockerEngine:
         return {**sizes, "containers' logs": logs}
 
     async def volume_sizes(self) -> Mapping[str, int]:
-        """Bytes by name.  An engine before 23.0 measures its images and containers too."""
+        """Return each volume's size in bytes.  Before 23.0 the engine measures everything else too."""
         return volumes.sizes(await self._calls.call("GET", "/system/df", {"type": "volume"}))
 
     async def list_networks(self, label: str) -> Sequence[EngineNetwork]:
-        """Networks of this engine with the label `key` or `key=value`."""
+        """Return the engine's networks that have the label `key` or `key=value`."""
         return observe.networks(await self._calls.call("GET", "/networks", _label_filter(label)))
 
     async def inspect_network(self, reference: str) -> bytes | None:
-        """The JSON of any of the engine's networks, by id or name; None if it does not exist."""
-        return await self._inspected(f"/networks/{_quoted(reference)}", bytes)
+        """Return the JSON of any engine network, by id or name, or None if it does not exist."""
+        return await self._inspect(f"/networks/{_quote(reference)}", bytes)
 
     async def create_network(self, body: bytes) -> str:
         """Create a network and return its id.
@@ -472,22 +475,22 @@ class DockerEngine:
 
     async def remove_network(self, network_id: str) -> None:
         """Remove a network if it exists.  Raises EngineError 403 while it has containers."""
-        with _forgiving(404):
-            await self._calls.call("DELETE", f"/networks/{_quoted(network_id)}")
+        with _ignoring_statuses(404):
+            await self._calls.call("DELETE", f"/networks/{_quote(network_id)}")
 
     async def connect_network(self, network_id: str, body: bytes) -> None:
         """Attach a container, which the body names."""
-        await self._calls.call("POST", f"/networks/{_quoted(network_id)}/connect", body=body)
+        await self._calls.call("POST", f"/networks/{_quote(network_id)}/connect", body=body)
 
     async def disconnect_network(self, network_id: str, container_id: str) -> None:
         """Force a container out of a network.  No error if either does not exist."""
         body = msgspec.json.encode({"Container": container_id, "Force": True})
-        with _forgiving(404):
-            await self._calls.call("POST", f"/networks/{_quoted(network_id)}/disconnect", body=body)
+        with _ignoring_statuses(404):
+            await self._calls.call("POST", f"/networks/{_quote(network_id)}/disconnect", body=body)
 
 
 def pull_query(reference: str) -> Query:
-    """How `POST /images/create` names an image: a digest wins over a tag; `latest` is the default."""
+    """Return the query that pulls an image.  A digest wins over a tag, which defaults to `latest`."""
     name, _, digest = reference.partition("@")
     folder, slash, last = name.rpartition("/")
     last, _, tag = last.partition(":")
@@ -499,8 +502,8 @@ def _label_filter(label: str) -> Query:
 
 
 @contextlib.contextmanager
-def _forgiving(*statuses: int) -> Iterator[None]:
-    """Swallows the engine's refusals that say that there is nothing to do."""
+def _ignoring_statuses(*statuses: int) -> Iterator[None]:
+    """Ignore the engine's errors with these statuses, which mean that there is nothing to do."""
     try:
         yield
     except EngineError as error:
@@ -508,6 +511,6 @@ def _forgiving(*statuses: int) -> Iterator[None]:
             raise
 
 
-def _quoted(reference: str) -> str:
-    """A name, id or image reference as part of a path."""
+def _quote(reference: str) -> str:
+    """Quote a name, id or image reference for use in a URL's path."""
     return quote(reference, safe="/:@")

@@ -14,18 +14,25 @@ from swarmd.ports.compose import MAX_WRITTEN_DIRECTORIES, ComposeContainer, Comp
 
 _PREFIX = "com.docker.compose."
 _REPLACES_LABEL = "io.swarmd.replaces"
-#: The data plane connects containers to these.
+#: Matches the overlay networks, to which the data plane connects containers.
 _OVERLAY = re.compile("swarmd-[0-9a-z]{25}")
 _ENDPOINT_KEYS = ("Aliases", "Links", "IPAMConfig", "DriverOpts", "GwPriority")
 _NETWORK_KEYS = (
-    *("Name", "Driver", "IPAM", "Internal", "Attachable"),
-    *("EnableIPv4", "EnableIPv6", "Options", "Labels"),
+    "Name",
+    "Driver",
+    "IPAM",
+    "Internal",
+    "Attachable",
+    "EnableIPv4",
+    "EnableIPv6",
+    "Options",
+    "Labels",
 )
-#: The kind of a change.
+#: The `Kind` of a deleted path in a container's changes.
 _DELETED = 2
-#: A directory is named by so many parts of its path.
+#: A written directory is reported with at most this many parts of its path.
 _MAX_DEPTH = 3
-#: Temporary files, caches, and the mount point of `init: true`.
+#: Matches temporary files, caches, and the mount point of `init: true`.
 _DISPOSABLE = re.compile(
     r"^/(tmp|run|dev|var/(tmp|run|lock))(/|$)|/(\.?cache|__pycache__)(/|$)"
     r"|\.(pid|sock|lock)$|/sbin/docker-init$"
@@ -33,17 +40,17 @@ _DISPOSABLE = re.compile(
 
 
 def parse_container(data: bytes) -> ComposeContainer | None:
-    """Parse `GET /containers/{id}/json`.  None if only its image has Compose's labels."""
+    """Parse `GET /containers/{id}/json`.  Return None if only its image has Compose's labels."""
     found = decoded(data, dict[str, Any])
     labels = found["Config"]["Labels"]
     policy = found["HostConfig"]["RestartPolicy"]
-    is_one_off = labels.get(f"{_PREFIX}oneoff") == "True"  # Compose 1 gives those no hash
+    is_one_off = labels.get(f"{_PREFIX}oneoff") == "True"  # Compose 1 gives these no config hash.
     if not (is_one_off or f"{_PREFIX}config-hash" in labels) or TASK_ID_LABEL in labels:
         return None
     number = labels.get(f"{_PREFIX}container-number", "")
     dependencies = labels.get(f"{_PREFIX}depends_on", "").split(",")
     mounts = [_parse_mount(m) for m in found["Mounts"] or () if m["Type"] in ("volume", "bind")]
-    has_partner = found["HostConfig"].get("NetworkMode", "").startswith("container:")
+    shares_network = found["HostConfig"].get("NetworkMode", "").startswith("container:")
     mounts += _list_undeclared_data(found)
     return ComposeContainer(
         id=found["Id"],
@@ -53,7 +60,7 @@ def parse_container(data: bytes) -> ComposeContainer | None:
         is_one_off=is_one_off,
         is_running=found["State"]["Running"],
         started_at=found["State"]["StartedAt"],
-        hostname="" if has_partner else found["Config"]["Hostname"],
+        hostname="" if shares_network else found["Config"]["Hostname"],
         image=found["Config"]["Image"],
         image_id=found["Image"],
         manifest_digest=(found.get("ImageManifestDescriptor") or {}).get("digest", ""),
@@ -85,7 +92,7 @@ def _parse_mount(mount: dict[str, Any]) -> ComposeMount:
 
 
 def _list_undeclared_data(found: dict[str, Any]) -> list[ComposeMount]:
-    """A known store's directory, as if its image had declared a volume there."""
+    """Return a mount for a known data store's directory, as if its image declared a volume there."""
     config = found["Config"]
     host_config = found["HostConfig"]
     targets = [mount["Destination"] for mount in found["Mounts"] or ()]
@@ -100,7 +107,7 @@ def _list_undeclared_data(found: dict[str, Any]) -> list[ComposeMount]:
     ):
         return []
     source = f"{found['Id']}:{UNDECLARED_DATA}"
-    # It may save for the first time when it stops.
+    # It counts as having files, because the store may save for the first time when it stops.
     return [
         ComposeMount(
             source=source,
@@ -113,7 +120,10 @@ def _list_undeclared_data(found: dict[str, Any]) -> list[ComposeMount]:
 
 
 def list_written_directories(changes: bytes, targets: Collection[str]) -> tuple[str, ...]:
-    """`Writes.directories`, from `GET /containers/{id}/changes`.  `targets` are those of its mounts."""
+    """Return `Writes.directories`, given the response of `GET /containers/{id}/changes`.
+
+    Paths below `targets`, the targets of the container's mounts, are left out.
+    """
     listed = [] if changes.strip() == b"null" else decoded(changes, list[dict[str, Any]])
     kinds = {item["Path"]: item["Kind"] for item in listed}
     parents = set(map(posixpath.dirname, kinds))
@@ -130,7 +140,7 @@ def list_written_directories(changes: bytes, targets: Collection[str]) -> tuple[
 
 
 def _list_ancestors(path: str) -> Iterator[str]:
-    """Without the root, whose own files say nothing about the directories in it."""
+    """Yield a path's ancestors except the root, whose own files say nothing about its directories."""
     while (path := posixpath.dirname(path)) not in ("/", ""):
         yield path
 
@@ -140,7 +150,7 @@ def _select(values: dict[str, Any], keys: Iterable[str]) -> dict[str, Any]:
 
 
 def build_network_request(inspected: bytes) -> bytes:
-    """The request that creates a network again, from `GET /networks/{id}`."""
+    """Return the request that recreates a network, given the response of `GET /networks/{id}`."""
     settings = _select(decoded(inspected, dict[str, Any]), _NETWORK_KEYS)
     for pool in (settings.get("IPAM") or {}).get("Config") or ():
         if gateway := pool.get("Gateway"):
@@ -150,12 +160,12 @@ def build_network_request(inspected: bytes) -> bytes:
 
 
 def list_variables(container: ComposeContainer) -> list[str]:
-    """Its environment, as `NAME=VALUE`."""
+    """Return the container's environment variables as `NAME=VALUE`."""
     return json.loads(container.request).get("Env") or []
 
 
 def drop_subnets(network_request: bytes) -> bytes:
-    """The same request, with the choice of subnets left to the engine."""
+    """Return the network request without its subnets, so that the engine chooses them."""
     request = json.loads(network_request)
     request["IPAM"]["Config"] = []
     return json.dumps(request).encode()
@@ -164,14 +174,22 @@ def drop_subnets(network_request: bytes) -> bytes:
 def build_replacement_request(
     container: ComposeContainer, volumes: Mapping[str, str], names: Mapping[str, str]
 ) -> bytes:
-    """The request that creates a container again, in its first network.
+    """Return the request that recreates a container, in its first network.
 
-    `volumes` are its anonymous ones by their targets, and `names` those of its partners by their ids.
+    `volumes` has the names of its anonymous volumes by their targets.  `names` has the names of the
+    containers that it refers to, by their ids.
     """
-    request = json.loads(re.sub("[0-9a-f]{64}", lambda m: names.get(m[0], m[0]), container.request))
+    with_names = re.sub(
+        "[0-9a-f]{64}", lambda match: names.get(match[0], match[0]), container.request
+    )
+    request = json.loads(with_names)
     host = request["HostConfig"]
-    (policy, max_retries) = container.restart_policy
-    mounts = [m for m in host.get("Mounts") or () if posixpath.normpath(m["Target"]) not in volumes]
+    policy, max_retries = container.restart_policy
+    mounts = [
+        mount
+        for mount in host.get("Mounts") or ()
+        if posixpath.normpath(mount["Target"]) not in volumes
+    ]
     bound = {bind.partition(":")[0] for bind in host.get("Binds") or ()}
     for target, name in volumes.items():
         if name not in bound:
@@ -181,22 +199,24 @@ def build_replacement_request(
     if endpoint := container.endpoints.get(network):
         settings = json.loads(endpoint)["EndpointConfig"]
         request["NetworkingConfig"] = {"EndpointsConfig": {network: settings}}
-    is_borrowed = host.get("UTSMode") == "host"
-    request |= {"Image": container.image, "Hostname": "" if is_borrowed else container.hostname}
+    uses_host_name = host.get("UTSMode") == "host"
+    request |= {"Image": container.image, "Hostname": "" if uses_host_name else container.hostname}
     if network.startswith("container:"):
-        request["ExposedPorts"] = None  # they are its image's, but would be refused
+        # They come from its image, but the engine would refuse them.
+        request["ExposedPorts"] = None
     request["Labels"][_REPLACES_LABEL] = container.replaces
     return json.dumps(request).encode()
 
 
 def build_holder_request(image_id: str, volumes: Iterable[str]) -> bytes:
-    """The request for a container that never runs, and keeps the engine from removing volumes."""
+    """Return the request for a container that never runs, and protects volumes from removal."""
     options = {"Type": "volume", "ReadOnly": True, "VolumeOptions": {"NoCopy": True}}
     mounts = [{**options, "Source": name, "Target": f"/held/{name}"} for name in volumes]
     request = {
         "Image": image_id,
         "Entrypoint": ["/never-started"],
-        "Labels": {COMPOSE_PROJECT_LABEL: ""},  # an image that Compose built has the project's
+        # An image that Compose built has the project's label.
+        "Labels": {COMPOSE_PROJECT_LABEL: ""},
         "HostConfig": {"NetworkMode": "none", "Mounts": mounts},
     }
     return json.dumps(request).encode()

@@ -15,7 +15,7 @@ _DEFAULT_DIR = "/var/lib/containerd"
 
 
 async def containerd_dir() -> str:
-    """The data directory of the host's containerd.  The engine's `data-root` does not move it."""
+    """Return the host's containerd data directory, which the engine's `data-root` does not move."""
     import tomllib  # noqa: PLC0415 - seldom used
 
     try:

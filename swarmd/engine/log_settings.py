@@ -20,18 +20,19 @@ _CREDENTIALS = struct.Struct("3i")
 
 
 async def sets_no_size(socket_path: str) -> bool:
-    """True only if the engine's settings were found, and have no `max-size`."""
+    """Whether the engine's settings were found, and have no `max-size`."""
     return await asyncio.to_thread(_sets_no_size, socket_path)
 
 
 def _sets_no_size(socket_path: str) -> bool:
-    for pid in _candidates(socket_path):
+    for pid in _list_candidate_pids(socket_path):
         process = _PROCESSES / str(pid)
         with contextlib.suppress(OSError):
             flags = (process / "cmdline").read_text(errors="replace")
             if not flags.partition("\0")[0].endswith("dockerd"):
                 continue
-            path = named[1] if (named := _CONFIG_FLAG.search(flags)) else _CONFIG
+            config_flag = _CONFIG_FLAG.search(flags)
+            path = config_flag[1] if config_flag else _CONFIG
             base = process / ("root" if path.startswith("/") else "cwd")
             config = ""
             with contextlib.suppress(FileNotFoundError):
@@ -40,8 +41,8 @@ def _sets_no_size(socket_path: str) -> bool:
     return False
 
 
-def _candidates(socket_path: str) -> Iterator[int]:
-    """Who made the socket.  If that was systemd, the engine has its usual file."""
+def _list_candidate_pids(socket_path: str) -> Iterator[int]:
+    """Yield the pid that created the socket, which may be systemd's, then the one in the pid file."""
     with contextlib.suppress(OSError), socket.socket(socket.AF_UNIX) as probe:
         probe.settimeout(1)
         probe.connect(socket_path)
@@ -52,10 +53,10 @@ def _candidates(socket_path: str) -> Iterator[int]:
 
 
 def measure_logs(root_dir: str) -> int:
-    """The bytes of the containers' log files, which `docker system df` leaves out."""
+    """Return the bytes of the containers' log files, which `docker system df` leaves out."""
     size = 0
     for pattern in ("containers/*/*.log*", "containers/*/local-logs/*"):
-        with contextlib.suppress(OSError):  # a container was removed meanwhile
+        with contextlib.suppress(OSError):  # A container may be removed meanwhile.
             for path in Path(root_dir).glob(pattern):
                 size += path.stat().st_size
     return size

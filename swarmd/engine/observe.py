@@ -1,4 +1,4 @@
-"""The engine's JSON, read into the port's structs.
+"""Parses the engine's JSON into the port's structs.
 
 Only the fields in use are declared; the decoder skips the others.  Go writes `null` for an empty
 list or map and omits `omitempty` fields.  So these are optional here, but not in the port's
@@ -27,7 +27,7 @@ S = TypeVar("S")
 
 _NANO = 1_000_000_000
 
-#: Of the output of a health check.
+#: The limit on the reported output of a health check.
 _OUTPUT_CHARS = 300
 
 
@@ -46,7 +46,7 @@ class _Health(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     log: tuple[_Probe, ...] | None = None
 
     def failure(self) -> str:
-        """The latest output of the failing checks.  One that a stop interrupted prints nothing."""
+        """Return the latest non-empty output of the failing checks.  An interrupted one prints none."""
         for probe in reversed(self.log or ()):
             if not probe.exit_code:
                 break
@@ -74,13 +74,13 @@ class _Config(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     labels: dict[str, str] | None = None
 
 
-class _Chosen(msgspec.Struct, frozen=True, kw_only=True):
+class _IPAMConfig(msgspec.Struct, frozen=True, kw_only=True):
     ipv4_address: str = msgspec.field(default="", name="IPv4Address")
 
 
 class _Endpoint(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     ip_address: str = msgspec.field(default="", name="IPAddress")
-    ipam_config: _Chosen | None = msgspec.field(default=None, name="IPAMConfig")
+    ipam_config: _IPAMConfig | None = msgspec.field(default=None, name="IPAMConfig")
     mac_address: str = ""
     aliases: list[str] | None = None
 
@@ -115,13 +115,13 @@ class _Inspected(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     network_settings: _NetworkSettings = _NetworkSettings()
 
 
-class _ListedEnd(msgspec.Struct, frozen=True, kw_only=True):
-    #: changes at each start
+class _ListedEndpoint(msgspec.Struct, frozen=True, kw_only=True):
+    #: This id changes each time the container starts.
     endpoint_id: str = msgspec.field(default="", name="EndpointID")
 
 
 class _ListedNetworks(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
-    networks: dict[str, _ListedEnd | None] | None = None
+    networks: dict[str, _ListedEndpoint | None] | None = None
 
 
 class _Listed(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
@@ -133,7 +133,7 @@ class _Listed(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
 
     @property
     def mark(self) -> str:
-        """Another once it was started, stopped, renamed or connected elsewhere."""
+        """A text that changes when the container is started, stopped, renamed or reconnected."""
         ends = self.network_settings.networks or {}
         ids = sorted((name, end.endpoint_id if end else "") for name, end in ends.items())
         return f"{self.state} {self.names} {ids}"
@@ -225,7 +225,7 @@ class _Problem(msgspec.Struct, frozen=True, kw_only=True):
 
 class _Progress(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     status: str = ""
-    #: its older form, which engines may leave out one day
+    #: The older form of `error_detail`, which engines may leave out one day.
     error: str = ""
     error_detail: _Problem = _Problem()
 
@@ -239,7 +239,7 @@ def decoded(data: bytes, kind: type[S]) -> S:
 
 
 def timestamp(text: str) -> Timestamp:
-    """Parse RFC 3339 into nanoseconds since 1970; 0 for Go's zero time and for invalid text."""
+    """Parse RFC 3339 into nanoseconds since 1970.  Return 0 for Go's zero time or invalid text."""
     try:
         return parse_rfc3339(text)
     except ValueError:
@@ -248,14 +248,14 @@ def timestamp(text: str) -> Timestamp:
 
 def container(data: bytes) -> Container:
     """Parse the response of `GET /containers/{id}/json`."""
-    seen = decoded(data, _Inspected)
-    state = seen.state
-    networks = seen.network_settings.networks or {}
-    volumes = [mount for mount in seen.mounts or () if mount.type == "volume"]
+    inspected = decoded(data, _Inspected)
+    state = inspected.state
+    networks = inspected.network_settings.networks or {}
+    volumes = [mount for mount in inspected.mounts or () if mount.type == "volume"]
     return Container(
-        id=seen.id,
-        name=seen.name.removeprefix("/"),
-        labels=seen.config.labels or {},
+        id=inspected.id,
+        name=inspected.name.removeprefix("/"),
+        labels=inspected.config.labels or {},
         status=state.status,
         pid=state.pid,
         exit_code=state.exit_code,
@@ -268,20 +268,24 @@ def container(data: bytes) -> Container:
         volume_drivers={mount.name: mount.driver for mount in volumes},
         started_at=timestamp(state.started_at),
         finished_at=timestamp(state.finished_at),
-        image=seen.config.image,
-        image_id=seen.image,
-        stop_signal=seen.config.stop_signal,
-        addresses={n: e.ip_address for n, e in networks.items() if e and e.ip_address},
-        ends={name: _end(seen.id, end) for name, end in networks.items() if end},
-        hostname=seen.config.hostname,
-        name_servers=tuple(seen.host_config.dns or ()),
-        ports=_bound_ports(seen.network_settings.ports or {}),
+        image=inspected.config.image,
+        image_id=inspected.image,
+        stop_signal=inspected.config.stop_signal,
+        addresses={
+            n: endpoint.ip_address
+            for n, endpoint in networks.items()
+            if endpoint and endpoint.ip_address
+        },
+        ends={name: _build_endpoint(inspected.id, end) for name, end in networks.items() if end},
+        hostname=inspected.config.hostname,
+        name_servers=tuple(inspected.host_config.dns or ()),
+        ports=_bound_ports(inspected.network_settings.ports or {}),
     )
 
 
-def _end(container_id: str, end: _Endpoint) -> ContainerEnd:
+def _build_endpoint(container_id: str, end: _Endpoint) -> ContainerEnd:
     chosen = end.ipam_config.ipv4_address if end.ipam_config else ""
-    # Up to API 1.44 the short id is among them.
+    # Up to API 1.44 the aliases include the container's short id.
     aliases = (alias for alias in end.aliases or () if alias != container_id[:12])
     return ContainerEnd(
         address=chosen or end.ip_address, mac=end.mac_address, aliases=tuple(aliases)
@@ -291,7 +295,7 @@ def _end(container_id: str, end: _Endpoint) -> ContainerEnd:
 def _bound_ports(
     ports: Mapping[str, list[_Binding] | None],
 ) -> tuple[tuple[str, int, int], ...]:
-    """(protocol, target, published), sorted; IPv4 and IPv6 bindings of one port count once."""
+    """Return the sorted (protocol, target, published) ports.  IPv4 and IPv6 bindings count once."""
     found = set()
     for name, bindings in ports.items():
         target, _, protocol = name.partition("/")
@@ -307,17 +311,17 @@ def is_tty(data: bytes) -> bool:
 
 
 def identifier(data: bytes) -> str:
-    """The `Id` of what was created."""
+    """Return the `Id` in the response to a create."""
     return decoded(data, _Identified).id
 
 
 def list_warnings(data: bytes) -> list[str]:
-    """The `Warnings` about what was created."""
+    """Return the `Warnings` in the response to a create."""
     return decoded(data, _Warned).warnings or []
 
 
 def execution(data: bytes) -> Exec:
-    """`GET /exec/{id}/json`."""
+    """Parse the response of `GET /exec/{id}/json`."""
     found = decoded(data, _Exec)
     return Exec(is_running=found.running, exit_code=found.exit_code)
 
@@ -343,47 +347,49 @@ def ids_by_name(data: bytes, label: str) -> dict[str, str]:
 
 
 def identifiers(data: bytes) -> tuple[str, ...]:
-    """The `Id` of each item in a JSON list."""
+    """Return the `Id` of each item in a JSON list."""
     return tuple(item.id for item in decoded(data, list[_Identified]))
 
 
 def info(data: bytes, version: bytes, api_version: str) -> EngineInfo:
     """Parse `GET /info` and `GET /version`.  `api_version` is the negotiated version."""
-    seen = decoded(data, _Info)
-    said = decoded(version, _Version)
-    pairs = (label.partition("=") for label in seen.labels or ())
+    parsed = decoded(data, _Info)
+    parsed_version = decoded(version, _Version)
+    pairs = (label.partition("=") for label in parsed.labels or ())
     return EngineInfo(
-        id=seen.id,
-        hostname=seen.name,
-        os=seen.os_type,
-        architecture=seen.architecture,
-        nano_cpus=seen.cpus * _NANO,
-        memory_bytes=seen.mem_total,
-        engine_version=seen.server_version,
+        id=parsed.id,
+        hostname=parsed.name,
+        os=parsed.os_type,
+        architecture=parsed.architecture,
+        nano_cpus=parsed.cpus * _NANO,
+        memory_bytes=parsed.mem_total,
+        engine_version=parsed.server_version,
         api_version=api_version,
-        min_api_version=said.min_api_version,
+        min_api_version=parsed_version.min_api_version,
         labels={key: value for key, _, value in pairs},
         plugins=tuple(
             sorted(
-                (kind, name) for kind, names in (seen.plugins or {}).items() for name in names or ()
+                (kind, name)
+                for kind, names in (parsed.plugins or {}).items()
+                for name in names or ()
             )
         ),
-        swarm_state=(seen.swarm.local_node_state if seen.swarm else "") or "inactive",
-        security_options=tuple(seen.security_options or ()),
-        has_live_restore=seen.live_restore_enabled,
-        root_dir=seen.docker_root_dir,
-        can_limit_memory=seen.memory_limit,
-        has_nftables=seen.firewall_backend.driver.startswith("nftables"),
+        swarm_state=(parsed.swarm.local_node_state if parsed.swarm else "") or "inactive",
+        security_options=tuple(parsed.security_options or ()),
+        has_live_restore=parsed.live_restore_enabled,
+        root_dir=parsed.docker_root_dir,
+        can_limit_memory=parsed.memory_limit,
+        has_nftables=parsed.firewall_backend.driver.startswith("nftables"),
         generic_resources=tuple(
             (spec.kind, spec.value)
-            for resource in seen.generic_resources or ()
+            for resource in parsed.generic_resources or ()
             if (spec := resource.discrete_resource_spec or resource.named_resource_spec) is not None
         ),
     )
 
 
 def logs_to_json(data: bytes) -> bool:
-    """Whether `GET /info` shows the log driver that an engine has if nobody chose one."""
+    """Whether `GET /info` shows the default log driver, `json-file`."""
     return decoded(data, _Info).logging_driver == "json-file"
 
 
@@ -395,20 +401,20 @@ def has_containerd_store(data: bytes) -> bool:
 
 def keeps_images_outside(data: bytes) -> bool:
     """Whether `GET /info` shows the containerd store in the host's containerd, not the engine's."""
-    seen = decoded(data, _ImageStore)
-    address = seen.containerd.address if seen.containerd else ""
+    store = decoded(data, _ImageStore)
+    address = store.containerd.address if store.containerd else ""
     return has_containerd_store(data) and address.endswith("/run/containerd/containerd.sock")
 
 
 def event(line: bytes) -> EngineEvent:
-    """One line of `GET /events`; the labels are the actor's attributes, `name` and `image` too."""
-    seen = decoded(line, _Event)
+    """Parse one line of `GET /events`.  The labels are the actor's attributes, such as `name`."""
+    parsed = decoded(line, _Event)
     return EngineEvent(
-        type=seen.type,
-        action=seen.action,
-        id=seen.actor.id,
-        labels=seen.actor.attributes or {},
-        at=seen.time_nano,
+        type=parsed.type,
+        action=parsed.action,
+        id=parsed.actor.id,
+        labels=parsed.actor.attributes or {},
+        at=parsed.time_nano,
     )
 
 
@@ -416,18 +422,18 @@ def networks(data: bytes) -> tuple[EngineNetwork, ...]:
     """Parse the response of `GET /networks`."""
     return tuple(
         EngineNetwork(
-            id=seen.id,
-            name=seen.name,
-            driver=seen.driver,
-            labels=seen.labels or {},
-            options=seen.options or {},
+            id=network.id,
+            name=network.name,
+            driver=network.driver,
+            labels=network.labels or {},
+            options=network.options or {},
         )
-        for seen in decoded(data, list[_Network])
+        for network in decoded(data, list[_Network])
     )
 
 
 def problem(data: bytes) -> str:
-    """The message of an error response; the body's text if it is not Docker's JSON."""
+    """Return the message of an error response, or the body's text if it is not Docker's JSON."""
     try:
         return msgspec.json.decode(data, type=_Problem).message
     except (msgspec.DecodeError, UnicodeDecodeError):
@@ -457,17 +463,17 @@ class _Configured(msgspec.Struct, frozen=True, rename="pascal"):
 
 
 def declared_volumes(data: bytes) -> tuple[str, ...]:
-    """The paths that a container has inherited from its image, in the answer to its inspection."""
+    """Return the volume paths that an inspected container has inherited from its image."""
     return clean_paths(decoded(data, _Configured).config.volumes or ())
 
 
 def image_names(data: bytes) -> list[str]:
-    """The tags in the answer to `GET /images/json`."""
+    """Return the tags in the response of `GET /images/json`."""
     return [name for image in decoded(data, list[_Image]) for name in image.repo_tags or ()]
 
 
 def image(data: bytes) -> EngineImage:
-    """The answer to `GET /images/NAME/json`."""
+    """Parse the response of `GET /images/NAME/json`."""
     found = decoded(data, _Image)
     # The containerd store also lists here each digest by which the image was pulled.
     tags = tuple(name for name in found.repo_tags or () if "@" not in name)
@@ -484,6 +490,6 @@ def image(data: bytes) -> EngineImage:
 
 
 def pull_progress(line: bytes) -> tuple[str, str]:
-    """(status, error) of a line of a pull's progress; either may be empty."""
+    """Return the status and the error in a line of a pull's progress.  Either may be empty."""
     progress = decoded(line, _Progress)
     return progress.status, progress.error_detail.message or progress.error

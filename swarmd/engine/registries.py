@@ -1,4 +1,4 @@
-"""The Registries port of production: the engine verifies a login, and programs run on the host."""
+"""The production Registries port: the engine verifies a login, and programs run on the host."""
 
 import os
 import re
@@ -16,10 +16,10 @@ from swarmd.linux import programs
 from swarmd.model.containers.grants import allow_flags, program_grant
 from swarmd.ports.registries import Account, Manifest
 
-#: Of swarmd's own variables, those by which the clouds' programs find their settings.
-_PASSED = re.compile(r"(AWS|AZURE|CLOUDSDK|GOOGLE)_\w+|DOCKER_CONFIG")
-#: In place of a user's name, it says that the secret is an identity token.
-_IS_TOKEN = "<token>"  # noqa: S105 - a mark
+#: The variables of swarmd's environment by which the clouds' programs find their settings.
+_PASSED_VARIABLES = re.compile(r"(AWS|AZURE|CLOUDSDK|GOOGLE)_\w+|DOCKER_CONFIG")
+#: This user name means that the secret is an identity token.
+_TOKEN_USERNAME = "<token>"  # noqa: S105 - a mark
 _PROBLEM_CHARS = 300
 
 
@@ -32,14 +32,14 @@ class _Answer(msgspec.Struct, frozen=True, rename="pascal"):
 
 
 class EngineRegistries:
-    """`grants` are the daemon's own flags, which no manager can change."""
+    """Implements `Registries`.  `grants` are the daemon's own flags, which no manager can change."""
 
     def __init__(self, socket_path: str, grants: Collection[str]) -> None:
         self._path = socket_path
         self._grants = grants
 
     async def verify(self, account: Account) -> None:
-        """As `Registries.verify`."""
+        """See `Registries.verify`."""
         calls = EngineCalls(self._path)
         await calls.open()
         try:
@@ -48,32 +48,34 @@ class EngineRegistries:
             await calls.close()
 
     async def fetch_digest(self, image: str, auth: str) -> str:
-        """As `Registries.fetch_digest`."""
+        """See `Registries.fetch_digest`."""
         from swarmd.engine import tags  # noqa: PLC0415 - most swarms follow no tag
 
         return await tags.fetch_digest(self._path, image, auth)
 
     async def fetch_manifests(self, image: str, auth: str) -> Sequence[Manifest]:
-        """As `Registries.fetch_manifests`."""
+        """See `Registries.fetch_manifests`."""
         from swarmd.engine import tags  # noqa: PLC0415
 
         return await tags.fetch_manifests(self._path, image, auth)
 
     async def ask_program(self, name: str, server: str) -> Account:
-        """As `Registries.ask_program`."""
+        """See `Registries.ask_program`."""
         program = f"docker-credential-{name}"
         lines = list[bytes]()
         if program_grant(name) not in self._grants:
             flag = allow_flags([program_grant(name)])
             raise ProgramError(f"the leader may not run {program}: start its swarmd with {flag}")
-        environment = {key: text for key, text in os.environ.items() if _PASSED.fullmatch(key)}
-        environment["HOME"] = str(Path.home())  # systemd sets none
+        environment = {
+            key: text for key, text in os.environ.items() if _PASSED_VARIABLES.fullmatch(key)
+        }
+        environment["HOME"] = str(Path.home())  # systemd does not set it.
         try:
-            with programs.in_memory(server.encode()) as asked:
+            with programs.in_memory(server.encode()) as request:
                 ended = await programs.run(
                     [program, "get"],
                     environment=environment,
-                    stdin=asked.fileno(),
+                    stdin=request.fileno(),
                     stdout=lines.append,
                 )
         except OSError as error:
@@ -81,11 +83,11 @@ class EngineRegistries:
         output = b"\n".join(lines)
         if ended.status:
             # The protocol has errors on the standard output.  JSON there may be a secret.
-            said = [
+            messages = [
                 *list(ended.errors)[-1:],
                 "" if b"{" in output else output.decode(errors="replace"),
             ]
-            why = one_line(": ".join(filter(None, [ended.how, *said])))
+            why = one_line(": ".join(filter(None, [ended.how, *messages])))
             raise ProgramError(f"{program} {why[:_PROBLEM_CHARS]}")
         try:
             answer = msgspec.json.decode(output, type=_Answer)
@@ -93,6 +95,6 @@ class EngineRegistries:
             answer = _Answer(secret="")
         if not answer.secret:
             raise ProgramError(f"{program} did not answer with JSON that has a Secret")
-        if answer.username == _IS_TOKEN:
+        if answer.username == _TOKEN_USERNAME:
             return Account(serveraddress=server, identitytoken=answer.secret)
         return Account(serveraddress=server, username=answer.username, password=answer.secret)

@@ -1,12 +1,13 @@
 """Asks a registry for the digest of a tag, and for the manifests of an index.
 
 The engine can do that too, but it downloads the manifest, which Docker Hub counts as a pull, and it
-drops `Retry-After`.  So swarmd sends a HEAD request itself.  It leaves to the engine what needs the
-engine's settings or more of the protocol: proxies, mirrors, insecure registries, client
-certificates, identity tokens and redirects.  Also a 404, which some caches answer only to HEAD.
-The engine names an image's platforms, but not their manifests.
+drops `Retry-After`.  So swarmd sends a HEAD request itself.  It leaves to the engine whatever needs
+the engine's settings or more of the protocol: proxies, mirrors, insecure registries, client
+certificates, identity tokens and redirects.  It also asks the engine after a 404, because some
+caches return that only for HEAD.  The engine lists an image's platforms, but not their manifests.
 
-No error quotes the body of an answer to swarmd's own requests: whoever deploys chooses the host.
+No error quotes the body of a response to swarmd's own requests, because whoever deploys an image
+chooses the host that is asked.
 """
 
 import asyncio
@@ -43,8 +44,9 @@ _DIGEST = re.compile("sha256:[0-9a-f]{64}")
 _LOOPBACK = re.compile(r"(localhost|127(\.[0-9]{1,3}){3}|\[::1\])(:[0-9]+)?")
 _CERTIFICATES = Path("/etc/docker/certs.d")
 _REQUEST_TIMEOUT_S: Seconds = 10.0
-#: After a 429 without a usable `Retry-After`.  Docker Hub counts over hours, others over seconds.
+#: The pause after a 429 without a usable `Retry-After`.  Most registries count over seconds.
 _DEFAULT_PAUSE_S: Seconds = 60.0
+#: The same pause for Docker Hub, which counts over hours.
 _HUB_PAUSE_S: Seconds = 1800.0
 _HUB = "docker.io"
 _MAX_BODY_BYTES = 256 << 10
@@ -78,14 +80,14 @@ class _Distribution(msgspec.Struct, frozen=True, rename="pascal"):
 
 
 async def fetch_digest(socket_path: str, image: str, auth: str) -> str:
-    """As `Registries.fetch_digest`."""
+    """Implement `Registries.fetch_digest`."""
     async with _open_engine(socket_path, image) as engine:
         digest = "" if await _is_mirrored(engine, image) else await _ask_registry(image, auth)
         return digest or (await _ask_engine(engine, image, auth)).descriptor.digest
 
 
 async def fetch_manifests(socket_path: str, image: str, auth: str) -> list[Manifest]:
-    """As `Registries.fetch_manifests`.  The engine reads the platform of a single manifest too."""
+    """Implement `Registries.fetch_manifests`.  The engine finds a single manifest's platform."""
     digest = image.partition("@")[2]
     async with _open_engine(socket_path, image) as engine:
         body = b"" if await _is_mirrored(engine, image) else (await _request("GET", image, auth))[1]
@@ -99,7 +101,7 @@ async def fetch_manifests(socket_path: str, image: str, auth: str) -> list[Manif
 
 @contextlib.asynccontextmanager
 async def _open_engine(socket_path: str, image: str) -> AsyncIterator[EngineCalls]:
-    """Its errors become those of the image's registry."""
+    """Connect to the engine, and turn its errors into RegistryErrors of the image's registry."""
     host = image.partition("/")[0]
     engine = EngineCalls(socket_path)
     await engine.open()
@@ -125,13 +127,13 @@ async def _is_mirrored(engine: EngineCalls, image: str) -> bool:
 
 
 async def _ask_registry(image: str, auth: str) -> str:
-    """The digest; empty if the engine has to ask.  Raises RegistryError."""
+    """Return the tag's digest, or "" if the engine must be asked.  Raises RegistryError."""
     digest, _ = await _request("HEAD", image, auth)
     return digest if _DIGEST.fullmatch(digest) else ""
 
 
 async def _request(method: str, image: str, auth: str) -> tuple[str, bytes]:
-    """The digest and the body of a manifest; both empty if the engine has to ask."""
+    """Return a manifest's digest and body, which are both empty if the engine must be asked."""
     host, _, name = image.partition("/")
     repository, _, reference = name.rpartition("@" if "@" in name else ":")
     if (login := _read_login(auth)) is None:
@@ -150,7 +152,7 @@ async def _request(method: str, image: str, auth: str) -> tuple[str, bytes]:
 
 
 def _read_login(auth: str) -> dict[str, str] | None:
-    """The header for Basic authentication, if any; None for another kind of login."""
+    """Return the headers for Basic authentication, {} without a login, or None for other logins."""
     try:
         text = base64.urlsafe_b64decode(f"{auth}==") or b"{}"
         fields = msgspec.json.decode(text, type=dict[str, str])
@@ -171,7 +173,7 @@ def _load_roots(host: str) -> ssl.SSLContext:
 
 
 class _Lookup:
-    """The requests for one manifest."""
+    """Makes the requests for one manifest, including the authentication."""
 
     def __init__(
         self, session: aiohttp.ClientSession, host: str, repository: str, login: dict[str, str]
@@ -202,7 +204,7 @@ class _Lookup:
             return answer, await up_to(_MAX_BODY_BYTES, answer.content.iter_any())
 
     async def _authorize(self, url: URL, challenge: str) -> dict[str, str] | None:
-        """The header that answers a challenge; None if the engine has to."""
+        """Return the headers that answer a challenge, or None if the engine must be asked."""
         if not challenge.lower().startswith("bearer "):
             return self._login
         fields = dict(re.findall(r'\b(realm|service)="([^"]*)"', challenge))
@@ -235,7 +237,7 @@ async def _read_object(answer: aiohttp.ClientResponse) -> dict[str, object]:
 
 
 def _read_pause(headers: Mapping[str, str]) -> Seconds | None:
-    """`Retry-After` holds seconds, or a date by the registry's own clock."""
+    """Return the seconds in `Retry-After`, which may also be a date on the registry's own clock."""
     text = headers.get("Retry-After", "")
     if re.fullmatch("[0-9]{1,12}", text):
         return int(text)

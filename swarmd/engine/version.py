@@ -4,7 +4,7 @@ from typing import NamedTuple
 
 
 class ApiVersion(NamedTuple):
-    """Compares as a pair of numbers: 1.9 is older than 1.41."""
+    """An API version, which compares as a pair of numbers: 1.9 is older than 1.41."""
 
     major: int
     minor: int
@@ -13,22 +13,27 @@ class ApiVersion(NamedTuple):
         return f"{self.major}.{self.minor}"
 
 
-#: Docker 20.10.
+#: The oldest supported version, that of Docker 20.10.
 OLDEST_API = ApiVersion(1, 41)
-#: Docker 28.3 to 28.5: the newest in which swarmd asks an engine, or a client that names none.
+#: The newest version that swarmd uses with an engine, and assumes for a client that names none.  It
+#: is that of Docker 28.3 to 28.5.
 NEWEST_API = ApiVersion(1, 51)
-#: Docker 29.7: the newest that clients are offered.
+#: The newest version that clients are offered, that of Docker 29.7.
 NEWEST_OFFERED_API = ApiVersion(1, 55)
 
 
-#: Characters.  Longer numbers would not fit into a forwarded request, or even into `int`.
-_TOO_LONG = 16
+#: A version must be shorter than this.  Longer numbers would not fit into a forwarded request, or
+#: even into `int`.
+_VERSION_LENGTH_LIMIT = 16
 
 
 def parse_version(text: str) -> ApiVersion | None:
-    """Parse a version such as "1.43"; None if the text is invalid."""
+    """Parse a version such as "1.43".  Return None if the text is invalid."""
     major, _, minor = text.partition(".")
     is_version = (
-        len(text) < _TOO_LONG and text.isascii() and major.isdecimal() and minor.isdecimal()
+        len(text) < _VERSION_LENGTH_LIMIT
+        and text.isascii()
+        and major.isdecimal()
+        and minor.isdecimal()
     )
     return ApiVersion(int(major), int(minor)) if is_version else None

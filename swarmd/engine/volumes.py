@@ -1,4 +1,4 @@
-"""Parses what the engine says of volumes."""
+"""Parses the engine's responses about volumes, and builds the requests for their holders."""
 
 import posixpath
 import re
@@ -15,9 +15,11 @@ from swarmd.ports import Volume
 from swarmd.ports.engine import Writer
 from swarmd.wire.container import CLUSTER_LABEL
 
-#: On a container that never runs, and keeps a prune from deleting the volume that its value names.
+#: The label of a holder: a container that never runs, and keeps a prune from deleting the volume
+#: that the label's value names.
 HOLDER_LABEL = "swarmd.keeps"
-#: Their image, which is empty.  Tools such as the Python SDK fail on a container without one.
+#: The holders' image, which is empty.  Tools such as the Python SDK fail on a container without
+#: one.
 HOLDER_IMAGE = "swarmd-keeps:latest"
 EMPTY_ARCHIVE = bytes(1024)
 _ALIVE = ("running", "paused", "restarting")
@@ -25,7 +27,7 @@ _ANONYMOUS = re.compile("[0-9a-f]{64}")
 
 
 class _Usage(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
-    #: -1 for a volume that is not on the engine's disk
+    #: The size in bytes, or -1 for a volume that is not on the engine's disk.
     size: int = -1
 
 
@@ -47,13 +49,13 @@ class _Sized(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
 
     size: int = 0
     size_rw: int = 0
-    #: an image has the same layer
+    #: Whether an image has the same layer.
     shared: bool = False
 
 
 class _SizedImage(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     size: int = 0
-    #: the part that other images have too; -1 if it is unknown
+    #: The bytes that other images have too, or -1 if that is unknown.
     shared_size: int = 0
 
 
@@ -65,7 +67,7 @@ class _DiskUsage(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
 
 
 class _Mount(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
-    #: of a volume
+    #: The volume's name, or empty for another kind of mount.
     name: str = ""
     source: str = ""
     destination: str = ""
@@ -81,12 +83,12 @@ class _Container(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
 
     @property
     def name(self) -> str:
-        """Its other names are those of links, with a second slash."""
+        """The container's own name.  Its other names are those of links, and have a second slash."""
         return min(self.names or [self.id], key=lambda name: name.count("/")).removeprefix("/")
 
     @property
     def held_volume(self) -> str:
-        """The volume whose holder it is, if any.  An image can give any container the label."""
+        """The volume that this container holds, or "".  The label alone may come from an image."""
         volume = (self.labels or {}).get(HOLDER_LABEL, "")
         return volume if self.name == name_holder(volume) and self.state not in _ALIVE else ""
 
@@ -112,9 +114,9 @@ class _Inspected(msgspec.Struct, frozen=True, rename="pascal"):
 
 def inspected(data: bytes) -> Volume:
     """Parse the response of `GET /volumes/{name}`."""
-    seen = decoded(data, _Volume)
+    volume = decoded(data, _Volume)
     return Volume(
-        name=seen.name, driver=seen.driver, options=seen.options or {}, path=seen.mountpoint
+        name=volume.name, driver=volume.driver, options=volume.options or {}, path=volume.mountpoint
     )
 
 
@@ -133,26 +135,26 @@ def listed(volumes: bytes, containers: bytes) -> list[Volume]:
                 targets[mount.name] = "".join(clean_paths([mount.destination]))
     return [
         Volume(
-            name=seen.name,
-            driver=seen.driver,
-            options=dict.fromkeys(seen.options or (), ""),
-            labels=seen.labels or {},
-            path=seen.mountpoint,
-            running=tuple(running[seen.name]),
-            stopped=tuple(stopped[seen.name]),
-            target=targets.get(seen.name, ""),
+            name=volume.name,
+            driver=volume.driver,
+            options=dict.fromkeys(volume.options or (), ""),
+            labels=volume.labels or {},
+            path=volume.mountpoint,
+            running=tuple(running[volume.name]),
+            stopped=tuple(stopped[volume.name]),
+            target=targets.get(volume.name, ""),
         )
-        for seen in decoded(volumes, _Volumes).volumes or ()
+        for volume in decoded(volumes, _Volumes).volumes or ()
     ]
 
 
 def name_holder(volume: str) -> str:
-    """The name of the container that holds a volume."""
+    """Return the name of the container that holds a volume."""
     return f"swarmd-keeps-{volume}"
 
 
 def build_holder_request(volume: str, image: str = "") -> bytes:
-    """The request for that container."""
+    """Return the request that creates a volume's holder."""
     mount = {"Type": "volume", "Source": volume, "Target": "/kept", "ReadOnly": True}
     return msgspec.json.encode(
         {
@@ -168,19 +170,24 @@ def build_holder_request(volume: str, image: str = "") -> bytes:
 
 
 def parse_held(containers: bytes) -> set[str]:
-    """The volumes that have a holder, by the response of `GET /containers/json`."""
+    """Return the volumes that have a holder, given the response of `GET /containers/json`."""
     return {container.held_volume for container in decoded(containers, list[_Container])} - {""}
 
 
 def parse_writers(containers: bytes, cluster_id: str) -> Iterator[Writer]:
-    """The writers in the response of `GET /containers/json`, without sidecars and ended tasks."""
+    """Yield the writers in the response of `GET /containers/json`, except sidecars and ended tasks."""
     for container in decoded(containers, list[_Container]):
         labels = container.labels or {}
         is_running = container.state in _ALIVE
         task_id = labels.get(TASK_ID_LABEL, "") if labels.get(CLUSTER_LABEL) == cluster_id else ""
-        mounts = [m for m in container.mounts or () if m.is_writable and (m.name or m.source)]
+        mounts = [
+            mount
+            for mount in container.mounts or ()
+            if mount.is_writable and (mount.name or mount.source)
+        ]
         has_ended = not is_running and container.state != "created"
-        if not mounts or (has_ended if task_id else labels.get(SIDECAR_LABEL) == "yes"):
+        is_skipped = has_ended if task_id else labels.get(SIDECAR_LABEL) == "yes"
+        if not mounts or is_skipped:
             continue
         anonymous = (mount for mount in mounts if _ANONYMOUS.fullmatch(mount.name))
         yield Writer(
@@ -198,14 +205,16 @@ def parse_writers(containers: bytes, cluster_id: str) -> Iterator[Writer]:
 
 
 def add_aliases(writers: Sequence[Writer], volumes: bytes) -> list[Writer]:
-    """Add the folder that a volume binds, and the volume whose folder is bound, by `GET /volumes`."""
+    """Add the other names of each writer's sources, given the response of `GET /volumes`.
+
+    These are the folder that a volume binds, and the volume whose folder a container binds.
+    """
     aliases = {}
     for volume in decoded(volumes, _Volumes).volumes or ():
         options = volume.options or {}
         aliases[volume.mountpoint] = volume.name
-        if options.get("device") and {"bind", "rbind"}.intersection(
-            options.get("o", "").split(",")
-        ):
+        is_bind = not {"bind", "rbind"}.isdisjoint(options.get("o", "").split(","))
+        if options.get("device") and is_bind:
             aliases[volume.name] = posixpath.normpath(options["device"])
     return [
         msgspec.structs.replace(
@@ -216,44 +225,44 @@ def add_aliases(writers: Sequence[Writer], volumes: bytes) -> list[Writer]:
 
 
 def starts_with_engine(container: bytes) -> bool:
-    """Whether a stopped container starts with its engine, by `GET /containers/{id}/json`."""
+    """Whether a stopped container starts with its engine, given `GET /containers/{id}/json`."""
     found = decoded(container, _Inspected)
     policy = found.host_config.restart_policy
     if policy.name == "on-failure":
-        # Also if `docker stop` caused the exit code: moby/moby#35166.
+        # It restarts even if `docker stop` caused the exit code (moby/moby#35166).
         has_given_up = 0 < policy.maximum_retry_count <= found.restart_count
         return found.state.exit_code != 0 and not has_given_up
     return policy.name == "always"
 
 
 def sizes(data: bytes) -> dict[str, int]:
-    """Parse the response of `GET /system/df`."""
+    """Return each volume's size, given the response of `GET /system/df`."""
     return {
-        seen.name: seen.usage_data.size
-        for seen in decoded(data, _Volumes).volumes or ()
-        if seen.usage_data and seen.usage_data.size >= 0
+        volume.name: volume.usage_data.size
+        for volume in decoded(data, _Volumes).volumes or ()
+        if volume.usage_data and volume.usage_data.size >= 0
     }
 
 
-def _measure_least_of_images(images: Sequence[_SizedImage]) -> int:
+def _compute_min_image_bytes(images: Sequence[_SizedImage]) -> int:
     """Return a lower bound of the bytes that these images take together."""
     shared = [max(image.shared_size, 0) for image in images]
     return sum(image.size for image in images) - sum(shared) + max(shared, default=0)
 
 
 def parse_disk_usage(data: bytes, *, has_containerd_store: bool = False) -> dict[str, int]:
-    """Sum up the response of `GET /system/df`, as `Engine.disk_usage`."""
+    """Sum up the response of `GET /system/df` for `Engine.disk_usage`."""
     usage = decoded(data, _DiskUsage)
-    of_containers = sum(max(container.size_rw, 0) for container in usage.containers or ())
-    of_images = usage.layers_size
+    container_bytes = sum(max(container.size_rw, 0) for container in usage.containers or ())
+    image_bytes = usage.layers_size
     if has_containerd_store:
         # That store counts the containers' files among the layers, except in recent engines
         # (https://github.com/moby/moby/pull/52901).  For those, the bound limits the error.
-        least = min(_measure_least_of_images(usage.images or ()), usage.layers_size)
-        of_images = max(usage.layers_size - of_containers, least)
+        min_bytes = min(_compute_min_image_bytes(usage.images or ()), usage.layers_size)
+        image_bytes = max(usage.layers_size - container_bytes, min_bytes)
     return {
-        "images": of_images,
-        "containers": of_containers,
+        "images": image_bytes,
+        "containers": container_bytes,
         "volumes": sum(sizes(data).values()),
         "build cache": sum(record.size for record in usage.build_cache or () if not record.shared),
     }
