@@ -1,4 +1,9 @@
-"""The daemon's process: the only package that knows every part.
+"""The daemon's process, and the only package that knows every part.
+
+The invariant is that a daemon runs at most one node, and that its state directory holds either a
+whole identity or none.  `node_runner` owns that node, and its lock lets only one command of
+`lifecycle/` change the membership at a time.  Each of those commands undoes its work if it fails,
+or leaves a mark in the identity from which the next start undoes or resumes it.
 
 launch          prepares the process, then imports `main`
 footprint       keeps the process small
@@ -6,7 +11,7 @@ import_guard    refuses modules that an upgrade has replaced
 main            real ports, signals, the API's sockets
 preflight       checks before anything is changed
 daemon          the object behind the API
-standing        what it says about its own node
+standing        what the daemon says about its own node
 deferred        loads the manager's code and the follower when they are first needed
 manager_code    lists that code
 manager_api     puts the manager's handlers together

@@ -1,4 +1,4 @@
-"""The daemon: in a swarm or not, it answers Docker's API and looks after one node at most.
+"""The daemon, which answers Docker's API whether or not it is in a swarm, and runs at most one node.
 
 It implements what the API's handlers need (`api.cluster.Cluster`, `api.leader.Leadership`).  Below
 HTTP it is the same in production and in the simulator.
@@ -77,7 +77,7 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 GOODBYE_S = 3.0
-#: With `GOODBYE_S`, it fits into the `TimeoutStopSec` of swarmd's unit.
+#: Together with `GOODBYE_S`, this fits into the `TimeoutStopSec` of swarmd's unit.
 _STANDBY_TIMEOUT_S = 10.0
 
 
@@ -100,12 +100,12 @@ class Daemon:
             forward=self._serve_forwarded,
             discover=self._serve_discovery,
         )
-        #: set by who serves the socket for tasks
+        #: Set by the code that serves the socket for tasks.
         self.discovery: Discovery | None = None
         self._runner = NodeRunner(ports, settings, api)
         self.vacating = Vacating(self._runner, ports.random)
-        #: the files are of a `swarm init` that nobody was told of
-        self._is_left_over = False
+        #: Whether the state directory holds the files of a `swarm init` that was interrupted.
+        self._has_interrupted_init = False
 
     # ---- manager code: await `Ports.load_manager_code` first, or its import stalls the loop
 
@@ -114,7 +114,7 @@ class Daemon:
         """The handlers that answer from a manager's state."""
         from swarmd.daemon.manager_api import ManagerApi  # noqa: PLC0415 - manager code
 
-        return ManagerApi(self, self._ports, self._managing)
+        return ManagerApi(self, self._ports, self._get_manager_node)
 
     @property
     def nouns(self) -> ClusterHandlers:
@@ -150,7 +150,7 @@ class Daemon:
         self.require_manager()
         return self.nouns.forwarder.serve(payload)
 
-    # ---- life
+    # ---- starting and stopping
 
     async def start(self) -> None:
         """Check that the daemon can run here.  Raises StateError without changing any file."""
@@ -159,7 +159,7 @@ class Daemon:
         info = await preflight.reach(self._ports.engine)
         if preflight.is_in_swarm_mode(info):
             raise StateError(preflight.SWARM_MODE)
-        self._is_left_over = identity is not None and identity.is_founding
+        self._has_interrupted_init = identity is not None and identity.is_founding
         if identity is None or identity.is_founding:
             return
         listen = Address(placed(identity, self._ports.network).listen_address)
@@ -178,7 +178,7 @@ class Daemon:
         Raises StateError or OSError if a problem with the node's files, disk or port stops it.  The
         next start checks them again.
         """
-        if self._is_left_over:
+        if self._has_interrupted_init:
             async with self._runner.changing:
                 log.warning("undoing a `swarm init` that was interrupted")
                 await self._ports.disk.run(lambda: wipe(self._ports.disk))
@@ -188,7 +188,7 @@ class Daemon:
 
     @property
     def node(self) -> Node | None:
-        """The node that this daemon runs; None = it is in no swarm."""
+        """The node that this daemon runs, or None if it is in no swarm."""
         return self._runner.node
 
     def would_restart_lock(self) -> bool:
@@ -243,7 +243,7 @@ class Daemon:
         return self._local_manager()
 
     def _local_manager(self) -> Manager:
-        """The manager, for reading its own copy of the state.  That needs no valid certificate."""
+        """Return the manager for reading its own copy of the state, which needs no valid certificate."""
         if self._runner.locked is not None:
             raise LockedError(IS_LOCKED)
         if (node := self._runner.node) is None:
@@ -253,7 +253,7 @@ class Daemon:
             raise NotManagerError(IS_WORKER if is_worker else IS_STARTING)
         return node.manager
 
-    def _managing(self) -> Node:
+    def _get_manager_node(self) -> Node:
         self.require_manager()
         assert self.node is not None
         return self.node
@@ -287,8 +287,12 @@ class Daemon:
 
     def silent_nodes(self) -> Sequence[NodeID]:
         """See `Cluster`."""
-        up = (n.id for n in self.view().nodes().values() if n.status.state is not NodeState.DOWN)
-        return list(filter(self._leading().dispatcher.is_silent, up))
+        up = (
+            node.id
+            for node in self.view().nodes().values()
+            if node.status.state is not NodeState.DOWN
+        )
+        return list(filter(self._get_leader_loops().dispatcher.is_silent, up))
 
     async def problems(self) -> Found:
         """See `Cluster`."""
@@ -297,7 +301,7 @@ class Daemon:
         await leading.survey.measure()
         return await leading.survey.search()
 
-    def _leading(self) -> LeaderLoops:
+    def _get_leader_loops(self) -> LeaderLoops:
         if (leading := self._manager().leading) is None:
             raise NoLeaderError
         return leading
@@ -315,13 +319,13 @@ class Daemon:
         return () if self.node is None else self.node.planes.networks
 
     def may_have_secrets(self, task_id: TaskID) -> bool:
-        """False only for a task of this node that is known to use no secret."""
+        """Return False only for a task of this node that is known to use no secret."""
         spec = self.node.agent.spec_of(task_id) if self.node else None
         container = spec.task_template.container_spec if spec else None
         return container is None or bool(container.secrets)
 
     def standalone_containers(self) -> StandaloneLoop | None:
-        """The loop that tracks this node's standalone containers; None outside a swarm.
+        """Return the loop that tracks this node's standalone containers, or None outside a swarm.
 
         Raises LockedError.
         """
@@ -342,7 +346,7 @@ class Daemon:
         return await self.node.inventory.current(view)
 
     async def visit(self, node_id: NodeID) -> Connection:
-        """A connection to another node's API.  Raises UnavailableError, NotManagerError."""
+        """Open a connection to another node's API.  Raises UnavailableError or NotManagerError."""
         record = self.view().node(node_id)
         if record is None or self.node is None:
             raise UnavailableError(f"node {node_id} is not in the swarm any more")
@@ -356,9 +360,9 @@ class Daemon:
         self, select: SelectTasks, options: LogOptions
     ) -> AsyncGenerator[LogBatch, None]:
         """See `Cluster`."""
-        leading = self._leading()
-        identity = id_of(self.token(16))
-        reading = leading.dispatcher.logs.read(identity, select, options)
+        leading = self._get_leader_loops()
+        subscription_id = id_of(self.token(16))
+        reading = leading.dispatcher.logs.read(subscription_id, select, options)
         try:
             async for batch in reading:
                 if self._manager().leading is not leading:
@@ -369,7 +373,7 @@ class Daemon:
 
     async def search_logs(self, query: Query, caller: str) -> Gathering:
         """See `Cluster`."""
-        return await self._managing().log_search.begin(query, caller)
+        return await self._get_manager_node().log_search.begin(query, caller)
 
     async def reach_ca(self, url: str, root: str) -> None:
         """See `Cluster`."""
@@ -401,7 +405,11 @@ class Daemon:
         await join.await_joined(node, self._runner)
 
     async def _prepare(self, request: InitRequest | JoinRequest) -> Addresses:
-        """Call with `changing` held: another request may have begun a node since the API checked."""
+        """Check that this host can enter a swarm, and return its addresses.
+
+        Call it with `changing` held, because another request may have started a node since the API
+        checked.
+        """
         if self.is_in_swarm:
             raise UnavailableError(IN_SWARM)
         return await preflight.prepare(request, self._ports, self._default_advertise)
@@ -467,7 +475,8 @@ class Daemon:
         if manager.raft.has_room:
             address = manager.leader_address()
         else:
-            # The others lead on.  This manager cannot show what it writes; its agent knows the leader.
+            # This manager's disk is full, but the others keep a leader, which its agent knows.  It
+            # refuses writes, because its own copy of the state could not show them.
             if is_write:
                 manager.raft.check_room()
             address = node.manager_picker.leader

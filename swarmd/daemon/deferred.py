@@ -25,18 +25,18 @@ async def load_manager_code() -> None:
         import swarmd.daemon.manager_code  # noqa: F401, PLC0415
 
     await run_in_new_thread("imports", load)
-    linecache.clearcache()  # the source that `raft/pinned.py` has checked
+    linecache.clearcache()  # Free the source code that `raft/pinned.py` has read.
 
 
 def make_network_forwarder(daemon: Daemon) -> Forwarder:
-    """A forwarder without the manager's code, since workers list networks too."""
+    """Return a forwarder that needs none of the manager's code, since workers list networks too."""
     return Forwarder(daemon, daemon, networks.HANDLERS)
 
 
 class DeferredFollower:
     """See `Follower`.  The daemon sets `make_protocol` before its node runs."""
 
-    #: makes the HTTP protocol of a connection that has the token with this digest
+    #: Creates the HTTP protocol for a connection that acts with the token of this digest.
     make_protocol: Callable[[str], asyncio.Protocol]
 
     async def run(self, job: FollowerJob, token_digest: str) -> FollowerResult:
@@ -54,11 +54,11 @@ class DeferredHandlers:
         self._daemon = daemon
         self._parts = parts
         self._loaded: Mapping[str, Handler] = {}
-        #: the routes that only the leader answers; empty until the handlers are loaded
+        #: The routes that only the leader answers.  It is empty until the handlers are loaded.
         self.forwarded: set[str] = set()
 
     def make_router(self) -> RequestRouter:
-        """A router for all routes."""
+        """Return a router for all routes."""
         names = routes.names(routes.Kind.OURS).difference(*self._parts)
         handlers: dict[str, Handler] = {name: partial(self._answer, name) for name in names}
         membership = SwarmHandlers(

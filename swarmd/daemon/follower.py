@@ -14,7 +14,7 @@ from swarmd.linux import programs
 from swarmd.linux.background import own_command
 from swarmd.ports.follower import FollowerJob, FollowerResult
 
-#: In its own PID namespace it can signal no other process, and git ends with it.
+#: In its own PID namespace, the follower can signal no other process, and git ends with it.
 _UNSHARE = ("unshare", "--pid", "--fork", "--kill-child", "--")
 
 

@@ -19,11 +19,11 @@ _M_ARENA_MAX = -8
 #: Larger than the buffers of streams, which should be reused without a system call.
 _LARGE_BLOCK_BYTES = 2 << 20
 _TRIM_INTERVAL_S = 3.0
-#: A daemon that uses more of a core is busy, and will need its free memory again.
+#: A daemon that uses more than this share of a core is busy, and will need its free memory again.
 _IDLE_CPU_SHARE = 0.1
 _AIOHTTP_ENVIRONMENT = {
-    # Its two default contexts would each parse the host's CA bundle.  A request to a public server
-    # passes `net.contexts.public_context()`.
+    # aiohttp's two default contexts would each parse the host's CA bundle.  A request to a public
+    # server passes `net.contexts.public_context()` instead.
     "SSL_CERT_FILE": os.devnull,
     # That extension would load the C++ library, for a few lists of callbacks.
     "FROZENLIST_NO_EXTENSIONS": "1",
@@ -31,9 +31,10 @@ _AIOHTTP_ENVIRONMENT = {
 
 
 def tune_allocator() -> None:
-    """Share one heap between the threads, and keep large blocks out of it.  Call it before any thread.
+    """Share one heap between the threads, and keep large blocks out of it.
 
-    By default each thread keeps up to twice the largest block that the process has ever freed.
+    Call this before any thread starts.  By default each thread keeps up to twice the largest block
+    that the process has ever freed.
     """
     if _IS_GLIBC:
         _LIBC.mallopt(_M_ARENA_MAX, 1)
@@ -53,7 +54,7 @@ async def trim_heap_when_idle() -> None:
 def compact_loaded_code() -> None:
     """Free what importing has left over.  Call this only at the start.
 
-    The collector never looks at the present objects again.
+    The garbage collector never examines the objects that exist now again.
     """
     linecache.clearcache()
     gc.collect()
@@ -62,7 +63,7 @@ def compact_loaded_code() -> None:
 
 def import_lean_aiohttp() -> None:
     """Import aiohttp without what the daemon does not use.  The environment is restored."""
-    mimetypes.knownfiles.clear()  # the host's table of media types: the daemon serves no files
+    mimetypes.knownfiles.clear()  # The daemon serves no files, so it needs no table of media types.
     before = {name: os.environ[name] for name in _AIOHTTP_ENVIRONMENT if name in os.environ}
     os.environ.update(_AIOHTTP_ENVIRONMENT)
     try:

@@ -27,9 +27,9 @@ class ImportGuard:
     """
 
     def __init__(self) -> None:
-        #: called with each refusal, in the thread that imports
+        #: Called with each refusal, in the thread that imports.
         self.on_refusal: Callable[[UnavailableError], object] = lambda _: None
-        #: path and fingerprint, by the module's name
+        #: The path and fingerprint of each module's file, by the module's name.
         self._files: dict[str, tuple[str, int | None]] = {}
         for folder in reversed(sys.path):
             for name, path in _list_modules(folder or "."):
@@ -53,7 +53,8 @@ class ImportGuard:
             # An unknown module may have come with a new version.
             self._check(name if name in self._files else package)
             if name != package:
-                self._files.pop(name, None)  # a module is imported once, so its record can be freed
+                # A module is imported once, so its record can be freed.
+                self._files.pop(name, None)
         elif package in self._files and self._has_changed("swarmd"):
             self._check(package)
 
@@ -63,7 +64,7 @@ class ImportGuard:
 
     def _check(self, name: str) -> None:
         if self._has_changed(name):
-            # Not an ImportError, which a library would take for a missing option.
+            # A library would take an ImportError for a missing optional dependency.
             error = UnavailableError(
                 f"{self._files[name][0]} has changed since swarmd started, and swarmd does not mix "
                 f"two versions: restart swarmd on {os.uname().nodename}"
@@ -84,7 +85,7 @@ def guard_imports() -> Iterator[ImportGuard]:
 
 
 def _list_modules(folder: str) -> Iterator[tuple[str, str]]:
-    """The name and the file of each module and package in a folder, if it is one."""
+    """Yield the name and the file of each module and package in a folder, if it can be listed."""
     with contextlib.suppress(OSError), os.scandir(folder) as entries:
         for entry in entries:
             name, dot, extension = entry.name.partition(".")
@@ -97,7 +98,7 @@ def _list_modules(folder: str) -> Iterator[tuple[str, str]]:
 
 
 def _fingerprint(path: str) -> int | None:
-    """Changes when a file is written or replaced, but not with its mode.  None if it is gone."""
+    """Return a value that changes with a file's content but not its mode, or None if it is gone."""
     try:
         status = os.stat(path)  # noqa: PTH116 - a Path for each module would slow the start
     except (FileNotFoundError, NotADirectoryError):

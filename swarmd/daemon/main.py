@@ -1,4 +1,4 @@
-"""`swarmd daemon`: the real ports, the API's sockets, signals."""
+"""Runs `swarmd daemon`: it builds the real ports, serves the API's sockets and handles signals."""
 
 import asyncio
 import contextlib
@@ -91,9 +91,9 @@ from swarmd.volumes.volume_files import HostVolumeFiles
 
 log = logging.getLogger(__name__)
 
-#: The wait for the engine's API version at the start.  A request waits only briefly for it, and then
-#: guesses one, which an older engine refuses.
-_FIRST_LOOK_S = 15.0
+#: The wait for the engine's API version at the start.  A request waits only briefly for that
+#: version, and then guesses one, which an older engine refuses.
+_ENGINE_VERSION_TIMEOUT_S = 15.0
 
 
 class _Stop(asyncio.Event):
@@ -103,7 +103,7 @@ class _Stop(asyncio.Event):
         super().__init__()
         self.is_restart = False
         self.would_lock: Callable[[], bool] = lambda: False
-        #: see `systemd.feed_watchdog`
+        #: Whether a hang must be noticed quickly.  See `systemd.feed_watchdog`.
         self.is_urgent: Callable[[], bool] = lambda: False
         self._has_warned = False
 
@@ -133,38 +133,40 @@ def main(config: DaemonConfig, guard: ImportGuard | None = None) -> int:
     held: tuple[Inherited, ...] = ()
     try:
         held = take(os.environ, os.getpid())
-        engine = _behind_front(config.engine, held)
+        engine = _choose_engine_socket(config.engine, held)
         config = msgspec.structs.replace(config, engine=engine)
         is_restart = uvloop.run(run(config, held, guard))
         end_leftovers()
         if is_restart:
-            return 1  # systemd starts the daemon again only after a failure
+            return 1  # systemd starts the daemon again only after a failure.
     except (SwarmError, OSError, ExceptionGroup) as error:
         for leaf in leaves(error):
             if not isinstance(leaf, SwarmError | OSError):
                 raise
             where = {"state_dir": config.state_dir, "engine": config.engine}
             log.error(str(leaf), extra=where)  # noqa: TRY400  a sentence for the operator, no trace
-            # In front of the engine, somebody else takes them there.
+            # Clients of the front socket are left waiting, because something else takes them to the
+            # engine.
             waiting = [listener for listener in held if listener.name != FRONT]
             turn_away(waiting, f"swarmd does not run: {leaf}")
         return 1
     return 0
 
 
-def _behind_front(engine: str, held: Sequence[Inherited]) -> str:
-    """The engine's socket by a name that stays its own, when swarmd is to answer by the other one."""
+def _choose_engine_socket(engine: str, held: Sequence[Inherited]) -> str:
+    """Return the engine's socket, by its own lasting path if swarmd has taken over Docker's."""
     lasting = os.environ.get("SWARMD_ENGINE", "")
     if lasting and any(listener.name == FRONT for listener in held):
-        given, own = (Path(host.removeprefix("unix://")) for host in (engine, lasting))
-        # Docker's path is missing for the moment in which it becomes another name.
-        if own.exists() and not (given.exists() and not given.samefile(own)):
+        given_path = Path(engine.removeprefix("unix://"))
+        lasting_path = Path(lasting.removeprefix("unix://"))
+        # Docker's path is missing for a moment while it is being replaced.
+        if lasting_path.exists() and (not given_path.exists() or given_path.samefile(lasting_path)):
             return lasting
     return engine
 
 
 def _allow_many_files() -> None:
-    """A socket for each client and each published port: more than a shell's usual limit."""
+    """Raise the limit on open files, because each client and published port takes a socket."""
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
 
@@ -178,7 +180,7 @@ async def run(
     """
     check_aiohttp()
     if not pinned.has_known_files():
-        # Refuses a wrong pysyncobj at the start, not at a promotion.
+        # This import refuses a wrong pysyncobj now, rather than when the node is promoted.
         importlib.import_module("swarmd.raft.syncobj")
     stop = _Stop()
     loop = asyncio.get_running_loop()
@@ -191,7 +193,7 @@ async def run(
             systemd.feed_watchdog(lambda: stop.is_urgent() and not stop.is_set())
         )
         trimming = group.create_task(footprint.trim_heap_when_idle())
-        # The disk comes first: its lock keeps a second daemon from the log.
+        # The disk comes first, because its lock keeps a second daemon from writing the log.
         disk = FileDisk(Path(config.state_dir))
         with contextlib.closing(disk), keeping(config.state_dir):
             await _run(config, held, disk, stop)
@@ -215,7 +217,7 @@ async def _run(
             is_front=any(listener.name == FRONT for listener in held),
         ),
         state_dir=config.state_dir,
-        api_socket=_own_socket([*config.hosts, *(listener.host for listener in held)]),
+        api_socket=_find_api_socket([*config.hosts, *(listener.host for listener in held)]),
         upstreams=nameservers(),
         agent=AgentConfig(api_folder=str(api_folder(config.state_dir))),
         kept_logs=config.kept_logs,
@@ -269,8 +271,8 @@ async def _run(
             )
             stop.would_lock = daemon.would_restart_lock
             stop.is_urgent = daemon.needs_quick_restart
-            if await _has_started(daemon, stop):
-                await upstream.refresh(_FIRST_LOOK_S)
+            if await _start_unless_stopped(daemon, stop):
+                await upstream.refresh(_ENGINE_VERSION_TIMEOUT_S)
                 async with relay.running():
                     await _serve(config, daemon, upstream, stop, held, follower=follower)
     finally:
@@ -281,8 +283,8 @@ async def _run(
         log_files.close()
 
 
-async def _has_started(daemon: Daemon, stop: asyncio.Event) -> bool:
-    """False if the signal came first.  Raises what `start` raises."""
+async def _start_unless_stopped(daemon: Daemon, stop: asyncio.Event) -> bool:
+    """Start the daemon.  Return False if a signal came first.  Raises what `start` raises."""
     async with asyncio.TaskGroup() as group:
         starting = group.create_task(daemon.start())
 
@@ -313,33 +315,33 @@ async def _serve(
         limits=limits,
         get_kept=lambda: daemon.node.stamps if daemon.node else None,
     )
-    known = KnownNetworks(daemon.networks_here)
+    known_networks = KnownNetworks(daemon.networks_here)
     attaching = Attaching(upstream, daemon.standalone_containers)
-    visits = ApiTunnels(daemon.visit, Path(f"{root_for(config.state_dir)}-nodes"))
-    node_logs = NodeLogs(config, daemon, visits.socket_of)
+    tunnels = ApiTunnels(daemon.visit, Path(f"{root_for(config.state_dir)}-nodes"))
+    node_logs = NodeLogs(config, daemon, tunnels.socket_of)
     networks = ForwardedNetworks(make_network_forwarder(daemon), daemon.networks_here)
     deferred = DeferredHandlers(
         daemon,
         merged.handlers(),
-        MergedContainers(upstream, known, daemon.view).handlers(),
+        MergedContainers(upstream, known_networks, daemon.view).handlers(),
         MergedNetworks(upstream, networks, attaching.settle).handlers(),
         attaching.handlers(),
-        MergedEvents(upstream, daemon.events, known, SystemClock().wall).handlers(),
+        MergedEvents(upstream, daemon.events, known_networks, SystemClock().wall).handlers(),
         node_logs.handlers(),
         vacating(daemon.vacate, daemon.vacating.is_pending),
     )
-    front = deferred.make_router()
-    elsewhere = RemoteContainers(upstream, daemon, visits.socket_of)
-    copies = SecretGuard(upstream, str(root_for(config.state_dir)), daemon.may_have_secrets)
-    trace = Trace(front, daemon.own_id, SystemClock().monotonic)
-    gate = Gate(daemon, front, deferred.forwarded)
-    containers = CallerContainers(daemon, elsewhere, front, trace, daemon.crypto)
-    guards = Guards(trace, None if config.allow_secret_copies else copies, gate, containers)
+    router = deferred.make_router()
+    remote_containers = RemoteContainers(upstream, daemon, tunnels.socket_of)
+    secret_guard = SecretGuard(upstream, str(root_for(config.state_dir)), daemon.may_have_secrets)
+    trace = Trace(router, daemon.own_id, SystemClock().monotonic)
+    gate = Gate(daemon, router, deferred.forwarded)
+    containers = CallerContainers(daemon, remote_containers, router, trace, daemon.crypto)
+    guards = Guards(trace, None if config.allow_secret_copies else secret_guard, gate, containers)
     server = Server(
         config.hosts,
-        front,
+        router,
         upstream,
-        elsewhere,
+        remote_containers,
         guards,
         held=held,
         before_image_prune=partial(_restore_image_holders, daemon),
@@ -348,32 +350,32 @@ async def _serve(
     remote = RemoteApi(daemon, gate, server.protocols, daemon.crypto, TLSNetwork().addresses)
     info.more_warnings = remote.warnings
     async with contextlib.AsyncExitStack() as stack, asyncio.TaskGroup() as group:
-        stack.callback(visits.close)
+        stack.callback(tunnels.close)
         stack.callback(node_logs.close)
-        stack.push_async_callback(elsewhere.close)
+        stack.push_async_callback(remote_containers.close)
         if config.metrics_addr:
             from swarmd.daemon.metrics_server import exporting  # noqa: PLC0415 - off by default
 
             await stack.enter_async_context(exporting(daemon, config.metrics_addr))
         # The node touches its files and the machine only when all sockets are bound.
         async with server:
-            asked = group.create_task(serve_tasks(daemon, front, upstream, config.state_dir))
+            task_socket = group.create_task(serve_tasks(daemon, router, upstream, config.state_dir))
             running = group.create_task(daemon.run())
             listening = group.create_task(
                 supervise(
-                    "remote API", lambda: remote.run(front), SystemRandom().uniform, daemon.crashes
+                    "remote API", lambda: remote.run(router), SystemRandom().uniform, daemon.crashes
                 )
             )
             calm_collector()
             # On a disk that is almost full, Python 3.11 leaves truncated bytecode behind.
             sys.dont_write_bytecode = True
-            systemd.tell("READY=1")  # what a unit with `Type=notify` waits for
+            systemd.tell("READY=1")  # A unit with `Type=notify` waits for this.
             log.info("serving", extra={"hosts": ",".join(config.hosts), "engine": config.engine})
             await stop.wait()
             log.info("stopping")
             await daemon.prepare_stop()
             listening.cancel()
-        asked.cancel()
+        task_socket.cancel()
         running.cancel()
 
 
@@ -386,8 +388,8 @@ def _cache_dir(config: DaemonConfig) -> str:
     return str(Path(config.state_dir, "cache").absolute())
 
 
-def _own_socket(hosts: Sequence[str]) -> str:
-    """The path of a unix socket that the API is served on; empty if there is none."""
+def _find_api_socket(hosts: Sequence[str]) -> str:
+    """Return the path of a unix socket on which the API is served, or "" if there is none."""
     paths = (host.removeprefix("unix://") for host in hosts if host.startswith("unix://"))
     return next(paths, "")
 
@@ -410,7 +412,10 @@ def _socket_path(engine: str) -> str:
 
 
 def generic_resources(flags: tuple[str, ...]) -> tuple[GenericResource, ...]:
-    """`gpu=2` is a count; `gpu=a` and `gpu=b` name units.  Raises InvalidArgumentError."""
+    """Parse the flags, where `gpu=2` is a count, and `gpu=a` and `gpu=b` name single units.
+
+    Raises InvalidArgumentError.
+    """
     found = []
     for flag in flags:
         kind, is_pair, value = flag.partition("=")

@@ -41,7 +41,7 @@ class _Daemon(Cluster, Leadership, Protocol):
 
 
 class ManagerApi:
-    """The groups of handlers.  `managing` returns the node, or raises if it is no manager."""
+    """Holds the groups of handlers.  `managing` returns the node, or raises unless it is a manager."""
 
     def __init__(self, daemon: _Daemon, ports: Ports, managing: Callable[[], Node]) -> None:
         self._managing = managing
@@ -61,7 +61,6 @@ class ManagerApi:
             depart=partial(depart, lambda: daemon.node),
             get_take_overs=lambda: managing().take_overs,
         )
-        self._ports = ports
         self._protection = ProtectionHandlers(
             ports, daemon.view, self._ask_host, self.volumes.collect
         )
@@ -73,19 +72,28 @@ class ManagerApi:
         )
 
     def list_handlers(self) -> list[Mapping[str, Handler]]:
-        """The handlers of each group, by route name."""
-        groups = self.usage, self.volumes, self.take_overs, self.images, self.routes, self.nouns
-        of_data = (self._protection, self._pools, self._key_checks)
-        return [group.handlers() for group in (*groups, *of_data)]
+        """Return the handlers of each group, by route name."""
+        groups = (
+            self.usage,
+            self.volumes,
+            self.take_overs,
+            self.images,
+            self.routes,
+            self.nouns,
+            self._protection,
+            self._pools,
+            self._key_checks,
+        )
+        return [group.handlers() for group in groups]
 
     async def _ask_host(self, node: NodeRecord, request: HostRequest) -> HostFacts:
-        own = self._managing()
-        return await ask_host(self._ports, own.identity, own.peers, node, request)
+        local_node = self._managing()
+        return await ask_host(self._ports, local_node.identity, local_node.peers, node, request)
 
     def _make_proxy_calls(self) -> ProxyCalls:
         node = self._managing()
-        here = {**node.planes.proxy.traffic.handlers, **node.entrance.handlers}
-        return ProxyCalls(lambda: node.identity, node.peers, here)
+        local_handlers = {**node.planes.proxy.traffic.handlers, **node.entrance.handlers}
+        return ProxyCalls(lambda: node.identity, node.peers, local_handlers)
 
     async def _proxy_reports(self, view: View) -> Mapping[NodeID, ProxyReport]:
         node = self._managing()

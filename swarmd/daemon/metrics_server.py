@@ -23,9 +23,10 @@ from swarmd.lib.http_log import server_logger
 from swarmd.linux.clock import SystemClock
 from swarmd.ports import Seconds
 
-#: The port has no login.  Reusing a response for this long keeps its clients from stalling a leader.
+#: The port has no authentication.  Reusing a response for this long keeps its clients from stalling
+#: a leader.
 _FRESH_S: Seconds = 1.0
-#: Each connection takes the daemon's files and memory.  A new one displaces the oldest.
+#: Each connection takes a file descriptor and memory.  Beyond this, a new one evicts the oldest.
 _MAX_CONNECTIONS = 32
 
 
@@ -39,7 +40,8 @@ class _Exporter:
         self._body = b""
         self._fresh_until = 0.0
         self._problems: Found | None = None
-        #: counts grace times from the scrape that first saw a problem; None unless this node leads
+        #: Counts grace times from the scrape that first saw a problem.  It is None unless this node
+        #: is the leader.
         self._watch: Watch | None = None
 
     def collect(self) -> Iterator[Metric]:
@@ -69,7 +71,7 @@ class _Exporter:
         try:
             self._problems = await self._daemon.problems()
             now = self._daemon.now()
-        except SwarmError:  # it is not the leader
+        except SwarmError:  # This node is not the leader.
             self._problems = self._watch = None
         else:
             self._watch = self._watch or Watch(now)

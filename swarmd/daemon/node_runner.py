@@ -1,7 +1,7 @@
 """Starts, runs and stops this machine's node, and lets callers wait for it.
 
-A daemon has one `NodeRunner`.  Founding, joining and leaving begin and end the node in it; they hold
-`changing` meanwhile, so that there is one node at most.
+A daemon has one `NodeRunner`.  Init, join and leave start and stop the node through it.  They hold
+`changing` meanwhile, so that there is at most one node.
 """
 
 import asyncio
@@ -23,9 +23,10 @@ from swarmd.raft.interface import CorruptError
 
 log = logging.getLogger(__name__)
 
-#: Timeout of `init` and `join` (swarmRequestTimeout); `join` continues in the background.
+#: The timeout of `init` and `join` (Docker's swarmRequestTimeout).  A join then continues in the
+#: background.
 READY_S: Seconds = 20.0
-#: Longest wait for a leader after a manager is unlocked.
+#: The longest wait for a leader after a manager is unlocked.
 UNLOCKED_S: Seconds = 5.0
 REJOIN = f"this manager must not act on what is left of the swarm's log: {REJOIN_STEPS}"
 
@@ -36,30 +37,31 @@ class NodeRunner:
     def __init__(self, ports: Ports, settings: NodeSettings, api: ApiHooks) -> None:
         self.ports = ports
         self.settings = settings
-        self.hooks = NodeHooks(api=api, on_session=self._on_session, on_change=self._tell)
+        self.hooks = NodeHooks(api=api, on_session=self._on_session, on_change=self._notify_waiters)
         self.node: Node | None = None
-        #: the identity of a node that waits for its unlock key
+        #: The identity of a node that waits for its unlock key.
         self.locked: Identity | None = None
-        #: why the node could not run, for `info`
+        #: Why the node could not run, for `docker info`.
         self.error = ""
-        #: held while the node starts or stops
+        #: Held while the node starts or stops.
         self.changing = asyncio.Lock()
-        #: a node that is to be run; set by init, join and the start
-        self._next: asyncio.Queue[Node] = asyncio.Queue()
+        #: The nodes that `begin` has created, and that `run` has yet to start.
+        self._nodes_to_run: asyncio.Queue[Node] = asyncio.Queue()
         self._running: asyncio.Task[None] | None = None
-        #: set when the node has a session with a leader
+        #: Set once the node has had a session with a leader.
         self._ready = asyncio.Event()
-        #: notified when something changed that somebody may wait for
-        self._news = Broadcast()
-        #: a client waits for the node to come up: what stops it is for that client, not for us
-        self._is_tried = False
+        #: Notified after each change that a caller of `until` may wait for.
+        self._changed = Broadcast()
+        #: Whether a client waits for the node to start.  A failure then goes to that client, and
+        #: does not stop the daemon.
+        self._is_on_trial = False
 
     async def run(self) -> None:
         """Run each node from `begin` until cancelled.  Raises a node's StateError or OSError."""
         async with asyncio.TaskGroup() as group:
             while True:
-                node = await self._next.get()
-                if node is self.node:  # else it was ended before it ran
+                node = await self._nodes_to_run.get()
+                if node is self.node:  # Otherwise it was ended before it could run.
                     self._running = group.create_task(self._run_node(node))
 
     async def _run_node(self, node: Node) -> None:
@@ -69,13 +71,13 @@ class NodeRunner:
             first = leaves(error)[0]
             if isinstance(first, CorruptError):
                 raise StateError(f"{first} ({REJOIN})") from error
-            if not self._is_tried or not isinstance(first, StateError | OSError):
+            if not self._is_on_trial or not isinstance(first, StateError | OSError):
                 raise
             self.error = str(first)
-            self._tell()
+            self._notify_waiters()
             log.warning("this node could not start", extra={"reason": first})
 
-    # ---- begun and ended
+    # ---- starting and stopping
 
     def begin(self, identity: Identity) -> Node:
         """Create a node with this identity and start it."""
@@ -84,7 +86,7 @@ class NodeRunner:
         self.locked = None
         node = Node(identity, self.ports, self.settings, self.hooks)
         self.node = node
-        self._next.put_nowait(node)
+        self._nodes_to_run.put_nowait(node)
         return node
 
     async def unlock(self, key: bytes) -> None:
@@ -122,27 +124,27 @@ class NodeRunner:
     @contextmanager
     def on_trial(self) -> Iterator[None]:
         """Within this block, a node failure goes to the waiting client; the daemon stays up."""
-        self._is_tried = True
+        self._is_on_trial = True
         try:
             yield
         finally:
-            self._is_tried = False
+            self._is_on_trial = False
 
-    # ---- waited for
+    # ---- waiting
 
     @property
     def is_ready(self) -> bool:
-        """The node has had a session with a leader."""
+        """Whether the node has had a session with a leader."""
         return self._ready.is_set()
 
     @property
     def is_manager(self) -> bool:
-        """The node is a manager that knows the cluster."""
+        """Whether the node is a manager that has the cluster's record."""
         manager = self.node.manager if self.node else None
         return manager is not None and manager.store.glance().cluster is not None
 
     def check_running(self) -> None:
-        """Raises UnavailableError if something has stopped the node."""
+        """Raise UnavailableError if an error has stopped the node."""
         if self.error:
             raise UnavailableError(self.error)
 
@@ -154,11 +156,11 @@ class NodeRunner:
     async def until(self, holds: Callable[[], bool]) -> None:
         """Wait until `holds()` is true, checking it again after each change."""
         while not holds():
-            await self._news.wait()
+            await self._changed.wait()
 
-    def _tell(self) -> None:
-        self._news.notify()
+    def _notify_waiters(self) -> None:
+        self._changed.notify()
 
     def _on_session(self) -> None:
         self._ready.set()
-        self._tell()
+        self._notify_waiters()

@@ -34,8 +34,8 @@ from swarmd.wire.swarm import InitRequest, JoinRequest
 
 log = logging.getLogger(__name__)
 
-#: A dockerd that starts together with swarmd answers within this on an idle machine; on a busier one
-#: swarmd is started again.
+#: A dockerd that starts together with swarmd answers within this time on an idle machine.  On a
+#: busier one, systemd starts swarmd again.
 ENGINE_S: Seconds = 6.0
 AGAIN_S: Seconds = 0.5
 
@@ -80,18 +80,18 @@ async def check_ports(
     try:
         (await network.listen(listen, credentials, _hang_up)).close()
     except OSError as error:
-        raise StateError(_taken("TCP", listen, error)) from error
+        raise StateError(_describe_bind_error("TCP", listen, error)) from error
     try:
         (await network.open_datagrams(gossip, lambda _data, _origin: None)).close()
     except OSError as error:
-        raise StateError(_taken("UDP", gossip, error)) from error
+        raise StateError(_describe_bind_error("UDP", gossip, error)) from error
 
 
 async def _hang_up(connection: Connection) -> None:
     connection.close()
 
 
-def _taken(protocol: str, address: Address, error: OSError) -> str:
+def _describe_bind_error(protocol: str, address: Address, error: OSError) -> str:
     if error.errno == errno.EADDRNOTAVAIL:
         return (
             f"cannot listen on {address}: this machine does not have the address; for a new node "
@@ -118,14 +118,14 @@ async def prepare(
     if is_in_swarm_mode(info):
         raise BadRequestError(SWARM_MODE)
     links = await ports.kernel.list_links()
-    system = interfaces(links)
-    first = cards(links)
+    all_interfaces = interfaces(links)
+    preferred = cards(links)
     if isinstance(asked, JoinRequest):
-        first = on_the_way(asked.remote_addrs, ports.network) or first
+        preferred = on_the_way(asked.remote_addrs, ports.network) or preferred
     listen, advertise = resolve(
-        asked.listen_addr, asked.advertise_addr, default_advertise, system, first
+        asked.listen_addr, asked.advertise_addr, default_advertise, all_interfaces, preferred
     )
-    data_path = resolve_data_path(asked.data_path_addr, system)
+    data_path = resolve_data_path(asked.data_path_addr, all_interfaces)
     try:
         await check_ports(ports.network, listen, Credentials)
     except StateError as error:

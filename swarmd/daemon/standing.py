@@ -63,10 +63,10 @@ async def examine(runner: NodeRunner, *, is_local: bool) -> Sequence[Answered]:
         return await node.checker.examine_leaderless(
             node.manager.store.view(), settings.facts.hostname
         )
-    own = "" if node is None else node.identity.node_id
+    node_id = "" if node is None else node.identity.node_id
     return [
         Answered(
-            node_id=own,
+            node_id=node_id,
             hostname=settings.facts.hostname,
             examined=examined,
             is_locked=runner.locked is not None,
@@ -75,7 +75,7 @@ async def examine(runner: NodeRunner, *, is_local: bool) -> Sequence[Answered]:
 
 
 def explain_refusal(node: Node) -> str:
-    """Why the other nodes refuse this one, for the user; empty if they do not."""
+    """Return a message about why the other nodes refuse this one, or "" if they do not."""
     if node.agent.is_removed:
         return IS_REMOVED
     if not node.renewal.has_expired:

@@ -7,15 +7,19 @@ import socket
 from collections.abc import Callable
 from pathlib import Path
 
-#: The shortest lease lasts 20 s, of which 5 may have passed.  Starting again takes about 5.
+#: The watchdog's timeout while a lease is at stake.  The shortest lease lasts 20 s, of which 5 may
+#: have passed, and a restart takes about 5.
 _URGENT_TIMEOUT_US = 7_000_000
-#: That of the packaged unit.  Whoever raises it has a slow host, and raises the urgent one with it.
+#: The timeout of the packaged unit.  An operator who raises it has a slow host, so the urgent
+#: timeout grows in proportion.
 _USUAL_TIMEOUT_US = 60_000_000
 _PINGS_PER_TIMEOUT = 7
 _LATE_PING_S = 2.0
+#: How long the host counts as busy after a late ping or a shortage of memory.
 _BUSY_S = 600.0
 _MEMORY_PRESSURE = Path("/proc/pressure/memory")
-#: Of the last ten seconds, in which all processes waited for memory.
+#: The host is thrashing if all processes waited for memory for more than this share of the last ten
+#: seconds.
 _MAX_STALLED_PERCENT = 10.0
 
 
@@ -30,7 +34,7 @@ def tell(state: str) -> None:
 def _is_thrashing() -> bool:
     try:
         stalled = re.search(r"^full avg10=([\d.]+)", _MEMORY_PRESSURE.read_text(), re.MULTILINE)
-    except OSError:  # the kernel does not count it
+    except OSError:  # This kernel does not measure memory pressure.
         return False
     return stalled is not None and float(stalled[1]) > _MAX_STALLED_PERCENT
 
@@ -38,13 +42,14 @@ def _is_thrashing() -> bool:
 async def feed_watchdog(is_urgent: Callable[[], bool] = lambda: False) -> None:
     """Ping systemd's watchdog until cancelled, so that systemd restarts a daemon that hangs.
 
-    While `is_urgent`, the unit's time-out is shortened.  Not on a host that has just been too busy to
-    ping in time, or short of memory: there a restart would take longer than the stall.
+    While `is_urgent` returns true, the unit's timeout is shortened.  That is skipped on a host that
+    has just been too busy to ping in time, or short of memory, because a restart there would take
+    longer than the stall.
     """
-    asked = os.environ.get("WATCHDOG_USEC", "")
-    if not asked.isdecimal() or os.environ.get("WATCHDOG_PID", "") != str(os.getpid()):
+    configured_us = os.environ.get("WATCHDOG_USEC", "")
+    if not configured_us.isdecimal() or os.environ.get("WATCHDOG_PID", "") != str(os.getpid()):
         return
-    usual_us = timeout_us = int(asked)
+    usual_us = timeout_us = int(configured_us)
     urgent_us = _URGENT_TIMEOUT_US * max(usual_us, _USUAL_TIMEOUT_US) // _USUAL_TIMEOUT_US
     loop = asyncio.get_running_loop()
     busy_until = 0.0

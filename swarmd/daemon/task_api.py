@@ -1,4 +1,4 @@
-"""Puts the socket for tasks together."""
+"""Assembles and serves the API socket for tasks."""
 
 import logging
 from pathlib import Path
@@ -18,14 +18,14 @@ log = logging.getLogger(__name__)
 
 
 def api_folder(state_dir: str) -> Path:
-    """The folder that tasks mount."""
+    """Return the folder that tasks mount to reach the socket."""
     return Path(f"{root_for(state_dir)}-tasks", "api")
 
 
 async def serve_tasks(
     daemon: Daemon, front: RequestRouter, upstream: Upstream, state_dir: str
 ) -> None:
-    """Serve until cancelled.  The socket exists after the first step, so before any task starts."""
+    """Serve until cancelled.  The socket is bound before the first `await`, so before any task."""
     networks = make_network_forwarder(daemon).handlers()["cluster_network_list"]
     daemon.discovery = Discovery(front, daemon, upstream, networks)
     server = TaskSocket(daemon.discovery.answer, upstream)

@@ -1,4 +1,8 @@
-"""How a host enters and leaves a swarm: a module for each command.
+"""How a host enters and leaves a swarm, with a module for each command.
+
+The invariant is that a failure or a crash never leaves half a node.  `init` and `join` undo their
+work if they fail.  `init`, `recover` and `restore` mark the identity on the disk before they change
+the log, so that the next start can undo or finish what was interrupted.
 
 init                 creates a swarm and its first records
 join                 exchanges a join token for a certificate

@@ -1,4 +1,4 @@
-"""Founding a swarm: its keys, its first records, and the node that writes them."""
+"""Creates a swarm: its keys, its first records, and the node that writes them."""
 
 import asyncio
 import logging
@@ -38,7 +38,8 @@ from swarmd.store.sequencer import Write
 from swarmd.wire.swarm import InitRequest, Predecessor
 
 GOSSIP_KEY_BYTES = 32
-#: Certificates are dated to the second, and a manager renews one from before its epoch.
+#: An epoch begins this much early, because certificates are dated to the second, and a manager
+#: renews one that is older than its epoch.
 _EPOCH_LEAD = 2 * SECOND
 
 log = logging.getLogger(__name__)
@@ -61,9 +62,9 @@ class Founding(msgspec.Struct, frozen=True, kw_only=True):
 def found(
     founding: Founding, ports: Ports, own_root: tuple[str, str] | None = None
 ) -> tuple[Identity, Cluster]:
-    """The founder's identity and the cluster record; nothing is written yet.
+    """Return the first node's identity and the cluster record of a new swarm.  Nothing is written.
 
-    Raises InvalidArgumentError if the user's own root (certificate, key) cannot serve.
+    Raises InvalidArgumentError if `own_root`, the user's own certificate and key, is unusable.
     """
     token = ports.random.token
     cluster_id = ClusterID(id_of(token(16)))
@@ -123,7 +124,11 @@ def found(
 
 
 def _inherit(cluster: Cluster, predecessor: Predecessor, now: Timestamp) -> Cluster:
-    """An earlier take-over has had the same ids, so this swarm begins an epoch, as a restored one does."""
+    """Continue a Docker swarm that is taken over, with its unlock key.
+
+    An earlier take-over may have used the same ids, so this swarm begins a new epoch, as a restored
+    one does.
+    """
     lock = cluster.lock
     if lock.key and predecessor.unlock_key:
         lock = msgspec.structs.replace(lock, key=parse_unlock_key(predecessor.unlock_key))
@@ -136,10 +141,10 @@ def _inherit(cluster: Cluster, predecessor: Predecessor, now: Timestamp) -> Clus
 def genesis(
     identity: Identity, cluster: Cluster, taken: Collection[str], now: int
 ) -> Sequence[Change]:
-    """The first entry of the log: the cluster, its founder, the ingress network.
+    """Return the first entry of the log: the cluster, its first node, and the ingress network.
 
-    The ingress network avoids the host's subnets (`taken`) if the address pool has room.  That of a
-    Docker swarm arrives with its other networks.
+    The ingress network avoids the host's subnets (`taken`) if the address pool has room.  In a
+    take-over it is left out, because the Docker swarm's own arrives with its other networks.
     """
     member = Member(
         raft_id=identity.raft_id,
@@ -196,7 +201,7 @@ async def begin(request: InitRequest, addresses: Addresses, runner: NodeRunner) 
     subnets = host_subnets(await look_at_host(runner.ports.kernel, name_servers))
     with runner.on_trial():
         try:
-            identity = await _keep(identity, runner)
+            identity = await _save_with_empty_log(identity, runner)
             node = runner.begin(identity)
             async with asyncio.timeout(READY_S):
                 await _write_genesis(
@@ -207,13 +212,13 @@ async def begin(request: InitRequest, addresses: Addresses, runner: NodeRunner) 
             await runner.undo()
             raise UnavailableError(f"the swarm could not be created: {error}") from error
         except asyncio.CancelledError:
-            await runner.undo()  # the client went away, and was told of no swarm
+            await runner.undo()  # The client has gone away without learning of the swarm.
             raise
     return identity.node_id
 
 
-async def _keep(identity: Identity, runner: NodeRunner) -> Identity:
-    """On the disk, with an empty log; the identity has the log's id from then on."""
+async def _save_with_empty_log(identity: Identity, runner: NodeRunner) -> Identity:
+    """Save the identity, create an empty log, and return the identity with the log's id."""
     disk = runner.ports.disk
     random = runner.ports.random
     await save(identity, runner.ports)
@@ -224,19 +229,19 @@ async def _keep(identity: Identity, runner: NodeRunner) -> Identity:
 
 
 async def _write_genesis(
-    node: Node, first: Callable[[Timestamp], Sequence[Change]], runner: NodeRunner
+    node: Node, make_changes: Callable[[Timestamp], Sequence[Change]], runner: NodeRunner
 ) -> None:
-    manager = await _leading(node, runner)
+    manager = await _wait_until_leader(node, runner)
     await manager.store.write(
         Write(
             request_id=RequestID(id_of(runner.ports.random.token(16))),
             principal="init",
-            decide=lambda view, now: () if view.cluster else first(now),
+            decide=lambda view, now: () if view.cluster else make_changes(now),
         )
     )
 
 
-async def _leading(node: Node, runner: NodeRunner) -> Manager:
+async def _wait_until_leader(node: Node, runner: NodeRunner) -> Manager:
     def leads() -> bool:
         runner.check_running()
         manager = node.manager

@@ -1,4 +1,4 @@
-"""Joining a swarm: its managers admit this node, which runs from then on."""
+"""Joins a swarm: a manager admits this node, which then starts."""
 
 import asyncio
 
@@ -29,7 +29,7 @@ from swarmd.wire.packed import pack, unpack
 from swarmd.wire.swarm import JoinRequest
 
 JOIN_CALL_S = 15.0
-#: Pause before managers that had no leader are asked again.
+#: The pause before managers that had no leader are asked again.
 JOIN_AGAIN_S = 0.5
 STILL_JOINING = (
     "Timeout was reached before node joined. The attempt to join the swarm will continue in the "
@@ -53,7 +53,7 @@ class Joining(msgspec.Struct, frozen=True, kw_only=True):
 
 async def begin(request: JoinRequest, addresses: Addresses, runner: NodeRunner) -> Node:
     """Join the swarm and start the node.  Raises SwarmError, leaving no node and no files."""
-    asked = Joining(
+    joining = Joining(
         remote_addresses=tuple(map(manager_address, request.remote_addrs)),
         token=request.join_token,
         listen_address=addresses.listen,
@@ -61,7 +61,7 @@ async def begin(request: JoinRequest, addresses: Addresses, runner: NodeRunner) 
         data_path_address=addresses.data_path,
         availability=request.availability,
     )
-    identity = await join(asked, runner.ports)
+    identity = await join(joining, runner.ports)
     try:
         await save(identity, runner.ports)
     except OSError as error:
@@ -106,51 +106,54 @@ async def join(joining: Joining, ports: Ports) -> Identity:
         )
     token = parse_token(joining.token)
     request, key = ports.crypto.new_request()
-    asked = JoinCall(token=joining.token, request=request, availability=joining.availability)
+    call = JoinCall(token=joining.token, request=request, availability=joining.availability)
     give_up_at = ports.clock.monotonic() + JOIN_CALL_S
     while True:
         is_worth_a_retry = False
         for address in joining.remote_addresses:
             try:
-                issued = await _ask(address, asked, token, ports)
+                issued = await _request_admission(address, call, token, ports)
             except UnavailableError as unavailable:
                 error = unavailable
                 is_worth_a_retry |= isinstance(error, NoLeaderError | OutcomeUnknownError)
             else:
-                return _identity(joining, issued, key, ports)
+                return _build_identity(joining, issued, key, ports)
         if not is_worth_a_retry or ports.clock.monotonic() >= give_up_at:
             raise error
         await asyncio.sleep(JOIN_AGAIN_S)
 
 
-async def _ask(address: str, asked: JoinCall, token: JoinToken, ports: Ports) -> Issued:
-    anybody = ConnectionPool(ports.network, Credentials, _take_anybody)
-    answer = await anybody.call_once(address, methods.ROOT, b"", timeout_s=JOIN_CALL_S)
+async def _request_admission(
+    address: str, call: JoinCall, token: JoinToken, ports: Ports
+) -> Issued:
+    unverified = ConnectionPool(ports.network, Credentials, _accept_any_server)
+    answer = await unverified.call_once(address, methods.ROOT, b"", timeout_s=JOIN_CALL_S)
     root = answer.decode("ascii", "replace")
     check_root(token, root)
     manager = _links_to_manager(root, ports)
     answer = await manager.call_once(
-        address, methods.JOIN, pack(asked), timeout_s=JOIN_CALL_S, is_write=True
+        address, methods.JOIN, pack(call), timeout_s=JOIN_CALL_S, is_write=True
     )
     return unpack(answer, Issued)
 
 
-def _take_anybody(_peer: Peer, _address: str, _node_id: str) -> None:
-    """The root is compared with the token, whoever hands it out."""
+def _accept_any_server(_peer: Peer, _address: str, _node_id: str) -> None:
+    """Accept any server, because the root that it returns is compared with the token."""
 
 
 def _links_to_manager(root: str, ports: Ports) -> ConnectionPool:
-    """To a manager of the swarm that has this root: nobody else is shown the token."""
+    """Return a pool that connects only to managers under this root, so no one else sees the token."""
 
     def judge(peer: Peer, _address: str, node_id: str) -> None:
-        # The token names the root, not the swarm: a root of the user's own may be that of several.
-        known = AccessPolicy(rules=methods.RULES, cluster_id=peer.cluster_id)
-        authorize_server(peer, known, ports.clock.wall(), node_id=node_id)
+        # The token names the root and not the swarm, and several swarms may share a user's own
+        # root.
+        policy = AccessPolicy(rules=methods.RULES, cluster_id=peer.cluster_id)
+        authorize_server(peer, policy, ports.clock.wall(), node_id=node_id)
 
     return ConnectionPool(ports.network, lambda: Credentials(trusted=root), judge)
 
 
-def _identity(joining: Joining, issued: Issued, key: str, ports: Ports) -> Identity:
+def _build_identity(joining: Joining, issued: Issued, key: str, ports: Ports) -> Identity:
     return Identity(
         node_id=issued.node_id,
         cluster_id=issued.cluster_id,

@@ -1,4 +1,4 @@
-"""Leaving a swarm: settles the node's data, notifies the others, and removes the swarm's state."""
+"""Leaves a swarm: settles the node's data, notifies the others, and removes the swarm's state."""
 
 import asyncio
 import logging
@@ -27,13 +27,13 @@ from swarmd.wire.packed import unpack
 log = logging.getLogger(__name__)
 
 RETIRE_CALL_S: Seconds = 5.0
-#: Longer than an election.
+#: The wait for a leader's answer, which is longer than an election.
 _LEADER_TIMEOUT_S: Seconds = 10.0
 _POLL_INTERVAL_S: Seconds = 0.5
 
 
 async def depart(get_node: Callable[[], Node | None], run: str) -> Departure:
-    """See `api.docker.swarm.Depart`."""
+    """See `api.docker.swarm.Depart`.  `run` is the id of a forced leave, or "" for a forecast."""
     node = get_node()
     # A node that the others refuse can move nothing, and has to leave in order to join again.
     if node is None or explain_refusal(node) or not _may_have_data(node):
@@ -44,7 +44,7 @@ async def depart(get_node: Callable[[], Node | None], run: str) -> Departure:
             await asyncio.sleep(_POLL_INTERVAL_S)
             departure = await _ask_leader(node, run)
     except UnavailableError as error:
-        departure = _judge_alone(node, str(error))
+        departure = _assess_departure_locally(node, str(error))
     if run:
         for warning in departure.warnings:
             log.warning("data stays behind as this node leaves", extra={"reason": warning})
@@ -67,7 +67,7 @@ def _list_running_slots(node: Node) -> list[str]:
 
 
 async def _ask_leader(node: Node, run: str) -> Departure:
-    """Raises UnavailableError if no leader answers in time, or if it is too old."""
+    """Ask for the departure's state.  Raises UnavailableError without a recent enough leader."""
     try:
         async with asyncio.timeout(_LEADER_TIMEOUT_S):
             while True:
@@ -85,11 +85,12 @@ async def _ask_leader(node: Node, run: str) -> Departure:
         raise UnavailableError("no leader answers") from error
 
 
-def _judge_alone(node: Node, reason: str) -> Departure:
-    """The outcome by this node's own tasks and mirrors, since the leader could not be asked."""
+def _assess_departure_locally(node: Node, reason: str) -> Departure:
+    """Assess the departure from this node's own tasks and mirrors, when no leader can be asked."""
     mirrors = node.session.mirrors if node.session else ()
     mirrored = (mirror.subject for mirror in mirrors if node.identity.node_id in mirror.node_ids)
-    if not (names := ", ".join(sorted({*_list_running_slots(node), *mirrored}))):
+    names = ", ".join(sorted({*_list_running_slots(node), *mirrored}))
+    if not names:
         return Departure()
     risk = "a fail-over would go on without the latest writes"
     return Departure(
@@ -100,8 +101,8 @@ def _judge_alone(node: Node, reason: str) -> Departure:
 
 
 async def leave(runner: NodeRunner) -> None:
-    """End the node and remove what it made.  Raises UnavailableError if the engine does not answer."""
-    node = runner.node or _locked_node(runner)
+    """Stop the node and remove what it created.  Raises UnavailableError without the engine."""
+    node = runner.node or _build_locked_node(runner)
     ports = runner.ports
     if node is None:
         return
@@ -112,37 +113,44 @@ async def leave(runner: NodeRunner) -> None:
             f"the node's containers cannot be removed: {error}; fix that, then leave again"
         ) from error
     if runner.locked is None:
-        leader = await _goodbye(node, runner)
+        leader = await _say_goodbye(node, runner)
         if _is_needed_for_quorum(node):
             # Once this manager has stopped, the others could not commit its removal.
             await _retire(node, leader)
         await runner.end()
         await _retire(node, leader)
-    # From here on there is no way back: a node that is half gone would be of no use.
+    # From here on there is no way back, because a node that is half removed is of no use.
     try:
-        await _clear_away(node, ports)
+        await _remove_leftovers(node, ports)
     finally:
         await runner.forget()
 
 
 def _is_needed_for_quorum(node: Node) -> bool:
     """Whether the managers have a majority with this one's vote, and none without it."""
-    if node.manager is None or not (status := node.manager.raft.status()).is_voter:
+    if node.manager is None:
+        return False
+    status = node.manager.raft.status()
+    if not status.is_voter:
         return False
     voters = [member for member in status.members if member.is_voter]
     return sum(member.is_connected for member in voters) == len(voters) // 2 + 1
 
 
-def _locked_node(runner: NodeRunner) -> Node | None:
-    """Never run: it knows what the swarm has made on this machine, and nobody lets it in."""
+def _build_locked_node(runner: NodeRunner) -> Node | None:
+    """Build a node for a locked manager, or return None if it is not locked.
+
+    That node never runs, and has a dummy gossip key.  It serves only to remove what the swarm has
+    created on this machine.
+    """
     if runner.locked is None:
         return None
     stand_in = msgspec.structs.replace(runner.locked, gossip_keys=(bytes(KEY_BYTES),))
     return Node(stand_in, runner.ports, runner.settings, runner.hooks)
 
 
-async def _clear_away(node: Node, ports: Ports) -> None:
-    """Containers, logs and networks of the swarm that was left; what resists is told to the operator."""
+async def _remove_leftovers(node: Node, ports: Ports) -> None:
+    """Remove the swarm's containers, logs and networks, and log what cannot be removed."""
     await node.entrance.remove()
     cluster_id = node.identity.cluster_id
     try:
@@ -170,8 +178,8 @@ async def _end_mirrors(ports: Ports) -> None:
         log.error("could not delete the pool's snapshots", extra={"reason": error})  # noqa: TRY400
 
 
-async def _goodbye(node: Node, runner: NodeRunner) -> str:
-    """Let others lead and know; the address of the leader, empty if none is known."""
+async def _say_goodbye(node: Node, runner: NodeRunner) -> str:
+    """Transfer leadership and notify the other nodes.  Return the leader's address, or ""."""
     try:
         async with asyncio.timeout(RETIRE_CALL_S):
             manager = node.manager
@@ -190,7 +198,7 @@ async def _goodbye(node: Node, runner: NodeRunner) -> str:
 
 
 async def _retire(node: Node, leader: str) -> None:
-    """Tell the leader that this node leaves; best effort, the leader finds out anyway."""
+    """Tell the leader that this node leaves.  A failure is only logged: the leader will notice."""
     if not leader:
         return
     try:

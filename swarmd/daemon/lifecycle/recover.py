@@ -24,15 +24,16 @@ from swarmd.ports.bundle import Ports
 from swarmd.wire.errors import IS_REMOVED, IS_STARTING, IS_WORKER, NOT_LOST
 from swarmd.wire.swarm import InitRequest
 
-#: Long enough to detect a host that lost power, and to finish an election.
+#: The wait for the other managers to count as lost.  It is long enough to detect a host that lost
+#: power, and to finish an election.
 LOST_S: Seconds = 12.0
 LOOK_S: Seconds = 0.25
 
-_NO_VOTE = (
+_NO_VOTE_MESSAGE = (
     "this manager had not caught up with the others when they were lost: run this on another one, or "
     "restore a backup"
 )
-_GOES_ON = (
+_STILL_RECOVERING_MESSAGE = (
     "the swarm is being recovered, and this manager is still reading its log. Recovery continues "
     'in the background: "docker node ls" answers when it is done'
 )
@@ -49,19 +50,20 @@ async def begin(request: InitRequest, runner: NodeRunner) -> NodeID:
     manager = _manager_of(node)
     await _check_lost(manager)
     if node.agent.is_removed:
-        # It hears no leader, but the swarm has one.  The workers would follow its older state.
+        # This manager hears no leader, but the swarm has one.  The workers would follow this
+        # manager's older state.
         raise BadRequestError(IS_REMOVED)
-    before = await _placed(node.identity, request, runner.ports)
-    # A host without a battery may have yet to learn the time: what its records say was before.
+    before = await _apply_addresses(node.identity, request, runner.ports)
+    # A host without a clock battery may not know the time yet, so never go back before the records.
     now = max(runner.ports.clock.wall(), manager.store.now())
     identity = alone(before, to_logical_time(manager.store.glance().cluster, now))
     with runner.on_trial():
-        await _start(before, identity, runner)
+        await _restart_alone(before, identity, runner)
         try:
             async with asyncio.timeout(READY_S):
                 await runner.until(lambda: has_begun(runner))
         except TimeoutError:
-            raise UnavailableError(_GOES_ON) from None
+            raise UnavailableError(_STILL_RECOVERING_MESSAGE) from None
     return identity.node_id
 
 
@@ -74,9 +76,9 @@ def _manager_of(node: Node) -> Manager:
 
 
 async def _check_lost(manager: Manager) -> None:
-    """Raises BadRequestError if others would lead on beside this manager."""
+    """Wait until the others are lost.  Raises BadRequestError if they could still have a leader."""
     if not manager.raft.status().is_voter:
-        raise UnavailableError(_NO_VOTE)
+        raise UnavailableError(_NO_VOTE_MESSAGE)
     try:
         async with asyncio.timeout(LOST_S):
             while not _is_lost(manager):  # noqa: ASYNC110  links end without a word
@@ -86,14 +88,14 @@ async def _check_lost(manager: Manager) -> None:
 
 
 def _is_lost(manager: Manager) -> bool:
-    """Whether this manager has no others, or hears no leader and too few to elect one with."""
+    """Whether this is the only voter, or it hears no leader and reaches too few to elect one."""
     voters = [member for member in manager.raft.status().members if member.is_voter]
     answering = sum(member.is_connected for member in voters)
     return len(voters) == 1 or (not manager.raft.hears_leader and 2 * answering <= len(voters))
 
 
-async def _placed(identity: Identity, request: InitRequest, ports: Ports) -> Identity:
-    """At the addresses that were asked for; those that were not stay.  Raises BadRequestError."""
+async def _apply_addresses(identity: Identity, request: InitRequest, ports: Ports) -> Identity:
+    """Return the identity with the addresses that the request gives.  Raises BadRequestError."""
     is_listen_given = request.listen_addr not in ("", LISTEN_ADDRESS)
     if not is_listen_given and not request.advertise_addr:
         return identity
@@ -107,8 +109,11 @@ async def _placed(identity: Identity, request: InitRequest, ports: Ports) -> Ide
     return identity.at(listen, advertise)
 
 
-async def _start(before: Identity, identity: Identity, runner: NodeRunner) -> None:
-    """End the node, and run it as the only manager.  Raises UnavailableError with all as it was."""
+async def _restart_alone(before: Identity, identity: Identity, runner: NodeRunner) -> None:
+    """Stop the node, and start it as the only manager.
+
+    On a failure, start it as it was before and raise UnavailableError.
+    """
     try:
         await runner.end()
         await save(identity, runner.ports)
@@ -117,7 +122,7 @@ async def _start(before: Identity, identity: Identity, runner: NodeRunner) -> No
         runner.begin(before).keep(before)
         raise UnavailableError(f"the swarm could not be recovered: {error}") from error
     except asyncio.CancelledError:
-        # The client went away.  How far it came is not known, so it goes on.
+        # The client has gone away.  It is unknown how far the recovery got, so it continues.
         runner.begin(identity).keep(identity)
         raise
     runner.begin(identity)

@@ -1,8 +1,8 @@
 """Restores a swarm from a backup, on a host that is not in a swarm.
 
 The root of trust stays the same, so surviving nodes recognise their swarm when they get its address
-(`manager.announce_leader`).  A host that runs containers of the swarm keeps its node id and adopts them.  Any
-other host becomes a new node.
+(`manager.announce_leader`).  A host that runs containers of the swarm keeps its node id and adopts
+them.  Any other host becomes a new node.
 """
 
 import asyncio
@@ -46,14 +46,14 @@ async def begin(state: State, addresses: Addresses, runner: NodeRunner) -> NodeI
         raise BadRequestError(f"this backup cannot be read: {error}") from error
     if view.cluster is None:
         raise BadRequestError("this backup holds no swarm")
-    node_id = await _node_here(runner.ports.engine, view.cluster, view)
+    node_id = await _find_local_node_id(runner.ports.engine, view.cluster, view)
     node_id = node_id or _new_id(runner.ports)
-    # A host without a battery may have yet to learn the time: what the backup says was before.
+    # A host without a clock battery may not know the time yet, so never go back before the backup.
     now = max(runner.ports.clock.wall(), view.time)
-    identity = await _identity(node_id, view.cluster, addresses, runner.ports, now)
+    identity = await _build_identity(node_id, view.cluster, addresses, runner.ports, now)
     with runner.on_trial():
         try:
-            runner.begin(await _keep(identity, state, runner))
+            runner.begin(await _save_with_state(identity, state, runner))
             async with asyncio.timeout(READY_S):
                 await runner.until(lambda: has_begun(runner))
             node = runner.node
@@ -64,7 +64,7 @@ async def begin(state: State, addresses: Addresses, runner: NodeRunner) -> NodeI
             reason = str(error) or "it took too long"
             raise UnavailableError(f"the swarm could not be restored: {reason}") from error
         except asyncio.CancelledError:
-            await runner.undo()  # the client went away, and was told of no swarm
+            await runner.undo()  # The client has gone away without learning of the swarm.
             raise
     return identity.node_id
 
@@ -73,8 +73,8 @@ def _new_id(ports: Ports) -> NodeID:
     return NodeID(id_of(ports.random.token(16)))
 
 
-async def _node_here(engine: Engine, cluster: Cluster, view: View) -> NodeID | None:
-    """The node whose containers are on this host; None if there are none.  Raises EngineError."""
+async def _find_local_node_id(engine: Engine, cluster: Cluster, view: View) -> NodeID | None:
+    """Return the node whose containers are on this host, or None.  Raises EngineError."""
     for container_id in await engine.list_containers(f"{CLUSTER_LABEL}={cluster.id}"):
         container = await engine.inspect_container(container_id)
         node_id = container.labels.get(NODE_ID_LABEL, "") if container else ""
@@ -83,7 +83,7 @@ async def _node_here(engine: Engine, cluster: Cluster, view: View) -> NodeID | N
     return None
 
 
-async def _identity(
+async def _build_identity(
     node_id: NodeID, cluster: Cluster, addresses: Addresses, ports: Ports, now: Timestamp
 ) -> Identity:
     request, key = ports.crypto.new_request()
@@ -108,8 +108,8 @@ async def _identity(
     return alone(identity, to_logical_time(cluster, now))
 
 
-async def _keep(identity: Identity, state: State, runner: NodeRunner) -> Identity:
-    """On the disk, with the state; the identity has the log's id from then on."""
+async def _save_with_state(identity: Identity, state: State, runner: NodeRunner) -> Identity:
+    """Save the identity, start a log from the backup, and return the identity with the log's id."""
     ports = runner.ports
     await save(identity, ports)
     sealer = KeySealer(ports.crypto, identity.raft_key)

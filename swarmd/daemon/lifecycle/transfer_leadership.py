@@ -30,9 +30,9 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
-#: Longest wait for the next leader to appear; elections take a few tenths of a second.
+#: The longest wait for the next leader to appear.  Elections take a few tenths of a second.
 KNOWN_S: Seconds = 2.0
-#: Time limit of the transfer when the daemon stops, so that restarts stay quick.
+#: The time limit of the transfer when the daemon stops, so that restarts stay quick.
 STOPPING_S: Seconds = 1.5
 
 
@@ -42,9 +42,9 @@ async def hand_over(runner: NodeRunner, to: NodeID | None = None) -> NodeID:
     Raises NoLeaderError if this node is not the leader, or if there is none afterwards.  Raises
     ConflictError with the reason if this node remains the leader.
     """
-    manager = _manager(runner)
-    places = managers_of(manager.store.view())
-    target = next((RaftID(place.raft_id) for place in places if place.node_id == to), None)
+    manager = _get_leading_manager(runner)
+    managers = managers_of(manager.store.view())
+    target = next((RaftID(entry.raft_id) for entry in managers if entry.node_id == to), None)
     if to is not None and target is None:
         raise ConflictError("it is not a manager")
     try:
@@ -59,10 +59,10 @@ async def hand_over(runner: NodeRunner, to: NodeID | None = None) -> NodeID:
         raise ConflictError("it did not take over in time") from error
     try:
         async with asyncio.timeout(KNOWN_S):
-            await runner.until(lambda: _leader_of(manager) is not None)
+            await runner.until(lambda: _find_other_leader(manager) is not None)
     except TimeoutError as error:
         raise NoLeaderError from error
-    leader = _leader_of(manager)
+    leader = _find_other_leader(manager)
     log.info("handed leadership over", extra={"to": leader})
     return leader or NodeID("")
 
@@ -87,17 +87,17 @@ async def hand_over_before_the_end(runner: NodeRunner) -> None:
         log.info("stopping without handing leadership over first", extra={"reason": str(error)})
 
 
-def _manager(runner: NodeRunner) -> Manager:
+def _get_leading_manager(runner: NodeRunner) -> Manager:
     manager = runner.node.manager if runner.node is not None else None
     if manager is None or not manager.is_leader():
         raise NoLeaderError
     return manager
 
 
-def _leader_of(manager: Manager) -> NodeID | None:
-    """Another node that leads, as far as this one knows."""
+def _find_other_leader(manager: Manager) -> NodeID | None:
+    """Return the leader as far as this manager knows, or None if there is none or it is this one."""
     leader = manager.raft.leader
     if leader is None or manager.raft.leading_term() is not None:
         return None
-    places = managers_of(manager.store.glance())
-    return next((place.node_id for place in places if place.raft_id == leader), None)
+    managers = managers_of(manager.store.glance())
+    return next((entry.node_id for entry in managers if entry.raft_id == leader), None)

@@ -14,10 +14,11 @@ from swarmd.wire.packed import unpack
 
 log = logging.getLogger(__name__)
 
-#: After this time the tasks stop, and a slot that has not moved stays.
+#: After this time the tasks stop, and a slot that has not moved stays on this node.
 _MAX_MOVE_S: Seconds = 300.0
-#: One call of the command, and the longest wait for a leader, which may have shut down already.
+#: How long one call of the command waits for the moves before it returns their count.
 _CALL_S = 15.0
+#: The longest wait for the leader, which may have shut down already.
 _LEADER_TIMEOUT_S = 3.0
 #: Moves that have begun are awaited for this long without a leader.
 _ELECTION_S: Seconds = 15.0
@@ -25,22 +26,22 @@ _POLL_INTERVAL_S: Seconds = 0.25
 
 
 class Vacating:
-    """The command calls `vacate` again for as long as `is_pending`."""
+    """Vacates the node.  The command calls `vacate` again for as long as `is_pending` is true."""
 
     def __init__(self, runner: NodeRunner, random: Random) -> None:
         self._runner = runner
         self._random = random
-        #: identifies the moves of one shutdown, while they go on
-        self._run = ""
+        #: The id of the current shutdown while its slots are moving, and otherwise empty.
+        self._shutdown_id = ""
         self._give_up_at = 0.0
-        #: how many went on when the leader last answered
-        self._count = 0
-        self._heard_at = 0.0
+        #: How many slots were moving when the leader last answered.
+        self._moving_count = 0
+        self._leader_answered_at = 0.0
 
     def is_pending(self) -> bool:
         """Whether slots are moving, or tasks have time left to stop."""
         node = self._runner.node
-        return node is not None and (bool(self._run) or node.agent.is_stop_pending())
+        return node is not None and (bool(self._shutdown_id) or node.agent.is_stop_pending())
 
     async def vacate(self, *, is_engine_only: bool) -> tuple[int, int] | str:
         """See `api.extensions.vacate.Vacate`."""
@@ -57,34 +58,34 @@ class Vacating:
         """Return how many slots are still moving to their mirrors."""
         mirrors = node.session.mirrors if node.session else ()
         is_home = any(mirror.source == node.identity.node_id for mirror in mirrors)
-        if not (self._run or is_home) or node.agent.is_stop_pending():
+        if not (self._shutdown_id or is_home) or node.agent.is_stop_pending():
             return 0
         now = asyncio.get_running_loop().time
-        if not self._run:
-            self._run = id_of(self._random.token(16))
+        if not self._shutdown_id:
+            self._shutdown_id = id_of(self._random.token(16))
             self._give_up_at = now() + _MAX_MOVE_S
         answer_at = now() + _CALL_S
         while now() < self._give_up_at:
             try:
-                self._count = await self._ask_leader(node)
-                self._heard_at = now()
+                self._moving_count = await self._ask_leader(node)
+                self._leader_answered_at = now()
             except (SwarmError, OSError) as error:
-                if not self._count or now() - self._heard_at > _ELECTION_S:
+                if not self._moving_count or now() - self._leader_answered_at > _ELECTION_S:
                     reason = str(error) or "no leader answers"
                     log.warning("mirrored slots stay on this node", extra={"reason": reason})
                     break
-            if not self._count:
+            if not self._moving_count:
                 break
             if now() >= answer_at:
-                return self._count
+                return self._moving_count
             await asyncio.sleep(_POLL_INTERVAL_S)
-        self._run = ""
-        self._count = 0
+        self._shutdown_id = ""
+        self._moving_count = 0
         return 0
 
     async def _ask_leader(self, node: Node) -> int:
         async with asyncio.timeout(_LEADER_TIMEOUT_S):
             leader = node.manager_picker.leader
-            run = self._run.encode()
-            answer = await node.links.call(leader, methods.EVACUATE, run, timeout_s=None)
+            payload = self._shutdown_id.encode()
+            answer = await node.links.call(leader, methods.EVACUATE, payload, timeout_s=None)
         return len(unpack(answer, Departure).moves)
