@@ -41,6 +41,8 @@ CONNECT_TIMEOUT_S: Seconds = 5.0
 BACKLOG = 4096
 #: Reading pauses while more than this is received and unread.  A longer frame still gets through.
 MOST_UNREAD_BYTES = 1024 * 1024
+#: What each unread frame counts beyond its payload, so that empty frames pause reading too.
+_FRAME_OVERHEAD_BYTES = 8
 #: `drain` waits while more than this is sent and not yet taken by the kernel.
 MOST_UNSENT_BYTES = 256 * 1024
 #: Frames are gathered until the end of the loop's step, or until they reach this size.
@@ -342,7 +344,7 @@ class StreamConnection(asyncio.Protocol):
             finally:
                 self._receiver = None
         frame = self._frames.popleft()
-        self._unread_bytes -= len(frame)
+        self._unread_bytes -= len(frame) + _FRAME_OVERHEAD_BYTES
         if self._unread_bytes <= self._max_unread_bytes // 2:
             self._tls_transport.resume_reading()
         return frame
@@ -379,7 +381,7 @@ class StreamConnection(asyncio.Protocol):
         if self._ended is not None:
             return
         self._frames.extend(frames)
-        self._unread_bytes += sum(map(len, frames))
+        self._unread_bytes += sum(map(len, frames)) + len(frames) * _FRAME_OVERHEAD_BYTES
         if self._unread_bytes > self._max_unread_bytes:
             self._tls_transport.pause_reading()
         if frames:

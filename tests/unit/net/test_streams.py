@@ -211,6 +211,24 @@ async def test_a_slow_reader_stops_the_sender() -> None:
         connection.close()
 
 
+async def test_empty_frames_fill_a_slow_readers_queue_too(monkeypatch) -> None:
+    monkeypatch.setattr(streams, "MOST_UNREAD_BYTES", 100)
+
+    async def burst(connection: Connection) -> None:
+        for _ in range(1000):
+            connection.send(b"")
+        await connection.receive()
+
+    async with serving(burst) as address:
+        connection = await TLSNetwork().connect(address, WORKER)
+        assert await connection.receive() == b""
+        assert connection._unread_bytes > 100
+        for _ in range(999):
+            assert await connection.receive() == b""
+        assert connection._unread_bytes == 0
+        connection.close()
+
+
 async def settled(items: list[int]) -> list[int]:
     """The items once none was added for many rounds of the loop."""
     count = -1
