@@ -3,17 +3,25 @@
 Other packages use `interface` (the `Raft` and `StateMachine` protocols, `RaftConfig`, `Status`, the
 errors), `identity` (bootstrap, join, wipe) and `member` (which implements `Raft`).
 
+The invariant is Raft's: an entry that was committed is never lost or replaced, and all members
+apply the same entries in the same order.  pysyncobj does not keep it alone, so three rules are
+added around it.  `guard` filters every message, so that a stale, delayed or duplicated one cannot
+count towards a majority or delete an acknowledged entry.  `member` sends a vote or an
+acknowledgement only after the journal has been synced, so a crash takes back no promise.
+`identity` gives a wiped disk a new id, so a member that lost its journal cannot vote twice in a
+term.
+
 A *turn* is one iteration of a member's loop.  An *image* is a serialized snapshot, and its *head*
 is its metadata.  To *seal* is to encrypt and authenticate.  D1, D2 and so on are defects of
 pysyncobj, listed in `tests/unit/raft`; "paper" and "diss." are the sources that `guard` names.
 
-    interface          what callers see
-    member             loop: the turn, and the calls of the interface (I/O)
+    interface          the protocols, settings and errors that callers use
+    member             runs the turns, and implements the interface (I/O)
     status             what a member reports about itself and its peers
     links              connections and their frames (I/O)
     identity           a disk's Raft id: bootstrap, join, wipe (I/O)
     recovery           forces a new cluster, or restores one (I/O)
-    core               one member without I/O: everything below, put together
+    core               one member without I/O, assembled from the modules below
     guard              the filter that every message passes, out and in
     prevote_readindex  pre-votes and reads
     catchup            when a learner may vote
@@ -23,7 +31,7 @@ pysyncobj, listed in `tests/unit/raft`; "paper" and "diss." are the sources that
     pinned             refuses any other version of its source
     messages           the wire messages
     records            the log in memory, and its changes as records
-    journal            records in sealed batches in segments: the format
+    journal            the journal's format: segments that hold sealed batches of records
     journalfile        the journal on a disk (I/O)
     snapshot           a snapshot as bytes
     transfers          snapshot transfers to followers

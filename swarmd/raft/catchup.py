@@ -15,6 +15,7 @@ class _Round:
     def __init__(self, target: int, began_at: Seconds) -> None:
         self.target = target
         self.began_at = began_at
+        #: whether the previous round was faster than the timeout, and this one is not overdue
         self.is_quick = False
 
 
@@ -42,6 +43,6 @@ class CatchUp:
             current.is_quick = False
 
     def is_caught_up(self, learner: RaftID) -> bool:
-        """Whether the learner's last round was quick and its current one is not overdue."""
+        """Return whether the learner's last round was quick and its current one is not overdue."""
         current = self._rounds.get(learner)
         return current is not None and current.is_quick

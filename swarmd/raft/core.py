@@ -1,8 +1,10 @@
 """One member without I/O: pysyncobj, guard, log and snapshots put together.
 
-The caller drives it in turns: `receive` the incoming messages, `tick`, send `take_early`, make
-`log.take` durable, send `take_late`.  The same core runs under asyncio (`member.py`) and in the
-seeded simulator (`tests/sim/raft`).  Nothing may change it between `tick` and the log's sync.
+The caller drives the core in turns.  In each turn it passes the incoming messages to `receive`,
+calls `tick`, sends the messages from `take_early`, makes the batch from `log.take` durable, and
+then sends the messages from `take_late`.  Nothing may change the core between `tick` and the log's
+sync.  The same core runs under asyncio (`member.py`) and in the seeded simulator
+(`tests/sim/raft`).
 
 In the tick in which a lone voter elects itself, pysyncobj counts its first entry before the sync.
 That entry is empty, everything before it was read from the disk, and no message or result leaves
@@ -41,7 +43,7 @@ from swarmd.raft.translate import Translator
 
 log = logging.getLogger(__name__)
 
-_REGULAR = bytes((REGULAR,))
+_REGULAR_TYPE_BYTE = bytes((REGULAR,))
 
 
 class CoreHooks(msgspec.Struct, frozen=True):
@@ -154,12 +156,15 @@ class Core:
 
     def _sync_peer_roles(self) -> None:
         """Tell pysyncobj which connected peers are now voters, learners or neither."""
-        self._synced_configuration = configuration = self.configuration
+        configuration = self.configuration
+        self._synced_configuration = configuration
         for peer, role in list(self._peer_roles.items()):
             if peer in configuration.voters:
                 new_role = "voter"
+            elif peer in configuration.learners:
+                new_role = "learner"
             else:
-                new_role = "learner" if peer in configuration.learners else ""
+                new_role = ""
             if new_role == role:
                 continue
             self._report_disconnect(peer, role)
@@ -184,13 +189,14 @@ class Core:
         if len(command) > self._config.max_command_bytes:
             limit = self._config.max_command_bytes
             raise TooLargeError(f"a command of {len(command)} bytes; the limit is {limit}")
-        self.syncobj.propose(_REGULAR + command, done)
+        self.syncobj.propose(_REGULAR_TYPE_BYTE + command, done)
 
     def change(self, change: Change, done: Done) -> None:
         """Queue a membership change for the next tick.
 
         Raises NotLeaderError, NotFoundError, NotCaughtUpError, PreconditionError or
-        ChangeInProgressError; `done` may still say that it was refused, for the last reason.
+        ChangeInProgressError.  If another change gets ahead of this one, `done` reports the
+        refusal.
         """
         self._require_leader()
         if change.verb == "add" and not self._catch_up.is_caught_up(change.member):
@@ -222,7 +228,10 @@ class Core:
             )
 
     def successor(self, to: RaftID | None) -> RaftID:
-        """The voter to hand leadership to.  Raises NotLeaderError, NotFoundError, PreconditionError."""
+        """Return the voter to hand leadership to.
+
+        Raises NotLeaderError, NotFoundError, PreconditionError.
+        """
         self._require_leader()
         others = [voter for voter in self.configuration.voters if voter != self.me]
         if to is not None:
@@ -241,7 +250,7 @@ class Core:
         self.syncobj.hand_over(to)
         return True
 
-    # ---- reads: also between the steps of a turn -----------------------------------------------------
+    # ---- reads, which may also run between the steps of a turn -----------------------------------
 
     def hear(self, peer: RaftID, message: m.Read | m.ReadOk) -> bool:
         """Handle a Read or ReadOk message; see `Guard.hear`."""
@@ -261,12 +270,13 @@ class Core:
         )
 
     def is_confirmed_by(self, witness: Witness) -> bool:
-        """Whether a read may be answered at once, because the witness and we are a majority.
+        """Return whether the witness and this leader are a majority that confirms a read.
 
-        Both were in our term after the read began, so no later leader had been elected by then.
+        Such a read may be answered at once.  Both members were in our term after the read began, so
+        no later leader had been elected by then.
         """
         syncobj = self.syncobj
-        (member, term) = witness
+        member, term = witness
         return (
             syncobj.leads
             and term == syncobj.term
@@ -281,7 +291,7 @@ class Core:
     # ---- snapshots --------------------------------------------------------------------------------
 
     def unapplied(self) -> dict[int, bytes]:
-        """The state machine's commands that follow the applied ones in the log, by index."""
+        """Return the state machine's commands that are in the log but not applied, by index."""
         applied = self.syncobj.applied
         return {
             index: command[1:]
@@ -304,7 +314,7 @@ class Core:
     def finish_snapshot(self, head: Head, keep_entries: int) -> None:
         """Compact the log once a snapshot is on disk; keep `keep_entries` for slow followers."""
         if head.index <= self.transfers.index:
-            return  # a later one was received meanwhile
+            return  # a newer snapshot was received meanwhile
         self.transfers.took(head)
         self.log.membership.rebase(head.index, head.configuration)
         self.log.compact(head.index, keep_entries)
@@ -339,9 +349,10 @@ class Core:
         self.transfers.cancel_all()
 
     def may_change(self) -> bool:
-        """Whether the last voter change and an entry of our own term are both applied (D11).
+        """Return whether the voters may be changed now (D11).
 
-        The latter is the correction of 2015 to single-server changes (Ongaro on raft-dev).
+        The last change of voters must have been applied, and so must an entry of our own term.  The
+        second condition is the correction of 2015 to single-server changes (Ongaro on raft-dev).
         """
         syncobj = self.syncobj
         last_change = self.log.membership.last_voter_change()

@@ -1,13 +1,13 @@
 """Filters every Raft message, in both directions, to correct the defects of pysyncobj.
 
-pysyncobj's own exchange breaks its promises under delayed, doubled or stale messages, and under
-what a restart leaves behind.  Each rule here names the defect that it repairs (D-numbers are those
-of `tests/unit/raft`) and the section that it follows: "paper" = Ongaro & Ousterhout, *In Search of
-an Understandable Consensus Algorithm*, extended; "diss." = Ongaro's dissertation.
+On its own, pysyncobj violates Raft's guarantees when messages are delayed, duplicated or stale, and
+after some restarts.  Each rule here names the defect that it repairs (the D-numbers are those of
+`tests/unit/raft`) and the section that it follows.  "paper" is Ongaro & Ousterhout, *In Search of
+an Understandable Consensus Algorithm* (extended version), and "diss." is Ongaro's dissertation.
 
-No I/O: outgoing messages are queued in `early` and `late`.  Appends (diss. §10.2.1) and messages
-for reads may be sent before the local journal is synced.  All others make or answer a promise, and
-are sent after the sync.
+The guard does no I/O: it queues outgoing messages in `early` and `late`.  Appends (diss. §10.2.1)
+and messages for reads may be sent before the local journal is synced.  All others make or answer a
+promise, and are sent after the sync.
 """
 
 import logging
@@ -28,7 +28,7 @@ from swarmd.raft.translate import Translator
 
 log = logging.getLogger(__name__)
 
-#: (to, message)
+#: An outgoing message, as (recipient, message).
 Post = tuple[RaftID, m.Message]
 
 
@@ -40,12 +40,16 @@ class _PeerState:
         self.last_append_number = 0
         #: our appends up to this number were sent before we handled the peer's last reset
         self.reset_handled = 0
-        #: the peer requested acknowledged entries up to this index again, and got the later ones
+        #: the peer's match index when we last ignored its request for entries that it had already
+        #: acknowledged, or 0; see `Guard._next_index_after_reset`
         self.ignored_reset_index = 0
 
 
 class Guard:
-    """Filters messages between pysyncobj and the network.  Set `syncobj` and `translator` before use."""
+    """Filters messages between pysyncobj and the network.
+
+    Set `syncobj` and `translator` before use.
+    """
 
     syncobj: SyncObjAdapter
     translator: Translator
@@ -78,16 +82,17 @@ class Guard:
         self._peers: dict[RaftID, _PeerState] = {}
         #: number of the last append sent to a peer, over all connections
         self._last_sent_number: dict[RaftID, int] = {}
-        #: (term, voter) counted since the last campaign
+        #: the votes that were delivered to pysyncobj, as (term, voter)
         self._counted_votes: dict[tuple[int, RaftID], None] = {}
-        #: bytes handed to the connection of a peer and not yet taken by the kernel
+        #: returns how many bytes a peer's connection has queued that the kernel has not taken yet
         self.unsent_bytes = unsent_bytes
         #: bytes of entries and snapshot pieces in `early`, by peer
         self._bulk_bytes: dict[RaftID, int] = {}
         #: first entry that was held back from a peer since the last `restore_withheld`
         self._withheld: dict[RaftID, int] = {}
-        #: the last encoded entries, cached for the next peer that gets the same ones
+        #: (first index, last index, last term) of the entries in `_encoded`
         self._encoded_key = (0, 0, 0)
+        #: the last encoded entries, cached for the next peer that gets the same ones
         self._encoded = m.encode_entries([])
 
     def connected(self, peer: RaftID) -> None:
@@ -123,8 +128,7 @@ class Guard:
             if is_withheld:
                 return
             if part:
-                index = part[-1][1]
-                previous_term = part[-1][2]
+                _, index, previous_term = part[-1]
                 self._bulk_bytes[to] = self._bulk_bytes.get(to, 0) + len(bytes(raw))
 
     def _encode_cached(self, part: list[Entry]) -> msgspec.Raw:
@@ -139,7 +143,7 @@ class Guard:
         return self._encoded
 
     def takes_bulk(self, member: RaftID) -> bool:
-        """Whether the peer's send backlog is small enough for a heartbeat to arrive in time."""
+        """Return whether the peer's send backlog is small enough for a heartbeat to arrive in time."""
         unsent = self.unsent_bytes(member) + self._bulk_bytes.get(member, 0)
         return unsent < self._config.unsent_bytes
 
@@ -184,7 +188,7 @@ class Guard:
         self._withhold(to, next_index)
 
     def send_ack(self, to: RaftID, next_index: int, *, success: bool, reset: bool) -> None:
-        """Queue an acknowledgement with the term added: else a stale one would count (D4)."""
+        """Queue an acknowledgement, adding our term so that a stale one is not counted (D4)."""
         syncobj = self.syncobj
         if reset:
             # Rewind to the commit index, which must match, not by one entry per round trip (D7).
@@ -231,7 +235,10 @@ class Guard:
         return False
 
     def start_read(self) -> int | None:
-        """Begin a linearizable read; None until we lead and have applied our first entry (D9)."""
+        """Start a linearizable read and return its id.
+
+        Returns None unless this member leads and has committed its first entry (D9).
+        """
         syncobj = self.syncobj
         if not syncobj.leads or syncobj.commit < syncobj.first_own_index():
             return None
@@ -240,7 +247,11 @@ class Guard:
         return read
 
     def _request_read_confirmation(self, read: int) -> None:
-        """Ask all voters once a heartbeat, and in between only the majority that answered first."""
+        """Ask voters to confirm a read.
+
+        All voters are asked once per heartbeat interval.  In between, only the majority that
+        answered first is asked.
+        """
         peers = self.syncobj.voters_but_me()
         quickest = self.reads.quickest
         if self._is_read_broadcast_due or not self._log.membership.current.is_majority(quickest):
@@ -357,8 +368,8 @@ class Guard:
             return
         log = self._log
         previous = (message.prev_index, message.prev_term)
-        if log.term_at(previous[0]) != previous[1]:
-            # pysyncobj rejects it.
+        if log.term_at(message.prev_index) != message.prev_term:
+            # The append does not fit our log.  Pass it on, so that pysyncobj rejects it.
             self.translator.deliver_entries(peer, message.term, previous, entries, message.commit)
             return
         # pysyncobj truncates everything after prev_index, even matching entries, so a delayed
@@ -367,7 +378,7 @@ class Guard:
         skip = 0
         while skip < len(entries) and log.term_at(entries[skip][1]) == entries[skip][2]:
             skip += 1
-        matched = previous[0] + skip
+        matched = message.prev_index + skip
         if skip == len(entries) and log.last_index > matched:
             # Our entries after `matched` are not known to match the leader's.
             commit = min(message.commit, matched)
@@ -404,7 +415,7 @@ class Guard:
     def _on_ack(self, peer: RaftID, message: m.Ack) -> None:
         """Deliver an acknowledgement to pysyncobj, unless it is stale or out of range.
 
-        One from a later term only makes this member adopt that term.
+        An acknowledgement from a later term only makes this member adopt that term.
         """
         syncobj = self.syncobj
         if message.term > syncobj.term:
@@ -419,7 +430,7 @@ class Guard:
         if message.reset:
             state = self._peer_state(peer)
             if message.number <= state.reset_handled:
-                return  # caused before we handled an earlier reset (D7)
+                return  # it answers an append from before the last reset (D7)
             state.reset_handled = self._last_sent_number.get(peer, 0)
             next_index = self._next_index_after_reset(peer, state, next_index)
         elif message.success:

@@ -23,7 +23,10 @@ _RETIRED_ID_FILE = "raft/former-id"
 
 
 def read_id(disk: Disk) -> RaftID | None:
-    """The disk's Raft id; None if it has none yet.  Blocks; raises OSError, StateError."""
+    """Return the disk's Raft id, or None if it has none yet.
+
+    Blocks; raises OSError, StateError.
+    """
     data = disk.read(_ID_FILE)
     if data is None:
         return None
@@ -46,7 +49,9 @@ def bootstrap(disk: Disk, sealer: Sealer, random: Random, config: RaftConfig) ->
 
 
 def join(disk: Disk, sealer: Sealer, random: Random, config: RaftConfig) -> RaftID:
-    """Prepare a disk for a cluster that will add it: it does not campaign until its log names it.
+    """Prepare a disk for joining a cluster, and return its new Raft id.
+
+    The member does not campaign until its log names it as a voter.
 
     Blocks.  Raises StateError if the disk is in use, JournalError, OSError.
     """
@@ -61,9 +66,10 @@ def wipe(disk: Disk) -> None:
 
 
 def retire(disk: Disk) -> None:
-    """Like `wipe`, but works on a full disk: the id file is renamed, which needs no space.
+    """Delete the Raft files as `wipe` does, in a way that also works on a full disk.
 
-    `retired_id` returns the id until the next `wipe`, so records of it can be updated later.
+    The id file is renamed, which needs no space.  `retired_id` returns the id until the next
+    `wipe`, so that records which mention the id can be updated later.
     """
     if disk.read(_ID_FILE) is not None:
         disk.rename(_ID_FILE, _RETIRED_ID_FILE)
@@ -73,7 +79,7 @@ def retire(disk: Disk) -> None:
 
 
 def retired_id(disk: Disk) -> RaftID | None:
-    """The id that `retire` set aside, or None.  Blocks; raises OSError."""
+    """Return the id that `retire` set aside, or None.  Blocks; raises OSError."""
     data = disk.read(_RETIRED_ID_FILE)
     return None if data is None else RaftID(data.decode("ascii", "replace").strip())
 

@@ -1,11 +1,13 @@
 """Raft's public interface: commands, results and errors.
 
-Raft carries bytes and knows no model.  A command has three possible ends, and the class of the
-error tells which: applied (its result is returned), certainly never applied (`RefusedError` and
-below), or unknown (`OutcomeUnknownError`: a retry must carry the same request id).
+Raft replicates bytes and does not know the data model.  A command has three possible outcomes.  If
+it was applied, its result is returned.  If it will certainly never be applied, `RefusedError` or a
+subclass is raised.  If that is not known, `OutcomeUnknownError` is raised, and a retry must carry
+the same request id.
 
-The state machine lives above and is driven from one task: `apply` in the order of the log, once
-per entry, also after a restart, where it begins with `install` of the last snapshot.
+A higher layer provides the state machine, which is driven from one task.  `apply` is called once
+per entry, in the order of the log.  After a restart, `install` is called with the last snapshot,
+and then `apply` with the entries that follow it.
 """
 
 from collections.abc import Callable, Collection, Iterable
@@ -22,7 +24,7 @@ RaftID = NewType("RaftID", str)
 
 MIB = 1 << 20
 
-#: Whether the node at the other end of a connection may be a member, as far as is known now.
+#: Returns whether the node at the other end of a connection is currently allowed to be a member.
 Believes = Callable[[Peer], bool]
 
 
@@ -34,7 +36,7 @@ class NotLeaderError(RefusedError):
     """This member is not the leader; ask the leader, if one is known.
 
     Attributes:
-        leader: who led when this was raised, or None.
+        leader: The leader at the time of the error, or None if no leader was known.
     """
 
     def __init__(self, leader: RaftID | None) -> None:
@@ -84,10 +86,9 @@ class StateMachine(Protocol):
     def apply(self, index: int, command: bytes) -> bytes:
         """Apply a command deterministically.
 
-        Return failures as results: exceptions are only logged.
-
-        The exception is StateError, for a command that this member cannot apply but others can (a
-        newer version wrote it).  The member stops before that entry and retries it at restart.
+        Return failures as results, because exceptions are only logged.  Raise StateError only for a
+        command that this member cannot apply but others can, because a newer version wrote it.  The
+        member then stops before that entry, and retries it at the next start.
         """
         ...
 
@@ -114,21 +115,23 @@ class RaftConfig(msgspec.Struct, frozen=True, kw_only=True):
 
     #: interval of the leader's heartbeats
     heartbeat_s: Seconds = 0.1
-    #: a follower without a leader campaigns after a random time in this range; > 3 heartbeats
+    #: the shortest election timeout, which must exceed three heartbeats; a follower without a
+    #: leader campaigns after a random time between this and `election_max_s`
     election_min_s: Seconds = 0.5
-    #: a leader also steps down after this long without contact to a majority
+    #: the longest election timeout; a leader also steps down after this long without contact with a
+    #: majority
     election_max_s: Seconds = 1.0
     #: longest pause between two turns of the loop
     turn_s: Seconds = 0.03
-    #: how long the leader waits for a next entry that can carry the news of a commit
+    #: how long the leader waits for another entry to send along with a new commit index
     commit_s: Seconds = 0.005
     #: timeout of `propose`; the outcome is then unknown
     proposal_s: Seconds = 10.0
-    #: the maximum number and size of entries applied per turn, so that peers are answered while a
-    #: long log is replayed; at least one entry is applied, however large
+    #: the most entries applied per turn, so that peers are answered while a long log is replayed
     turn_entries: int = 100
+    #: the most bytes applied per turn; at least one entry is applied, however large
     turn_bytes: int = 64 << 10
-    #: entries applied since the last snapshot that make the next one due
+    #: a snapshot is due when this many entries have been applied since the last one
     snapshot_interval: int = 10_000
     #: entries kept before a snapshot, for followers that lag
     keep_entries: int = 500
@@ -141,17 +144,19 @@ class RaftConfig(msgspec.Struct, frozen=True, kw_only=True):
     piece_bytes: int = 256 << 10
     #: a peer with this many unsent bytes gets no more entries or snapshot pieces
     unsent_bytes: int = MIB
-    #: limits of received frames that wait for the loop; at the limit, reading pauses
+    #: reading pauses while this many received frames wait for the loop
     inbox_frames: int = 10_000
+    #: reading also pauses while the waiting frames have this total size
     inbox_bytes: int = 64 * MIB
-    #: limits of proposals that wait for the loop; more raise QueueFullError
+    #: the most proposals that may wait for the loop; another one raises QueueFullError
     queued_proposals: int = 10_000
+    #: the limit on the total size of the waiting proposals
     queued_bytes: int = 64 * MIB
     #: the journal is preallocated with zeros in steps of this size
     journal_step_bytes: int = 4 * MIB
     #: the journal starts a new segment at this size
     segment_bytes: int = 64 * MIB
-    #: a snapshot announced larger than this is not received
+    #: a follower refuses a snapshot that is larger than this
     max_snapshot_bytes: int = 1 << 30
     #: timeout for connecting to a peer
     dial_s: Seconds = 5.0
@@ -170,7 +175,7 @@ class MemberStatus(msgspec.Struct, frozen=True, kw_only=True):
     id: RaftID
     is_voter: bool
     is_connected: bool
-    #: last entry it is known to hold; 0 if unknown, and only the leader knows
+    #: the last entry that the member is known to hold, or 0; only the leader tracks other members
     match_index: int
 
 
@@ -178,7 +183,7 @@ class Status(msgspec.Struct, frozen=True, kw_only=True):
     """This member's current local knowledge of itself and the others."""
 
     id: RaftID
-    #: who leads as far as we know; None while unknown, and while this member's disk is full
+    #: the known leader; None if there is none, and while this member's disk is full
     leader: RaftID | None
     is_leader: bool
     #: False for a learner, and for a joining member that its own log does not name yet
@@ -190,7 +195,7 @@ class Status(msgspec.Struct, frozen=True, kw_only=True):
     snapshot_index: int
     #: sorted by id
     members: tuple[MemberStatus, ...]
-    #: the last change of voters is not known to be committed: the previous voters may still count
+    #: whether the last change of voters may be uncommitted, so that the previous voters may count
     is_changing: bool = False
 
 
@@ -207,7 +212,7 @@ class Raft(Protocol):
     async def retain_keys(self, names: Collection[str]) -> None:
         """Destroy this member's keys (`keys`) except `names` and those of unapplied entries.
 
-        `names` are those that the state machine needs at this moment.  Raises OSError, and
+        `names` are the keys that the state machine needs at this moment.  Raises OSError, and
         UnavailableError while the member does not run.
         """
         ...

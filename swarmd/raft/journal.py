@@ -4,14 +4,15 @@
     batch   = u32 length | u32 crc32 of salt, number and body | u64 number | body
     body    = the records of one turn, sealed as one
 
-The unit is the batch, all of one group commit, because a torn group write may lose its middle only.
-Numbers rise by one from batch to batch, across segments.  A segment begins with a batch that was
-written as a whole with the file.
+A batch holds all records of one group commit.  It is checked as a whole, because a torn write may
+lose only its middle.  Batch numbers rise by one from batch to batch, across segments.  The first
+batch of a segment is written atomically, together with the file.
 
-Batch n + 1 is written only after batch n was synced.  So a damaged batch followed by an intact one,
-in any segment, had been synced: `CorruptError`.  A damaged batch with nothing intact after it is a
-torn write that was never acknowledged, and is truncated.  Corruption of the very last batch also
-looks torn, so the member writes an empty batch soon after the last one.
+Batch n + 1 is written only after batch n was synced.  So if a damaged batch is followed by an
+intact one, in any segment, it had been synced, and parsing raises `CorruptError`.  A damaged batch
+with nothing intact after it is a torn write that was never acknowledged, and is truncated.
+Corruption of the very last batch also looks torn, so the member writes an empty batch soon after
+the last one.
 """
 
 import struct
@@ -25,10 +26,13 @@ from swarmd.raft.seal import SALT_BYTES, Sealer
 
 _BATCH_HEADER = struct.Struct("<IIQ")
 _MAGIC = b"SWRAFT1\n"
+#: The size of a batch's header.
 HEAD_BYTES = _BATCH_HEADER.size
-#: where a segment's first batch begins
+#: The offset of a segment's first batch.
 FIRST_BATCH = len(_MAGIC) + SALT_BYTES
 MAX_BATCH_BYTES = 256 << 20
+#: After a torn batch, only this many of the following batch numbers are searched for.
+_SEARCHED_BATCH_NUMBERS = 1 << 20
 
 
 class Segment(msgspec.Struct):
@@ -39,9 +43,9 @@ class Segment(msgspec.Struct):
     batches: list[bytes]
     #: number of the last intact batch
     number: int
-    #: where the next batch goes
+    #: the offset at which the next batch is written
     end: int
-    #: there is data after `end` that is not a valid batch
+    #: whether there is data after `end` that is not a valid batch
     is_torn: bool
 
 
@@ -57,7 +61,7 @@ def frame_batch(sealer: Sealer, salt: bytes, number: int, records: bytes) -> byt
 
 
 def resealed(data: bytes, sealer: Sealer) -> bytes:
-    """The segment with its batches re-encrypted; its length and any torn tail are kept."""
+    """Return the segment with its batches re-encrypted, keeping its length and any torn tail."""
     salt = data[len(_MAGIC) : FIRST_BATCH]
     offset = FIRST_BATCH
     out = bytearray(data)
@@ -84,7 +88,8 @@ def parse_segment(data: bytes, sealer: Sealer, after: int | None) -> Segment:
     segment = Segment(salt=salt, batches=[], number=0, end=FIRST_BATCH, is_torn=False)
     while (batch := _parse_batch(data, segment.end, salt)) is not None:
         number, body, end = batch
-        expected = segment.number + 1 if segment.batches else after and after + 1
+        previous = segment.number if segment.batches else after
+        expected = previous + 1 if previous else previous
         if expected is not None and number != expected:
             raise CorruptError(f"journal: batch {expected} is missing, {number} is there")
         segment.batches.append(_unseal(sealer, salt, number, body))
@@ -121,7 +126,7 @@ def _parse_batch(data: bytes, offset: int, salt: bytes) -> tuple[int, bytes, int
 def _has_later_intact_batch(data: bytes, segment: Segment) -> bool:
     """Search for an intact batch after a torn one, at every offset: lengths may be damaged."""
     first = segment.number + 1
-    last = segment.number + (1 << 20)
+    last = segment.number + _SEARCHED_BATCH_NUMBERS
     for offset in range(segment.end + 1, len(data.rstrip(b"\0"))):
         number = int.from_bytes(data[offset + 8 : offset + HEAD_BYTES], "little")
         if first <= number <= last and _parse_batch(data, offset, segment.salt) is not None:

@@ -21,7 +21,7 @@ PREFIX = "raft/journal-"
 
 
 def segments(disk: Disk) -> list[str]:
-    """The segments' file names, oldest first.  Stray copies such as `….bak` are ignored."""
+    """Return the segments' file names, oldest first.  Stray copies such as `….bak` are ignored."""
     return [name for name in disk.list(PREFIX) if name.removeprefix(PREFIX).isdecimal()]
 
 
@@ -37,20 +37,24 @@ class JournalFile:
         self._sealer = sealer
         self._step_bytes = step_bytes
         self._segment_bytes = segment_bytes
-        #: name -> highest entry index in it, oldest first; the last one is being written
+        #: the highest entry index in each segment, by file name and oldest first; the last segment
+        #: is the one being written
         self._segments: dict[str, int] = {}
         self._file: DiskFile | None = None
         self._salt = b""
-        #: the last batch's number, the next write offset, and the end of the preallocated space
+        #: the number of the last batch that was written
         self._last_batch_number = 0
+        #: the offset of the next write
         self._end = 0
+        #: the end of the preallocated space
         self._reserved = 0
+        #: whether the open segment ends in a torn batch, so that the next batch needs a new one
         self._is_torn = False
-        #: why the open file may no longer be the last segment; nothing is written then
+        #: set when the open file may have been replaced on disk; every later write raises it
         self._failure: JournalError | None = None
-        #: preallocation failed: there is space for the writes in progress, but not for more
+        #: whether preallocation failed: there is space for the writes in progress, but no more
         self.is_short = False
-        #: the last batch is empty, so corruption of the one before it would be detected
+        #: whether the last batch is empty, so that corruption of the one before it is detectable
         self.is_confirmed = True
         #: batches synced since the start
         self.sync_count = 0
@@ -61,7 +65,10 @@ class JournalFile:
 
     @property
     def _step_sizes(self) -> tuple[int, ...]:
-        """The sizes to try preallocating; smaller ones leave others space on a nearly full disk."""
+        """The sizes to try to preallocate, largest first.
+
+        The smaller sizes leave some space for other writers on a nearly full disk.
+        """
         return tuple(self._step_bytes // divisor for divisor in (1, 4, 16))
 
     @property

@@ -1,4 +1,4 @@
-"""Keys that can be destroyed: parts of commands and snapshots that are kept apart on the disk.
+"""Stores the encryption keys in commands and snapshots separately, so they can be destroyed.
 
 Log entries stay on disk until their segment is deleted, and longer in copies.  So a proposer
 encrypts data that must vanish sooner with a key of its own, and only the key is stored separately.
@@ -126,14 +126,19 @@ class KeyFile:
         self._write_shards(dict(self._keys), self._keys)
 
     def keep(self, keys: Keys) -> None:
-        """Store keys durably.  Raises OSError, after which it may be tried again."""
+        """Store keys durably.  Raises OSError, after which the call may be repeated."""
         if not keys:
             return
-        new = {n: key for n, key in keys.items() if key != NO_KEY and self._keys.get(n) != key}
+        new = {
+            name: key for name, key in keys.items() if key != NO_KEY and self._keys.get(name) != key
+        }
         self._write_shards({**self._keys, **new}, new)
 
     def retain(self, names: Collection[str]) -> None:
-        """Destroy all keys but these.  Raises OSError, after which it may be tried again."""
+        """Destroy all keys except `names`.
+
+        Raises OSError, after which the call may be repeated.
+        """
         kept = {name: key for name, key in self._keys.items() if name in names}
         self._write_shards(kept, self._keys.keys() - kept.keys())
 
@@ -161,7 +166,7 @@ def _shard_file(name: str) -> str:
 
 
 def names_in(commands: Iterable[bytes], start: int = 0) -> Iterator[str]:
-    """The names of all keys contained in the commands."""
+    """Yield the names of all keys contained in the commands."""
     for command in commands:
         if command[start : start + 1] == MARK:
             yield from (name for name, _ in _locate_keys(command, start)[0])

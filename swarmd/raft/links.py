@@ -1,8 +1,8 @@
-"""Connections to the other members: frames in, frames out, and who dials whom.
+"""Connections to the other members: sends and receives frames, and decides who dials whom.
 
 The caller of `serve` identifies the peer by its certificate; frames are never trusted for that.
-Only the newest connection to each peer is kept.  Messages are dropped with their connection,
-because numbers and resets start over on the next one (D6).
+Only the newest connection to each peer is kept.  When a connection ends, its queued messages are
+dropped, because the guard tracks append numbers and resets per connection (D6).
 
 A peer's permission is checked again before its messages are delivered, because it may have been
 demoted or removed since it connected.  The Raft configuration cannot decide that.  A lagging
@@ -42,6 +42,8 @@ _MAX_MALFORMED_FRAMES = 16
 _DIAL_CHECK_INTERVAL_S = 0.2
 #: How long a voter waits to be dialled before it dials the peer itself.
 _FALLBACK_DIAL_DELAY_S: Seconds = 3.0
+#: The longest pause between two attempts to dial a peer.
+_MAX_DIAL_BACKOFF_S: Seconds = 2.0
 
 
 class _Link:
@@ -164,7 +166,7 @@ class RaftLinks:
                 link.connection.send(m.encode(message))
 
     def unsent_bytes(self, peer: RaftID) -> int:
-        """The bytes queued for a peer that the operating system has not accepted yet."""
+        """Return the bytes queued for a peer that the operating system has not accepted yet."""
         link = self._current.get(peer)
         return link.connection.pending_bytes() if link else 0
 
@@ -188,7 +190,7 @@ class RaftLinks:
 
 
 def to_dial(me: RaftID, configuration: Configuration, *, leads: bool) -> Mapping[RaftID, Seconds]:
-    """The peers to dial, each with how long to wait first for it to dial us.
+    """Return the peers to dial, each with the time to wait for that peer to dial us first.
 
     Of two voters, the one with the greater id dials first, and the other after a delay.  The
     fallback is needed if a voter's address has changed, if its firewall blocks incoming
@@ -240,7 +242,9 @@ class Dialler:
 
     async def _keep_connected(self, peer: RaftID) -> None:
         """Dial the peer, with backoff, whenever it is disconnected, until it is not wanted."""
-        backoff = Backoff(self._random.uniform, first_s=_DIAL_CHECK_INTERVAL_S, most_s=2.0)
+        backoff = Backoff(
+            self._random.uniform, first_s=_DIAL_CHECK_INTERVAL_S, most_s=_MAX_DIAL_BACKOFF_S
+        )
         disconnected_s = 0.0
         while (delay_s := self._peers_to_dial().get(peer)) is not None:
             is_up = self._links.is_up(peer)

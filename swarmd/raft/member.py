@@ -1,17 +1,17 @@
 """A Raft member: the I/O loop around the core, and the implementation of `interface.Raft`.
 
-The turn is the whole contract between core and disk:
+The loop runs in turns.  The order of a turn's steps is what keeps the core and the disk consistent:
 
-    1  hand the core what has arrived       (first, so that heartbeats that waited during a stall count)
-    2  tick: elect, commit, apply, append what was proposed
+    1  deliver the received messages        (first, so that heartbeats queued during a stall count)
+    2  tick the core                        (it elects, commits, applies, and appends the proposals)
     3  send appends                         (they may leave before our own sync)
-    4  write the journal, one sync          (off the loop: the daemon goes on)
-    5  send everything else                 (acknowledgements and votes: promises)
+    4  write the journal and sync it once   (off the event loop, so that the daemon keeps running)
+    5  send everything else                 (acknowledgements and votes, which are promises)
 
-Our own entries are counted in the next turn's step 2, so after their sync.  Nothing but this loop
-changes the core between 2 and 5: what arrives meanwhile waits.  What arrives during a sync is the
-next batch, so commits are grouped without a timer.  Reads change nothing and need no disk: their
-questions and answers wait for no turn.
+The leader's own entries count towards a majority in step 2 of the next turn, which is after their
+sync.  Only this loop changes the core between steps 2 and 5.  Messages and proposals that arrive
+meanwhile wait and form the next batch, so commits are grouped without a timer.  Reads change
+nothing and need no disk, so their messages are handled without waiting for a turn.
 
 A full disk pauses the turns: the member does not acknowledge, vote or lead, the others elect
 another leader, and the same batch is retried each second.  A hung disk pauses them too, and the
@@ -81,7 +81,7 @@ class RaftPorts(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class RaftDriver:
-    """A member on a disk that `identity.bootstrap` or `identity.join` prepared; see `interface.Raft`."""
+    """Implements `interface.Raft` on a disk that `identity.bootstrap` or `join` prepared."""
 
     def __init__(
         self, me: RaftID, ports: RaftPorts, machine: StateMachine, config: RaftConfig
@@ -102,15 +102,17 @@ class RaftDriver:
         #: the callbacks of `subscribe`, by subscription number
         self._subscribers: dict[int, Callable[[], None]] = {}
         self._subscribed_count = 0
-        #: a batch waits for room on the disk
+        #: whether a batch waits for space on the disk
         self._is_disk_full = False
-        #: a turn has lasted for so long that others may lead by now
+        #: whether the current turn has lasted so long that another member may lead by now
         self._is_hung = False
         self._turn_count = 0
-        #: the target of a leadership transfer, and when it was last asked to campaign
+        #: the target of the leadership transfer in progress
         self._successor: RaftID | None = None
+        #: when the successor was last asked to campaign
         self._transfer_sent_at: Seconds = 0.0
-        #: (names, index): the next turn erases all other keys from the entries up to that index
+        #: (names of the needed keys, log index) from `retain_keys`; the next turn erases all other
+        #: keys from the entries up to that index
         self._needed_keys: tuple[Collection[str], int] | None = None
         self._written_at: Seconds = 0.0
         self._disk_checked_at: Seconds = 0.0
@@ -185,7 +187,9 @@ class RaftDriver:
                 pause_s = self._config.commit_s if core.syncobj.owes_commit else self._config.turn_s
                 self._wakeup.start_timer(pause_s)
                 await self._wakeup.wait()
-                if self._links.has_peers:  # alone, a spare turn costs less than a timer per write
+                # A lone member leaves the timer running: an extra turn costs less than setting
+                # a new timer for every write.
+                if self._links.has_peers:
                     self._wakeup.cancel_timer()
             self._wakeup.clear()
 
@@ -200,8 +204,13 @@ class RaftDriver:
             callback()
 
     async def _run_watchdog(self, core: Core) -> None:
-        """Detect a hung turn.  Counts checks, not time, so a paused process is not seen as hung."""
-        last_turn = stalled_checks = 0
+        """Detect a turn that hangs.
+
+        The watchdog counts its checks instead of measuring time, so that a paused process is not
+        mistaken for a hung disk.
+        """
+        last_turn = 0
+        stalled_checks = 0
         while True:
             await asyncio.sleep(self._config.election_max_s / _WATCHDOG_CHECKS)
             stalled_checks = stalled_checks + 1 if self._turn_count == last_turn else 0
@@ -225,7 +234,8 @@ class RaftDriver:
         self._turn_count += 1
         now = self._ports.clock.monotonic()
         if self._needed_keys is not None:
-            core.log.destroy_keys(*self._needed_keys)
+            names, last_index = self._needed_keys
+            core.log.destroy_keys(names, last_index)
             self._needed_keys = None
         cast(Snapshotter, self._snapshotter).turn(now)
         self._links.deliver(core, now)
@@ -256,8 +266,8 @@ class RaftDriver:
         """Persist this turn's log changes and any received snapshot."""
         image = core.transfers.take_unsaved()
         journal = self._storage.journal
-        is_due = not journal.is_confirmed and now - self._written_at >= _DISK_INTERVAL_S
-        if core.log.is_dirty or image is not None or is_due:
+        needs_confirmation = not journal.is_confirmed and now - self._written_at >= _DISK_INTERVAL_S
+        if core.log.is_dirty or image is not None or needs_confirmation:
             await self._write_with_retry(core.log.take(), image)
             self._written_at = now
             if core.syncobj.leads and self.has_one_voter:
@@ -304,9 +314,8 @@ class RaftDriver:
         """Ask the successor, if there is one, to campaign; at most once per election timeout."""
         if self._successor is None or not core.syncobj.leads:
             return
-        if now - self._transfer_sent_at >= self._config.election_min_s and core.hand_over(
-            self._successor
-        ):
+        is_due = now - self._transfer_sent_at >= self._config.election_min_s
+        if is_due and core.hand_over(self._successor):
             self._transfer_sent_at = now
 
     def _peers_to_dial(self) -> Mapping[RaftID, Seconds]:
@@ -372,7 +381,7 @@ class RaftDriver:
         if core is None:
             raise UnavailableError("the raft member does not run")
         applied = core.syncobj.applied
-        unapplied = (entry[0] for entry in core.log.entries if entry[1] > applied)
+        unapplied = (command for command, index, _ in core.log.entries if index > applied)
         self._needed_keys = names, applied
         await self._storage.retain_keys({*names, *names_in(unapplied, start=1)})
 
@@ -385,7 +394,8 @@ class RaftDriver:
     async def barrier(self) -> int:
         """Wait until a local read is linearizable; see `interface.Raft`."""
         core = self._require_leader()
-        if core.is_confirmed_by((self._me, core.syncobj.term)):  # the only voter
+        # True only if this is the sole voter.
+        if core.is_confirmed_by((self._me, core.syncobj.term)):
             return core.syncobj.applied
         future = self._barriers.add()
         self._serve_reads(core)
@@ -400,7 +410,7 @@ class RaftDriver:
         return None if self._core is None else (self._me, self._core.syncobj.term)
 
     def is_confirmed_by(self, witness: Witness) -> bool:
-        """Return whether the witness spares a read its `barrier`; see `Core.is_confirmed_by`."""
+        """Return whether the witness lets a read skip `barrier`; see `Core.is_confirmed_by`."""
         return self._core is not None and self._core.is_confirmed_by(witness)
 
     async def add_learner(self, member: RaftID) -> None:
@@ -454,8 +464,8 @@ class RaftDriver:
         core = self._core
         if core is None or self._is_stuck:
             return False
-        silence = self._ports.clock.monotonic() - core.guard.leader_heard_at
-        return core.syncobj.leads or silence < self._config.election_max_s
+        silence_s = self._ports.clock.monotonic() - core.guard.leader_heard_at
+        return core.syncobj.leads or silence_s < self._config.election_max_s
 
     @property
     def has_one_voter(self) -> bool:
@@ -464,7 +474,7 @@ class RaftDriver:
 
     @property
     def has_room(self) -> bool:
-        """False while this member takes no part because its disk is full."""
+        """Whether the disk has space; without it, this member takes no part in the cluster."""
         return not self._is_disk_full
 
     def unapplied(self) -> Mapping[int, bytes]:
@@ -481,7 +491,7 @@ class RaftDriver:
             raise DiskFullError(_DISK_FULL_MESSAGE)
 
     def leading_term(self) -> int | None:
-        """The term in which this member leads, or None; as in `status`."""
+        """Return the current term if `status` would report this member as leader, or else None."""
         core = self._core
         if core is None or self._is_stuck or not core.syncobj.leads:
             return None

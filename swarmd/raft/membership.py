@@ -1,9 +1,9 @@
 """Derives the voters and learners from the last snapshot and the log after it.
 
-A change is in force from the moment its entry is in the log, committed or not (paper §6, diss.
-§4.1), and taken back when the entry is cut.  So the configuration is never stored by itself but in
-a snapshot, as of the snapshot's last entry.  There is no list of founders: the founder's log begins
-with the entry that adds it, and every joiner receives that entry or a snapshot of it.
+A change takes effect as soon as its entry is in the log, committed or not (paper §6, diss. §4.1),
+and is undone if the entry is truncated.  So the configuration is stored only in snapshots, as of a
+snapshot's last entry.  There is no separate list of founding members: the founder's log begins with
+the entry that adds it, and every joining member receives that entry or a snapshot that covers it.
 """
 
 from collections.abc import Collection, Sequence
@@ -14,17 +14,25 @@ import msgspec
 from swarmd.errors import WireError
 from swarmd.raft.interface import RaftID
 
-#: First byte of a command: pysyncobj's types.  3 is its VERSION, which we never write (D15).
+#: The first byte of a command is one of pysyncobj's types.  This one marks a command for the state
+#: machine.  Type 3 is pysyncobj's VERSION, which we never write (D15).
 REGULAR = 0
+#: The type of the empty entry that begins a log or a leadership.
 NO_OP = 1
+#: The type of an encoded `Change`.
 MEMBERSHIP = 2
+_MEMBERSHIP_TYPE_BYTE = bytes((MEMBERSHIP,))
 
-#: command, index, term: pysyncobj's order
+#: A log entry as pysyncobj holds it: (command, index, term).
 Entry = tuple[bytes, int, int]
 
 
 class Change(msgspec.Struct, frozen=True, array_like=True):
-    """A membership change.  "add" and "rem" (pysyncobj's) are for voters, the rest for learners."""
+    """A membership change.
+
+    "add" and "rem", which are pysyncobj's verbs, add and remove a voter.  "learn" and "forget" add
+    and remove a learner.
+    """
 
     verb: Literal["add", "rem", "learn", "forget"]
     member: RaftID
@@ -38,8 +46,11 @@ _decode_change = msgspec.msgpack.Decoder(Change).decode
 
 
 def parse_change(command: bytes) -> Change | None:
-    """The change that a command makes, None for any other command.  Raises WireError if unreadable."""
-    if command[:1] != b"\x02":
+    """Return the membership change in a command, or None if it is of another type.
+
+    Raises WireError if the change is malformed.
+    """
+    if command[:1] != _MEMBERSHIP_TYPE_BYTE:
         return None
     try:
         return _decode_change(memoryview(command)[1:])
@@ -48,13 +59,13 @@ def parse_change(command: bytes) -> Change | None:
 
 
 class Configuration(msgspec.Struct, frozen=True):
-    """Voters and learners, each sorted, without a member in both."""
+    """The voters and the learners.  Both are sorted, and no member is in both."""
 
     voters: tuple[RaftID, ...] = ()
     learners: tuple[RaftID, ...] = ()
 
     def after(self, change: Change) -> "Configuration":
-        """The configuration with `change` applied; idempotent."""
+        """Return the configuration with `change` applied; idempotent."""
         voters = set(self.voters)
         learners = set(self.learners)
         voters.discard(change.member)
@@ -74,7 +85,7 @@ class Tracker:
     """Tracks the configuration while the log is appended to and truncated."""
 
     def __init__(self) -> None:
-        #: the configuration as of entry `_base_index`; from a snapshot
+        #: the configuration as of entry `_base_index`, taken from a snapshot
         self._base = Configuration()
         self._base_index = 0
         #: (index, change) of the later membership entries, ascending
@@ -84,7 +95,7 @@ class Tracker:
 
     def added(self, command: bytes, index: int) -> None:
         """Apply an appended entry, if it is a membership change."""
-        if command[:1] == b"\x02" and index > self._base_index:
+        if command[:1] == _MEMBERSHIP_TYPE_BYTE and index > self._base_index:
             change = parse_change(command)
             assert change is not None
             self._changes.append((index, change))
@@ -104,13 +115,16 @@ class Tracker:
         self.current = self.at(None)
 
     def last_voter_change(self) -> int:
-        """The index of the newest change of voters after the snapshot; 0 if there is none."""
+        """Return the index of the newest change of voters after the snapshot, or 0 if none."""
         return max(
             (index for index, change in self._changes if change.verb in ("add", "rem")), default=0
         )
 
     def at(self, index: int | None) -> Configuration:
-        """The configuration at `index`, which must not precede the snapshot; None = the latest."""
+        """Return the configuration at `index`, or the latest one if `index` is None.
+
+        `index` must not precede the snapshot.
+        """
         configuration = self._base
         for changed_at, change in self._changes:
             if index is not None and changed_at > index:
@@ -120,7 +134,7 @@ class Tracker:
 
 
 def founding_entries(founders: Sequence[RaftID]) -> list[Entry]:
-    """The log of a new cluster: pysyncobj's own first entry, then one for each founder.
+    """Return the log of a new cluster: pysyncobj's own first entry, then one for each founder.
 
     Every empty log begins with the same first entry, so that a joiner's fits the founder's.
     """

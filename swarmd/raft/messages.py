@@ -12,7 +12,7 @@ import msgspec
 from swarmd.errors import WireError
 from swarmd.raft.membership import MEMBERSHIP, Entry, parse_change
 
-#: terms, indexes, counters
+#: A term, an index or a counter.
 Number = Annotated[int, msgspec.Meta(ge=0, le=(1 << 63) - 1)]
 _Digest = Annotated[bytes, msgspec.Meta(min_length=32, max_length=32)]
 
@@ -29,7 +29,10 @@ class Piece(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Append(msgspec.Struct, frozen=True, array_like=True, tag=1):
-    """Entries after (prev_index, prev_term); none = heartbeat.  `number` counts appends per peer."""
+    """The entries that follow (`prev_index`, `prev_term`); without entries, a heartbeat.
+
+    `number` counts the appends that were sent to this peer.
+    """
 
     term: Number
     prev_index: Number
@@ -41,7 +44,10 @@ class Append(msgspec.Struct, frozen=True, array_like=True, tag=1):
 
 
 class Chunk(msgspec.Struct, frozen=True, array_like=True, tag=2):
-    """The heartbeat to a peer that needs a snapshot: a piece of it, or None while it must wait."""
+    """The heartbeat to a peer that needs a snapshot.
+
+    It carries a piece of the snapshot, or None while no piece can be sent.
+    """
 
     term: Number
     commit: Number
@@ -50,7 +56,11 @@ class Chunk(msgspec.Struct, frozen=True, array_like=True, tag=2):
 
 
 class Ack(msgspec.Struct, frozen=True, array_like=True, tag=3):
-    """The answer to append `number`: held up to `next_index` - 1 (success), or begin there (reset)."""
+    """The answer to the append with this `number`.
+
+    With `success`, the sender holds all entries before `next_index`.  With `reset`, it asks the
+    leader to resend the entries from `next_index` on.
+    """
 
     term: Number
     number: Number

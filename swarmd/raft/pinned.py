@@ -1,8 +1,10 @@
 """Refuses any pysyncobj but the exact source of 0.3.17, whose internals swarmd depends on.
 
-`syncobj.py`, the only importer of pysyncobj, calls `check` when it is imported; a test does so too.
-To upgrade: read the difference between the two versions, method by method, take the digest that
-the error names and that of `_FILES`, and run everything under `tests/sim/raft` for a night.
+`syncobj.py`, the only importer of pysyncobj, calls `check` when it is imported, and so does a test.
+
+To upgrade pysyncobj, read the difference between the two versions, method by method.  Then set
+`SHA256` to the digest that the error names, update `_FILES_SHA256`, and run everything under
+`tests/sim/raft` for a night.
 """
 
 import hashlib
@@ -65,14 +67,18 @@ ATTRIBUTES = (
     "_SyncObj__serializer",
     "_SyncObj__needLoadDumpFile",
 )
+#: The expected result of `digest`.
 SHA256 = "cceba90ba2022d23a143f649f25d9964e4ca08a2c029552c0378d97f97b7739a"
 _FILES = ("version.py", "config.py", "syncobj.py")
-#: Of those files whole, one after the other.
+#: The SHA-256 of the concatenated contents of `_FILES`.
 _FILES_SHA256 = "c3eb32134b9274eefc102a34639c2bb30c44686556183bd8418076809e76587c"
 
 
 def has_known_files() -> bool:
-    """Whether `check` is sure to pass.  This does not import pysyncobj, which a worker never runs."""
+    """Return whether `check` is sure to pass.
+
+    This does not import pysyncobj, which a worker never runs.
+    """
     spec = importlib.util.find_spec("pysyncobj")
     if spec is None or spec.origin is None:
         return False
@@ -84,18 +90,18 @@ def has_known_files() -> bool:
 
 
 def digest(core: type, config: ModuleType) -> str:
-    """The SHA-256 of the source of the methods listed above and of pysyncobj's config."""
+    """Return the SHA-256 of the source of the methods listed above and of pysyncobj's config."""
     sources = [inspect.getsource(getattr(core, name)) for name in OVERRIDDEN + RELIED_ON]
     sources.append(inspect.getsource(config))
     return hashlib.sha256("".join(sources).encode()).hexdigest()
 
 
 def check(core: type, config: ModuleType, version: str) -> None:
-    """Raises StateError if this is not the pysyncobj that the layer was written for."""
+    """Raise StateError if this is not the pysyncobj that this package was written for."""
     if version != VERSION:
         raise StateError(f"pysyncobj {version} is installed; swarmd needs exactly {VERSION}")
     try:
-        # The whole module: to find a class, `inspect` builds a syntax tree of 5 MiB.
+        # Read the whole module: to find one class, `inspect` would build a syntax tree of 5 MiB.
         source = inspect.getsource(sys.modules[core.__module__])
         actual = digest(core, config)
     except (AttributeError, OSError) as error:

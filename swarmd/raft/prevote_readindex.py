@@ -13,8 +13,9 @@ class Canvass:
     def __init__(self, me: RaftID, patience_s: Seconds) -> None:
         self._me = me
         self._timeout_s = patience_s
-        #: the term that we would campaign in, and when we asked; 0 = nothing asked
+        #: the term that we would campaign in, or 0 while no pre-vote is open
         self._term = 0
+        #: when the pre-vote started
         self._asked_at = 0.0
         self._granted: dict[RaftID, None] = {}
 
@@ -80,8 +81,8 @@ class Reads:
     ) -> bool | None:
         """Poll a read: True if confirmed, False if it began in another term, None while pending.
 
-        After True or False the read is forgotten.  `term` is the current one if we lead, otherwise
-        0.
+        After True or False the read is forgotten.  `term` is the current term if this member leads,
+        and 0 otherwise.
         """
         pending = self._pending[read]
         if pending.term != term:

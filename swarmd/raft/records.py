@@ -5,9 +5,9 @@
              STATE  u64 term | id voted for, or nothing
              CUT    u64 index: entries from it on are void
 
-`Log` stands in for the journal of pysyncobj, which changes it at will, in memory; every change is
-also a record in a buffer.  `take` hands the buffer over as one `Batch` to whoever does the I/O.
-Nothing that depends on a record may be promised before its batch is durable.
+`Log` replaces the journal of pysyncobj.  pysyncobj changes the log in memory, and `Log` also
+buffers every change as a record.  `take` returns the buffer as one `Batch`, which the caller writes
+to disk.  Nothing that depends on a record may be promised before its batch is durable.
 """
 
 import struct
@@ -35,32 +35,36 @@ _MAX_KEPT_BYTES = 4 << 20
 
 
 def keys_of(entry: Entry) -> Keys:
-    """The keys contained in the entry's command."""
+    """Return the keys contained in the entry's command."""
     return taken_out(entry[0], _BODY_OFFSET)[0]
 
 
 def without_keys(entry: Entry) -> Entry:
-    """The entry with its keys zeroed, as it is stored on disk."""
-    return taken_out(entry[0], _BODY_OFFSET)[1], entry[1], entry[2]
+    """Return the entry with its keys zeroed, as it is stored on disk."""
+    command, index, term = entry
+    _, stripped = taken_out(command, _BODY_OFFSET)
+    return stripped, index, term
 
 
 def with_keys_of(keys: Keys, entry: Entry) -> Entry:
-    """The entry with its keys restored from `keys`; missing ones are zero."""
-    return put_back(entry[0], keys, _BODY_OFFSET), entry[1], entry[2]
+    """Return the entry with its keys restored from `keys`; missing ones are zero."""
+    command, index, term = entry
+    return put_back(command, keys, _BODY_OFFSET), index, term
 
 
 class Batch(msgspec.Struct, frozen=True, kw_only=True):
     """The changes of one turn, to be made durable together."""
 
     records: bytes
-    #: the term and vote after these records; a new segment begins with both
+    #: the term after these records; a new segment begins with the term and the vote
     term: int
+    #: the member that we voted for in that term
     vote: RaftID | None
     #: the log's first index after these records; segments with only earlier entries may be deleted
     first_index: int
-    #: highest entry among the records; 0 if none
+    #: the highest entry index among the records, or 0 if they hold no entry
     last_index: int
-    #: entries were dropped from the front of the log
+    #: whether entries were dropped from the front of the log
     is_trim: bool = False
     #: the keys of these entries, which must be durable before the records (see `keys.py`)
     keys: Keys = NO_KEYS
@@ -69,7 +73,7 @@ class Batch(msgspec.Struct, frozen=True, kw_only=True):
         return redacted(self, "records", "keys")
 
     def state(self) -> bytes:
-        """The STATE record with which a segment begins."""
+        """Return the STATE record with which a segment begins."""
         return encode_state(self.term, self.vote)
 
 
@@ -105,8 +109,9 @@ class Log:
     def __init__(self) -> None:
         #: (command, index, term); indexes are consecutive
         self.entries: list[Entry] = []
-        #: the current term and whom we voted for in it
+        #: the current term
         self.term = 0
+        #: the member that we voted for in this term, or "" if we have not voted
         self.vote = RaftID("")
         #: the configuration that results from the entries
         self.membership = Tracker()
@@ -133,7 +138,7 @@ class Log:
         return self.entries[-1][2]
 
     def term_at(self, index: int) -> int | None:
-        """The term of entry `index`, None if it is not held."""
+        """Return the term of entry `index`, or None if it is not held."""
         position = index - self.entries[0][1]
         return self.entries[position][2] if 0 <= position < len(self.entries) else None
 
@@ -183,10 +188,11 @@ class Log:
         return highest
 
     def _replay_entry(self, entry: Entry) -> None:
-        if self.entries and entry[1] != self.last_index + 1:
-            raise CorruptError(f"journal: entry {entry[1]} follows entry {self.last_index}")
+        command, index, _ = entry
+        if self.entries and index != self.last_index + 1:
+            raise CorruptError(f"journal: entry {index} follows entry {self.last_index}")
         self.entries.append(entry)
-        self.membership.added(entry[0], entry[1])
+        self.membership.added(command, index)
 
     def _truncate_from(self, first: int) -> None:
         if self.entries:
@@ -198,21 +204,24 @@ class Log:
         self.entries = [with_keys_of(keys, entry) for entry in self.entries]
 
     def compact(self, snapshot_index: int, keep_entries: int) -> None:
-        """Drop what a snapshot covers, but for up to `keep_entries` that slow followers may need."""
+        """Drop the entries that a snapshot covers, except up to `keep_entries` for slow followers."""
         # The snapshot's last two entries stay: pysyncobj looks at both ends of the log (D16).
-        first = snapshot_index - self.first_index - 1
+        drop_count = snapshot_index - self.first_index - 1
         size = 0
-        for command, _, _ in reversed(self.entries[max(0, first - keep_entries) : max(0, first)]):
+        for command, _, _ in reversed(
+            self.entries[max(0, drop_count - keep_entries) : max(0, drop_count)]
+        ):
             size += len(command)
             if size > _MAX_KEPT_BYTES:
                 break
-            first -= 1
-        self.deleteEntriesTo(first)
+            drop_count -= 1
+        self.deleteEntriesTo(drop_count)
 
     def destroy_keys(self, needed: Collection[str], last: int) -> None:
         """Zero all but the `needed` keys in entries up to `last`, so no other member gets them."""
         for position, entry in enumerate(self.entries):
-            if entry[1] <= last and entry[0].startswith(MARK, _BODY_OFFSET):
+            command, index, _ = entry
+            if index <= last and command.startswith(MARK, _BODY_OFFSET):
                 kept = {name: key for name, key in keys_of(entry).items() if name in needed}
                 self.entries[position] = with_keys_of(kept, entry)
 
@@ -240,7 +249,10 @@ class Log:
             self._truncate_from(first)
 
     def deleteEntriesTo(self, at: int) -> None:  # noqa: N802  pysyncobj's name
-        """Drop the entries before position `at`; their segments go when nothing else is in them."""
+        """Drop the entries before position `at`.
+
+        Their segments are deleted once they hold no later entries.
+        """
         if at > 0:
             del self.entries[:at]
             self._is_trim = True
@@ -254,11 +266,11 @@ class Log:
         self._records.append(encode_state(term, self.vote))
 
     def getCurrentTerm(self) -> int:  # noqa: N802  pysyncobj's name
-        """The stored term."""
+        """Return the stored term."""
         return self.term
 
     def getVotedForNodeId(self) -> str | None:  # noqa: N802  pysyncobj's name
-        """The stored vote."""
+        """Return the stored vote."""
         return self.vote or None
 
     def setRaftCommitIndex(self, index: int) -> None:  # noqa: N802  pysyncobj's name

@@ -1,8 +1,8 @@
-"""Prepares a disk to restart a cluster: after a lost majority, or empty with a restored state.
+"""Prepares a disk to restart a cluster, after a lost majority or from a restored state.
 
-A survivor keeps its id, its state and its whole log.  Entries that it cannot know to be committed
-stay as well: the leader that is lost may have acknowledged them.  What is added to the log takes all
-others out of the configuration, which is in force from that moment.
+A surviving member keeps its id, its state and its whole log.  That includes entries that are not
+known to be committed, because the lost leader may have acknowledged them.  New entries then remove
+all other members, and take effect as soon as they are in the log.
 
 The former members do not know of this and may elect their own leader.  The caller must reject their
 certificates, and choose a first term that they will never reach.  Then entries of the two clusters
@@ -24,8 +24,8 @@ from swarmd.raft.storage import Storage
 async def go_alone(me: RaftID, storage: Storage, first_term: int) -> None:
     """Force a new cluster with this member as its only voter; idempotent.
 
-    The member must not run.  Raises CorruptError, JournalError, NoSpaceError, and StateError if the
-    log does not name it.
+    The member must be stopped.  Raises CorruptError, JournalError, NoSpaceError, and StateError if
+    the member is not a voter in its own log.
     """
     log, _ = await storage.open()
     try:
@@ -38,7 +38,7 @@ async def go_alone(me: RaftID, storage: Storage, first_term: int) -> None:
 def depart(log: Log, me: RaftID, first_term: int) -> bool:
     """Append the removal of all other members, in a term of at least `first_term`.
 
-    False if nothing changed.  Raises StateError.
+    Returns False if nothing changed.  Raises StateError.
     """
     configuration = log.membership.current
     if me not in configuration.voters:
@@ -71,8 +71,8 @@ async def begin_with(
 ) -> RaftID:
     """Create a cluster from `state`, a `StateMachine.snapshot` as of entry `index`.
 
-    The disk is its one voter.  Raises StateError if the disk is in use, JournalError, NoSpaceError,
-    OSError.
+    This disk's member becomes the only voter, and its new id is returned.  Raises StateError if the
+    disk is in use, and JournalError, NoSpaceError or OSError if it cannot be written.
     """
     me = await disk.run(lambda: identity.new_id(disk, random))
     previous = (bytes((NO_OP,)), index + 1, first_term)

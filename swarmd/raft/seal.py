@@ -1,7 +1,7 @@
 """Encryption on disk: one key per file, derived from the data key and the file's salt.
 
-A number is sealed once per file, so it may serve as the nonce.  After a torn tail a new segment,
-with a new salt, begins, since the torn batch's number is used again.
+Each batch or record number is used once per file, so it can serve as the nonce.  The number of a
+torn batch is used again, so the journal starts a new segment, with a new salt, after a torn write.
 """
 
 import hashlib
@@ -12,6 +12,8 @@ from swarmd.errors import WireError
 from swarmd.ports import Crypto
 
 SALT_BYTES = 16
+#: The cache of derived keys is cleared when it holds more than this many.
+_MAX_CACHED_KEYS = 4
 
 
 class Sealer(Protocol):
@@ -58,7 +60,7 @@ class KeySealer:
     def _derive_key(self, key: bytes, salt: bytes) -> bytes:
         derived = self._derived.get((key, salt))
         if derived is None:
-            if len(self._derived) > 4:
+            if len(self._derived) > _MAX_CACHED_KEYS:
                 self._derived.clear()
             extracted = hmac.digest(salt, key, hashlib.sha256)
             derived = hmac.digest(extracted, b"swarmd raft file\x01", hashlib.sha256)

@@ -2,9 +2,10 @@
 
     image = part* ;  part = u32 length | bytes ;  the first part is the head
 
-The image is what travels between members, named by its SHA-256; on disk its parts are sealed one by
-one (`snapshotfile.py`).  The head carries the last two entries, because pysyncobj's log never holds
-fewer (D16), and the configuration as of the last, which is the one that belongs to the state (D12).
+Members send each other the image, and identify it by its SHA-256.  On disk its parts are sealed one
+by one (`snapshotfile.py`).  The head carries the last two entries, because pysyncobj's log never
+holds fewer (D16).  It also carries the configuration as of the last entry, which is the one that
+belongs to the state (D12).
 """
 
 import struct
@@ -25,10 +26,11 @@ class Head(msgspec.Struct, frozen=True, array_like=True):
     """A snapshot's metadata: format, last two entries and configuration."""
 
     format: int
-    #: the entry before the last, and the last one that the state includes
+    #: the entry before `last`
     previous: Entry
+    #: the last entry that the state includes
     last: Entry
-    #: applied configuration
+    #: the configuration as of `last`
     configuration: Configuration
 
     @property
@@ -71,12 +73,12 @@ def _map_entries(head: Head, transform: Callable[[Entry], Entry]) -> Head:
 
 
 def bare_head(head: Head) -> Head:
-    """The head without its entries' keys, as it is stored on disk."""
+    """Return the head without its entries' keys, as it is stored on disk."""
     return _map_entries(head, without_keys)
 
 
 def keys_in(image: bytes) -> Keys:
-    """All keys contained in an image."""
+    """Return all keys contained in an image."""
     parts = split(image)
     head = decode_head(next(parts))
     keys: dict[str, bytes] = {}
@@ -88,7 +90,7 @@ def keys_in(image: bytes) -> Keys:
 
 
 def filled(image: bytes, keys: Keys) -> bytes:
-    """An image from the disk, with the keys that still exist put back."""
+    """Return an image from the disk, with the keys that still exist put back."""
     parts = split(image)
     head = _map_entries(decode_head(next(parts)), lambda entry: with_keys_of(keys, entry))
     return join((encode_head(head), *(put_back(part, keys) for part in parts)))
@@ -114,7 +116,7 @@ def split(image: bytes) -> Iterator[bytes]:
 
 
 def slices(image: bytes) -> Iterator[bytes]:
-    """The parts after the head, which the state machine installs."""
+    """Yield the parts after the head, which the state machine installs."""
     parts = split(image)
     next(parts)
     yield from parts

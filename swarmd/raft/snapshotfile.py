@@ -82,7 +82,10 @@ class SnapshotWriter:
             self._write_part(_SLICE, taken_out(part)[1])
 
     def set_aside(self, index: int, keep: int) -> None:
-        """Before `finish`, archive the current snapshot as `index`; retain `keep` archives."""
+        """Archive the current snapshot under `index`, and delete all but the newest `keep` archives.
+
+        Call this before `finish`.
+        """
         if keep and (current := self._disk.read(NAME)) is not None:
             self._disk.write(f"{NAME}.{index:020}", current)
         archives = [name for name in names(self._disk) if name != NAME]
@@ -147,7 +150,7 @@ def reseal(disk: Disk, sealer: Sealer, name: str) -> None:
 
 
 def names(disk: Disk) -> list[str]:
-    """The file names of complete snapshots: the newest, then the archived ones."""
+    """Return the file names of complete snapshots: the newest, then the archived ones."""
     archives = [name for name in disk.list(f"{NAME}.") if name[len(NAME) + 1 :].isdecimal()]
     return [name for name in disk.list(NAME) if name == NAME] + archives
 
@@ -161,7 +164,7 @@ def clear(disk: Disk) -> None:
 
 
 def read_snapshot(disk: Disk, sealer: Sealer, keys: Keys = NO_KEYS) -> Stored | None:
-    """The newest snapshot, None if there is none.  Raises CorruptError, OSError."""
+    """Return the newest snapshot, or None if there is none.  Raises CorruptError, OSError."""
     data = disk.read(NAME)
     if data is None:
         return None
@@ -207,5 +210,5 @@ def _decrypt_records(data: bytes, sealer: Sealer) -> Iterator[bytes]:
         if len(body) != length or zlib.crc32(body) != checksum:
             raise WireError(f"record {count}")
         yield sealer.unseal(salt, count, body)
-        offset = offset + length
-        count = count + 1
+        offset += length
+        count += 1

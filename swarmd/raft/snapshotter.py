@@ -22,8 +22,10 @@ log = logging.getLogger(__name__)
 _RETRY_DELAY_S: Seconds = 10.0
 #: How long the snapshot's image stays in memory after a peer last needed it.
 _IMAGE_IDLE_TIMEOUT_S: Seconds = 5.0
+#: About this many bytes of a snapshot are encoded and written at a time.
 _BATCH_BYTES = 256 << 10
-#: New entries of this size make a snapshot due, however few they are.  The log is in memory.
+#: A snapshot is due once the new entries have this total size, however few they are, because the
+#: log is held in memory.
 _SNAPSHOT_INTERVAL_BYTES = 16 << 20
 
 
@@ -42,7 +44,7 @@ class Snapshotter:
         self._has_work = asyncio.Event()
         #: a snapshot that is on disk, and for which the log is not trimmed yet
         self._finished: Head | None = None
-        #: the snapshot on disk cannot be read back
+        #: the error from reading back the snapshot on disk; the next `turn` raises it
         self._failure: CorruptError | None = None
         #: when a peer last needed the image in memory
         self._image_used_at: Seconds = 0.0

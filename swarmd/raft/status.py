@@ -6,7 +6,7 @@ from swarmd.raft.links import RaftLinks
 
 
 def status_of(me: RaftID, core: Core | None, links: RaftLinks, *, is_stuck: bool) -> Status:
-    """The status of member `me`; zeros without a `core`.
+    """Return the status of member `me`, which is all zeros if `core` is None.
 
     A member whose disk is full or hangs (`is_stuck`) reports no leader.
     """

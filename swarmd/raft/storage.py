@@ -1,4 +1,4 @@
-"""A member's disk: journal, snapshot and keys together, and the order between them.
+"""A member's journal, snapshot and keys on disk, and the order in which they are written.
 
 Keys are written before the entries and snapshots that contain them.  A received snapshot is written
 before the journal that follows it.  All I/O goes through `Disk.run`, which runs calls one at a time
@@ -65,7 +65,7 @@ class Storage:
     async def save(self, batch: Batch, image: bytes | None) -> None:
         """Durably write the received snapshot `image`, if any, and then the batch.
 
-        Raises JournalError; NoSpaceError if all of it may be tried again.
+        Raises JournalError, or NoSpaceError, after which the whole call may be repeated.
         """
         salt = self._new_salt() if self.journal.wants_segment(batch) else None
         image_salt = b"" if image is None else self._new_salt()
@@ -107,7 +107,7 @@ class Storage:
             raise CorruptError(f"a raft snapshot is damaged: {error}") from error
 
     def is_current(self, writer: SnapshotWriter) -> bool:
-        """Whether the snapshot is sealed with the present key."""
+        """Return whether the snapshot is sealed with the present key."""
         return writer.sealer is self._sealer
 
     async def retry_reserve(self) -> None:
@@ -115,14 +115,14 @@ class Storage:
         await self._disk.run(self.journal.retry_reserve)
 
     async def read_snapshot(self) -> Stored | None:
-        """The newest snapshot.  Raises CorruptError, OSError."""
+        """Return the newest snapshot.  Raises CorruptError, OSError."""
         return await self._disk.run(self._read_snapshot)
 
     def _read_snapshot(self) -> Stored | None:
         return read_snapshot(self._disk, self._sealer, self._keys.keys)
 
     def snapshot_writer(self) -> SnapshotWriter:
-        """A writer for a local snapshot; call its methods inside `Disk.run`."""
+        """Return a writer for a local snapshot; call its methods inside `Disk.run`."""
         return SnapshotWriter(self._disk, self._sealer, self._new_salt(), name="own")
 
     async def close(self) -> None:

@@ -8,9 +8,9 @@ pysyncobj looks up `monotonicTime` and `random` in its module at each call.  Bot
 by an object that `enter` must set before every call that may read them.  So several members in one
 process each have their own clock, and time stands still during a call.
 
-Traps: `SyncObj.__init__` evaluates every attribute of the instance, properties too; it keeps nodes
-in sets, hence `Peer` with a hash that does not follow PYTHONHASHSEED; importing it patches the
-standard library's `pickle._Unpickler`, which nothing here uses.
+pysyncobj has three traps.  `SyncObj.__init__` evaluates every attribute of the instance, including
+properties.  It keeps nodes in sets, so `Peer` has a hash that does not depend on PYTHONHASHSEED.
+Importing it patches the standard library's `pickle._Unpickler`, which nothing here uses.
 """
 # Names of pysyncobj's methods, mangled as Python does it.
 # ruff: noqa: N802
@@ -48,7 +48,8 @@ class Outcome(enum.Enum):
     UNKNOWN = "unknown"
 
 
-#: Called exactly once, or never if the entry is lost with its leader.  Must not raise.
+#: Receives a proposal's outcome and result.  It is called once, or never if the entry is lost with
+#: its leader, and must not raise.
 Done = Callable[[Outcome, object], None]
 
 _OUTCOMES = {
@@ -88,7 +89,7 @@ upstream.createJournal = lambda journal: (
 
 
 class _NoPoller:
-    """Spares each tick a system call: pysyncobj has no sockets here."""
+    """A poller that does nothing, which saves a system call per tick: there are no sockets."""
 
     def poll(self, _timeout_s: Seconds) -> None:
         pass
@@ -113,7 +114,7 @@ class SyncObjHooks(Protocol):
         ...
 
     def may_campaign(self) -> bool:
-        """Whether to start an election; asked at every tick after the election timeout."""
+        """Return whether to start an election; asked at every tick after the election timeout."""
         ...
 
     def won_election(self) -> None:
@@ -133,7 +134,7 @@ class SnapshotPort(Protocol):
     """The snapshot interface that pysyncobj calls; `transfers.Transfers` implements it."""
 
     def getTransmissionData(self, node: Node) -> tuple[object, bool, bool] | None:
-        """The next (piece, is first, is last) for a peer; None if it has to wait."""
+        """Return the next (piece, is first, is last) for a peer, or None if it has to wait."""
         ...
 
     def setTransmissionData(self, transmission: object) -> bool:
@@ -146,7 +147,7 @@ class SnapshotPort(Protocol):
 
 
 class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # pysyncobj has no types
-    """pysyncobj's state machine of Raft: elections, the log, commits.  Unsafe without its guard."""
+    """pysyncobj's Raft algorithm: elections, the log and commits.  It is unsafe without `Guard`."""
 
     _SyncObj__raftCommitIndex: int
     _SyncObj__raftLastApplied: int
@@ -160,7 +161,7 @@ class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # pysyncobj has no types
         hooks: SyncObjHooks,
         config: RaftConfig,
     ) -> None:
-        # Before super(), which evaluates every attribute of the instance.
+        # Set these first, because `super().__init__` evaluates every attribute of the instance.
         self._hooks = hooks
         self._log = log
         self._config = config
@@ -240,7 +241,7 @@ class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # pysyncobj has no types
         return None if node is None else RaftID(node.id)
 
     def voters_but_me(self) -> list[RaftID]:
-        """The other voters, as pysyncobj counts them; sorted."""
+        """Return the other voters, as pysyncobj counts them; sorted."""
         return sorted(RaftID(node.id) for node in self.otherNodes)
 
     def first_own_index(self) -> int:
@@ -248,18 +249,18 @@ class SyncObjAdapter(SyncObj):  # type: ignore[misc]  # pysyncobj has no types
         return int(self._SyncObj__noopIDx)
 
     def next_index(self, member: RaftID) -> int | None:
-        """The index of the next entry for `member`; None if it is neither voter nor learner."""
+        """Return the next index to send to `member`, or None if it is no voter or learner."""
         index: int | None = self._SyncObj__raftNextIndex.get(self._node(member))
         return index
 
     def match_index(self, member: RaftID) -> int:
-        """The last index that `member` acknowledged in this term; 0 for none."""
+        """Return the last index that `member` acknowledged in this term, or 0 for none."""
         return int(self._SyncObj__raftMatchIndex.get(self._node(member), 0))
 
     # ---- driving ----------------------------------------------------------------------------------
 
     def tick(self) -> None:
-        """Elect, commit, apply, append what was proposed; entries go out at once.
+        """Run elections, commit and apply entries, and append and send the queued proposals.
 
         Followers learn of a commit with the next entries, which saves a round trip.  If none
         come, they are told after `commit_s`.

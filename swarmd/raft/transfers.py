@@ -1,11 +1,12 @@
 """Snapshot transfers from a leader to its followers; replaces pysyncobj's `Serializer`.
 
-Every piece names its snapshot and its place in it, so pieces of two are never put together, and
-nothing is installed before the digest was checked.  The image is read from disk only while a peer
-needs it (`wants_image`); until it is there the peer gets empty heartbeats.
+Every piece names its snapshot and its offset, so pieces of different snapshots are never combined,
+and nothing is installed before its digest has been checked.  The image is read from disk only while
+a peer needs it (`wants_image`).  Until it is loaded, the peer gets empty heartbeats.
 
-A received snapshot is `unsaved` until the member has it on disk, which it does before it writes the
-journal of the same turn: the log that begins behind the snapshot must not be there without it.
+A received snapshot is `unsaved` until the member has written it to disk.  The member does that
+before it writes the journal of the same turn, because a log that starts after a snapshot must never
+be on disk without that snapshot.
 """
 # pysyncobj's names.
 # ruff: noqa: N802
@@ -54,7 +55,7 @@ class Transfers:
         self._may_send = may_send
         #: the head of the newest snapshot, whether on disk or unsaved
         self.head = head
-        #: a peer waits for the image, which the caller must provide with `load`
+        #: whether a peer waits for the image, which the caller must provide with `load`
         self.wants_image = False
         #: an image that was received and installed, but is not on disk yet
         self.unsaved: bytes | None = None
@@ -97,13 +98,16 @@ class Transfers:
         self.unsaved = None
 
     def take_unsaved(self) -> bytes | None:
-        """The received image, if any, to write before the journal; call `saved` afterwards."""
+        """Return the received image, if any, to write before the journal; call `saved` afterwards."""
         return self.unsaved
 
     # ---- sending --------------------------------------------------------------------------------
 
     def getTransmissionData(self, node: _Node) -> tuple[Piece, bool, bool] | None:
-        """The next (piece, is first, is last); None sends an empty heartbeat and retries later."""
+        """Return a peer's next (piece, is first, is last).
+
+        On None, pysyncobj sends an empty heartbeat and asks again later.
+        """
         transfer = self._outgoing.get(node.id)
         if transfer is None:
             transfer = self._start_transfer()
@@ -130,7 +134,7 @@ class Transfers:
         return _Outgoing(self._header, self._image)
 
     def cancelTransmisstion(self, node: _Node) -> None:
-        """`cancel`, under pysyncobj's misspelled name."""
+        """Call `cancel`; the misspelled name is pysyncobj's."""
         self.cancel(node.id)
 
     def cancel(self, member: RaftID) -> None:
@@ -144,7 +148,10 @@ class Transfers:
     # ---- receiving ------------------------------------------------------------------------------
 
     def setTransmissionData(self, transmission: Any) -> bool:
-        """Accept a piece; True once the snapshot is verified and in `head` and `unsaved`."""
+        """Accept a received piece, and return whether it completed a valid snapshot.
+
+        That snapshot is then in `head` and `unsaved`.
+        """
         piece: Piece = transmission
         header = Piece(piece.index, piece.term, piece.size_bytes, piece.sha256, 0, b"")
         if piece.offset == 0 and piece.size_bytes <= self._config.max_snapshot_bytes:

@@ -1,7 +1,8 @@
 """pysyncobj's transport: converts its dictionaries to typed calls and back.
 
-Outwards every dictionary becomes a call of `Outgoing`; inwards every `deliver_*` becomes the
-dictionary that pysyncobj expects.  No rule is here: those are in `guard.py`.
+Each dictionary that pysyncobj sends becomes a call of `Outgoing`.  Each `deliver_*` method builds
+the dictionary that pysyncobj expects to receive.  This module only converts; the rules are in
+`guard.py`.
 """
 # The names are those of pysyncobj's transport.
 # ruff: noqa: N802, N815
@@ -70,10 +71,10 @@ class Translator:
         self._node = node
         self._deliver: Callable[[object, _RawMessage], None] = lambda _node, _message: None
 
-    # ---- pysyncobj calls ----------------------------------------------------------------------------
+    # ---- called by pysyncobj ------------------------------------------------------------------------
 
     def send(self, node: _Node, message: _RawMessage) -> bool:
-        """Pass a message to `Outgoing`.  Always True: a later loss is ordinary network loss."""
+        """Pass a message to `Outgoing`, and return True: a later loss is ordinary network loss."""
         out = self._outgoing
         match message["type"]:
             case "append_entries":
@@ -101,8 +102,8 @@ class Translator:
     def _send_append(self, to: RaftID, message: _RawMessage) -> None:
         term = message["term"]
         commit = message["commit_index"]
-        # A single entry above the batch size would be pickled and split wrongly (D17); the bound of
-        # commands is below it.
+        # pysyncobj would pickle an entry that exceeds the batch size, and split it wrongly (D17).
+        # That cannot happen, because the size limit of commands is below the batch size.
         assert "transmission" not in message
         if "prevLogIdx" in message:
             previous = (message["prevLogIdx"], message["prevLogTerm"])
@@ -133,7 +134,7 @@ class Translator:
     def setOnUtilityMessageCallback(self, kind: str, callback: object) -> None:
         """Ignore the callback: utility messages would let anybody remove members (D21)."""
 
-    # ---- the guard calls ----------------------------------------------------------------------------
+    # ---- called by the guard ------------------------------------------------------------------------
 
     def deliver_entries(
         self,

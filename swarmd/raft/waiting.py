@@ -56,7 +56,7 @@ class Proposals:
         for command, future in queue:
             if future.done():
                 continue
-            done = self._answer(core, command, future)
+            done = self._make_callback(core, command, future)
             try:
                 if isinstance(command, bytes):
                     core.propose(command, done)
@@ -67,7 +67,7 @@ class Proposals:
             else:
                 self._in_flight[future] = None
 
-    def _answer(self, core: Core, command: bytes | Change, future: Future) -> Done:
+    def _make_callback(self, core: Core, command: bytes | Change, future: Future) -> Done:
         """Return the callback that resolves `future` with the command's outcome."""
 
         def done(outcome: Outcome, result: object) -> None:
@@ -130,24 +130,24 @@ class Barriers:
         """Resolve the confirmed reads, and request confirmation for new ones."""
         if self._read_id is None and not self._queued:
             return
-        self._answer(core)
+        self._resolve_current_read(core)
         if self._read_id is None and self._queued:
             self._start_read(core)
-            self._answer(core)  # a sole voter confirms its own read at once
+            self._resolve_current_read(core)  # a sole voter confirms its own read at once
 
-    def _answer(self, core: Core) -> None:
+    def _resolve_current_read(self, core: Core) -> None:
         """Resolve the current read's futures once it is confirmed, or leadership is lost."""
         if self._read_id is None:
             return
-        ready: bool | None = False
+        is_confirmed: bool | None = False
         if all(future.done() for future in self._confirming):
             core.drop_read(self._read_id)
         else:
-            ready = core.take_read(self._read_id)
-        if ready is None:
+            is_confirmed = core.take_read(self._read_id)
+        if is_confirmed is None:
             return
         for future in self._confirming:
-            if not ready:
+            if not is_confirmed:
                 _fail(future, NotLeaderError(core.syncobj.leader))
             elif not future.done():
                 future.set_result(core.syncobj.applied)
