@@ -1,7 +1,14 @@
-"""SWIM membership among all nodes.  Liveness can remove backends, but never add any.
+"""SWIM membership among all nodes.  Its verdicts can remove backends, but never add any.
+
+The invariant is that a member's record is only ever replaced by one with a higher (incarnation,
+status), and that only the member itself raises its incarnation.  `table` enforces that order, so
+all nodes converge on the same records however updates are delayed, duplicated or reordered.
+`members` answers a suspicion or a false report of this node's death with a higher incarnation, and
+`incarnations` rejects values so high that they could not be answered.  `stall_clock` and
+`awareness` keep a slow node from declaring healthy ones dead.
 
     messages      the protocol's messages
-    wire          messages to datagrams and back, encrypted
+    wire          encodes and encrypts datagrams
     keyring       the three keys of a rotation
     suspicion     how long a suspect has to refute (the formula alone)
     awareness     this node's local health score (Lifeguard)
@@ -9,11 +16,11 @@
     broadcast     queued updates for the next datagram
     table         the known members and their states
     incarnations  which incarnations are accepted
-    suspects      who is suspected, by whom, until when
-    probing       a probe, a relay, and whom to probe next
-    prober        one probe at a time, and probes on behalf of others
+    suspects      the suspicion timers and their confirmations
+    probing       the state of probes, and the choice of the next target
+    prober        runs this node's probes, and probes on behalf of others
     outbox        packs a step's messages and updates into datagrams
-    members       the core: all of it together, without I/O
+    members       the protocol without I/O, assembled from the modules above
     settings      intervals, timeouts and limits
     loop          connects the core to a UDP socket and a clock
 

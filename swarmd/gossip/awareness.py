@@ -6,8 +6,8 @@ probably at fault itself.  It uses longer timeouts and probes less often until i
 
 from swarmd.ports import Seconds
 
-#: Timeouts grow to four times at most (memberlist: eight).  An isolated node reaches this at once,
-#: and must still detect all others as dead, one probe at a time.
+#: Timeouts grow to at most four times their normal length (memberlist allows eight).  An isolated
+#: node reaches this score at once, and must still detect all others as dead, one probe at a time.
 WORST_SCORE = 3
 
 
@@ -15,7 +15,7 @@ class Awareness:
     """This node's local health score; 0 is healthy."""
 
     def __init__(self) -> None:
-        #: 0 … WORST_SCORE
+        #: from 0 (healthy) to WORST_SCORE
         self.score = 0
 
     def improve(self) -> None:
@@ -27,5 +27,5 @@ class Awareness:
         self.score = min(WORST_SCORE, self.score + by)
 
     def scaled_s(self, duration_s: Seconds) -> Seconds:
-        """The duration multiplied by score + 1: an unhealthy node waits longer."""
+        """Return the duration multiplied by score + 1: an unhealthy node waits longer."""
         return duration_s * (self.score + 1)

@@ -15,7 +15,7 @@ RETRANSMIT_MULTIPLIER = 4
 class _Update(msgspec.Struct, kw_only=True):
     encoded: bytes
     is_urgent: bool
-    #: order of arrival, the latest highest
+    #: the order of arrival; a later update has a higher number
     number: int
     sent_count: int = 0
 
@@ -41,7 +41,7 @@ class Broadcasts:
     def take(self, room_bytes: int, node_count: int) -> list[bytes]:
         """Return updates that fit into `room_bytes`; `node_count` sets how often each is sent.
 
-        Order: least often sent first, then urgent first, then newest first.
+        Updates that were sent least often come first, then urgent ones, then newer ones.
         """
         limit = RETRANSMIT_MULTIPLIER * math.ceil(math.log10(node_count + 1))
         selected = []
@@ -58,5 +58,5 @@ class Broadcasts:
 
 def _send_priority(item: tuple[str, _Update]) -> tuple[int, bool, int]:
     """Sort key: least often sent first, then urgent, then newest."""
-    update = item[1]
+    _, update = item
     return update.sent_count, not update.is_urgent, -update.number

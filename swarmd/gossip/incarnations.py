@@ -1,11 +1,12 @@
 """Rejects incarnations that are ahead of the clocks, because no node could refute them.
 
-Incarnations begin as seconds since 1970 and rise by one with each refutation, so a correct one is at
-most as far ahead as its node's clock.  A node whose clock is really wrong still takes part:
+An incarnation begins as the seconds since 1970 and rises by one with each refutation, so a correct
+one is no further ahead than its node's clock.
 
-If its clock is ahead, its own announcements count as the next incarnation after the known one, and
-what others report about it in such an incarnation is ignored.  If its clock is behind, it treats
-the others' announcements in the same way, and detects failures only by its own probes.
+A node whose clock is badly wrong can still take part.  If its clock is ahead, its own announcements
+count as the next incarnation after the known one, and what others report about it in such an
+incarnation is ignored.  If its clock is behind, it treats the others' announcements in the same
+way, and detects failures only by its own probes.
 """
 
 import msgspec
@@ -19,7 +20,7 @@ MOST_AHEAD_S = 24 * 3600
 def believed(
     member: GossipMember, by: str, known: GossipMember | None, wall_s: int
 ) -> GossipMember | None:
-    """The update to accept for `member`, as reported by node `by`; None to reject it.
+    """Return the record to accept for an update that node `by` reported, or None to reject it.
 
     `wall_s` is this node's wall clock in seconds since 1970.  The incarnation after the known one
     is always accepted, so a node can refute any update about itself.

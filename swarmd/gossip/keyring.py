@@ -1,7 +1,8 @@
 """A cluster's gossip keys: up to three, so that nodes need not rotate at the same moment.
 
-Every key decrypts; one encrypts.  A new key is first distributed, then used to encrypt, and then
-the oldest is dropped (memberlist's keyring; swarmkit's keymanager rotates every 12 h).
+All keys are accepted for decryption, but only one is used to encrypt.  A new key is first
+distributed, later used to encrypt, and finally dropped.  This follows memberlist's keyring and
+swarmkit's keymanager, which rotates every 12 hours.
 """
 
 import hashlib
@@ -29,9 +30,10 @@ class Keyring(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def keyring(keys: Sequence[bytes]) -> Keyring:
-    """Build a keyring from the cluster's keys, newest first; the second, if any, encrypts.
+    """Build a keyring from the cluster's keys, which are ordered newest first.
 
-    So a key encrypts only after it has been the newest for a whole period, and every node has it.
+    The second newest key encrypts, if there is one.  So a key is used only after it has been the
+    newest for a whole period, by when every node has it.
     """
     assert 1 <= len(keys) <= MOST_KEYS, f"{len(keys)} gossip keys"
     assert all(len(key) == KEY_BYTES for key in keys), "gossip keys have 32 bytes"
@@ -39,10 +41,10 @@ def keyring(keys: Sequence[bytes]) -> Keyring:
 
 
 def rotated(keys: Sequence[bytes], new: bytes) -> tuple[bytes, ...]:
-    """The cluster's keys after a rotation, newest first."""
+    """Return the cluster's keys after a rotation, newest first."""
     return (new, *keys)[:MOST_KEYS]
 
 
 def key_id(key: bytes) -> bytes:
-    """The short hash that identifies a key in a datagram without revealing it."""
+    """Return the short hash that identifies a key in a datagram without revealing it."""
     return hashlib.sha256(b"gossip key id" + key).digest()[:KEY_ID_BYTES]

@@ -22,7 +22,7 @@ from swarmd.ports import Address, Clock, Crypto, Datagrams, Network, Random, Sec
 
 log = logging.getLogger(__name__)
 
-#: For this many gossip intervals a leaving node spreads that news before the process may end.
+#: A leaving node spreads that news for this many gossip intervals before its process may end.
 _LEAVE_ROUNDS = 3
 
 
@@ -63,22 +63,23 @@ class Gossip:
         self._seeds: Sequence[Address] = ()
         #: the socket, while `run` is running
         self._datagrams: Datagrams | None = None
-        #: until when `run` sleeps, and what wakes it sooner
+        #: the time until which `run` sleeps
         self._sleeps_until: Seconds = -math.inf
+        #: wakes `run` before that time
         self._wake = asyncio.Event()
-        #: datagrams that no key decrypted
+        #: how many datagrams could not be decrypted with any key
         self.unopened_count = 0
 
     def alive(self) -> tuple[str, ...]:
-        """Ids of the nodes that count as running, this one included, sorted."""
+        """Return the sorted ids of the nodes that count as running, including this one."""
         return self._core.alive()
 
     def member(self, node_id: str) -> GossipMember | None:
-        """The member with this id; None if unknown."""
+        """Return the member with this id, or None if unknown."""
         return self._core.member(node_id)
 
     def members(self) -> tuple[GossipMember, ...]:
-        """All known members by node id, including dead ones that are still being retried."""
+        """Return all known members, sorted by id, including dead ones that are still retried."""
         return self._core.members()
 
     def use_keys(self, keyring: Keyring) -> None:
@@ -121,7 +122,7 @@ class Gossip:
     async def leave(self) -> None:
         """Announce that this node leaves, and wait for the news to spread.
 
-        `run` goes on and may be cancelled then.
+        `run` keeps running, and the caller may cancel it afterwards.
         """
         self._dispatch(self._core.leave(self._now()))
         await asyncio.sleep(_LEAVE_ROUNDS * self._settings.gossip_interval_s)

@@ -1,4 +1,4 @@
-"""The core of SWIM with Lifeguard: who is alive, as far as this node can tell.
+"""The core of SWIM with Lifeguard: tracks which nodes are alive, as far as this node can tell.
 
 Call `handle` for each packet and `tick` at `next_timer`, and carry out what they return. Deadlines
 are in *own time*, which excludes stalls (see `stall_clock`).  So a process that was paused declares
@@ -44,8 +44,9 @@ from swarmd.gossip.suspects import Suspects
 from swarmd.gossip.table import Table
 from swarmd.ports import Address, Random, Seconds
 
-#: How many seeds an isolated node tries at once, and how many members a leaving node notifies.
+#: How many seeds an isolated node tries at once.
 _MAX_SEEDS_PER_ATTEMPT = 8
+#: How many members a leaving node notifies directly.
 _MAX_LEAVE_RECIPIENTS = 64
 
 
@@ -91,11 +92,13 @@ class GossipCore:
         self._gone_at: dict[str, Seconds] = {}
         #: node id → own time at which it was last told that it is marked dead
         self._death_notified_at: dict[str, Seconds] = {}
-        #: seconds since 1970 when the last packet came
+        #: the wall clock when the last packet arrived, in seconds since 1970
         self._wall_s = 0
-        #: own times of the next gossip round, table comparison and reconnect attempt
+        #: own time of the next gossip round
         self._gossip_at = now
+        #: own time of the next table comparison
         self._sync_at = now + random.uniform(0, self._settings.sync_interval_s)
+        #: own time of the next attempt to reach dead members and seeds
         self._reconnect_at = now + self._settings.reconnect_interval_s
         #: the member for the next table comparison; None picks one at random
         self._sync_with: str | None = None
@@ -111,19 +114,19 @@ class GossipCore:
         return self._table.me
 
     def alive(self) -> tuple[str, ...]:
-        """Ids of the nodes that count as running, this one included, sorted."""
+        """Return the sorted ids of the nodes that count as running, including this one."""
         return tuple(member.node_id for member in self._table.rows() if member.is_live)
 
     def member(self, node_id: str) -> GossipMember | None:
-        """The member with this id; None if unknown."""
+        """Return the member with this id, or None if unknown."""
         return self._table.get(node_id)
 
     def members(self) -> tuple[GossipMember, ...]:
-        """All known members by node id, including dead and departed ones still being retried."""
+        """Return all known members, sorted by id, including dead and departed ones."""
         return tuple(self._table.rows())
 
     def next_timer(self) -> Seconds:
-        """When `tick` is to be called, on the clock that gave `now`."""
+        """Return when to call `tick` next, on the clock that gave `now`."""
         return self._stall_clock.clock(self._next_deadline())
 
     # Inputs.
@@ -225,10 +228,10 @@ class GossipCore:
                 assert_never(message)
 
     def _downgrade_death(self, row: GossipMember) -> GossipMember:
-        """Turn a synced DEAD row of a live member into SUSPECT: it may have been refuted since.
+        """Turn a synced DEAD row into SUSPECT if we know that member as live.
 
-        After a partition each side has the other marked dead, and merging must not kill them all
-        again.
+        The member may have refuted its death since.  After a partition each side has marked the
+        other as dead, and merging their tables must not kill all members again.
         """
         known = self._table.get(row.node_id)
         is_unconfirmed = row.status is Status.DEAD and known is not None and known.is_live
@@ -251,7 +254,7 @@ class GossipCore:
     ) -> None:
         """Apply an update that is newer than `known`, or count it as confirming a suspicion."""
         if known is None:
-            # A dead member that was never known alive needs no row.
+            # A dead member that we never knew as alive needs no row.
             if member.is_live and len(self._table) < self._settings.most_members:
                 self._apply_update(member, by, own_time)
         elif member.overrules(known):
@@ -290,8 +293,8 @@ class GossipCore:
         self._prober.add(member.node_id)
         if is_back:
             # A partition may have healed: sync soon, but not with all members at once.
-            soon = own_time + self._random.uniform(0, self._settings.reconnect_interval_s / 2)
-            self._sync_at = min(self._sync_at, soon)
+            sync_at = own_time + self._random.uniform(0, self._settings.reconnect_interval_s / 2)
+            self._sync_at = min(self._sync_at, sync_at)
             self._sync_with = member.node_id
 
     def _announce(self, me: GossipMember, own_time: Seconds) -> None:
@@ -310,7 +313,8 @@ class GossipCore:
     def _notify_if_marked_dead(self, sender: str, origin: Address, own_time: Seconds) -> None:
         """Tell a sender that we have marked it dead, so that it can refute that.
 
-        This is rate-limited: its reply may not revive it, and would trigger the next notice.
+        Notices are rate-limited, because the sender's reply may fail to revive it, and would then
+        trigger the next notice.
         """
         known = self._table.get(sender)
         if known is None or known.is_live or self._has_left:
@@ -323,7 +327,7 @@ class GossipCore:
     # Timers.
 
     def _next_deadline(self) -> Seconds:
-        """Own time of the earliest deadline."""
+        """Return the earliest deadline, in own time."""
         gossip_at = self._gossip_at if self._broadcasts else float("inf")
         if self._has_left:
             return gossip_at

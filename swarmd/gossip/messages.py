@@ -18,16 +18,18 @@ MOST_META_BYTES = 256
 MOST_INCARNATION = 2**62
 #: The highest incarnation that a node refutes, which leaves it enough for later refutations.
 MOST_REFUTED = 2**61
+_MAX_ID_LENGTH = 64
+_MAX_ADDRESS_LENGTH = 64
 
 
 class Status(enum.IntEnum):
     """A member's state; within one incarnation, a later value overrides an earlier one."""
 
     ALIVE = 0
-    #: did not answer, may still refute; counts as alive
+    #: the member did not answer a probe, but counts as alive while it can refute that
     SUSPECT = 1
     DEAD = 2
-    #: announced that it stops
+    #: the member announced that it leaves
     LEFT = 3
 
 
@@ -35,9 +37,9 @@ class GossipMember(msgspec.Struct, frozen=True, array_like=True):
     """A node's address, incarnation and status, as known at some moment."""
 
     node_id: str
-    #: where its gossip listens
+    #: the address at which the node listens for gossip
     address: Address
-    #: raised by the node alone
+    #: the version of this record, which only the node itself raises
     incarnation: int
     status: Status = Status.ALIVE
     #: the node's metadata, opaque here
@@ -45,15 +47,15 @@ class GossipMember(msgspec.Struct, frozen=True, array_like=True):
 
     @property
     def is_live(self) -> bool:
-        """Whether it counts as running: a suspect does."""
+        """Whether the member counts as running, which a suspect still does."""
         return self.status <= Status.SUSPECT
 
     @property
     def is_sane(self) -> bool:
         """Whether all fields are within bounds; if not, the record must not be passed on."""
         return (
-            0 < len(self.node_id) <= 64
-            and 0 < len(self.address) <= 64
+            0 < len(self.node_id) <= _MAX_ID_LENGTH
+            and 0 < len(self.address) <= _MAX_ADDRESS_LENGTH
             and 0 <= self.incarnation < MOST_INCARNATION
             and len(self.meta) <= MOST_META_BYTES
         )
@@ -67,7 +69,7 @@ class GossipMember(msgspec.Struct, frozen=True, array_like=True):
         return msgspec.structs.replace(self, status=status)
 
     def reborn(self, incarnation: int, meta: bytes) -> "GossipMember":
-        """This member as ALIVE in a later incarnation; only the node itself announces that."""
+        """Return this member as ALIVE in a later incarnation; only the node itself announces that."""
         assert incarnation > self.incarnation
         return msgspec.structs.replace(
             self, incarnation=incarnation, status=Status.ALIVE, meta=meta

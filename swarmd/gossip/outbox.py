@@ -42,14 +42,14 @@ class Outbox:
     def add_rows(self, to: Address, members: Sequence[GossipMember], *, wants_reply: bool) -> None:
         """Send rows of the table, in as many packets as they need."""
         parts: list[list[GossipMember]] = [[]]
-        free = self._capacity_bytes - _ROWS_HEADER_BYTES
+        free_bytes = self._capacity_bytes - _ROWS_HEADER_BYTES
         for member in members:
             size = len(msgspec.msgpack.encode(member))
-            if size > free:
+            if size > free_bytes:
                 parts.append([])
-                free = self._capacity_bytes - _ROWS_HEADER_BYTES
+                free_bytes = self._capacity_bytes - _ROWS_HEADER_BYTES
             parts[-1].append(member)
-            free -= size
+            free_bytes -= size
         for index, part in enumerate(parts, start=1):
             is_last = index == len(parts)
             self.add(to, Rows(members=tuple(part), wants_reply=wants_reply and is_last))
@@ -65,12 +65,12 @@ class Outbox:
     def _build_packets(self, to: Address, encoded: Sequence[bytes]) -> list[Send]:
         """Pack messages into packets, and piggyback queued updates on the last one."""
         packets: list[list[bytes]] = [[]]
-        free = self._capacity_bytes
+        free_bytes = self._capacity_bytes
         for message in encoded:
-            if len(message) > free:
+            if len(message) > free_bytes:
                 packets.append([])
-                free = self._capacity_bytes
+                free_bytes = self._capacity_bytes
             packets[-1].append(message)
-            free -= len(message)
-        packets[-1] += self._broadcasts.take(free, self._table.live_count)
+            free_bytes -= len(message)
+        packets[-1] += self._broadcasts.take(free_bytes, self._table.live_count)
         return [Send(to, wire.pack(self._table.me_id, packet)) for packet in packets if packet]

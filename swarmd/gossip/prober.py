@@ -1,4 +1,4 @@
-"""Sends one ping per period, indirect pings if it fails, and pings on behalf of others."""
+"""Runs this node's direct and indirect probes, and probes on behalf of other members."""
 
 from collections.abc import Iterator
 
@@ -12,7 +12,10 @@ from swarmd.ports import Address, Random, Seconds
 
 
 class Prober:
-    """Runs the probes of a `members.GossipCore`.  Times are own time (see `stall_clock`)."""
+    """Runs the probes of a `members.GossipCore`.
+
+    All times, including the parameters named `own`, are own time (see `stall_clock`).
+    """
 
     def __init__(
         self,
@@ -71,15 +74,18 @@ class Prober:
         )
 
     def run(self, own: Seconds) -> Iterator[GossipMember]:
-        """Advance probes and relays; yield a failed probe's target, as known when it began."""
+        """Advance the probes and relays, and yield the target of a probe that failed.
+
+        The target is the member's record from when the probe began.
+        """
         probe = self._probe
         if probe is not None and not probe.is_answered:
             if probe.indirect_at is not None and own >= probe.indirect_at:
                 self._probe_indirectly(probe)
             if own >= probe.ends_at:
-                asked = probe.asked_count
-                missing = probe.asked_count - probe.nack_count
-                self._awareness.worsen(missing if asked else 1)
+                # A relay that sent not even a Nack suggests that the fault is this node's.
+                silent_relays = probe.asked_count - probe.nack_count
+                self._awareness.worsen(silent_relays if probe.asked_count else 1)
                 yield probe.target
         if own >= (self._next_probe_at if probe is None else probe.ends_at):
             self._start_probe(own)
@@ -112,10 +118,10 @@ class Prober:
         for address in dict.fromkeys((suspect.address, origin)):
             self._outbox.add(address, news)
 
-    def _start_probe(self, own: Seconds) -> None:
+    def _start_probe(self, own_time: Seconds) -> None:
         """Ping the next member of the round, if there is one."""
         self._probe = None
-        self._next_probe_at = own + self._settings.probe_interval_s
+        self._next_probe_at = own_time + self._settings.probe_interval_s
         node_id = self._round_robin.next(self._table.live_others)
         target = self._table.get(node_id) if node_id is not None else None
         if target is None:
@@ -123,8 +129,8 @@ class Prober:
         self._probe = Probe(
             target=target,
             sequence=self._next_sequence(),
-            indirect_at=own + self._awareness.scaled_s(self._settings.probe_timeout_s),
-            ends_at=own + self._awareness.scaled_s(self._settings.probe_interval_s),
+            indirect_at=own_time + self._awareness.scaled_s(self._settings.probe_timeout_s),
+            ends_at=own_time + self._awareness.scaled_s(self._settings.probe_interval_s),
         )
         if target.status is Status.SUSPECT:
             # The first to know of a suspicion should be the one that can refute it (Lifeguard).
@@ -156,14 +162,14 @@ class Prober:
         elif (relay := self._relays.pop(sequence, None)) is not None:
             self._outbox.add(relay.origin, Ack(relay.sequence))
 
-    def _start_relay(self, request: PingRequest, origin: Address, own: Seconds) -> None:
+    def _start_relay(self, request: PingRequest, origin: Address, own_time: Seconds) -> None:
         """Ping a target on behalf of the member at `origin`."""
         sequence = self._next_sequence()
         self._relays[sequence] = Relay(
             origin=origin,
             sequence=request.sequence,
-            nack_at=own + self._settings.probe_timeout_s,
-            ends_at=own + self._settings.probe_interval_s,
+            nack_at=own_time + self._settings.probe_timeout_s,
+            ends_at=own_time + self._settings.probe_interval_s,
         )
         self._outbox.add(request.address, Ping(sequence, request.target))
         self._ping_nat_address(request.target, sequence)
@@ -173,13 +179,13 @@ class Prober:
         if node_id in self._origins:
             self._outbox.add(self._origins[node_id], Ping(sequence, node_id))
 
-    def _expire_relays(self, own: Seconds) -> None:
+    def _expire_relays(self, own_time: Seconds) -> None:
         """Send a Nack for each relayed ping that has timed out, and drop expired relays."""
         for sequence, relay in list(self._relays.items()):
-            if relay.nack_at is not None and own >= relay.nack_at:
+            if relay.nack_at is not None and own_time >= relay.nack_at:
                 relay.nack_at = None
                 self._outbox.add(relay.origin, Nack(relay.sequence))
-            if own >= relay.ends_at:
+            if own_time >= relay.ends_at:
                 del self._relays[sequence]
 
     def _next_sequence(self) -> int:

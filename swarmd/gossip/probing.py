@@ -1,7 +1,7 @@
 """The state of probes and relayed probes, and the choice of the next target.
 
-Targets come in a shuffled round robin (SWIM, §4.3): every member is probed once a round, so the
-time to notice a death has a bound, which picking at random has not.
+Targets are chosen in a shuffled round robin (SWIM, §4.3).  Every member is probed once per round,
+so the time to detect a failure is bounded, which it would not be with random picks.
 """
 
 from collections.abc import Sequence
@@ -20,25 +20,27 @@ class Probe(msgspec.Struct, kw_only=True):
 
     target: GossipMember
     sequence: int
-    #: when others are asked, if there is no answer by then; None once they were
+    #: when to ask other members if there is no answer by then; None once they were asked
     indirect_at: Seconds | None
     #: when the next probe begins; without an answer the target is suspected then
     ends_at: Seconds
     is_answered: bool = False
-    #: how many members were asked to probe indirectly, and how many sent a Nack
+    #: how many members were asked to probe indirectly
     asked_count: int = 0
+    #: how many of them sent a Nack
     nack_count: int = 0
 
 
 class Relay(msgspec.Struct, kw_only=True):
     """A probe on behalf of another member."""
 
-    #: the requesting node, and its sequence number
+    #: the address of the requesting node
     origin: Address
+    #: the sequence number of its request
     sequence: int
-    #: when to send it a Nack; None once sent
+    #: when to send the requesting node a Nack; None once it was sent
     nack_at: Seconds | None
-    #: when it is forgotten
+    #: when this relay is dropped
     ends_at: Seconds
 
 
@@ -68,7 +70,7 @@ class RoundRobin:
 
 
 def some(items: Sequence[T], count: int, random: Random, *, excluding: T | None = None) -> list[T]:
-    """A random sample of at most `count` of the distinct `items`, without `excluding`."""
+    """Return a random sample of at most `count` of the distinct `items`, without `excluding`."""
     pool = [item for item in items if item != excluding]
     if len(pool) <= count:
         return pool

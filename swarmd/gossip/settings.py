@@ -6,30 +6,33 @@ from swarmd.ports import Seconds
 
 
 class GossipSettings(msgspec.Struct, frozen=True, kw_only=True):
-    """Periods, times and counts.  Those without a remark are memberlist's for a local network."""
+    """Intervals, timeouts and counts.  Unless noted, they are memberlist's for a local network."""
 
     #: one member is probed per interval (memberlist: 1 s; swarmd must detect failures sooner)
     probe_interval_s: Seconds = 0.3
     #: after this time without an Ack, other members are asked to probe the target
     probe_timeout_s: Seconds = 0.1
+    #: how many members are asked
     indirect_count: int = 3
     #: interval at which pending updates are sent to a few members
     gossip_interval_s: Seconds = 0.1
+    #: how many members get them each time
     gossip_count: int = 3
     #: minimum suspicion timeout, in probe intervals per power of ten of nodes
     suspicion_multiplier: float = 2.0
-    #: maximum timeout, as a multiple of the minimum (memberlist: 6; here the session confirms it)
+    #: the maximum suspicion timeout, as a multiple of the minimum; memberlist uses 6, but here a
+    #: node's session with the leader confirms its death
     suspicion_stretch: float = 4 / 3
     #: confirmations that reduce the timeout to its minimum
     confirmations: int = 2
-    #: interval of table comparisons with one member, one datagram each (memberlist: 30 s, whole
-    #: tables)
+    #: the interval at which a digest of the table is compared with one member (memberlist sends
+    #: whole tables every 30 s)
     sync_interval_s: Seconds = 5.0
     #: retry interval for dead members and silent seeds, which heals partitions
     reconnect_interval_s: Seconds = 1.0
     #: how long dead members are retried (networkdb: 24 h)
     forget_s: Seconds = 24 * 3600.0
-    #: further members are ignored, so that invented ones cannot fill the memory
+    #: the size limit of the table, so that invented members cannot fill the memory
     most_members: int = 50_000
 
 

@@ -8,7 +8,7 @@ read what has arrived.
 
 from swarmd.ports import Seconds
 
-#: A loop that is late by less is merely busy.
+#: A loop that wakes less than this late is only busy, not stalled.
 TOLERANCE_S: Seconds = 0.05
 #: The grace period for reading the input after a stall.
 BREATH_S: Seconds = 0.1
@@ -32,7 +32,8 @@ class StallClock:
     def own(self, now: Seconds, due: Seconds) -> Seconds:
         """Convert the clock time `now` to own time, given the earliest deadline in own time.
 
-        After a stall it is at most `due`, and BREATH_S less up to MOST_BREATHS times in a row.
+        After a stall, the result is BREATH_S before `due`, which leaves time to read the input.
+        After MOST_BREATHS such stalls in a row, it is `due` itself.
         """
         late_s = now - self._stalled_s - due
         if late_s > TOLERANCE_S:

@@ -10,16 +10,18 @@ from swarmd.ports import Seconds
 class _Suspicion(msgspec.Struct, kw_only=True):
     began_at: Seconds
     expires_at: Seconds
+    #: the timeout once all expected confirmations have arrived
     shortest_s: Seconds
+    #: how many confirmations are expected
     expected: int
     #: when the suspect is next notified directly
-    call_at: Seconds
+    notify_at: Seconds
     #: the first accuser and those that confirmed it, in order
     accusers: list[str]
 
 
 class Suspects:
-    """Suspicions by node id.  Times are own time (see `stall_clock`)."""
+    """The suspicions by node id.  All times, such as `own`, are own time (see `stall_clock`)."""
 
     def __init__(self, settings: GossipSettings) -> None:
         self._settings = settings
@@ -32,7 +34,7 @@ class Suspects:
         return len(self._suspicions)
 
     def suspect(self, node_id: str, by: str, live_count: int, own: Seconds) -> None:
-        """Begin a suspicion, or a new one in another incarnation."""
+        """Start a suspicion timer for a node, replacing one from an earlier incarnation."""
         expected = expected_confirmations(live_count, self._settings.confirmations)
         shortest = shortest_s(
             live_count, self._settings.probe_interval_s, self._settings.suspicion_multiplier
@@ -42,12 +44,12 @@ class Suspects:
             expires_at=own + self._timeout_s(0, expected, shortest),
             shortest_s=shortest,
             expected=expected,
-            call_at=own + shortest / 2,
+            notify_at=own + shortest / 2,
             accusers=[by],
         )
 
     def confirm(self, node_id: str, by: str, own: Seconds) -> bool:
-        """Record that `by` suspects the node too; True if that counts and shortens the timeout."""
+        """Record that `by` suspects the node too, and return whether that shortened the timeout."""
         suspicion = self._suspicions[node_id]
         confirmations = len(suspicion.accusers)
         if by in suspicion.accusers or confirmations > suspicion.expected:
@@ -64,23 +66,24 @@ class Suspects:
     def due(self) -> Seconds:
         """Return the own time of the next notification or expiry; infinity if there is none."""
         suspicions = self._suspicions.values()
-        return min((min(s.expires_at, s.call_at) for s in suspicions), default=float("inf"))
+        deadlines = (min(suspicion.expires_at, suspicion.notify_at) for suspicion in suspicions)
+        return min(deadlines, default=float("inf"))
 
     def to_call(self, own: Seconds) -> list[str]:
-        """The sorted ids of the suspects to contact directly now.
+        """Return the sorted ids of the suspects to contact directly now.
 
         A refutation may get lost, so a suspect is contacted after half of the shortest timeout, and
         again after every further quarter.
         """
         due_ids = []
         for node_id, suspicion in sorted(self._suspicions.items()):
-            if own >= suspicion.call_at:
-                suspicion.call_at = own + suspicion.shortest_s / 4
+            if own >= suspicion.notify_at:
+                suspicion.notify_at = own + suspicion.shortest_s / 4
                 due_ids.append(node_id)
         return due_ids
 
     def expired(self, own: Seconds) -> list[str]:
-        """The sorted ids of the suspects whose timeout has passed; they stay until `clear`."""
+        """Return the sorted ids of the suspects whose timeout has passed; they stay until `clear`."""
         return sorted(
             node_id
             for node_id, suspicion in self._suspicions.items()

@@ -14,21 +14,22 @@ from swarmd.ports import Seconds
 
 
 def shortest_s(node_count: int, interval_s: Seconds, multiplier: float) -> Seconds:
-    """The timeout with all confirmations: a few probe intervals, more in a larger cluster."""
+    """Return the timeout with all confirmations: a few probe intervals, more in a larger cluster."""
     return multiplier * max(1.0, math.log10(max(1, node_count))) * interval_s
 
 
 def expected_confirmations(node_count: int, most: int) -> int:
-    """The confirmations to wait for: `most`, or 0 if there are too few other nodes.
+    """Return the confirmations to wait for: `most`, or 0 if there are too few other nodes.
 
-    Accuser and suspect do not count.  In a cluster of two or three, waiting would only cost time.
+    The accuser and the suspect cannot confirm.  In a cluster of two or three nodes, waiting for
+    confirmations would only cost time.
     """
     others = node_count - 2
     return most if others >= most else 0
 
 
 def timeout_s(confirmations: int, expected: int, low_s: Seconds, high_s: Seconds) -> Seconds:
-    """The time from the first accusation until the suspect is declared dead."""
+    """Return the time from the first accusation until the suspect is declared dead."""
     if expected < 1:
         return low_s
     share = math.log(confirmations + 1) / math.log(expected + 1)

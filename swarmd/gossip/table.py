@@ -1,7 +1,7 @@
 """The table of members and their states, on which all nodes converge.
 
-A row is replaced by later news only, so the tables of all nodes are equal as soon as each has heard
-everything, in whatever order.
+A row is only replaced by a newer record.  So the tables of all nodes are equal once each has
+received all updates, in whatever order.
 """
 
 import hashlib
@@ -41,7 +41,7 @@ class Table:
         return len(self._live) + 1
 
     def get(self, node_id: str) -> GossipMember | None:
-        """The member with this id; None if unknown."""
+        """Return the member with this id, or None if unknown."""
         return self._members.get(node_id)
 
     def put(self, member: GossipMember) -> None:
@@ -64,13 +64,13 @@ class Table:
         del self._members[node_id]
 
     def rows(self) -> list[GossipMember]:
-        """All members, sorted by node id."""
+        """Return all members, sorted by node id."""
         return sorted(self._members.values(), key=lambda member: member.node_id)
 
     def digest(self) -> int:
-        """A 64-bit hash of the live rows, for comparing two tables.
+        """Return a 64-bit hash of the live rows, for comparing two tables.
 
-        The dead are left out: nodes forget them at different times.
+        Dead members are left out, because nodes forget them at different times.
         """
         if self._digest is None:
             text = "\n".join(

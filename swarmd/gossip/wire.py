@@ -5,8 +5,8 @@ a datagram is a sealed packet:
 
     version (1) | key id (4) | nonce (12) | AES-256-GCM of the packet (16 longer)
 
-A message of a kind that this version does not know is skipped; whatever else is wrong with a
-datagram, it is dropped as a whole.  Nothing that arrives can raise anything but WireError.
+A message of a kind that this version does not know is skipped.  A datagram with any other fault is
+dropped as a whole.  No input can raise anything but WireError.
 """
 
 from collections.abc import Sequence
@@ -25,6 +25,8 @@ MOST_DATAGRAM_BYTES = 1400
 _VERSION = b"\x01"
 _NONCE_BYTES = 12
 _TAG_BYTES = 16
+#: The headers of the pair, of a string of up to 255 bytes, and of an array of up to 65,535 items.
+_MSGPACK_HEADER_BYTES = 6
 _HEADER_BYTES = len(_VERSION) + KEY_ID_BYTES + _NONCE_BYTES
 
 MOST_PACKET_BYTES = MOST_DATAGRAM_BYTES - _HEADER_BYTES - _TAG_BYTES
@@ -48,8 +50,7 @@ def encode(message: Message) -> bytes:
 
 def room(sender: str) -> int:
     """Return how many bytes of encoded messages fit into one packet from `sender`."""
-    # msgpack headers: the pair, a string of up to 255 bytes, an array of up to 65,535 items.
-    return MOST_PACKET_BYTES - len(sender.encode()) - 6
+    return MOST_PACKET_BYTES - len(sender.encode()) - _MSGPACK_HEADER_BYTES
 
 
 def pack(sender: str, messages: Sequence[bytes]) -> bytes:
