@@ -1,11 +1,21 @@
 """Load balancing: published ports on every node, virtual addresses (VIPs) in every container.
 
+The kernel forwards the traffic, so it keeps flowing while swarmd is down.  The invariant is that
+the kernel's rules are a function of the newest data plane, and that a change of them does not break
+an open connection.  Pure modules compute the wanted tables and routes.  The loops write only the
+difference, adding a route before the rules that use it and deleting it after them.  Periodic full
+checks repair what other programs changed.  NAT chooses a backend once per connection, so TCP
+connections are unaffected by a change, and UDP flows, which never end, are moved explicitly.
+
+A *way* is a published port or a VIP together with its backends; in `routes` it is a next hop.
+A *guard* is a rule that drops traffic which must not cross between networks.
+
 marks              swarmd's packet marks and names (pure)
 balance            a chain that spreads new connections (pure)
 published          the published ports and their backends (pure)
 entry_rules        the rules by which connections to them enter (pure)
 port_reservations  reserves published ports and detects conflicts with local programs
-_pauses            interrupts the work on thousands of ports
+_pauses            lets other loops run during work on thousands of ports
 rules              the host's routing mesh as nftables tables (pure)
 node_sets          the sets of those tables that name the nodes (pure)
 guards             the rules that keep networks apart (pure)

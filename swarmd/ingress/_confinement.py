@@ -1,8 +1,9 @@
-"""Keeps the ingress network from opening a task whose own networks are all internal.  Pure.
+"""Builds the rules that keep a task of internal networks from connecting out through ingress.
 
-Such a task has its default route there, by which it answers its clients.  Its host drops every
-connection that it opens that way, from before its container starts.  The host may not see what is
-bridged to other tasks, so the container's own table refuses these connections too.
+A task is *confined* if it is in the ingress network and all its own networks are internal.  Its
+default route is in the ingress network, so that it can answer its clients.  Its host drops every
+connection that the task opens by that route, starting before the container does.  The host may not
+see what is bridged to other tasks, so the container's own table refuses these connections too.
 """
 
 from collections.abc import Iterator, Mapping
@@ -19,7 +20,7 @@ Confined = Mapping[TaskID, frozenset[str]]
 
 
 def find_confined(known: Confined, here: TasksHere) -> Confined:
-    """The confined ones among a node's tasks.
+    """Return the confined tasks among those on this node.
 
     A task stays confined until it is gone, even if its internal network is removed while it stops.
     """
@@ -34,29 +35,35 @@ def find_confined(known: Confined, here: TasksHere) -> Confined:
 
 
 def list_host_parts(plane: DataPlane, confined: Confined, family: Family) -> list[Chain | Set]:
-    """The host's chain and set; none if no task is confined, because every packet passes them."""
+    """Return the host's chain and set for the confined tasks.
+
+    Without such tasks nothing is returned, because every packet would have to pass the chain.
+    """
     addresses = family.among(address for own in confined.values() for address in own)
     if plane.ingress is None or not addresses:
         return []
     bridge = bridge_name(plane.ingress.vni)
-    opening = f'ct state invalid,new {family.keyword} saddr @confined iifname "{bridge}"'
-    rules = (*_accept_queries(plane, opening, family), f"{opening} drop")
+    new_connection = f'ct state invalid,new {family.keyword} saddr @confined iifname "{bridge}"'
+    rules = (*_accept_queries(plane, new_connection, family), f"{new_connection} drop")
     return [
         Set("confined", f"type {family.name}_addr", frozenset(addresses)),
-        # After connection tracking, and before NAT leads to a published port.
+        # This runs after connection tracking, and before the NAT of published ports.
         Chain("guard_confined", rules, hook("filter", "prerouting", -160)),
     ]
 
 
 def build_container_chain(plane: DataPlane, address: str, family: Family) -> Chain:
-    """The chain that refuses the connections which a task opens from its ingress address."""
-    opening = f'{family.keyword} saddr {address} ct state new oifname != "lo"'
-    rules = (*_accept_queries(plane, opening, family), f"{opening} reject")
+    """Return the chain that refuses the connections which a task opens from its ingress address."""
+    new_connection = f'{family.keyword} saddr {address} ct state new oifname != "lo"'
+    rules = (*_accept_queries(plane, new_connection, family), f"{new_connection} reject")
     return Chain("guard_confined", rules, hook("filter", "output", 0))
 
 
 def _accept_queries(plane: DataPlane, match: str, family: Family) -> Iterator[str]:
-    """Yield the rule that lets a task ask the node's resolver, which forwards none of its queries."""
+    """Yield the rule that lets a confined task query the node's resolver.
+
+    That opens no way out, because the resolver does not forward such a task's queries.
+    """
     if plane.ingress is not None and family is IPV4:
         for resolver in family.among(plane.ingress.node_addresses(plane.node_id)):
             yield f"{match} ip daddr {resolver} meta l4proto {{ tcp, udp }} th dport 53 accept"

@@ -1,6 +1,6 @@
 """Lets a client that has closed its sending side wait for a late answer.
 
-NAT needs the kernel's entry of a connection, which by default ends a minute after such a close.
+NAT needs the connection's conntrack entry, which by default expires a minute after such a close.
 """
 
 import logging
@@ -11,7 +11,10 @@ log = logging.getLogger(__name__)
 
 
 async def keep_half_closed(kernel: Kernel, pid: int = 0) -> None:
-    """Raise that limit on the host or in a container.  A failure leaves the default, and is logged."""
+    """Raise the conntrack timeout of half-closed connections, on the host or in container `pid`.
+
+    A failure is logged, and leaves the default in place.
+    """
     try:
         await kernel.keep_half_closed(pid=pid)
     except ProcessLookupError:

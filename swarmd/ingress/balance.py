@@ -1,12 +1,12 @@
-"""A chain that spreads new connections over backends.
+"""Builds the nftables chain that spreads new connections over backends.
 
-NAT hooks see a connection's first packet only, so refilling a chain touches no open connection.
+NAT hooks see only a connection's first packet, so refilling a chain affects no open connection.
 
-A few backends are listed in the rule itself.  Many have *slots* in a named map, so that one which
-comes or goes usually changes one element.  A changed rule would make the kernel validate the whole table.
-A connection that draws an empty slot draws again in the next rule.
+A few backends are listed in the rule itself.  Many backends get numbered *slots* in a named map, so
+that adding or removing one usually changes a single element.  Changing a rule would make the kernel
+validate the whole table.  A connection that draws an empty slot draws again in the next rule.
 
-Canaries have a rule of their own before the others, which their share of the connections matches.
+Canaries have a rule of their own, which comes first and matches their share of the connections.
 """
 
 import ipaddress
@@ -27,6 +27,8 @@ _MIN_BACKENDS_FOR_SLOTS = 10
 _MAX_DRAWS = 3
 #: The map is compacted before the fallback backend gets this much more than its share.
 _MAX_FALLBACK_EXCESS = 0.01
+#: A map is replaced by a smaller one when its capacity is this many times its number of slots.
+_MAX_CAPACITY_RATIO = 8
 
 
 class Family(msgspec.Struct, frozen=True):
@@ -59,7 +61,8 @@ class Slots(msgspec.Struct, frozen=True):
     elements: Members[str] = Members()
     #: the unused slots, ascending
     empty: tuple[int, ...] = ()
-    #: The kernel allocates a map of a fixed size much faster, so it is replaced when it is full.
+    #: the declared size of the map; the kernel allocates a map of a fixed size much faster, so a
+    #: full map is replaced by a larger one
     capacity: int = 0
     #: the backend for connections that drew only empty slots
     fallback: str = ""
@@ -71,17 +74,23 @@ class Slots(msgspec.Struct, frozen=True):
 
     def changed(self, gone: Collection[str], come: Collection[str]) -> "Slots":
         """Return the slots with `gone` removed and `come` added; most others keep their slot."""
-        backends = len(self.places) - len(gone) + len(come)
+        backend_count = len(self.places) - len(gone) + len(come)
         count = self.count
-        if backends > count:
+        if backend_count > count:
             # Spare slots let a large service grow without a new rule each time.
-            count = backends + (_max_empty_slots(backends) // 2 if count else 0)
-        free = [*sorted((*self.empty, *(self.places[a] for a in gone))), *range(self.count, count)]
-        if count - backends > _max_empty_slots(backends):
-            moved = [a for a, slot in self.places.items() if slot >= backends and a not in gone]
+            count = backend_count + (_max_empty_slots(backend_count) // 2 if count else 0)
+        vacated = (self.places[address] for address in gone)
+        free = [*sorted((*self.empty, *vacated)), *range(self.count, count)]
+        if count - backend_count > _max_empty_slots(backend_count):
+            # Too many slots are empty: move the backends from the highest slots into the gaps.
+            moved = [
+                address
+                for address, slot in self.places.items()
+                if slot >= backend_count and address not in gone
+            ]
             gone = [*gone, *moved]
             come = [*come, *moved]
-            count = backends
+            count = backend_count
             free = [slot for slot in free if slot < count]
         placed = dict(zip(come, free, strict=False))
         places = edited(self.places, gone, placed)
@@ -89,7 +98,7 @@ class Slots(msgspec.Struct, frozen=True):
             (f"{self.places[address]} : {address}" for address in gone),
             (f"{slot} : {address}" for address, slot in placed.items()),
         )
-        fits = count <= self.capacity < 8 * count
+        fits = count <= self.capacity < _MAX_CAPACITY_RATIO * count
         capacity = self.capacity if fits else 1 << count.bit_length()
         fallback = self.fallback or next(iter(places))
         if fallback not in places:
@@ -97,18 +106,19 @@ class Slots(msgspec.Struct, frozen=True):
         return Slots(places, elements, tuple(free[len(come) :]), capacity, fallback)
 
     def maps(self, chain: str) -> tuple[Set, ...]:
-        """The map that the rules of this chain use, if they use one."""
+        """Return the map that the rules of this chain use, if they use one."""
         if not self.places:
             return ()
         kind = f"typeof numgen inc mod 1 : {family_of(self.fallback).keyword} daddr"
         return (Set(self._map_name(chain), f"{kind}; size {self.capacity}", self.elements),)
 
     def statements(self, chain: str, port: int) -> tuple[str, ...]:
-        """The statements that balance over the map."""
+        """Return the statements that balance over the map."""
         draw = f"dnat to numgen inc mod {self.count} map @{self._map_name(chain)}"
-        return *[f"{draw}:{port}" if port else draw] * _MAX_DRAWS, _dnat_statement(
-            self.fallback, port
-        )
+        if port:
+            draw = f"{draw}:{port}"
+        draws = [draw] * _MAX_DRAWS
+        return (*draws, _dnat_statement(self.fallback, port))
 
     def _map_name(self, chain: str) -> str:
         return f"slots_{chain}_{self.capacity}"
@@ -117,10 +127,10 @@ class Slots(msgspec.Struct, frozen=True):
 NO_SLOTS = Slots()
 
 
-def _max_empty_slots(backends: int) -> int:
+def _max_empty_slots(backend_count: int) -> int:
     """Return how many slots may be empty without overloading the fallback backend."""
-    share: float = (_MAX_FALLBACK_EXCESS / backends) ** (1 / _MAX_DRAWS)
-    return int(backends * share / (1 - share))
+    share: float = (_MAX_FALLBACK_EXCESS / backend_count) ** (1 / _MAX_DRAWS)
+    return int(backend_count * share / (1 - share))
 
 
 class Canaries(msgspec.Struct, frozen=True):
@@ -143,7 +153,8 @@ class Targets(msgspec.Struct, frozen=True):
         """Return the targets updated to `backends`.  Raises ValueError for an invalid address."""
         if backends is self.backends:
             return self
-        _, added = ((), backends) if self.canaries else differing(self.backends, backends)
+        # Without canaries so far, only a new backend can be one.
+        added = backends if self.canaries else differing(self.backends, backends)[1]
         if any(backend.canary_share is not None for backend in added):
             canaries = Canaries(
                 tuple(family.of(backend for backend in backends if backend.canary_share)),
@@ -152,9 +163,8 @@ class Targets(msgspec.Struct, frozen=True):
             served = family.of(backend for backend in backends if backend.canary_share != 0)
             return Targets(backends, Members(served), canaries=canaries)
         addresses = self._updated_addresses(backends, family)
-        if len(addresses) < (
-            _MIN_BACKENDS_FOR_SLOTS // 2 if self.slots.places else _MIN_BACKENDS_FOR_SLOTS
-        ):
+        minimum = _MIN_BACKENDS_FOR_SLOTS // 2 if self.slots.places else _MIN_BACKENDS_FOR_SLOTS
+        if len(addresses) < minimum:
             return Targets(backends, addresses)
         known = self.addresses if self.slots.places else Members()
         return Targets(
@@ -165,7 +175,8 @@ class Targets(msgspec.Struct, frozen=True):
         """Return the addresses of `backends`, computed as a difference if there are many."""
         # A difference is only right while each backend has an address of its own.
         if len(backends) >= _MIN_BACKENDS_FOR_SLOTS and len(self.addresses) == len(self.backends):
-            addresses = self.addresses.edited(*map(family.of, differing(self.backends, backends)))
+            removed, added = differing(self.backends, backends)
+            addresses = self.addresses.edited(family.of(removed), family.of(added))
             if len(addresses) == len(backends):
                 return addresses
         return Members(family.of(backends))
@@ -181,7 +192,7 @@ def to_addresses(
     slots: Slots = NO_SLOTS,
     canaries: Canaries | None = None,
 ) -> Chain:
-    """A chain that balances round robin over `addresses`, and keeps ports that are not mapped."""
+    """Return a chain that balances round robin over `addresses`; unmapped ports are kept."""
     mapped = (
         f"{protocol} dport {port} {rule}"
         for protocol, port, target in port_map
@@ -199,7 +210,7 @@ def to_ports(
     *,
     canaries: Canaries | None = None,
 ) -> Chain:
-    """A chain that balances round robin over `addresses`, all on `port`."""
+    """Return a chain that balances round robin over `addresses`, all on `port`."""
     rules = _statements_with_canaries(name, addresses, port, slots, canaries)
     return Chain(name, tuple(f"meta l4proto {protocol} {rule}" for rule in rules))
 
@@ -238,7 +249,8 @@ def _round_robin_statements(
     kind = f"{family_of(first).keyword} addr . port " if port else ""
     round_robin = f"dnat {kind}to numgen inc mod {len(addresses)} map {{ {elements} }}"
     # While the chain is refilled, a lookup in the old rule's map can miss, and the connection would
-    # stay un-translated in conntrack: 37 of 28,022 did without the second rule, none with it.
+    # stay untranslated in conntrack.  That happened to 37 of 28,022 connections without the second
+    # rule, and to none with it.
     return round_robin, _dnat_statement(first, port)
 
 
@@ -246,7 +258,8 @@ def _dnat_statement(address: str, port: int) -> str:
     """Return the statement that translates to one address; port 0 keeps the port."""
     if not port:
         return f"dnat to {address}"
-    return f"dnat to {address if family_of(address) is IPV4 else f'[{address}]'}:{port}"
+    host = address if family_of(address) is IPV4 else f"[{address}]"
+    return f"dnat to {host}:{port}"
 
 
 def ipv4(texts: Iterable[str]) -> list[str]:

@@ -11,7 +11,7 @@ from swarmd.model.networking.port_addresses import Addresses, of_family
 def entry_chains(
     statements: Sequence[str], loopback: str, inside: Collection[Port]
 ) -> Iterator[Chain]:
-    """The base chains that apply `statements` to new connections to the host's addresses.
+    """Yield the base chains that apply `statements` to new connections to the host's addresses.
 
     On `loopback`, the ports of `inside` are left to local programs.
     """
@@ -20,13 +20,13 @@ def entry_chains(
     exemptions = (
         [f"{loopback} meta l4proto . th dport {{ {local_ports} }} accept"] if inside else []
     )
-    # Before the engine's own rules at -100.
+    # These run before the engine's own rules, which have priority -100.
     yield Chain("arriving", rules, hook("nat", "prerouting", -110))
     yield Chain("leaving", (*exemptions, *rules), hook("nat", "output", -110))
 
 
 def unserved(ports: Mapping[int, Addresses], family: Family) -> Iterator[Chain]:
-    """Chains that turn off connection tracking for UDP ports without a backend.
+    """Yield the chains that turn off connection tracking for UDP ports without a backend.
 
     The host refuses datagrams to these ports.  If it tracked them, a client that keeps its socket
     would still be refused when there is a backend again.
@@ -34,10 +34,10 @@ def unserved(ports: Mapping[int, Addresses], family: Family) -> Iterator[Chain]:
     ports_by_match: dict[str, list[int]] = {}
     for number, addresses in sorted(ports.items()):
         listed = ", ".join(of_family(addresses, is_ipv6=family is IPV6)) if addresses else ""
-        if listed or not addresses:
-            ports_by_match.setdefault(
-                listed and f"{family.keyword} daddr {{ {listed} }} ", []
-            ).append(number)
+        if addresses and not listed:
+            continue  # The port is limited to addresses of the other family.
+        match = f"{family.keyword} daddr {{ {listed} }} " if listed else ""
+        ports_by_match.setdefault(match, []).append(number)
     rules = tuple(
         f"fib daddr type local {match}udp dport {{ {port_list(numbers)} }} notrack"
         for match, numbers in ports_by_match.items()

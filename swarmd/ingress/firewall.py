@@ -17,13 +17,14 @@ from swarmd.model.networking.devices import ACCEPT_ROUTED, BRIDGE_PREFIX, RESOLV
 
 #: With `-w`, iptables waits for its lock instead of failing.
 IPTABLES = ("iptables", "-w", "5")
-#: The command whose output is read here.
+#: The command that lists the current rules.
 LIST = (*IPTABLES, "-S")
 
 FORWARD = "SWARMD-FORWARD"
 _DOCKER_USER = "DOCKER-USER"
-#: The nftables names of the table and the chains that contain our rules.
+#: The nftables name of the table that contains our rules.
 _TABLE = "filter"
+#: The chains that contain our rules, as (table, chain).
 _WATCHED_CHAINS = {(_TABLE, chain) for chain in ("INPUT", "FORWARD", _DOCKER_USER, FORWARD)}
 _JUMP = f"-j {FORWARD}"
 _JUMP_TO_USER = f"-j {_DOCKER_USER}"
@@ -42,19 +43,19 @@ _LEGACY_RULE = re.compile(
 
 
 def changes(plane: DataPlane, listed: str) -> list[tuple[str, ...]]:
-    """The commands that turn the `iptables -S` listing into the wanted rules.
+    """Return the commands that turn the `iptables -S` listing into the wanted rules.
 
-    Other programs' rules stay.
+    Other programs' rules are left alone.
     """
     current = _FilterTable(listed)
     return [(*IPTABLES, *line.split()) for line in _diff_commands(plane, current)]
 
 
 def lacks_rules(plane: DataPlane, listed: str) -> bool:
-    """Whether rules of ours are missing, and not just out of place.
+    """Return whether rules of ours are missing, and not just out of place.
 
-    The engine moves its own rules to the top when it starts or creates a network.  Following it is
-    routine, and no repair.
+    The engine moves its own rules to the top when it starts or creates a network.  Reordering ours
+    after that is routine, and is not reported as a repair.
     """
     current = _FilterTable(listed)
     accepts = _forward_rules(plane)
@@ -69,7 +70,7 @@ def lacks_rules(plane: DataPlane, listed: str) -> bool:
 
 
 def is_ours(table: str, chain: str) -> bool:
-    """Whether a change in this chain may affect swarmd's rules or rules that precede them.
+    """Return whether a change in this chain may affect swarmd's rules or rules that precede them.
 
     An empty `chain` means that the table was deleted.  An empty `table` means an unknown place.
     """
@@ -83,7 +84,7 @@ class _FilterTable:
     def __init__(self, listed: str) -> None:
         lines = [line.split(" ", 2) for line in listed.splitlines()]
         self.chains = {words[1] for words in lines if words[0] == "-N"}
-        #: FORWARD drops by default, and the engine has no rules here that open it for its bridges
+        #: whether FORWARD drops by default, and the engine has no rules that open it for bridges
         self.drops_bridged = ["-P", "FORWARD", "DROP"] in lines and "DOCKER" not in self.chains
         self._rules = [(words[1], words[2]) for words in lines if words[0] == "-A" and words[2:]]
 
@@ -192,7 +193,7 @@ def _foreign_rules(rules: Sequence[str]) -> list[str]:
 
 
 def _place_jump(chain: str, position: int | None, current: _FilterTable) -> Iterator[str]:
-    """Yield commands that put our jump after `position` foreign rules; None removes it."""
+    """Yield the commands that put our jump after `position` foreign rules, or remove it if None."""
     rules = current.rules_in(chain)
     wanted = _foreign_rules(rules)
     if position is not None:

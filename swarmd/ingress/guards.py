@@ -1,10 +1,10 @@
 """The host's rules that isolate its networks from one another, from hosts and from outsiders.
 
-Every packet passes the base chains, and each costs as much as several rules.  So a table has one
-for each hook.  Cheap matches come first; interface names are costly.
+Every packet passes the base chains, and each base chain costs as much as several rules.  So a table
+has only one per hook.  Cheap matches come first, because matching interface names is costly.
 
-IPv4's rules are part of `table ip swarmd`.  IPv6's have a table of their own, because some kernels
-refuse it and must still get the other.
+The IPv4 rules are part of `table ip swarmd`.  The IPv6 rules have a table of their own, because
+some kernels refuse them and must still get the IPv4 rules.
 """
 
 from collections.abc import Collection, Iterator
@@ -35,23 +35,31 @@ _VNI = "@th,96,24"
 
 
 def ipv4_guards(plane: DataPlane, left: Collection[int], nodes: NodeSets) -> Iterator[Chain | Set]:
-    """The guards for IPv4.  `left` has the VXLAN ids of removed networks that still have a bridge."""
+    """Yield the guards for IPv4.
+
+    `left` has the VXLAN ids of removed networks that still have a bridge.
+    """
     yield Set("data_paths", "type ipv4_addr", nodes.data_paths)
     yield from _input_chains(plane, left, IPV4)
     # From outside the overlays, only published ports are reachable.
     inward = f"iifname != {_OVERLAY} oifname {_OVERLAY}"
-    # The engine may leave these open to all, other networks of the swarm too (`dataplane.overlay.quirks`).
-    opened = [n.vni for n in plane.networks if n.is_ingress or not (n.is_internal or n.segments)]
+    # The engine may leave these networks open to everyone, including the swarm's other networks
+    # (`dataplane.overlay.quirks`).
+    open_vnis = [
+        network.vni
+        for network in plane.networks
+        if network.is_ingress or not (network.is_internal or network.segments)
+    ]
     rules = (
-        # A neighbour can route packets for 127.0.0.1 here.  NAT, the engine's too, would hide that.
-        # Under WSL, `loopback0` is the loopback of Windows.
+        # A neighbour can route packets for 127.0.0.1 to this host, and NAT (also the engine's)
+        # would hide that.  Under WSL, `loopback0` is the loopback of Windows.
         'ct original ip daddr 127.0.0.0/8 iifname != "loopback0" drop',
         # With its host's address, a container could win the election for the floating address.
         f"ip protocol {VRRP_PROTOCOL} jump guard_vrrp",
         *_internal_network_rules(plane),
         f"{inward} ct status dnat accept",
         f"{inward} ct state new drop",
-        *map(_replies_only_rule, (*opened, *left)),
+        *map(_replies_only_rule, (*open_vnis, *left)),
     )
     yield from _forward_chains(plane, left, IPV4, rules)
     yield Chain("guard_vrrp", _DROP_LEAVING)
@@ -60,18 +68,21 @@ def ipv4_guards(plane: DataPlane, left: Collection[int], nodes: NodeSets) -> Ite
     for network in plane.networks:
         if network.is_internal and (subnets := ipv4(network.subnets)):
             subnets = [segment.subnets[0] for segment in network.segments] or subnets
-            inside = f'"{bridge_name(network.vni)}"'
-            arriving.append(f"iifname {inside} ip daddr != {{ {', '.join(subnets)} }} drop")
+            bridge = f'"{bridge_name(network.vni)}"'
+            arriving.append(f"iifname {bridge} ip daddr != {{ {', '.join(subnets)} }} drop")
     yield Chain("guard_loopback", tuple(arriving), hook("filter", "prerouting", -300))
 
 
 def ipv6_guards(plane: DataPlane, left: Collection[int], nodes: NodeSets | None = None) -> Table:
-    """The guards for IPv6.  Networks without IPv6 need them too: a container can make such packets."""
+    """Return the table of guards for IPv6.
+
+    Networks without IPv6 need them too, because a container can still send IPv6 packets.
+    """
     table = Table(f"ip6 {TABLE}_guards")
     if not (plane.networks or left):
         return table
-    closed = (*(network.vni for network in plane.networks if not network.segments), *left)
-    rules = (*_internal_network_rules(plane), *map(_replies_only_rule, closed))
+    closed_vnis = (*(network.vni for network in plane.networks if not network.segments), *left)
+    rules = (*_internal_network_rules(plane), *map(_replies_only_rule, closed_vnis))
     arriving = Chain(
         "guard_source", (_drop_forged_vxlan(plane, left),), hook("filter", "prerouting", -300)
     )
@@ -87,7 +98,7 @@ def ipv6_guards(plane: DataPlane, left: Collection[int], nodes: NodeSets | None 
 
 
 def from_nodes() -> Chain:
-    """The bridge table's chain that marks what other nodes send to this host.
+    """Return the bridge table's chain that marks what other nodes send to this host.
 
     Later hooks see only the bridge, and a source address is no proof.  With br_netfilter, IP's
     prerouting hook has run already, and its mark for answers to outside clients must stay.
@@ -119,8 +130,9 @@ def _input_chains(
     # Frames of our networks come from other nodes only.  WireGuard has verified its own senders.
     senders = [f'iifname "{TUNNEL}" accept'] if family is IPV6 else []
     senders.append('iifname "lo" drop')
-    drop_unknown = f"{family.keyword} saddr != @data_paths drop"
-    yield Chain("guard_sender", (*senders, *([drop_unknown] if plane.nodes else [])))
+    if plane.nodes:
+        senders.append(f"{family.keyword} saddr != @data_paths drop")
+    yield Chain("guard_sender", tuple(senders))
 
     # A task reaches its own host, as in Docker, unless its network is internal.
     internal = [bridge_name(network.vni) for network in plane.networks if network.is_internal]
@@ -181,11 +193,12 @@ def _replies_only_rule(vni: int) -> str:
 
 
 def _per_bridge_chains(plane: DataPlane, family: Family) -> Iterator[Chain | Set]:
-    """A chain for what is forwarded into each network, and the map to them.
+    """Yield a chain for the traffic forwarded into each network, and the map to these chains.
 
-    It accepts traffic inside the network, so that costs the same with any number of networks.  It
-    drops packets from elsewhere that claim to belong to such a connection: with br_netfilter the host
-    tracks these, and would accept them as established.  Only answers of the mesh may do that.
+    Each chain accepts traffic inside its network, so that costs the same with any number of
+    networks.  It drops packets from elsewhere that claim to belong to such a connection, because
+    with br_netfilter the host tracks these connections, and would accept the packets as
+    established.  Only the mesh's answers are exempt.
     """
     jumps = []
     ip = family.keyword
@@ -204,4 +217,6 @@ def _per_bridge_chains(plane: DataPlane, family: Family) -> Iterator[Chain | Set
 
 def _vni_set(plane: DataPlane, removed: Collection[int]) -> str:
     """Return the VXLAN ids of current and removed networks as an nftables set literal."""
-    return f"{{ {', '.join(map(str, (*(network.vni for network in plane.networks), *removed)))} }}"
+    current = (network.vni for network in plane.networks)
+    elements = ", ".join(map(str, (*current, *removed)))
+    return f"{{ {elements} }}"

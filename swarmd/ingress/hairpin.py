@@ -1,9 +1,10 @@
 """Turns on hairpin mode for containers' ports on the ingress bridge.
 
-A task may ask for a published port of its own node and be answered by itself.  With
-`bridge-nf-call-iptables` the translation happens while the frame is still in the bridge, which then
-forwards it to the port that it came from, and drops it unless that port is a hairpin.  (A client
-sends again, meets another backend and only loses a second; with a single replica nobody answers.)
+A task may connect to a published port of its own node, and be chosen as the backend itself.  With
+`bridge-nf-call-iptables`, the translation happens while the frame is still in the bridge.  The
+bridge must then forward the frame to the port that it came from, and drops it unless that port is
+in hairpin mode.  Without that mode, a client retries, reaches another backend and loses a second,
+but a service with a single replica does not answer at all.
 """
 
 from collections.abc import Mapping

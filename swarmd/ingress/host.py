@@ -47,10 +47,12 @@ log = logging.getLogger(__name__)
 
 
 def _bridge_vnis(links: Iterable[Link]) -> frozenset[int]:
-    """The VXLAN ids of swarmd's bridges."""
+    """Return the VXLAN ids of swarmd's bridges."""
     names = (link.name for link in links if link.kind == "bridge")
-    numbers = (n.removeprefix(BRIDGE_PREFIX) for n in names if n.startswith(BRIDGE_PREFIX))
-    return frozenset(int(n) for n in numbers if n.isdecimal() and int(n) < VNIS.stop)
+    suffixes = (
+        name.removeprefix(BRIDGE_PREFIX) for name in names if name.startswith(BRIDGE_PREFIX)
+    )
+    return frozenset(int(text) for text in suffixes if text.isdecimal() and int(text) < VNIS.stop)
 
 
 class _Rules(msgspec.Struct, frozen=True):
@@ -61,7 +63,7 @@ class _Rules(msgspec.Struct, frozen=True):
     ways: Reachability | None = None
     #: conntrack zone for UDP flows whose backend was removed
     zone: int = 0
-    #: becomes `HostMesh.guarded`
+    #: the VXLAN ids of the networks that these tables guard; see `HostMesh.guarded`
     guarded: frozenset[int] = frozenset()
 
 
@@ -73,9 +75,9 @@ class HostMesh:
         self._reservations = Reservations(kernel)
         #: the published ports of the last plane
         self.ports = NO_PORTS
-        #: how many of them that plane has changed
-        self._changed_ports = 0
-        #: address → the counter of the service whose backend it is, or was last
+        #: how many published ports the last plane changed
+        self._changed_port_count = 0
+        #: backend address → the name of the connection counter of its current or last service
         self._counters: dict[str, str] = {}
         #: ports that other programs use
         self.taken = NONE_TAKEN
@@ -83,7 +85,7 @@ class HostMesh:
         self._routed_plane: DataPlane | None = None
         #: the plane whose routes a check should find; an empty one if unknown
         self._expected_plane = DataPlane()
-        #: None = the table of an earlier run has not been read yet
+        #: builds the tables; None until the table of an earlier run has been read
         self._tables: HostRules | None = None
         self._recent_clients = RecentClients()
         self._lingering_udp = Outlasting()
@@ -93,13 +95,14 @@ class HostMesh:
         self._ipv6_writer = TableWriter(kernel)
         self._router = OverlayRouter(kernel, IPV4)
         self._ipv6_router = OverlayRouter(kernel, IPV6)
-        #: containers that the host's programs reach, and those of them that have no routes yet
+        #: the containers that the host's programs must be able to reach
         self._direct: set[TaskID] = set()
+        #: the containers that were added to `_direct` since the routes were last written
         self._unrouted: set[TaskID] = set()
         self._keeps_half_closed = False
         #: why the IPv6 guards are missing; empty if they are not
         self._ipv6_problem = ""
-        #: VXLAN ids of the last plane's networks; None = there was none yet
+        #: the VXLAN ids of the last plane's networks; None before the first plane
         self._vnis: frozenset[int] | None = None
         #: VXLAN ids of removed networks whose bridges still exist
         self._removed_vnis: frozenset[int] = frozenset()
@@ -107,10 +110,11 @@ class HostMesh:
         self.guarded: frozenset[int] = frozenset()
         #: False once a failure of iptables was logged, so that not every check repeats it
         self._has_iptables = True
-        #: the plane of the firewall's last check, and whether that check found nothing to change
+        #: the plane for which the firewall was last checked
         self._firewall_plane = DataPlane()
+        #: whether that check found nothing to change
         self.is_firewall_right = False
-        #: what a check found missing or changed, of what was written before and is still wanted
+        #: descriptions of what a check had to restore after another program changed it
         self.mended: list[str] = []
 
     @property
@@ -139,11 +143,14 @@ class HostMesh:
         return self._rules
 
     def can_have_more(self) -> bool:
-        """Whether a published port that another program used is free now."""
+        """Return whether a published port that another program used is free now."""
         return self._reservations.can_have_more()
 
     def route_directly(self, task_ids: Collection[TaskID]) -> bool:
-        """See `MeshLoop.route_directly`.  Return whether their routes need a full check."""
+        """Set the containers to route to, and return whether a full check must add routes.
+
+        See `MeshLoop.route_directly`.
+        """
         added = set(task_ids) - self._direct
         self._direct = set(task_ids)
         self._unrouted = self._unrouted | added
@@ -161,7 +168,7 @@ class HostMesh:
             self._ipv6_router.forget()
 
     async def write(self, plane: DataPlane, now: Seconds) -> bool:
-        """Write the routes and rules for `plane`; False if the ingress bridge is not ready.
+        """Write the routes and rules for `plane`; return False if the ingress bridge is not ready.
 
         Raises OSError.
         """
@@ -181,11 +188,11 @@ class HostMesh:
             self._tables.of(self.ports, self.taken, self._removed_vnis), udp_backends, zone, guarded
         )
         await self.pause()
-        known = self._routed_plane
+        routed_plane = self._routed_plane
         self._routed_plane = None
-        if known is None:
+        if routed_plane is None:
             return await self._write_all(plane, rules)
-        work = moved_work(known, plane)
+        work = moved_work(routed_plane, plane)
         await self._kernel.ip(work.before)
         await self._write_rules(rules)
         await self._kernel.ip(work.after)
@@ -215,6 +222,7 @@ class HostMesh:
             by_counter.setdefault(self._counters.pop(address, ""), []).append(address)
         tables = self._rules.tables
         self._recent_clients.keep_only(tables[0].counters if tables else ())
+        # A backend without a known counter may have had connections.
         used = by_counter.pop("", [])
         for name, addresses in by_counter.items():
             if self._recent_clients.is_used(name, await self._kernel.counter(TABLE, name), now):
@@ -257,14 +265,14 @@ class HostMesh:
 
     async def pause(self) -> None:
         """Let the other loops run, if the last plane has changed many ports."""
-        await pause_after(self._changed_ports)
+        await pause_after(self._changed_port_count)
 
     async def _update_ports(self, plane: DataPlane) -> None:
         """Update the published ports, and note which service's counter each new backend has."""
         before = self.ports.ways
         derived = self.ports.derive(plane)
         changed = changed_keys(before, derived.values)
-        self._changed_ports = len(changed)
+        self._changed_port_count = len(changed)
         await self.pause()
         self.ports = self.ports.having(derived, changed)
         await self.pause()
@@ -311,7 +319,7 @@ class HostMesh:
         return True
 
     async def _route_overlays(self, plane: DataPlane) -> None:
-        """Keep the overlays out of the main routing table.  A failure for IPv6 becomes a warning."""
+        """Keep the overlays out of the main routing table.  An IPv6 failure becomes a warning."""
         links = await self._kernel.list_links()
         direct = self._direct | self._unrouted
         self._unrouted = set()

@@ -20,7 +20,7 @@ async def listed_tables(
         texts = [await list_table(kernel, f"{family} {TABLE}", pid=pid) for family in families]
         if not with_flows:
             return "\n".join(texts)
-        # Without the elements: sockets come and go there all the time.
+        # List the flow tables without their elements, which change with every socket.
         listed_families = (IPV4, IPV6) if pid and IPV6.keyword in families else (IPV4,)
         for family in listed_families:
             if flows := await list_table(kernel, flows_table(family), "--terse", pid=pid):

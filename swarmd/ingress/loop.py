@@ -61,9 +61,9 @@ class MeshLoop:
         self._converged_plane: DataPlane | None = None
         self._bell = Bell()
         self._settled = Settled()
-        #: whether a full check was requested, and when the next periodic one is due, on the loop's
-        #: clock
+        #: whether a full check was requested
         self._is_full_check_due = True
+        #: when the next periodic full check is due, on the event loop's clock
         self._full_check_at: Seconds = 0.0
         self._has_new_ports = False
 
@@ -74,7 +74,7 @@ class MeshLoop:
 
     @property
     def port_warnings(self) -> tuple[str, ...]:
-        """Those of the warnings that concern IPv4 clients."""
+        """The warnings about ports that other programs use on IPv4 addresses."""
         return self._host.port_warnings
 
     def follow(self, plane: DataPlane) -> None:
@@ -107,14 +107,17 @@ class MeshLoop:
         await self._settled.wait()
 
     async def guarded(self) -> frozenset[int]:
-        """The VXLAN ids of the networks whose guards are in the kernel.  Waits briefly for new ones."""
+        """Return the VXLAN ids of the networks whose guards are in the kernel.
+
+        This waits up to GUARDS_S for the newest plane to be written.
+        """
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(GUARDS_S):
                 await self.settled()
         return self._host.guarded
 
     async def connection_counts(self) -> dict[ServiceID, int]:
-        """How many connections have entered through each service's published ports on this node.
+        """Return the number of connections to each service's published ports on this node.
 
         A UDP flow counts as one connection.  A port without backends counts none, unless it wakes its
         service.  The totals survive restarts of swarmd, but restart at zero if the table is deleted.
@@ -139,9 +142,10 @@ class MeshLoop:
         `backends` has the network of each address.  Call after `settled`.
         """
         ingress = self._plane and self._plane.ingress
-        if addresses := ipv4(
-            a for a, network in backends.items() if ingress and network == ingress.id
-        ):
+        addresses = ipv4(
+            address for address, network in backends.items() if ingress and network == ingress.id
+        )
+        if addresses:
             try:
                 await self._host.forget_closed(addresses, asyncio.get_running_loop().time())
             except OSError as error:
@@ -163,29 +167,29 @@ class MeshLoop:
                 else:
                     is_full_check = self._is_full_check_due
                     self._is_full_check_due = False
-                    began = loop.time()
-                    is_costly = self._has_new_ports
-                    is_full_check = is_full_check or began >= self._full_check_at
+                    began_at = loop.time()
+                    has_new_ports = self._has_new_ports
+                    is_full_check = is_full_check or began_at >= self._full_check_at
                     if await self._reconcile(self._plane, is_full_check=is_full_check):
                         if is_full_check:
                             now = loop.time()
-                            self._full_check_at = now + self._pace.pause_after(now - began)
+                            self._full_check_at = now + self._pace.pause_after(now - began_at)
                         pause_s = max(0.0, self._full_check_at - loop.time())
                     else:
                         self._is_full_check_due = True
                         pause_s = AGAIN_S
-                    if is_full_check or is_costly:
-                        await asyncio.sleep(min(loop.time() - began, REST_S))
+                    if is_full_check or has_new_ports:
+                        await asyncio.sleep(min(loop.time() - began_at, REST_S))
         finally:
             self._host.release_ports()
 
     async def _wait_for_work(self, pause_s: Seconds | None) -> None:
         """Wait for a change, the end of the pause, or another program to free a published port."""
         while self._host.lacks_ports and pause_s:
-            step = min(pause_s, FREED_S)
-            if await self._bell.wait(step) or self._host.can_have_more():
+            step_s = min(pause_s, FREED_S)
+            if await self._bell.wait(step_s) or self._host.can_have_more():
                 return
-            pause_s -= step
+            pause_s -= step_s
         await self._bell.wait(pause_s)
 
     async def _reconcile(self, plane: DataPlane, *, is_full_check: bool) -> bool:
@@ -194,7 +198,7 @@ class MeshLoop:
         has_new_ports = self._has_new_ports
         self._has_new_ports = False
         converged = self._converged_plane
-        is_known = converged is not None and _has_same_mesh(converged, plane)
+        is_same_mesh = converged is not None and _has_same_mesh(converged, plane)
         self._converged_plane = None
         self._host.mended = []
         if converged is None:
@@ -203,8 +207,9 @@ class MeshLoop:
             is_touched = is_full_check and bool(await self._kernel.touched((0,)))
             if is_full_check:
                 self._host.forget(rules_too=is_touched)
-            # The listings before and after show another program's change only if we make none.
-            listed = await self._list_rules() if is_touched and is_known else None
+            # Comparing the listings before and after the write reveals another program's change
+            # only if the wanted rules have stayed the same.
+            listed = await self._list_rules() if is_touched and is_same_mesh else None
             rules = self._host.rules
             is_complete = await self._host.write(plane, asyncio.get_running_loop().time())
             self._settled.end(generation)
@@ -217,7 +222,8 @@ class MeshLoop:
             elif has_new_ports:
                 await self._host.make_hairpins(plane)
             await self._host.forget_stale_flows()
-            # The wanted rules also change when a bridge goes, a program frees a port, or UDP flows expire.
+            # The wanted rules can change without a new plane: when a bridge is deleted, a program
+            # frees a port, or UDP flows expire.
             if (
                 listed is not None
                 and rules == self._host.rules
@@ -249,21 +255,26 @@ def _has_same_mesh(old: DataPlane, new: DataPlane) -> bool:
 
 
 def _published_services(plane: DataPlane) -> list[tuple[object, ...]]:
-    """The id, the ports and the backends in the ingress network of each service with ports."""
+    """Return the id, the ports and the ingress backends of each service that publishes ports."""
     if (ingress := plane.ingress) is None:
         return []
-    parts = ((s, s.in_network(ingress.id)) for s in plane.services if s.ports)
+    parts = (
+        (service, service.in_network(ingress.id)) for service in plane.services if service.ports
+    )
     return [(service.id, service.ports, part.backends if part else ()) for service, part in parts]
 
 
 def _mesh_inputs(plane: DataPlane) -> tuple[object, ...]:
     """Return the parts of a plane, other than its services, that the mesh depends on."""
-    networks = [(n.id, n.vni, n.subnets, n.node_addresses(plane.node_id)) for n in plane.networks]
+    networks = [
+        (network.id, network.vni, network.subnets, network.node_addresses(plane.node_id))
+        for network in plane.networks
+    ]
     return plane.node_id, plane.nodes, networks, plane.ingress, plane.vxlan_port
 
 
 async def leave(kernel: Kernel) -> None:
-    """Remove the mesh from this node: what carries our name, mark, preference or protocol.
+    """Remove the mesh from this node: everything with our name, mark, preference or protocol.
 
     Networks that still exist keep their guards, so remove them first.  Raises OSError if the kernel
     refuses.

@@ -1,8 +1,9 @@
 """The numbers and names that identify the mesh's kernel objects.
 
-Marks: the upper 8 bits are ours, the lower 24 name the node that a client came through: the last
-three bytes of that node's ingress address.  They follow from the address, so a connection that was
-marked before a change of the cluster finds its way back after it.
+In a mark, the upper 8 bits identify swarmd.  The lower 24 bits name the node that a client came
+through, and are the last three bytes of that node's ingress address.  Since they depend only on
+that address, a connection that was marked before a change of the cluster still finds its way back
+after it.
 """
 
 import ipaddress
@@ -13,16 +14,18 @@ from swarmd.model.networking import devices
 TABLE = "swarmd"
 #: Name of the tables that mark packets for the overlays' routes (`overlay_routes`).
 ROUTING_TABLE_NAME = f"{TABLE}_routing"
-#: Followed by a service's id, it names the counter of new connections to its published ports
-#: or, in a container, to its virtual addresses.
+#: This prefix and a service's id name the counter of new connections to the service's published
+#: ports or, in a container, to its virtual addresses.
 COUNTER_PREFIX = "connections_"
-#: The same for all packets that clients send to the service; in containers only.
+#: The prefix of the counter of all packets that clients send to a service; only containers have it.
 PACKETS_PREFIX = "packets_"
 #: The counter of a container's UDP flows to virtual addresses.
 UDP_COUNTER = "udp_flows"
+#: The upper bits of the marks that name a node (`node_mark`).
 MARK = 0x5D00_0000
 MARK_MASK = 0xFF00_0000
-#: A VIP without backends: the nat chain, which may not reject, marks; the filter chain answers.
+#: Marks packets to a VIP without backends.  A NAT chain may not reject a packet, so it sets this
+#: mark, and a filter chain rejects it.
 REFUSED = MARK | 0x00FF_FFFF
 #: Marks datagrams of a flow that was moved off a removed backend (`udp_flows`).
 LED_ON = 0x5E00_0000
@@ -34,15 +37,19 @@ FROM_OUTSIDE = 0x5100_0000
 #: Marks the tasks' answers to such a client.
 TO_OUTSIDE = 0x5900_0000
 
-#: `ip rule` preference and table of answers that go back to the node they came through.
+#: The preference of the `ip rule` for answers that go back to the node that they came through.
 RULE_PREFERENCE = 520
+#: The routing table that this rule selects.
 ROUTE_TABLE = 5200
-#: Routing tables: of the overlays' subnets and tasks, and of containers that all programs reach.
+#: The routing table of the overlays' subnets and tasks.
 OVERLAY_TABLE = 5201
+#: The routing table of the containers that all programs of the host can reach.
 DIRECT_TABLE = 5202
-#: `protocol` of our routing rules.  systemd-networkd deletes those of any other when it restarts.
+#: The `protocol` of our routing rules.  When systemd-networkd restarts, it deletes the rules of any
+#: other protocol.
 RULE_PROTOCOL = "kernel"
-#: `proto` of our routes: a number that no routing daemon has (rtnetlink.h, rt_protos); 186 is BGP's.
+#: The `proto` of our routes: a number that no routing daemon uses (rtnetlink.h, rt_protos).  For
+#: example, 186 would be BGP's.
 ROUTE_PROTOCOL = 93
 
 #: A neighbour that does not exist: answers leave towards it, and the bridge's output chain puts the
@@ -50,8 +57,8 @@ ROUTE_PROTOCOL = 93
 BACK_ADDRESS = "169.254.186.1"
 BACK_MAC = "02:42:00:00:00:fe"
 
-#: IPv6 clients are redirected to this port (`ingress.ipv6_relay.main`), at an address whose last two bytes are the
-#: published port.  These addresses are local, but on no interface.
+#: IPv6 clients are redirected to this port (`ingress.ipv6_relay.main`), at an address whose last
+#: two bytes are the published port.  These addresses are local, but on no interface.
 RELAY_PORT = devices.RELAY_PORT
 _RELAY_PREFIX = "fd73:7761:7236::"
 RELAY_NET = f"{_RELAY_PREFIX}/112"
@@ -60,21 +67,21 @@ RELAY_ENTRY = "127.93.0.1"
 
 
 def node_mark(ingress_address: str) -> int:
-    """The mark of connections that came through the node with this ingress address."""
+    """Return the mark of connections that came through the node with this ingress address."""
     return MARK | int(ipaddress.IPv4Address(ingress_address)) & 0x00FF_FFFF
 
 
 def node_zone(mark: int) -> int:
-    """The conntrack zone of connections that came through the node with this mark; never 0."""
+    """Return the conntrack zone of connections that came through the node with this mark; never 0."""
     return mark & 0xFFFF or 0xFFFF
 
 
 def relay_address(port: int) -> str:
-    """The relay's IPv6 address for this published port."""
+    """Return the relay's IPv6 address for this published port."""
     return _RELAY_PREFIX + (f"{port:x}" if port else "")
 
 
 def relayed_port(address: str | bytes) -> int:
-    """The published port that a relay address encodes; 0 for any other address."""
+    """Return the published port that a relay address encodes, or 0 for any other address."""
     packed = ipaddress.IPv6Address(address)
     return int(packed) & 0xFFFF if packed in ipaddress.IPv6Network(RELAY_NET) else 0

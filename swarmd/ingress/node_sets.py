@@ -22,23 +22,26 @@ _EMPTY: Members[str] = Members()
 class NodeSets(msgspec.Struct, frozen=True):
     """The elements of each set."""
 
-    #: the addresses from which nodes send VXLAN
+    #: the IPv4 addresses from which nodes send VXLAN
     data_paths: Members[str] = _EMPTY
+    #: the IPv6 addresses from which nodes send VXLAN
     data_paths6: Members[str] = _EMPTY
     #: all IPv4 addresses from which nodes may connect
     hosts: Members[str] = _EMPTY
-    #: by the MAC address of each other node's ingress bridge: the mark and zone of what comes through it
+    #: the MAC address of each other node's ingress bridge → the mark of connections through it
     marks: Members[str] = _EMPTY
+    #: the same MAC addresses → the conntrack zone of those connections
     zones: Members[str] = _EMPTY
-    #: these MAC addresses by their marks
+    #: the reverse of `marks`
     macs: Members[str] = _EMPTY
     #: the subnets of cluster networks in which a node's own address lies
     overlapped: Members[str] = _EMPTY
 
     def following(self, before: DataPlane, plane: DataPlane) -> "NodeSets | None":
-        """The sets of `plane`, given those of `before`; None unless they only gain elements.
+        """Return the sets of `plane`, updated from these sets of `before`.
 
-        Nodes may share an address, so one node's loss of it says nothing about the set.
+        Returns None if the sets must be rebuilt, as when a node loses an element.  Nodes may share
+        an address, so another node may still need that element.
         """
         if (planes := narrowed(before, plane)) is None:
             return None
@@ -52,13 +55,13 @@ class NodeSets(msgspec.Struct, frozen=True):
 
 
 def node_sets(plane: DataPlane) -> NodeSets:
-    """The sets for all nodes of a plane."""
+    """Return the sets for all nodes of a plane."""
     paths = [node.data_path for node in plane.nodes]
     own = ipv4([*paths, *(address for node in plane.nodes for address in node.addresses)])
     # A host drops what comes from its own address, so its tasks would not get its connections.
     others = ipv4(address for node in plane.nodes for address in node.other_addresses)
     bridges = list(_remote_bridges(plane))
-    numbers = sorted(int(ipaddress.IPv4Address(address)) for address in set(own))
+    sorted_addresses = sorted(int(ipaddress.IPv4Address(address)) for address in set(own))
     subnets = (subnet for network in plane.networks for subnet in ipv4(network.subnets))
     return NodeSets(
         data_paths=Members(IPV4.among(paths)),
@@ -67,7 +70,7 @@ def node_sets(plane: DataPlane) -> NodeSets:
         marks=Members(f"{mac} : {mark:#x}" for mac, mark in bridges),
         zones=Members(f"{mac} : {node_zone(mark)}" for mac, mark in bridges),
         macs=Members(f"{mark:#x} : {mac}" for mac, mark in bridges),
-        overlapped=Members(subnet for subnet in subnets if _contains_any(subnet, numbers)),
+        overlapped=Members(subnet for subnet in subnets if _contains_any(subnet, sorted_addresses)),
     )
 
 

@@ -1,4 +1,4 @@
-"""Writes what `overlay_routes` plans.  It follows the bridges that exist, not a data plane."""
+"""Writes the routes that `overlay_routes` plans, for the bridges that exist on the host."""
 
 import contextlib
 import logging
@@ -52,7 +52,9 @@ class OverlayRouter:
             await self._mark_connections(subnet)
         await self._ip(work.removals)
         before = self._written
-        self._written = [(b.link_index, b.address, b.is_up) for b in bridges], addresses
+        bridge_states = [(bridge.link_index, bridge.address, bridge.is_up) for bridge in bridges]
+        self._written = (bridge_states, addresses)
+        # Additions for an unchanged input mean that another program deleted something.
         return before == self._written and bool(work.additions)
 
     async def _ip(self, lines: Sequence[str]) -> None:
@@ -65,7 +67,8 @@ class OverlayRouter:
         """Mark the connections that are older than the bridge, such as the ssh of `swarm init`."""
         mark = f"{FROM_OUTSIDE:#x}/{FROM_OUTSIDE:#x}"
         update = ("conntrack", "-U", "-f", self._family.name, "-s", subnet, "--mark", mark)
-        # It fails if there are none.  Without the program, a client's next packet sets the mark.
+        # The command fails if there is no such connection.  If conntrack is not installed, a
+        # client's next packet sets the mark.
         with contextlib.suppress(FileNotFoundError):
             await self._kernel.run(*update)
 
@@ -88,13 +91,22 @@ async def separate_unused_overlays(kernel: Kernel) -> None:
 def _direct_addresses(
     plane: DataPlane, task_ids: Collection[TaskID], routes: Sequence[Route]
 ) -> set[str]:
-    """The local addresses of these containers.
+    """Return the addresses of those containers of this node that need a direct route.
 
-    A daemon that has just started does not know all its containers yet.  So those that have a route
-    count too, and those that the leader lists as standalone.
+    These are the containers in `task_ids`.  A daemon that has just started does not know all its
+    containers yet, so two more kinds count: those that already have a route, and those that the
+    leader lists as standalone.
     """
-    parts = (part for s in plane.services if s.name == s.id for part in s.networks)
-    task_ids = {*task_ids, *(backend.task_id for part in parts for backend in part.backends)}
+    standalone_parts = (
+        part
+        for service in plane.services
+        if service.name == service.id
+        for part in service.networks
+    )
+    task_ids = {
+        *task_ids,
+        *(backend.task_id for part in standalone_parts for backend in part.backends),
+    }
     routed = {route.destination for route in routes if route.table == DIRECT_TABLE}
     if not (task_ids or routed):
         return set()

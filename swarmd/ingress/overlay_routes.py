@@ -1,16 +1,19 @@
-"""Keeps the overlays' subnets out of the host's main routing table.  Pure.
+"""Plans the routes that keep the overlays' subnets out of the host's main routing table.
 
 The same addresses may be in use behind the host's router.  So the route of each bridge moves to a
 table of its own, and routing rules lead only these packets there:
 
 - those that NAT sends to a task, and answers to connections that came from an overlay;
 - those that other nodes send, and those between the segments of an overlay;
-- those of a socket with the node's address in an overlay, as HAProxy's, or with the mark `TO_OVERLAY`;
-- connections to tasks of an HAProxy that version 0.4.0 or earlier started, which has no such address;
+- those of a socket that has the mark `TO_OVERLAY`, or is bound to the node's address in an overlay,
+  as HAProxy's sockets are;
+- connections to tasks from an HAProxy that version 0.4.0 or earlier started, which does not bind
+  such an address;
 - connections to containers that may publish ports through the engine, whose `docker-proxy` is an
   ordinary program of the host.
 
-An address does not tell a task from an outside client, so that client's connection gets a mark.
+An outside client may have the same address as a task, so its connection gets a mark to tell them
+apart.
 """
 
 import ipaddress
@@ -46,7 +49,7 @@ _NOBODY = 65534
 _NO_SOURCE = str(ipaddress.IPv4Address(0))
 #: Leaves room for two rules between this one and the kernel's at 0, as wg-quick needs.
 _LOWEST_PREFERENCE = 3
-#: After the tables `main` and `default`.
+#: A preference after those of the tables `main` and `default`.
 _LAST_PREFERENCE = 32_800
 
 
@@ -62,16 +65,20 @@ class Bridge(NamedTuple):
 
 
 class Work(msgspec.Struct, frozen=True):
-    """`ip` lines.  The additions change no packet's path until the removals have run."""
+    """The planned `ip` lines.
+
+    The additions change no packet's path until the removals have run.
+    """
 
     additions: tuple[str, ...]
     removals: tuple[str, ...]
-    #: subnets that leave the main table while only outsiders can have connections from them
+    #: subnets that are removed from the main table while their bridge has no containers, so that
+    #: any existing connection from them is an outside client's
     unused_subnets: tuple[str, ...]
 
 
 def list_bridges(links: Sequence[Link], family: Family) -> list[Bridge]:
-    """The overlays' bridges that have an address in this family."""
+    """Return the overlays' bridges that have an address in this family."""
     used = {link.master for link in links if link.vxlan is None}
     return [
         Bridge(link.name, link.index, str(own.ip), str(own.network), link.is_up, link.name in used)
@@ -83,7 +90,7 @@ def list_bridges(links: Sequence[Link], family: Family) -> list[Bridge]:
 
 
 def has_old_routes(routes: Iterable[Route]) -> bool:
-    """Whether the main table has the routes to tasks that versions up to 0.4 wrote there."""
+    """Return whether the main table has the routes to tasks that versions up to 0.4 wrote there."""
     return any(
         (route.table, route.protocol) == (MAIN_TABLE, ROUTE_PROTOCOL) and _is_overlay(route.device)
         for route in routes
@@ -91,12 +98,13 @@ def has_old_routes(routes: Iterable[Route]) -> bool:
 
 
 def build_table(bridges: Collection[Bridge], family: Family) -> Table:
-    """The nftables table that marks packets for the routing rules; empty without bridges."""
+    """Return the nftables table that marks packets for the routing rules; empty without bridges."""
     table = Table(f"{family.keyword} {ROUTING_TABLE_NAME}")
     ip = family.keyword
     if not bridges:
         return table
-    # Not a set within the rules: that is empty for a moment when they are written, as at each start.
+    # Use a named set.  An anonymous set is empty for a moment whenever its rule is rewritten, which
+    # happens at each start.
     declaration = f"type {family.name}_addr; flags interval"
     subnet_set = Set("subnets", declaration, _list_outer_subnets(bridges))
     subnets = f"@{subnet_set.name}"
@@ -118,7 +126,7 @@ def build_table(bridges: Collection[Bridge], family: Family) -> Table:
     if family is not IPV4:
         # firewalld checks the reverse path of IPv6 packets, with their marks.
         arriving.insert(0, f"{ip} saddr {subnets} meta mark 0 iifname {_OVERLAY} {to_overlay}")
-    # Both after NAT.
+    # Both base chains run after NAT.
     chains = [
         Chain("arriving", tuple(arriving), hook("filter", "prerouting", -90)),
         Chain("leaving", (f"{ip} daddr {subnets} jump choose",), hook("route", "output", -90)),
@@ -130,7 +138,10 @@ def build_table(bridges: Collection[Bridge], family: Family) -> Table:
 
 
 def _list_outer_subnets(bridges: Iterable[Bridge]) -> frozenset[str]:
-    """The subnets that no other one contains, as nft lists them.  It refuses overlaps in a set."""
+    """Return the subnets that no other one contains, in nft's notation.
+
+    nft refuses overlapping elements in a set.
+    """
     outer: list[ipaddress.IPv4Network | ipaddress.IPv6Network] = []
     for subnet in sorted(ipaddress.ip_network(bridge.subnet) for bridge in bridges):
         if not (outer and subnet.network_address in outer[-1]):
@@ -139,10 +150,12 @@ def _list_outer_subnets(bridges: Iterable[Bridge]) -> frozenset[str]:
 
 
 def _source_nat_chain(outsider: str) -> Chain:
+    """Return the chain that chooses the source address of the clients that `outsider` matches."""
     rules = (
         # A task would look for this client in its own network.
         f"{outsider} oifname {_OVERLAY} masquerade",
-        # The engine would take it for a task, and hide it from plain containers.
+        # The engine would mistake this client for a task, and masquerade it towards plain
+        # containers.
         *(
             f"{outsider} ct status dnat oifname {bridge} snat to ip saddr"
             for bridge in ('"docker0"', '"br-*"')
@@ -159,13 +172,13 @@ def plan_routes(
     family: Family,
     direct: Collection[str] | None,
 ) -> Work:
-    """The changes to the routes and rules of one family.
+    """Return the changes to the routes and rules of one family.
 
     `direct` has the addresses of the containers that the host's programs reach.  While they are
     unknown (None), a bridge with containers keeps its route in the main table.
     """
-    own = [route for route in routes if _is_overlay(route.device)]
-    present = {(route.table, route.destination, route.device) for route in own}
+    overlay_routes = [route for route in routes if _is_overlay(route.device)]
+    present = {(route.table, route.destination, route.device) for route in overlay_routes}
     host_routes = _index_host_routes(routes)
     additions = []
     removals = []
@@ -176,20 +189,26 @@ def plan_routes(
         if (OVERLAY_TABLE, destination, bridge.name) not in present:
             additions.append(f"route replace {target} table {OVERLAY_TABLE} proto kernel")
         # The engine adds a second route for IPv6.
-        count = sum(
+        main_route_count = sum(
             (route.table, route.destination, route.device) == (MAIN_TABLE, destination, bridge.name)
-            for route in own
+            for route in overlay_routes
             if route.table == MAIN_TABLE
         )
         if _is_rejected(bridge.subnet, host_routes):
             # `add` would fail beside a rejecting route for the same subnet.
-            additions += [] if count else [f"route prepend {target} proto kernel"]
+            if not main_route_count:
+                additions.append(f"route prepend {target} proto kernel")
         elif direct is not None or not bridge.has_containers:
-            removals += [f"route del {target}"] * count
-            unused += [bridge.subnet] if count and not bridge.has_containers else []
+            removals += [f"route del {target}"] * main_route_count
+            if main_route_count and not bridge.has_containers:
+                unused.append(bridge.subnet)
     if direct is not None:
         wanted = dict(_direct_routes(bridges, family.among(direct)))
-        found = {route.destination: route.device for route in own if route.table == DIRECT_TABLE}
+        found = {
+            route.destination: route.device
+            for route in overlay_routes
+            if route.table == DIRECT_TABLE
+        }
         additions += (
             f"route replace {address} dev {device} table {DIRECT_TABLE} proto kernel"
             for address, device in wanted.items()
@@ -205,13 +224,13 @@ def _is_overlay(device: str) -> bool:
 
 
 def _destination(subnet: str) -> str:
-    """A subnet as `Route.destination` has it."""
+    """Return a subnet in the notation of `Route.destination`."""
     network = ipaddress.ip_network(subnet)
     return str(network.network_address) if network.num_addresses == 1 else subnet
 
 
 def _index_host_routes(routes: Iterable[Route]) -> dict[str, bool]:
-    """For each destination in the main table, other than overlays, whether all its routes reject."""
+    """Map each destination of the main table, except overlays, to whether all its routes reject."""
     rejects: dict[str, bool] = {}
     for route in routes:
         if route.table == MAIN_TABLE and not _is_overlay(route.device):
@@ -220,10 +239,11 @@ def _index_host_routes(routes: Iterable[Route]) -> dict[str, bool]:
 
 
 def _is_rejected(subnet: str, host_routes: Mapping[str, bool]) -> bool:
-    """Whether the main table's best route for a whole subnet rejects it, as `blackhole 10.0.0.0/8`.
+    """Return whether the main table rejects a whole subnet, as with `blackhole 10.0.0.0/8`.
 
-    The overlay then hides nothing, and it needs its route there: the kernel looks up the host's own
-    packets before they can get a mark.  A rejected part, such as a banned address, stays rejected.
+    In that case the overlay's route hides no other network, and must be in the main table, because
+    the kernel routes the host's own packets before they can get a mark.  If only a part is
+    rejected, such as a banned address, that part stays rejected.
     """
     if not any(host_routes.values()):
         return False
@@ -249,7 +269,7 @@ def _direct_routes(
 def _rule_lines(
     bridges: Collection[Bridge], rules: Collection[RoutingRule], family: Family
 ) -> tuple[list[str], list[str]]:
-    """The lines that add the missing routing rules, and those that delete unwanted ones."""
+    """Return the lines that add the missing routing rules, and those that delete unwanted ones."""
     wanted = dict(_wanted_rules(bridges, family)) if bridges else {}
     wanted |= _early_copies(wanted, rules, family)
     found = [
@@ -291,30 +311,37 @@ def _wanted_rules(bridges: Iterable[Bridge], family: Family) -> Iterator[tuple[R
 def _early_copies(
     wanted: Mapping[RoutingRule, str], rules: Iterable[RoutingRule], family: Family
 ) -> dict[RoutingRule, str]:
-    """Copies of the rules for the place before an earlier rule that looks up the main table.
+    """Return copies of our rules that go before any earlier rule which looks up the main table.
 
-    That rule expects the routes of all local networks there.  wg-quick puts one before all others,
-    followed by a rule that sends the rest into its tunnel.  The copies go when that rule goes, so
-    the numbers do not sink with each restart of the tunnel.
+    Such a rule expects the routes of all local networks in the main table.  wg-quick puts one
+    before all others, followed by a rule that sends the rest into its tunnel.  The copies are
+    deleted when that rule is, so that the preferences do not get lower with each restart of the
+    tunnel.
     """
     own = {rule: text for rule, text in wanted.items() if rule.priority != _LAST_PREFERENCE}
     last = max((rule.priority for rule in own), default=0)
-    places = [
+    priorities = [
         rule.priority - 1
         for rule in rules
         if rule.table == MAIN_TABLE and _LOWEST_PREFERENCE < rule.priority <= last
     ]
-    if not places:
+    if not priorities:
         return {}
     if family is IPV4:
         own[RoutingRule(RULE_PREFERENCE, MARK, MARK_MASK, ROUTE_TABLE)] = ""
     # No packet gets different routes from two of them, so they can share a number.
-    place = min(RULE_PREFERENCE - 1, *places)
-    return {msgspec.structs.replace(rule, priority=place): text for rule, text in own.items()}
+    priority = min(RULE_PREFERENCE - 1, *priorities)
+    return {msgspec.structs.replace(rule, priority=priority): text for rule, text in own.items()}
 
 
 def _describe(rule: RoutingRule) -> str:
-    length = "" if "/" in rule.source else "/128" if ":" in rule.source else "/32"
-    source = rule.source and f"from {rule.source}{length} "
+    """Return a rule as arguments of `ip rule`."""
+    if "/" in rule.source:
+        prefix_length = ""
+    elif ":" in rule.source:
+        prefix_length = "/128"
+    else:
+        prefix_length = "/32"
+    source = f"from {rule.source}{prefix_length} " if rule.source else ""
     mark = f"fwmark {rule.mark:#x}/{rule.mask:#x} " if rule.mask else ""
     return f"pref {rule.priority} {source}{mark}lookup {rule.table}"

@@ -13,8 +13,9 @@ limited to one address of a family is held only there.
 A bound UDP socket that is never read swallows datagrams.  So UDP ports are reserved only while the
 rules forward them.
 
-Each reservation is an open file, and the daemon needs those too.  A port for which none can be
-spared is checked for other programs, and then published without a reservation.
+Each reservation uses a file descriptor, and the daemon needs descriptors for other things too.  If
+none can be spared for a port, the port is checked for other programs, and then published without a
+reservation.
 """
 
 import ipaddress
@@ -42,14 +43,16 @@ class Reservations:
     def __init__(self, kernel: Kernel, *, is_ipv6: bool = False) -> None:
         self._kernel = kernel
         self._is_ipv6 = is_ipv6
-        #: the published and the excluded ports as of the last `take`
+        #: whether each published port is served, as of the last `take`
         self._is_served: Mapping[Port, bool] = {}
+        #: the addresses of the ports that are limited to some, as of the last `take`
         self._addresses: Mapping[Port, Addresses] = {}
+        #: the ports that the last `take` excluded
         self._excluded: frozenset[Port] = frozenset()
         self._held: dict[Port, HeldPort] = {}
         #: ports that are wanted, but not reserved yet
         self._missing: dict[Port, None] = {}
-        #: ports that were free, but for which no file could be spared
+        #: ports that were free, but for which no file descriptor could be spared
         self._unreserved: dict[Port, None] = {}
         #: the other program that uses each conflicting port
         self._taken: dict[Port, PortUser] = {}
@@ -65,7 +68,8 @@ class Reservations:
         inside = set()
         for done, port in enumerate(list(self._missing)):
             await pause_between(done)
-            if not (others := await self._try_reserve(port, ports.plane)):
+            others = await self._try_reserve(port, ports.plane)
+            if not others:
                 continue
             outside = [other for other in others if not _is_loopback(other.address)]
             limited = self._limited_addresses(port)
@@ -106,7 +110,7 @@ class Reservations:
         return bool(self._taken)
 
     def can_have_more(self) -> bool:
-        """Whether a published port that another program used is free now."""
+        """Return whether a published port that another program used is free now."""
         return not all(
             self._kernel.is_port_served(*port, self._bind_address(port)) for port in self._taken
         )
@@ -139,7 +143,7 @@ class Reservations:
         self._excluded = excluding
 
     async def _reserve_with_freed_files(self) -> None:
-        """Reserve the ports that had no file, for as long as there is one now."""
+        """Reserve the ports that lacked a file descriptor, until descriptors run out again."""
         for done, port in enumerate(list(self._unreserved)):
             await pause_between(done)
             try:
@@ -157,7 +161,7 @@ class Reservations:
             self._held.pop(port).close()
 
     def _limited_addresses(self, port: Port) -> Sequence[str]:
-        """The addresses of this family that the port is limited to."""
+        """Return the addresses of this family that the port is limited to."""
         return of_family(self._addresses.get(port, ()), is_ipv6=self._is_ipv6)
 
     def _bind_address(self, port: Port) -> str:
@@ -168,7 +172,7 @@ class Reservations:
         )
 
     def _conflicts(self, address: str, port: Port) -> bool:
-        """Whether a socket at this address gets clients that the published port would get."""
+        """Return whether a socket at this address gets clients that the published port would get."""
         if address in ("*", _WILDCARD[self._is_ipv6]):
             return True
         limited = self._limited_addresses(port)

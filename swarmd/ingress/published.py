@@ -11,19 +11,20 @@ from swarmd.model.networking.dataplane import Backend, DataPlane, PlanePort
 from swarmd.model.networking.dataplane_diff import Derived
 from swarmd.model.networking.port_addresses import Addresses
 
-#: ("tcp", 8080)
+#: A protocol and a port number, such as ("tcp", 8080).
 Port = tuple[str, int]
 #: A port with its service, its backends, and whether the service has a wide range.
 _Source = tuple[ServiceID, PlanePort, tuple[Backend, ...], bool]
-#: From so many ports on, a service's ports share their rules where they can.
+#: If a service publishes at least this many ports, they share their rules where they can.
 _WIDE_RANGE = 100
 
 
 class Taken(msgspec.Struct, frozen=True):
     """Published ports that other programs on this node use."""
 
+    #: ports that are left entirely to the other program
     everywhere: frozenset[Port] = frozenset()
-    #: those that they use only on loopback addresses
+    #: ports that other programs use only on loopback, and that are published on other addresses
     inside: frozenset[Port] = frozenset()
 
 
@@ -37,12 +38,13 @@ class Way(msgspec.Struct, frozen=True):
     service_id: ServiceID
     port: PlanePort
     targets: Targets
-    #: it is one of a wide range, keeps its number, and answers on all addresses
+    #: whether the port shares a chain with its range, which needs a wide range, an unchanged port
+    #: number, and no limit on the addresses
     is_shared: bool = False
 
     @property
     def is_served(self) -> bool:
-        """False if the host refuses its connections."""
+        """Whether the mesh handles the port's connections; otherwise the host refuses them."""
         return bool(self.targets.addresses) or self.port.wakes
 
 
@@ -75,16 +77,21 @@ class Published(msgspec.Struct, frozen=True):
         return self.having(derived, changed_keys(self.ways, derived.values))
 
     def derive(self, plane: DataPlane) -> Derived[Port, Way]:
-        """The first step of `following`: the way of each port."""
+        """Derive the `Way` of each port; this is the first step of `following`."""
         return self.derived.following(plane, sources, _WayBuilder().build)
 
     def having(self, derived: Derived[Port, Way], ports: Sequence[Port]) -> "Published":
-        """The second step of `following`.  `ports` are those whose ways have changed."""
+        """Return the ports with the result of `derive`; this is the second step of `following`.
+
+        `ports` are the ports whose `Way` has changed.
+        """
         updated = {port: derived.values[port] for port in ports if port in derived.values}
         udp = [number for protocol, number in ports if protocol == "udp"]
         new_udp = {number: way for (protocol, number), way in updated.items() if protocol == "udp"}
         addresses = {str(number): way.targets.addresses for number, way in new_udp.items()}
-        refused = {n: way.port.addresses for n, way in new_udp.items() if not way.is_served}
+        refused = {
+            number: way.port.addresses for number, way in new_udp.items() if not way.is_served
+        }
         limited = {port: way.port.addresses for port, way in updated.items() if way.port.addresses}
         return Published(
             derived,
@@ -105,9 +112,9 @@ class Published(msgspec.Struct, frozen=True):
         ports = dict.fromkeys((*changed_keys(before.ways, self.ways), *others))
         old, new = (
             [
-                published.ways[p]
-                for p in ports
-                if published.is_served.get(p) and p not in used.everywhere
+                published.ways[port]
+                for port in ports
+                if published.is_served.get(port) and port not in used.everywhere
             ]
             for published, used in ((before, taken_before), (self, taken))
         )
@@ -118,24 +125,26 @@ NO_PORTS = Published()
 
 
 def sources(plane: DataPlane) -> Iterator[tuple[Port, _Source]]:
-    """Each published port with its service and its backends in the ingress network."""
+    """Yield each published port with its service and its backends in the ingress network."""
     if (ingress := plane.ingress) is None:
         return
     for service in plane.services:
         part = service.in_network(ingress.id) if service.ports else None
         is_wide = len(service.ports) >= _WIDE_RANGE
         for port in service.ports:
-            source = service.id, port, part.backends if part else (), is_wide
-            yield (port.protocol, port.published_port), source
+            backends = part.backends if part else ()
+            yield (port.protocol, port.published_port), (service.id, port, backends, is_wide)
 
 
 class _WayBuilder:
-    """Builds the ways of one change.  The ports of a range share their targets."""
+    """Builds each changed port's `Way`.  Consecutive ports of a range share one `Targets`."""
 
     def __init__(self) -> None:
-        #: the last port's earlier targets, its backends, and the targets that follow from both
+        #: the previous targets of the port that was built last
         self._earlier = NO_TARGETS
+        #: the backends of that port
         self._backends: tuple[Backend, ...] = ()
+        #: its new targets, which the next port reuses if it has the same two inputs
         self._targets = NO_TARGETS
 
     def build(self, _: Port, source: _Source, before: Way | None) -> Way:

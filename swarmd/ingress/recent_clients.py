@@ -1,4 +1,4 @@
-"""A core that tracks for which services clients have recently connected through this node.
+"""Tracks for which services clients have recently connected through this node.
 
 To find a backend's closed connections, the kernel walks its whole conntrack table.  That costs more
 than the change of the rules, and is needless on a node that had no connection to the service.
@@ -20,14 +20,14 @@ class RecentClients:
         self._readings: dict[str, tuple[int, Seconds]] = {}
 
     def keep_only(self, counters: Collection[str]) -> None:
-        """Forget other counters, once there are more readings than these."""
+        """Forget the readings of all other counters, once there are more readings than `counters`."""
         if len(self._readings) > len(counters):
             self._readings = {
                 name: reading for name, reading in self._readings.items() if name in counters
             }
 
     def is_used(self, counter: str, count: int | None, now: Seconds) -> bool:
-        """Take a reading, and return whether the counter may have counted a connection lately.
+        """Record a counter's value, and return whether it may have counted a recent connection.
 
         `count` is None if the counter is gone.
         """

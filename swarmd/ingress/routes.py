@@ -1,7 +1,9 @@
 """Computes the route changes that the mesh needs.
 
-Forward: a task elsewhere is reached through its node's bridge, so that its host sees the connection
-and can mark it.  Back: marked answers take a table of their own, whatever the client's address.
+A task on another node is reached through that node's bridge, so that its host sees the connection
+and can mark it.  On the way back, marked answers use a routing table of their own, whatever the
+client's address.  Local tasks have routes too, because an older HAProxy uses only routes to single
+addresses (`overlay_routes`).
 
 Local tasks have routes too: an older HAProxy uses only routes to single addresses (`overlay_routes`).
 """
@@ -46,7 +48,7 @@ class Routes(msgspec.Struct, frozen=True):
 
 
 def own_routes(routes: Iterable[Route], rules: Collection[RoutingRule]) -> Routes:
-    """The mesh's part of the host's routes and rules."""
+    """Return the mesh's part of the host's routes and rules."""
     return Routes(
         # Another program may use our protocol number, but not on our bridges.
         ways={
@@ -73,13 +75,13 @@ class Nobody(msgspec.Struct, frozen=True):
 
 
 def wanted_routes(plane: DataPlane) -> Routes:
-    """The routes that `plane` needs."""
+    """Return the routes that `plane` needs."""
     ways = dict(_wanted_next_hops(plane))
     return Routes(ways=ways, has_rule=bool(ways))
 
 
 def route_work(plane: DataPlane, observed: Routes) -> RouteWork:
-    """The changes from `observed` to the wanted routes.
+    """Return the changes from `observed` to the wanted routes.
 
     A changed route is replaced, never deleted first.
     """
@@ -87,9 +89,10 @@ def route_work(plane: DataPlane, observed: Routes) -> RouteWork:
     before = []
     for (table, destination), hop in wanted.items():
         if observed.ways.get((table, destination)) != hop:
-            via = hop.gateway and f"via {hop.gateway} "
+            via = f"via {hop.gateway} " if hop.gateway else ""
+            onlink = "onlink " if hop.gateway else ""
             before.append(
-                f"route replace {destination} {via}dev {hop.device} {via and 'onlink '}"
+                f"route replace {destination} {via}dev {hop.device} {onlink}"
                 f"{_table_argument(table)}proto {ROUTE_PROTOCOL}"
             )
     if wanted and not observed.has_rule:
@@ -111,7 +114,7 @@ def moved_work(before: DataPlane, plane: DataPlane) -> RouteWork:
 
 
 def nobody_lines(plane: DataPlane) -> Nobody:
-    """The entries of the placeholder neighbour.
+    """Return the entries of the placeholder neighbour.
 
     They are always written, which is cheaper than reading them.
     """

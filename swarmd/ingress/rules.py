@@ -1,4 +1,4 @@
-"""The routing mesh of one host as tables of nftables: one for IPv4, one for bridges.
+"""Builds the routing mesh of one host as two nftables tables: one for IPv4, one for bridges.
 
 A published port answers on every address of the node and on 127.0.0.1, or on those that it is limited
 to, whether its tasks are here or elsewhere.  Tasks see the client's address:
@@ -7,9 +7,9 @@ to, whether its tasks are here or elsewhere.  Tasks see the client's address:
 ingress network.  A backend elsewhere is routed *via its node's bridge* (`routes`), so that its host
 sees the connection and remembers, in the connection's mark, through which node it came.
 
-*Back.*  Answers of marked connections take a route of their own towards a neighbour that does not
-exist; at the last step the bridge table puts the MAC address of the right node there and clears the
-mark, which would otherwise route VXLAN's outer packet too.  The first node undoes its translation.
+*Back.*  Answers of marked connections take a route of their own, towards a neighbour that does not
+exist.  As the last step, the bridge table fills in the MAC address of the entry node and clears the
+mark, which would otherwise route VXLAN's outer packet too.  The entry node undoes its translation.
 
 Sources that belong to the cluster (nodes, loopback, cluster networks) are hidden behind the entry
 node's ingress address: answers to them would not come back here otherwise.
@@ -61,7 +61,7 @@ from swarmd.model.networking.port_addresses import of_family
 
 
 class _SharedChain(msgspec.Struct, frozen=True):
-    """The chain of a wide range of ports.  Thousands of chains would take the kernel many seconds."""
+    """The one chain of a wide range of ports; thousands would take the kernel many seconds."""
 
     parts: tuple[Chain | Set, ...] = ()
     #: how many served ports lead to it
@@ -74,9 +74,11 @@ class _PortTable(msgspec.Struct, frozen=True):
     table: Table
     ports: Published = NO_PORTS
     taken: Taken = NONE_TAKEN
+    #: the elements of the map that sends each served port to its chain
     jumps: Members[str] = Members()
-    #: how many ports each service publishes; it keeps its counter while it has one, served or not
+    #: how many ports each service publishes; a service with any port, served or not, has a counter
     services: Mapping[ServiceID, int] = {}
+    #: the shared chains, by name
     shared: Mapping[str, _SharedChain] = {}
 
     def following(self, ports: Published, taken: Taken) -> "_PortTable":
@@ -105,30 +107,29 @@ class _PortTable(msgspec.Struct, frozen=True):
     def _changed_shared_chains(
         self, old: Iterable[Way], new: Iterable[Way]
     ) -> dict[str, _SharedChain]:
-        """The new state of each shared chain that a changed port led to, or leads to."""
-        left = collections.Counter(_chain_name(way) for way in old if way.is_shared)
+        """Return the new state of each shared chain that a changed port led to, or leads to."""
+        leaving_counts = collections.Counter(_chain_name(way) for way in old if way.is_shared)
         joined: dict[str, list[Way]] = {}
         for way in new:
             if way.is_shared:
                 joined.setdefault(_chain_name(way), []).append(way)
         changed = {}
-        for name in (*left, *joined):
+        for name in (*leaving_counts, *joined):
             before = self._shared_chain(name)
             ways = joined.get(name, [])
             parts = tuple(_chain_parts(ways[0])) if ways else before.parts
-            changed[name] = _SharedChain(parts, before.users - left[name] + len(ways))
+            changed[name] = _SharedChain(parts, before.users - leaving_counts[name] + len(ways))
         return changed
 
     def _changed_port_counts(self, ports: Published) -> dict[ServiceID, int]:
-        """The new number of ports of each service that has a changed one."""
+        """Return the new number of ports of each service that has a changed one."""
         counts: dict[ServiceID, int] = {}
         for port in changed_keys(self.ports.ways, ports.ways):
             for way, step in ((self.ports.ways.get(port), -1), (ports.ways.get(port), 1)):
                 if way is not None:
                     service_id = way.service_id
-                    counts[service_id] = (
-                        counts.get(service_id, self.services.get(service_id, 0)) + step
-                    )
+                    count = counts.get(service_id, self.services.get(service_id, 0))
+                    counts[service_id] = count + step
         return counts
 
 
@@ -159,7 +160,7 @@ class HostRules:
         )
         self._port_table = _PortTable(self._base.routed)
         self._confined: Confined = {}
-        #: what confines these tasks in the last IPv4 table
+        #: the parts of the last IPv4 table that confine these tasks
         self._confining: list[Chain | Set] = []
         self._ipv6 = self._base.ipv6
 
@@ -171,7 +172,7 @@ class HostRules:
     def of(
         self, ports: Published, taken: Taken = NONE_TAKEN, left: frozenset[int] = frozenset()
     ) -> tuple[Table, Table]:
-        """The IPv4 and bridge tables.  Ports in `taken` are left to the programs that use them.
+        """Return the IPv4 and bridge tables, leaving the ports in `taken` to other programs.
 
         `left` has the VXLAN ids of networks that the plane lacks, but whose bridges still exist.
         """
@@ -193,9 +194,9 @@ class HostRules:
             if base is not self._base or local_tasks is not self._local_tasks:
                 local = _ipv4_addresses(local_tasks[plane.ingress.id])
                 self._unzoned &= local
-                tasks = (("local", local), ("unzoned", self._unzoned))
+                address_sets = (("local", local), ("unzoned", self._unzoned))
                 table = table.having(
-                    Set(name, "type ipv4_addr", addresses) for name, addresses in tasks
+                    Set(name, "type ipv4_addr", addresses) for name, addresses in address_sets
                 )
                 self._confined = find_confined(self._confined, local_tasks)
                 confining = list_host_parts(plane, self._confined, IPV4)
@@ -216,7 +217,7 @@ def _ipv4_addresses(endpoints: Iterable[Endpoint]) -> frozenset[str]:
 
 
 def _unzoned_in(table: Table | None) -> frozenset[str]:
-    """The addresses of the tasks whose connections this table gives no zone (`_zone_rule`)."""
+    """Return the addresses of the tasks that get no conntrack zone in this table (`_zone_rule`)."""
     sets = table.sets if table else {}
     tasks = sets.get("unzoned" if "zones" in sets else "local")
     return frozenset(tasks.elements if tasks else ())
@@ -237,14 +238,14 @@ def _verdict_element(way: Way) -> str:
 
 
 def _own_chains(ways: Iterable[Way]) -> Iterator[Chain | Set]:
-    """The chains and maps of the served ports that share none."""
+    """Yield the chains and maps of the served ports that do not use a shared chain."""
     for way in ways:
         if not way.is_shared:
             yield from _chain_parts(way)
 
 
 def _chain_parts(way: Way) -> Iterator[Chain | Set]:
-    """The chain of a served port, and the map of its slots."""
+    """Yield the chain of a served port, and the map of its slots."""
     port = way.port
     addresses = way.targets.addresses
     slots = way.targets.slots
@@ -292,8 +293,8 @@ def _build_base_tables(
         *_nat_chains(plane, ingress, nodes, loopback_taken),
         *_return_path_chains(ingress),
     ]
-    first = routed.chains["guard_loopback"]
-    mesh.append(replace(first, rules=(*first.rules, _zone_rule(ingress))))
+    guard_chain = routed.chains["guard_loopback"]
+    mesh.append(replace(guard_chain, rules=(*guard_chain.rules, _zone_rule(ingress))))
     return _BaseTables(
         routed.having(mesh), bridged.having(_bridge_output_parts(plane, ingress, nodes)), ipv6
     )
@@ -305,7 +306,7 @@ def _dns_redirect(plane: DataPlane) -> Iterator[Chain]:
     if own:
         match = f'ip daddr {{ {", ".join(own)} }} iifname "{BRIDGE_PREFIX}*"'
         rule = f"th dport 53 meta l4proto {{ tcp, udp }} {match} dnat to :{RESOLVER_PORT}"
-        # Before the mesh, which may have a published port 53.
+        # This runs before the mesh's rules, which may include a published port 53.
         yield Chain("questions", (rule,), hook("nat", "prerouting", -111))
 
 
@@ -319,22 +320,23 @@ def _nat_chains(
     # The relay connects on behalf of remote clients, so it does not count as loopback.
     loopback = f"ip daddr 127.0.0.0/8 ip daddr != {RELAY_ENTRY}"
     yield from entry_chains(["meta l4proto . th dport vmap @ports"], loopback, loopback_taken)
-    (entry,) = ipv4(ingress.node_addresses(plane.node_id))
-    out = f'ct status dnat oifname "{bridge_name(ingress.vni)}"'
+    (own_address,) = ipv4(ingress.node_addresses(plane.node_id))
+    to_backend = f'ct status dnat oifname "{bridge_name(ingress.vni)}"'
     yield Set("hosts", "type ipv4_addr", nodes.hosts)
     sources = ["ip saddr @hosts", "fib saddr type local"]
     if subnets := _cluster_subnets(plane, nodes):
         sources.insert(0, f"ip saddr {{ {', '.join(subnets)} }}")
-    snat_rules = tuple(f"{out} {source} snat to {entry}" for source in sources)
-    # Before the engine's own rules at 100.
+    snat_rules = tuple(f"{to_backend} {source} snat to {own_address}" for source in sources)
+    # This runs before the engine's own rules, which have priority 100.
     yield Chain("hide", snat_rules, hook("nat", "postrouting", 90))
 
 
 def _cluster_subnets(plane: DataPlane, nodes: NodeSets) -> list[str]:
     """Return the cluster networks' subnets, collapsed as an interval set requires.
 
-    A network that overlaps the nodes' own is created on no node (`dataplane.overlay.subnet_conflicts`).  It
-    is left out, because its addresses belong to external clients.
+    A network that overlaps the nodes' own network is not created on any node
+    (`dataplane.overlay.subnet_conflicts`).  It is left out, because its addresses belong to
+    external clients.
     """
     subnets = (subnet for network in plane.networks for subnet in ipv4(network.subnets))
     usable = (ipaddress.IPv4Network(subnet) for subnet in subnets if subnet not in nodes.overlapped)
@@ -350,10 +352,11 @@ def _external_client_match(ingress: PlaneNetwork) -> str:
 
 
 def _zone_rule(ingress: PlaneNetwork) -> str:
-    """The rule that gives each entry node its own conntrack zone.
+    """Return the rule that gives each entry node its own conntrack zone.
 
     A client may use one source port for connections through several nodes, as load balancers do.
-    To the task they would be one.  With zones, the kernel gives the later one another port.
+    The task would see them as one connection.  With zones, the kernel gives the later connection
+    another source port.
 
     A task that ran under a version without zones gets none for as long as it runs.  In a zone, the
     packets of its open connections would get another port too, and the task would reset them.
@@ -376,14 +379,17 @@ def _bridge_output_parts(
 ) -> Iterator[Chain | Set]:
     """Yield the bridge table's map and chains that address marked replies to their entry node."""
     yield Set("nodes", "type mark : ether_addr", nodes.macs)
-    ours = f'meta mark and {MARK_MASK:#x} == {MARK:#x} oifname "{vxlan_name(ingress.vni)}"'
-    step = "ether daddr set meta mark map @nodes meta mark set 0"
-    # Answers leave by the interface that they came in on, so the host would send redirects, and
-    # containers believe them.  Here the rule is out of the way of the host's other packets.
+    marked_reply = f'meta mark and {MARK_MASK:#x} == {MARK:#x} oifname "{vxlan_name(ingress.vni)}"'
+    to_entry_node = "ether daddr set meta mark map @nodes meta mark set 0"
+    # Answers leave by the interface that they came in on, so the host would send ICMP redirects,
+    # and containers would obey them.  Dropping them in this table costs the host's other packets
+    # nothing.
     (own,) = ipv4(ingress.node_addresses(plane.node_id))
     redirects = f"ip protocol icmp ip saddr {own} icmp type redirect drop"
     # With a mark, VXLAN would look up the outer route for each packet.
     unmark = f"meta mark {TO_OVERLAY:#x} meta mark set 0"
-    yield Chain("back", (redirects, unmark, f"{ours} {step}"), hook("filter", "output", 0))
+    yield Chain(
+        "back", (redirects, unmark, f"{marked_reply} {to_entry_node}"), hook("filter", "output", 0)
+    )
     # br_netfilter bridges a reply if NAT has restored its client's address (`overlay_routes`).
-    yield Chain("back_bridged", (f"{ours} {step}",), hook("filter", "forward", 0))
+    yield Chain("back_bridged", (f"{marked_reply} {to_entry_node}",), hook("filter", "forward", 0))

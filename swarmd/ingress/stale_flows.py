@@ -17,14 +17,15 @@ from swarmd.ports import Kernel, UdpFlow
 
 
 class StalePortFlows:
-    """Follows the published UDP ports of one address family."""
+    """Tracks the published UDP ports of one address family, and deletes their stale flows."""
 
     def __init__(self, kernel: Kernel, family: Family) -> None:
         self._kernel = kernel
         self._family = family
-        #: the ports that may have translated flows; None = not read yet
+        #: the ports that may have translated flows; None until they are known
         self._published: set[int] | None = None
-        #: the ports whose untranslated flows were deleted since NAT began to serve them
+        #: served port → (its addresses, whether another program has it on loopback), as of when its
+        #: untranslated flows were deleted
         self._served: dict[int, tuple[Addresses, bool]] = {}
 
     async def read(self) -> None:
@@ -39,18 +40,20 @@ class StalePortFlows:
     async def delete(self, ports: Published, taken: Taken) -> None:
         """Delete the flows that contradict the rules for these ports.  Raises OSError."""
         published = {int(number) for number in ports.datagrams}
-        served = {
-            number: (ports.addresses.get(port, ()), port in taken.inside)
-            for number in published
-            if ports.is_served[port := ("udp", number)] and port not in taken.everywhere
+        served: dict[int, tuple[Addresses, bool]] = {}
+        for number in published:
+            port = ("udp", number)
+            if ports.is_served[port] and port not in taken.everywhere:
+                served[number] = (ports.addresses.get(port, ()), port in taken.inside)
+        opened = {
+            number: where for number, where in served.items() if self._served.get(number) != where
         }
-        opened = {n: where for n, where in served.items() if self._served.get(n) != where}
         closed = None if self._published is None else self._published - published
         if opened or closed or closed is None:
             links = await self._kernel.list_links() if opened else ()
-            own = {address for link in links for address in link.addresses}
+            own_addresses = {address for link in links for address in link.addresses}
             await self._kernel.forget_udp_flows(
-                partial(self._is_stale, opened, own, published),
+                partial(self._is_stale, opened, own_addresses, published),
                 () if closed is None else {*opened, *closed},
                 is_ipv6=self._family is IPV6,
             )
@@ -60,10 +63,15 @@ class StalePortFlows:
     def _is_stale(
         self,
         opened: Mapping[int, tuple[Addresses, bool]],
-        own: Collection[str],
+        own_addresses: Collection[str],
         published: Collection[int],
         flow: UdpFlow,
     ) -> bool:
+        """Return whether a flow contradicts the current rules.
+
+        A translated flow is stale if its port is no longer published.  An untranslated flow is
+        stale if it goes to a newly served port, on an address that the mesh answers.
+        """
         if flow.backend and self._family is IPV4:
             return flow.port not in published and flow.port in (self._published or ())
         if flow.backend:
@@ -74,5 +82,5 @@ class StalePortFlows:
             return True
         addresses, is_loopback_taken = opened[flow.port]
         is_loopback = ipaddress.ip_address(flow.address).is_loopback
-        is_ours = not is_loopback_taken if is_loopback else flow.address in own
+        is_ours = not is_loopback_taken if is_loopback else flow.address in own_addresses
         return is_ours and (not addresses or matches(addresses, flow.address))

@@ -8,6 +8,8 @@ backend is stopped half a second after its removal, so it can answer the late da
 that, `move_idle_flows` moves idle flows into the new zone as well.
 
 Open TCP connections are left alone: they may finish while their task drains.
+
+The rules that move flows are called *leading* rules here, because they lead a flow to a new zone.
 """
 
 import re
@@ -30,8 +32,8 @@ PortMap = Mapping[tuple[str, int], int]
 #: A separate table, so that its content survives changes of the main one.
 FLOWS = f"{TABLE}_flows"
 _LAST_ZONE = 0xFFFF
-#: Zones follow the clock, faster than changes come.  They repeat after 21 minutes, which is twice
-#: `_ZONE_TIMEOUT`.
+#: Zone numbers are derived from the clock, and advance faster than changes come.  They repeat after
+#: 21 minutes, which is twice `_ZONE_TIMEOUT`.
 _ZONES_PER_S = 50
 #: A burst of changes may run ahead of the clock by so many zones.
 _MAX_ZONES_AHEAD = 1000
@@ -44,12 +46,20 @@ _KEY_EXISTS_MESSAGE = "File exists"
 #: An idle flow stays in its new zone this much longer than its entry lasts.  Then it falls back to
 #: zone 0, where an entry may be left for as long as the kernel keeps a UDP stream.
 _MARGIN_S = 180
-#: A line of conntrack: how long it is kept, the original tuple, its zone, and the backend's port.
+#: A line of conntrack.  Its groups are the entry's remaining seconds, the original tuple, its zone,
+#: and the backend's port.
 _CONNTRACK_LINE = re.compile(
     r"^udp +17 (\d+) src=(\S+) dst=(\S+) sport=(\d+) dport=(\d+)(?: zone-orig=(\d+))?"
     r"(?:.* sport=(?P<target>\d+))?",
     re.MULTILINE,
 )
+#: The numbers of the groups in `_CONNTRACK_LINE`.
+_REMAINING_S = 1
+_SOURCE = 2
+_DESTINATION = 3
+_SOURCE_PORT = 4
+_DESTINATION_PORT = 5
+_ZONE = 6
 _ZONES_OPTIONS = f"flags dynamic,timeout; timeout {_ZONE_TIMEOUT}; size 1000000;"
 
 
@@ -59,7 +69,10 @@ def has_lost(before: Reachability, now: Reachability) -> bool:
 
 
 def _subtract(first: Reachability, second: Reachability, frontends: Iterable[str]) -> Reachability:
-    """The backends that these frontends have only in `first`.  The ports of a range share theirs."""
+    """Return the backends that these frontends have in `first`, but not in `second`.
+
+    The ports of a range share one set of backends, so each difference is computed only once.
+    """
     differences: dict[tuple[int, int], Members[str]] = {}
     found = {}
     for frontend in frontends:
@@ -79,14 +92,15 @@ def has_same_goals(before: Reachability, now: Reachability) -> bool:
 
 
 class Outlasting:
-    """Keeps the last UDP ports, without backends, while the kernel may remember their flows.
+    """Remembers the last published UDP ports for as long as the kernel may track their flows.
 
-    Without the table of flows, these would still go to their old backends.
+    This keeps the table of flows in place after the last port is unpublished.  Without the table,
+    these flows would still go to their old backends.
     """
 
     def __init__(self) -> None:
         self._last: Reachability = {}
-        #: None = they are still published
+        #: when the ports are forgotten; None while they are still published
         self._until: Seconds | None = None
 
     def ways(self, published: Reachability, now: Seconds) -> Reachability:
@@ -103,20 +117,21 @@ class Outlasting:
 
 
 def next_zone(zone: int, now: Seconds) -> int:
-    """A conntrack zone that differs from all that the kernel may still remember.
+    """Return a conntrack zone that differs from all that the kernel may still remember.
 
     `zone` is the last one, or 0 after a start.  `now` is the machine's clock, so this also holds
     across restarts of the daemon.
     """
     clock_zone = int(now * _ZONES_PER_S) % _LAST_ZONE
     is_ahead = zone and (zone - clock_zone) % _LAST_ZONE < _MAX_ZONES_AHEAD
-    return ((zone + 1) % _LAST_ZONE if is_ahead else clock_zone) or 1
+    new_zone = (zone + 1) % _LAST_ZONE if is_ahead else clock_zone
+    return new_zone or 1  # Zone 0 is the kernel's default.
 
 
 async def listed_backends(
     kernel: Kernel, family: Family = IPV4, *, pid: int = 0
 ) -> frozenset[str] | None:
-    """The kernel's set of backends that keep their UDP flows; None if it cannot be read."""
+    """Return the kernel's set of backends that keep their UDP flows, or None if it cannot be read."""
     return await list_set(kernel, flows_table(family), "served", pid=pid)
 
 
@@ -128,7 +143,7 @@ def leading_rules(
     *,
     are_ports: bool,
 ) -> str:
-    """The nft lines that move UDP flows into `zone` unless their backend is in `ways`.
+    """Return the nft lines that move UDP flows into `zone` unless their backend is in `ways`.
 
     `listed` is the result of `listed_backends`.
     """
@@ -157,7 +172,7 @@ def leading_rules(
 def moved_rules(
     before: Reachability, ways: Reachability, zone: int, family: Family = IPV4, *, are_ports: bool
 ) -> str:
-    """Like `leading_rules`, but only the differences from `before`, which the kernel has."""
+    """Return only the lines of `leading_rules` that differ from `before`, which the kernel has."""
     changed = changed_keys(before, ways)
     added = _served_elements(_subtract(ways, before, changed))
     removed = _served_elements(_subtract(before, ways, changed))
@@ -169,12 +184,12 @@ def moved_rules(
 
 
 def flows_table(family: Family) -> str:
-    """The name of the table of UDP flows, with its family."""
+    """Return the name of the table of UDP flows, with its family."""
     return f"{family.keyword} {FLOWS}"
 
 
 def _flow_key(family: Family) -> str:
-    """The key of a flow in the map of zones.
+    """Return the key of a flow in the map of zones.
 
     nftables 1.0.6 aborts the process at a rule that adds a key of more than 16 bytes to a map.  So
     a container's IPv6 flows with the same two ports share a key, and move together.
@@ -266,11 +281,12 @@ async def move_remapped(
 ) -> None:
     """Move the UDP flows whose target port has changed into `zone`.  Raises OSError."""
     for vip in sorted({vip for vip, _ in changed_keys(before, now)}):
-        stale = [
-            flow
-            for flow in await _list_flows(kernel, family_of(vip), ("--orig-dst", vip), pid)
-            if flow["target"] != str(now.get((vip, int(flow[5])), flow[5]))
-        ]
+        stale = []
+        for flow in await _list_flows(kernel, family_of(vip), ("--orig-dst", vip), pid):
+            port = flow[_DESTINATION_PORT]
+            wanted_target = now.get((vip, int(port)), port)
+            if flow["target"] != str(wanted_target):
+                stale.append(flow)
         await _move_flows(kernel, stale, zone, pid)
 
 
@@ -306,15 +322,19 @@ async def _move_batch(kernel: Kernel, flows: Sequence[re.Match[str]], zone: int,
 
 def into_zone(sockets: Sequence[re.Match[str]], zone: int) -> str:
     """Return the nft transaction that moves conntrack flows, all of one family, into `zone`."""
-    family = family_of(sockets[0][3])
-    fields = (2, 4, 3, 5) if family is IPV4 else (4, 5)
+    family = family_of(sockets[0][_DESTINATION])
+    fields: tuple[int, ...]  # in the order of `_flow_key`
+    if family is IPV4:
+        fields = (_SOURCE, _SOURCE_PORT, _DESTINATION, _DESTINATION_PORT)
+    else:
+        fields = (_SOURCE_PORT, _DESTINATION_PORT)
     keys = [" . ".join(flow[field] for field in fields) for flow in sockets]
     # nft refuses a second value for a key, so the old element is deleted first.  It is added before
     # that, because deleting would fail if it had expired.
-    zoned = [(key, flow[6]) for key, flow in zip(keys, sockets, strict=True) if flow[6]]
+    zoned = [(key, flow[_ZONE]) for key, flow in zip(keys, sockets, strict=True) if flow[_ZONE]]
     # Most sockets send once, so their elements expire sooner than `_ZONE_TIMEOUT`.
     new = [
-        f"{key} timeout {int(flow[1]) + _MARGIN_S}s : {zone}"
+        f"{key} timeout {int(flow[_REMAINING_S]) + _MARGIN_S}s : {zone}"
         for key, flow in zip(keys, sockets, strict=True)
     ]
     zones = f"{flows_table(family)} zones"
@@ -327,5 +347,5 @@ def into_zone(sockets: Sequence[re.Match[str]], zone: int) -> str:
 
 
 def no_leading(family: Family = IPV4) -> str:
-    """The nft lines that delete the table of UDP flows, whether it exists or not."""
+    """Return the nft lines that delete the table of UDP flows, whether it exists or not."""
     return removal(flows_table(family))

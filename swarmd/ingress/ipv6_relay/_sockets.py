@@ -16,9 +16,11 @@ _ROOT_UID = 0
 _BACKLOG = 4096
 #: linux/in6.h
 _IPV6_FREEBIND = 78
-#: The commands that the holder of the sockets accepts.  Version 0.4.0 takes the third for `END`.
+#: The commands that the holder of the sockets accepts.  This one asks for the sockets.
 HAND_OVER = b"h"
+#: Asks the holder to exit after its last client.
 END = b"e"
+#: Asks for the sockets only if the relay is idle.  Version 0.4.0 treats it as `END`.
 HAND_OVER_IF_IDLE = b"i"
 _REPLY_TIMEOUT_S = 10.0
 #: How long the holder waits for the command on a new control connection.
@@ -64,7 +66,7 @@ def listen_for_commands() -> socket.socket:
 
 @contextmanager
 def accept_command(control: socket.socket) -> Iterator[tuple[bytes, socket.socket]]:
-    """The next command and its caller.  The command is empty unless root has sent one."""
+    """Yield the next command and the caller's socket; the command is empty unless root sent it."""
     caller, _ = control.accept()
     with caller:
         command = b""
@@ -76,7 +78,7 @@ def accept_command(control: socket.socket) -> Iterator[tuple[bytes, socket.socke
 
 
 def send_sockets(sockets: Sockets, control: socket.socket, caller: socket.socket) -> None:
-    """Give a caller the sockets, and first free the control socket's name for it."""
+    """Send the sockets to a caller, after closing the control socket so that it can bind that."""
     control.close()
     with suppress(OSError):  # the caller has died, and the next one binds the port
         socket.send_fds(caller, [HAND_OVER], [sock.fileno() for sock in sockets])
@@ -101,12 +103,13 @@ def send_command(command: bytes) -> Sockets | None:
 
 
 def _peer_uid(peer: socket.socket) -> int:
-    """Return the user id of the socket's peer; of a listener, as of when it began to listen."""
+    """Return the user id of the socket's peer; for a listener, from when it began to listen."""
     credentials = peer.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, struct.calcsize("3i"))
-    return cast(int, struct.unpack("3i", credentials)[1])
+    _pid, uid, _gid = struct.unpack("3i", credentials)
+    return cast(int, uid)
 
 
 def has_holder() -> bool:
-    """Whether a process holds the sockets, and takes commands."""
+    """Return whether a process holds the sockets, and takes commands."""
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK) as control:
         return control.connect_ex(_CONTROL_SOCKET) != errno.ECONNREFUSED

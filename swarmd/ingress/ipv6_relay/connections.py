@@ -126,8 +126,8 @@ class _Side(asyncio.Protocol):
         self.sock = sock
         self._sides = sides
         self.transport: asyncio.Transport | None = None
-        #: data received before the other side connected; uvloop reads even if `connection_made`
-        #: pauses
+        #: data that arrived before the other side connected; uvloop reads even if `connection_made`
+        #: pauses reading
         self.buffered = b""
         self.has_eof = False
         self.is_lost = False
@@ -246,7 +246,8 @@ class Datagrams:
     def forget_silent(self) -> None:
         """Forget clients that have been idle for too long.  Called periodically."""
         cutoff = self._loop.time() - _UDP_IDLE_TIMEOUT_S
-        for client in [c for c, session in self._sessions.items() if session.active_at < cutoff]:
+        idle = [client for client, session in self._sessions.items() if session.active_at < cutoff]
+        for client in idle:
             self._close_session(client)
 
     def _read_requests(self) -> None:

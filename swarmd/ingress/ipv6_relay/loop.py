@@ -1,7 +1,8 @@
 """Maintains the relay for IPv6 clients of published ports, with its route and rules.
 
-These do not change as long as a port keeps a backend.  The loop is separate so that the IPv4 mesh
-never waits for a process to start: other nodes wait for that mesh when a task stops.
+The route and the rules do not change as long as a port keeps a backend.  This loop is separate so
+that the IPv4 mesh never waits for a process to start, because other nodes wait for that mesh when a
+task stops.
 """
 
 import logging
@@ -31,7 +32,7 @@ class RelayLoop:
         self._idle_relay = idle_relay
         self._reservations = Reservations(kernel, is_ipv6=True)
         self._bell = Bell()
-        #: the newest wanted state, and ports that programs have on IPv4 addresses
+        #: the newest published ports, and those of them that other programs use on IPv4
         self._wanted: tuple[Published, Taken] | None = None
         self._is_full_check_due = True
         #: whether this swarmd has started a relay, which then has the same version
@@ -39,7 +40,7 @@ class RelayLoop:
         self._rules = rules.RelayRules()
         self._writer = TableWriter(kernel)
         self._stale_flows = StalePortFlows(kernel, IPV6)
-        #: whether rules, route and relay are there; None = not known
+        #: whether the rules, the route and the relay are in place; None if unknown
         self._is_up: bool | None = None
         self._problem = ""
 
@@ -109,9 +110,9 @@ class RelayLoop:
             await self._ensure_relay()
             await self._kernel.ip([rules.WAY])
             await self._open_firewall(is_wanted=True)
-        others = await self._reservations.take(ports, excluding=taken.everywhere)
-        everywhere = taken.everywhere | others.everywhere
-        taken = Taken(everywhere=everywhere, inside=others.inside)
+        taken_on_ipv6 = await self._reservations.take(ports, excluding=taken.everywhere)
+        everywhere = taken.everywhere | taken_on_ipv6.everywhere
+        taken = Taken(everywhere=everywhere, inside=taken_on_ipv6.inside)
         table = self._rules.of(ports, taken)
         await pause_after(len(ports.ways))
         await self._writer.write([table])
@@ -135,7 +136,10 @@ class RelayLoop:
         self._rules = rules.RelayRules()
 
     async def _ensure_relay(self) -> None:
-        """Have the relay's port served; replace an inherited relay, whose version may differ."""
+        """Make sure that the relay's port is served.
+
+        A relay from an earlier run of swarmd is replaced, because its version may differ.
+        """
         is_listening = await self._is_listening()
         if self._idle_relay is not None and not is_listening:
             await self._idle_relay.listen()

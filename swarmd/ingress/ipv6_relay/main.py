@@ -22,8 +22,9 @@ from swarmd.linux.background import detach
 
 #: How often the relay drops idle clients.
 _SWEEP_INTERVAL_S = 5.0
-#: A relay is idle if no client has come this long after its start, or after the last client.
+#: A relay is idle if no client has come this long after its start.
 _FIRST_CLIENT_TIMEOUT_S = 60.0
+#: A relay that has had a client is idle this long after the last one.
 _NEXT_CLIENT_TIMEOUT_S = 86_400.0
 
 
@@ -79,6 +80,7 @@ async def _serve(sockets: Sockets, control: socket.socket) -> None:
             await asyncio.sleep(_SWEEP_INTERVAL_S)
             note_clients()
             datagrams.forget_silent()
-            # Its successors have ended, so nobody can pass on the port that it still holds.
+            # If this relay was replaced and all its successors have ended, release the UDP port: no
+            # process is left that could hand it to a new relay.
             if was_replaced and not _sockets.has_holder():
                 datagrams.close()

@@ -24,7 +24,7 @@ _START_TIMEOUT_S = 5.0
 
 
 class OnDemandRelay:
-    """See `IdleRelay`."""
+    """Implements `IdleRelay`: holds the sockets until a client needs the relay process."""
 
     def __init__(self, kernel: Kernel) -> None:
         self._kernel = kernel
@@ -33,7 +33,7 @@ class OnDemandRelay:
         self._has_failed = False
 
     async def listen(self) -> None:
-        """As `IdleRelay.listen`."""
+        """Bind and hold the relay's sockets; see `IdleRelay.listen`."""
         if self._has_failed:
             # Clients must not wait for a relay that cannot start, and the caller reports why.
             await start_relay(self._kernel)
@@ -42,7 +42,7 @@ class OnDemandRelay:
             self._hold(_sockets.bind_sockets())
 
     async def take_over(self) -> None:
-        """As `IdleRelay.take_over`."""
+        """Take the sockets from a relay that is idle; see `IdleRelay.take_over`."""
         if self._held is None:
             ask = partial(_sockets.send_command, _sockets.HAND_OVER_IF_IDLE)
             if sockets := await run_in_new_thread("relay", ask):
@@ -50,7 +50,7 @@ class OnDemandRelay:
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
-        """Start the relay when a client arrives, and for the time after the daemon's stop."""
+        """Start the relay whenever a client arrives, and also when the daemon stops."""
         try:
             async with asyncio.TaskGroup() as group:
                 waiting = group.create_task(self._start_for_clients())
@@ -61,7 +61,8 @@ class OnDemandRelay:
             self._close()
 
     async def _start_for_clients(self) -> None:
-        # After a crash the rules still lead here, and a leader may be long in coming.
+        # After a crash the rules still redirect clients to the relay's port.  Listen at once,
+        # because it may take long until a leader sends a data plane.
         with suppress(OSError):
             if not _sockets.has_holder() and await self._kernel.output(*rules.SHOW_WAY):
                 await self.listen()
@@ -75,6 +76,7 @@ class OnDemandRelay:
                 self._close()
 
     async def _hand_over(self) -> None:
+        """Start a relay that takes the sockets, unless the host is shutting down."""
         try:
             async with asyncio.timeout(_START_TIMEOUT_S):
                 if self._held is not None and not await is_shutting_down(self._kernel):
@@ -87,7 +89,7 @@ class OnDemandRelay:
 
     def _close(self) -> None:
         if self._held is not None:
-            (sockets, control) = self._held
+            sockets, control = self._held
             self._held = None
             for sock in (*sockets, control):
                 if sock.fileno() >= 0:
@@ -95,6 +97,7 @@ class OnDemandRelay:
                 sock.close()
 
     def _hold(self, sockets: _sockets.Sockets) -> None:
+        """Keep the sockets, and watch them for clients and the control socket for commands."""
         try:
             control = _sockets.listen_for_commands()
         except OSError:

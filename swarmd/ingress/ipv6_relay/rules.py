@@ -15,7 +15,7 @@ from swarmd.linux.firewall.ruleset import Chain, Set, Table, hook
 from swarmd.model.networking.port_addresses import of_family
 
 IP6TABLES = ("ip6tables", "-w", "5")
-#: The command whose output is read here.
+#: The command that lists the current rules.
 LIST = (*IP6TABLES, "-S")
 #: Our chain: it applies the administrator's rules for forwarded ports, as the engine does, and then
 #: accepts.
@@ -24,9 +24,11 @@ _DOCKER_USER = "DOCKER-USER"
 #: The host's own programs bypass those rules, as with IPv4.
 _JUMP = f"-d {RELAY_NET} ! -i lo -j {CHAIN}"
 
-#: A line for `ip`: the relay's addresses are local to the host.
+#: The line for `ip` that adds the route which makes the relay's addresses local to the host.
 WAY = f"route replace local {RELAY_NET} dev lo"
+#: The command that deletes that route.
 NO_WAY = ("ip", "route", "del", "local", RELAY_NET, "dev", "lo")
+#: The command that prints that route, if it exists.
 SHOW_WAY = ("ip", "-6", "route", "show", "table", "local", RELAY_NET)
 NO_TABLE = Table(f"ip6 {TABLE}")
 _RELAYED_PROTOCOLS = ("tcp", "udp")
@@ -44,7 +46,7 @@ class RelayRules:
         self._elements = dict.fromkeys(_RELAYED_PROTOCOLS, Members[str]())
 
     def of(self, ports: Published, taken: Taken) -> Table:
-        """The wanted table; empty if no port is published."""
+        """Return the wanted table; empty if no port is published."""
         old, new = ports.changes(self._ports, taken, self._taken)
         self._ports = ports
         self._taken = taken
@@ -57,8 +59,14 @@ class RelayRules:
         if not ports.ways:
             return NO_TABLE
         kind = "type inet_service : ipv6_addr"
-        maps = (Set(f"relay_{p}", kind, elements) for p, elements in self._elements.items())
-        statements = [f"dnat to {p} dport map @relay_{p}:{RELAY_PORT}" for p in _RELAYED_PROTOCOLS]
+        maps = (
+            Set(f"relay_{protocol}", kind, elements)
+            for protocol, elements in self._elements.items()
+        )
+        statements = [
+            f"dnat to {protocol} dport map @relay_{protocol}:{RELAY_PORT}"
+            for protocol in _RELAYED_PROTOCOLS
+        ]
         statements += _limited_port_statements(ports, taken)
         entry = entry_chains(statements, "ip6 daddr ::1", taken.inside)
         # Only redirected traffic may reach the relay.
@@ -74,7 +82,7 @@ def _relay_map_elements(ways: Iterable[Way], protocol: str) -> Iterator[str]:
 
 
 def _limited_port_statements(ports: Published, taken: Taken) -> Iterator[str]:
-    """A statement for each served port that is limited to some IPv6 addresses."""
+    """Yield a statement for each served port that is limited to some IPv6 addresses."""
     for (protocol, number), addresses in sorted(ports.addresses.items()):
         is_served = ports.is_served[protocol, number] and (protocol, number) not in taken.everywhere
         if (
@@ -87,9 +95,9 @@ def _limited_port_statements(ports: Published, taken: Taken) -> Iterator[str]:
 
 
 def firewall_changes(listed: str, *, is_wanted: bool) -> list[tuple[str, ...]]:
-    """The commands that turn the `ip6tables -S` listing into the wanted rules.
+    """Return the commands that turn the `ip6tables -S` listing into the wanted rules.
 
-    Other programs' rules stay.
+    Other programs' rules are left alone.
     """
     return [(*IP6TABLES, *line.split()) for line in _diff_commands(listed.splitlines(), is_wanted)]
 

@@ -1,8 +1,12 @@
 """Virtual addresses of services, translated in the network namespace of each client container.
 
+Every running container must have the table that follows from the newest data plane and from its
+networks.  Only additional backends may be written late.  The removal of a backend is written at
+once, and `VipLoop.settled` reports when no container sends new connections to it any more.
+
 shared_rules  the rules for a set of networks (pure)
 rules         a container's tables: those rules, and its own (pure)
-installed     what a container has of these tables, and what a change needs (pure)
+installed     the tables that a container has, and the work that a change needs (pure)
 loop          reconciles the containers' tables
 stale_flows   deletes UDP flows that began before a virtual address, or outlast its backends
 counters      counts an autoscaled service's traffic in the containers

@@ -32,18 +32,18 @@ def sent_to(vip: str, service_id: ServiceID, part: ServiceNetwork) -> Iterator[C
 
 
 def counting_sent(counts: Collection[Count]) -> list[Part]:
-    """The chain and the counters for results of `sent_to`."""
+    """Return the chain and the counters for results of `sent_to`."""
     # After connection tracking, and before the address is translated.
     return _counter_parts("count_sent", hook("filter", "output", -150), sorted(counts))
 
 
 def counting_received(plane: DataPlane, task: LocalTask) -> list[Part]:
-    """The chain and the counter for what a task receives through its published ports and routes."""
+    """Return the chain and counter for what a task receives through published ports and routes."""
     ingress = plane.ingress
     own = ipv4(task.addresses.get(ingress.id, ())) if ingress else []
-    if not (
-        own and any(service.wakes for service in plane.services if service.id == task.service_id)
-    ):
+    if not own:
+        return []
+    if not any(service.wakes for service in plane.services if service.id == task.service_id):
         return []
     # A connection may have been redirected to the main address.
     destination = "ct original ip daddr" if task.main_address else "ip daddr"
@@ -55,13 +55,13 @@ def counting_received(plane: DataPlane, task: LocalTask) -> list[Part]:
 def _counter_parts(chain: str, chain_hook: str, counts: Collection[Count]) -> list[Part]:
     """Return a chain with a rule for each count, and the counters; nothing without counts."""
     rules = tuple(f'{match} counter name "{name}"' for match, name in counts)
-    return (
-        [Chain(chain, rules, chain_hook), *(Counter(name) for _, name in counts)] if counts else []
-    )
+    if not counts:
+        return []
+    return [Chain(chain, rules, chain_hook), *(Counter(name) for _, name in counts)]
 
 
 class ContainerCounts:
-    """Totals over this node's containers, which do not fall when a container ends."""
+    """Sums the counters of this node's containers; a total does not fall when a container ends."""
 
     def __init__(self, kernel: Kernel, clock: Clock, pids: Callable[[], Collection[int]]) -> None:
         self._kernel = kernel
@@ -72,11 +72,14 @@ class ContainerCounts:
         self._fresh_until: Seconds = float("-inf")
 
     async def connections(self) -> dict[ServiceID, int]:
-        """The connections to each service's virtual addresses.  Raises OSError."""
+        """Return the connections to each service's virtual addresses.  Raises OSError."""
         return await self._read_totals(COUNTER_PREFIX)
 
     async def packets(self) -> dict[ServiceID, int]:
-        """The packets that clients sent to each service that may stop.  Raises OSError."""
+        """Return the packets that clients sent to each service that scales to zero.
+
+        Raises OSError.
+        """
         return await self._read_totals(PACKETS_PREFIX)
 
     async def _read_totals(self, prefix: str) -> dict[ServiceID, int]:

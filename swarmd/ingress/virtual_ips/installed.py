@@ -14,9 +14,9 @@ class Written(msgspec.Struct, frozen=True):
     container_id: str
     pid: int
     table: ContainerTable
-    #: conntrack zone for UDP flows whose backend was removed; 0 = there was no such flow yet
+    #: the conntrack zone for UDP flows whose backend was removed; 0 until there is such a flow
     zone: int = 0
-    #: the kernel may differ: another program wrote there, or a write failed
+    #: whether the kernel's rules may differ, after a failed write or another program's change
     is_stale: bool = False
 
     def leading(self, before: "Written | None", family: Family) -> str:
@@ -41,22 +41,30 @@ class Written(msgspec.Struct, frozen=True):
         )
 
     def can_wait_for(self, wanted: "Written") -> bool:
-        """Whether the new table can wait, because the current one still works."""
+        """Return whether the new table can wait, because the current one still works."""
         return not self.is_stale and self.is_where(wanted) and wanted.table.only_adds_to(self.table)
 
     def kind_of_change(self, wanted: "Written") -> tuple[int, ...] | None:
-        """A key that is equal for equal `shared_change`s; None if other rules must change too."""
+        """Return a key that is equal for containers whose `shared_change` is equal.
+
+        Returns None if rules other than the shared ones must change too.
+        """
         if self.is_stale or self.zone or self.table.is_led or not self.is_where(wanted):
             return None
         old = self.table
         new = wanted.table
-        old6 = old.ipv6
-        new6 = new.ipv6
-        if old.own is not new.own or (old6 and old6.own) is not (new6 and new6.own):
+        old_ipv6 = old.ipv6
+        new_ipv6 = new.ipv6
+        if old.own is not new.own or (old_ipv6 and old_ipv6.own) is not (new_ipv6 and new_ipv6.own):
             return None
-        return id(old.shared), id(new.shared), id(old6 and old6.shared), id(new6 and new6.shared)
+        return (
+            id(old.shared),
+            id(new.shared),
+            id(old_ipv6 and old_ipv6.shared),
+            id(new_ipv6 and new_ipv6.shared),
+        )
 
     def shared_change(self, wanted: "Written") -> str:
-        """The transaction for the rules that other containers have too."""
+        """Return the transaction for the rules that other containers have too."""
         pairs = zip(self.table.families.values(), wanted.table.families.values(), strict=True)
         return "".join(changes(old.shared.rules, new.shared.rules) for old, new in pairs)

@@ -24,7 +24,7 @@ class IPv6Nat:
     def __init__(self, kernel: Kernel, on_change: Callable[[], None] = lambda: None) -> None:
         self._kernel = kernel
         self._on_change = on_change
-        #: why it cannot; empty if it can
+        #: the message for a kernel without IPv6 NAT, or "" if it has it
         self.problem = ""
 
     @property
@@ -33,12 +33,13 @@ class IPv6Nat:
         return (f"WARNING: {self.problem}",) if self.problem else ()
 
     def usable(self, plane: DataPlane) -> DataPlane:
-        """The plane without the virtual addresses that this node cannot translate."""
+        """Return the plane without the virtual addresses that this node cannot translate."""
         if not self.problem:
             return plane
         services = tuple(
             replace(
-                service, networks=tuple(replace(p, has_ipv6_vip=False) for p in service.networks)
+                service,
+                networks=tuple(replace(part, has_ipv6_vip=False) for part in service.networks),
             )
             if any(part.has_ipv6_vip for part in service.networks)
             else service
@@ -50,7 +51,7 @@ class IPv6Nat:
         """Ask the kernel, without changing its rules.  Returns whether `problem` changed."""
         try:
             reason = await self._probe_error(IPV6)
-            # If IPv4 fails too, the cause is another one.
+            # If the probe fails for IPv4 too, the cause is not a lack of IPv6 NAT.
             if bool(reason) == bool(self.problem) or (reason and await self._probe_error(IPV4)):
                 return False
         except TimeoutError:
@@ -73,7 +74,7 @@ class IPv6Nat:
 
 
 def _probe_ruleset(family: Family) -> str:
-    """A table that needs the same modules of this family as a container's."""
+    """Return a table that needs the same modules of this family as a container's."""
     table = f"{family.keyword} swarmd_probe"
     return (
         f"add table {table}\n"

@@ -8,8 +8,8 @@ Each new task changes the tables of all others, so additional backends are writt
 new container, a VIP's first backend and a removed backend are written at once.  Containers in the
 same networks need the same transaction, so it is computed once.
 
-Moving UDP flows off a backend (`ingress.udp_flows`) needs a second table and a process for each stopped
-task.  Only containers that have sent UDP to a VIP get that.
+Moving UDP flows off a backend (`ingress.udp_flows`) needs a second table, and a process for each
+stopped task.  So it is done only in containers that have sent UDP to a VIP.
 """
 
 import asyncio
@@ -87,7 +87,7 @@ class VipLoop:
         self._rules: ContainerRules | None = None
         #: the conntrack zone that was assigned last
         self._zone = 0
-        #: standalone containers that left all networks: they may run on
+        #: standalone containers that left all cluster networks, but may still be running
         self._detached: list[LocalTask] = []
         self._bell = Bell()
         self._settled = Settled()
@@ -108,12 +108,14 @@ class VipLoop:
         before = self._tasks
         self._tasks = {task.task_id: task for task in tasks}
         self._detached += [
-            task for i, task in before.items() if not task.service_id and i not in self._tasks
+            task
+            for task_id, task in before.items()
+            if not task.service_id and task_id not in self._tasks
         ]
         self._bell.ring()
 
     def counting_pids(self) -> list[int]:
-        """A process of each container whose table counts a service's traffic."""
+        """Return the pid of each container whose table counts a service's traffic."""
         written = self._written.values()
         return [
             state.pid for state in written if state.table.own.counters or state.table.shared.counts
@@ -174,12 +176,11 @@ class VipLoop:
             if self._plane is not None:
                 began = loop.time()
                 is_complete = await self._reconcile(self._plane, began)
-                self._repairs.ended(
-                    _COMPONENT,
-                    self._ipv6_nat.problem
-                    if is_complete
-                    else f"not all containers have their {_COMPONENT}",
-                )
+                if is_complete:
+                    problem = self._ipv6_nat.problem
+                else:
+                    problem = f"not all containers have their {_COMPONENT}"
+                self._repairs.ended(_COMPONENT, problem)
                 if loop.time() >= self._check_at:
                     await self._repair_tables()
                     now = loop.time()
@@ -196,26 +197,26 @@ class VipLoop:
         """Rewrite the tables in namespaces where another program has changed rules."""
         if self._ipv6_nat.problem and await self._ipv6_nat.check():
             self._bell.ring()
-        known = {written.pid: task_id for task_id, written in self._written.items()}
-        if not known:
+        task_by_pid = {written.pid: task_id for task_id, written in self._written.items()}
+        if not task_by_pid:
             return
-        for pid in await self._kernel.touched(tuple(known)):
-            task_id = known[pid]
+        for pid in await self._kernel.touched(tuple(task_by_pid)):
+            task_id = task_by_pid[pid]
             written = self._written[task_id]
             if written.is_stale:
                 continue  # The next round repairs it.
             self._mark_stale(task_id)
             families = [family.keyword for family in written.table.families]
-            listed = partial(
+            list_tables = partial(
                 listed_tables, self._kernel, families, pid=pid, with_flows=bool(written.zone)
             )
-            before = await listed()
+            before = await list_tables()
             if not await self._write(task_id, written):
                 self._bell.ring()
-            elif before != await listed():
+            elif before != await list_tables():
                 container = written.container_id[:12]
-                what = f"the virtual addresses in container {container}"
-                self._repairs.repaired([what], asyncio.get_running_loop().time())
+                description = f"the virtual addresses in container {container}"
+                self._repairs.repaired([description], asyncio.get_running_loop().time())
 
     def _mark_stale(self, task_id: TaskID) -> None:
         if written := self._written.get(task_id):
@@ -237,9 +238,13 @@ class VipLoop:
         detached = self._detached
         self._detached = []
         await self.clear(detached)
-        if not {w.pid for w in self._written.values()} <= {task.pid for task in tasks.values()}:
+        written_pids = {written.pid for written in self._written.values()}
+        running_pids = {task.pid for task in tasks.values()}
+        if not written_pids <= running_pids:
             self._kernel.release_namespaces()
-        self._written = {i: written for i, written in self._written.items() if i in tasks}
+        self._written = {
+            task_id: written for task_id, written in self._written.items() if task_id in tasks
+        }
         self._zone = next_zone(self._zone, now)
         self._rules = ContainerRules(plane, self._rules)
         due = self._due_batches(self._rules, now)
@@ -249,7 +254,7 @@ class VipLoop:
             self._tables_written.notify()
         results = [result for write in writes for result in write.result()]
         has_ipv6 = (wanted.table.ipv6 for batch in due for wanted in batch.values())
-        if False not in results:
+        if False not in results:  # None stands for a container that is gone, which is no failure.
             self._settled.end(generation)
         elif any(has_ipv6) and await self._ipv6_nat.check():
             self._bell.ring()
@@ -278,12 +283,14 @@ class VipLoop:
         urgent: list[_Batch] = []
         deferrable: list[_Batch] = []
         for batch in batches.values():
-            first, wanted = next(iter(batch.items()))
-            before = self._written.get(first)
+            first_task_id, wanted = next(iter(batch.items()))
+            before = self._written.get(first_task_id)
             if before == wanted:
                 self._written.update(batch)  # so that the next change finds the same objects
+            elif before and before.can_wait_for(wanted):
+                deferrable.append(batch)
             else:
-                (deferrable if before and before.can_wait_for(wanted) else urgent).append(batch)
+                urgent.append(batch)
         if self._deferred_until is not None and now >= self._deferred_until:
             self._deferred_until = None
             return urgent + deferrable
@@ -304,45 +311,66 @@ class VipLoop:
         return msgspec.structs.replace(wanted, zone=zone)
 
     async def _write_batch(self, batch: _Batch) -> list[bool | None]:
-        """Write these containers' tables, together if possible.  Returns results as `_write` does."""
-        first, wanted = next(iter(batch.items()))
-        before = {i: self._written[i] for i in batch if i in self._written}
-        known = before.get(first)
+        """Write these containers' tables, together if possible; return results as `_write` does."""
+        first_task_id, wanted = next(iter(batch.items()))
+        before = {task_id: self._written[task_id] for task_id in batch if task_id in self._written}
+        known = before.get(first_task_id)
         is_stranding = bool(known and not wanted.zone and wanted.strands_flows_of(known))
         counters: Mapping[int, Mapping[str, int]] = {}
         if known and known.kind_of_change(wanted) and (text := known.shared_change(wanted)):
             counters = await self._write_shared(batch, text, TABLE if is_stranding else "")
-        rest = [(i, state) for i, state in batch.items() if state.pid not in counters]
+        remaining = [
+            (task_id, state) for task_id, state in batch.items() if state.pid not in counters
+        ]
         async with asyncio.TaskGroup() as group:
-            writes = {i: group.create_task(self._write(i, state)) for i, state in rest}
-        results = {i: writes[i].result() if i in writes else True for i in batch}
-        stranded = {i: before[i] for i, is_done in results.items() if is_done and is_stranding}
+            writes = {
+                task_id: group.create_task(self._write(task_id, state))
+                for task_id, state in remaining
+            }
+        results = {
+            task_id: writes[task_id].result() if task_id in writes else True for task_id in batch
+        }
+        stranded = {
+            task_id: before[task_id]
+            for task_id, is_done in results.items()
+            if is_done and is_stranding
+        }
         return [*results.values(), *await self._add_flow_tables(stranded, counters)]
 
     async def _write_shared(
         self, batch: _Batch, text: str, table: str
     ) -> Mapping[int, Mapping[str, int]]:
-        """Run one transaction in each container; return `table`'s counters by successful pid."""
+        """Run the same transaction in each container of the batch.
+
+        Returns the counters of `table` for each pid where the transaction succeeded.
+        """
         try:
-            done = await self._kernel.nft_each(text, [state.pid for state in batch.values()], table)
+            counters_by_pid = await self._kernel.nft_each(
+                text, [state.pid for state in batch.values()], table
+            )
         except OSError as error:
             log.warning("could not write the containers' rules", extra={"reason": str(error)})
             for task_id in batch:
                 self._mark_stale(task_id)
             return {}
-        first, wanted = next(iter(batch.items()))
-        self._stale_flows.note(batch, self._written.get(first), wanted)
-        self._written.update((i, state) for i, state in batch.items() if state.pid in done)
-        return done
+        first_task_id, wanted = next(iter(batch.items()))
+        self._stale_flows.note(batch, self._written.get(first_task_id), wanted)
+        self._written.update(
+            (task_id, state) for task_id, state in batch.items() if state.pid in counters_by_pid
+        )
+        return counters_by_pid
 
     async def _add_flow_tables(
         self, before: _Batch, counters: Mapping[int, Mapping[str, int]]
     ) -> list[bool | None]:
-        """Add the table of `ingress.udp_flows` where a change has stranded a container's first UDP flows.
+        """Add the table of `ingress.udp_flows` to containers that have their first stranded flows.
 
-        The counters are read after the change, so a flow that they miss has a current backend.
+        A UDP flow is stranded if its backend or port has changed.  The counters are read after the
+        change, so a flow that they miss has a current backend.
         """
-        changed = {i: self._written[i] for i in before if not self._written[i].zone}
+        changed = {
+            task_id: self._written[task_id] for task_id in before if not self._written[task_id].zone
+        }
         if pids := [written.pid for written in changed.values() if written.pid not in counters]:
             try:
                 counters = {**counters, **await self._kernel.container_counters(TABLE, pids)}
@@ -350,8 +378,10 @@ class VipLoop:
                 log.warning("could not read the containers' counters", extra={"reason": str(error)})
                 counters = {**counters, **{pid: {} for pid in pids}}
         return [
-            await self._write(i, msgspec.structs.replace(written, zone=self._zone), before[i])
-            for i, written in changed.items()
+            await self._write(
+                task_id, msgspec.structs.replace(written, zone=self._zone), before[task_id]
+            )
+            for task_id, written in changed.items()
             if written.pid in counters and _may_have_sent_udp(counters[written.pid])
         ]
 
@@ -430,7 +460,7 @@ class VipLoop:
         return wanted
 
     async def _may_have_flows(self, wanted: Written) -> bool:
-        """Whether a container whose table is in an unknown state may have UDP flows to VIPs."""
+        """Return whether a container whose table is in an unknown state may have UDP flows to VIPs."""
         counters = await self._kernel.container_counters(TABLE, [wanted.pid])
         if _may_have_sent_udp(counters.get(wanted.pid, {})):
             return True
@@ -441,7 +471,7 @@ class VipLoop:
         return False
 
     async def _leftover_removal(self, wanted: Written) -> str:
-        """The lines that delete IPv6 tables whose last VIP was removed while swarmd was down."""
+        """Return the lines that delete IPv6 tables whose last VIP went while swarmd was down."""
         if wanted.table.ipv6 or not wanted.table.is_dual_stack:
             return ""
         # A kernel without IPv6 tables would refuse the deletion.

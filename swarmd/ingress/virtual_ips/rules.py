@@ -68,11 +68,11 @@ class ContainerTable(msgspec.Struct, frozen=True):
     shared: Shared
     #: the container's own rules, which are not about VIPs
     own: Table
-    #: DNS queries are redirected to swarmd, so the kernel must route the container's loopback
+    #: whether DNS queries are redirected to swarmd, which needs `route_localnet` in the container
     is_led: bool = False
-    #: None = the container needs no IPv6 rules
+    #: the container's IPv6 rules; None if it needs none
     ipv6: "ContainerTable | None" = None
-    #: it may have had IPv6 rules before, even if it needs none now
+    #: whether it is in a network with IPv6, and so may have IPv6 rules left from before
     is_dual_stack: bool = False
 
     @property
@@ -96,7 +96,7 @@ class ContainerTable(msgspec.Struct, frozen=True):
         return {IPV4: self, IPV6: self.ipv6} if self.ipv6 else {IPV4: self}
 
     def only_adds_to(self, before: "ContainerTable") -> bool:
-        """Whether the only changes from `before` are additional backends."""
+        """Return whether the only changes from `before` are additional backends."""
         if self.families.keys() != before.families.keys():
             return False
         if self.ipv6 and before.ipv6 and not self.ipv6.only_adds_to(before.ipv6):
@@ -115,7 +115,7 @@ class _TaskRules(msgspec.Struct, frozen=True):
     task: LocalTask
     ipv4: Table
     ipv6: Table
-    #: it has an IPv6 address in the ingress network, so it needs these rules even without a VIP
+    #: whether the task has an IPv6 ingress address, and so needs IPv6 rules even without a VIP
     is_guarded: bool
     #: the addresses that may reach the ports of its routes; None without routes
     proxies: Members[str] | None = None
@@ -125,9 +125,11 @@ class _TaskRules(msgspec.Struct, frozen=True):
 class _PlaneDiff(msgspec.Struct, frozen=True):
     """Where the services of two planes differ."""
 
+    #: the networks of the changed services
     networks: set[NetworkID]
-    #: services with other published or routed ports
+    #: the services whose published or routed ports changed
     republished: set[ServiceID]
+    #: all services that changed
     services: set[ServiceID]
 
 
@@ -146,12 +148,12 @@ class ContainerRules:
         self._earlier_sharing = before.sharing if before else {}
         self._earlier_own = before.own if before else {}
         self._diff = _diff_planes(before.plane, plane) if before else None
-        #: the nodes' addresses in the ingress network, and of which plane; only routes need them
+        #: a plane and the nodes' ingress addresses in it; only tasks with routes need them
         self.proxies: tuple[DataPlane, Members[str]] = before.proxies if before else _NO_PROXIES
         self._dual_stack = frozenset(network.id for network in plane.networks if network.has_ipv6)
 
     def of(self, task: LocalTask) -> ContainerTable:
-        """The wanted table of this task's container."""
+        """Return the wanted table of this task's container."""
         own = self.own[task.task_id] = self._task_rules(task)
         ipv6 = None
         if dual_stack := self._dual_stack.intersection(task.addresses):
@@ -174,15 +176,14 @@ class ContainerRules:
         if diff and task.main_address and task.service_id in diff.services:
             is_stale = True  # it may have become a backend
         if known and known.is_confined != self.plane.is_confined(task.task_id):
-            is_stale = True  # an older leader did not say so
+            is_stale = True  # an older leader did not report confinement
         has_other_nodes = (
             known and known.proxies is not None and known.proxies != self._proxy_addresses()
         )
         if known and known.task == task and not (is_stale or has_other_nodes):
             return known
-        rebuilt = _build_task_rules(
-            self.plane, task, self._proxy_addresses() if _routed_ports(self.plane, task) else None
-        )
+        proxies = self._proxy_addresses() if _routed_ports(self.plane, task) else None
+        rebuilt = _build_task_rules(self.plane, task, proxies)
         return known if known and known == rebuilt else rebuilt
 
     def _proxy_addresses(self) -> Members[str]:
@@ -198,12 +199,15 @@ class ContainerRules:
             self.proxies = self.plane, known
         return known
 
-    def _shared_by(self, ids: frozenset[NetworkID], family: Family) -> Shared:
+    def _shared_by(self, network_ids: frozenset[NetworkID], family: Family) -> Shared:
         """Return the cached VIP rules for containers in exactly these networks."""
-        key = ids, family
+        key = network_ids, family
         if (sharing := self.sharing.get(key)) is None:
             earlier = self._earlier_sharing.get(key) or no_sharing(family)
-            networks = {i: self._vips_in(i, family).values for i in sorted(ids)}
+            networks = {
+                network_id: self._vips_in(network_id, family).values
+                for network_id in sorted(network_ids)
+            }
             sharing = self.sharing[key] = earlier.following(networks, family)
         return sharing.shared
 
@@ -215,7 +219,7 @@ class ContainerRules:
             if known and self._diff and network_id not in self._diff.networks:
                 self.vips[key] = msgspec.structs.replace(known, plane=self.plane)
             else:
-                self.vips[key] = following(known or NO_VIPS, self.plane, *key)
+                self.vips[key] = following(known or NO_VIPS, self.plane, network_id, family)
         return self.vips[key]
 
 
@@ -246,9 +250,15 @@ def _build_task_rules(
         *counting_received(plane, task),
     )
     guard = tuple(_ingress_guard(plane, task, IPV6))
-    ipv6 = *guard, _output_nat_chain(_udp_counter_rule(IPV6), _TO_VIPS6)
-    tables = no_table(IPV4).having(ipv4), no_table(IPV6).having(ipv6)
-    return _TaskRules(task, *tables, bool(guard), proxies, plane.is_confined(task.task_id))
+    ipv6 = (*guard, _output_nat_chain(_udp_counter_rule(IPV6), _TO_VIPS6))
+    return _TaskRules(
+        task=task,
+        ipv4=no_table(IPV4).having(ipv4),
+        ipv6=no_table(IPV6).having(ipv6),
+        is_guarded=bool(guard),
+        proxies=proxies,
+        is_confined=plane.is_confined(task.task_id),
+    )
 
 
 def _routed_ports(plane: DataPlane, task: LocalTask) -> tuple[int, ...]:
@@ -258,7 +268,10 @@ def _routed_ports(plane: DataPlane, task: LocalTask) -> tuple[int, ...]:
 
 
 def _node_addresses(plane: DataPlane) -> Iterable[str]:
-    """The nodes' addresses in the ingress network.  Their endpoints come before the tasks'."""
+    """Return the nodes' addresses in the ingress network.
+
+    Their endpoints come before the tasks'.
+    """
     nodes = takewhile(
         lambda endpoint: not endpoint.task_id, plane.ingress.endpoints if plane.ingress else ()
     )
@@ -296,21 +309,25 @@ def _ingress_guard(plane: DataPlane, task: LocalTask, family: Family) -> Iterato
     if plane.is_confined(task.task_id):
         yield build_container_chain(plane, own[0], family)
     if moved:
-        hosts = {"tcp": task.main_address}  # as below
+        hosts = {"tcp": task.main_address}  # for the same reason as in `to_main_address` below
         translations = tuple(
             f"{to_us} {protocol} dport {new} dnat to {hosts.get(protocol) or own[0]}:{old}"
             for (protocol, new), old in moved.items()
         )
         yield Chain("to_own_port", translations, hook("nat", "prerouting", -120))
     if family is IPV4 and task.main_address and task.main_address not in own:
-        # For a server that listens on its host name.  What is redirected passes the guard.  UDP is
-        # not: a socket on all addresses would answer from the wrong one.
+        # Redirect TCP to the main address, for a server that listens only on its host name.
+        # Redirected connections pass the guard.  UDP is not redirected, because a socket on all
+        # addresses would answer from the wrong one.
         redirects = (f"{match} ip protocol tcp dnat to {task.main_address}" for match in allowed)
         yield Chain("to_main_address", tuple(redirects), hook("nat", "prerouting", -110))
 
 
 def _find_moved_ports(plane: DataPlane, task: LocalTask) -> dict[tuple[str, int], int]:
-    """(protocol, target port of the newest spec) → the port at which this task listens instead."""
+    """Find the target ports that the service's spec has changed since this task was created.
+
+    The result maps (protocol, new target port) to the port on which the task still listens.
+    """
     own = {(port.protocol, port.published_port): port.target_port for port in task.mesh_ports}
     in_use = {
         *((port.protocol, port.target_port) for port in task.mesh_ports),
@@ -343,14 +360,15 @@ def _self_vip_rules(plane: DataPlane, task: LocalTask) -> Iterator[str]:
 
 
 def _output_nat_chain(*rules: str) -> Chain:
-    # Before the engine's rules at -100.
+    # This runs before the engine's rules, which have priority -100.
     return Chain("asking", rules, hook("nat", "output", -110))
 
 
 def _forward_rules(task: LocalTask) -> Iterator[str]:
-    """Yield rules that treat a vacant address as its successor, which may be a virtual one.
+    """Yield the rules that forward each vacated address to its successor, which may be a VIP.
 
-    The key is computed, because newer kernels refuse to rewrite a packet in a user namespace.
+    The key for the map of VIPs is computed with XOR, because newer kernels refuse to rewrite a
+    packet in a user namespace.
     """
     for old, new in task.forwards:
         difference = IPv4Address(int(IPv4Address(old)) ^ int(IPv4Address(new)))
@@ -396,9 +414,9 @@ def _dns_zone_rules(plane: DataPlane, task: LocalTask) -> Iterator[str]:
     """
     yield f"ip daddr != {_ENGINE_RESOLVER} accept"
     names = (
-        n
-        for n in _dns_names(plane, task.addresses)
-        if len(n.lower().encode()) <= _MAX_NAME_BYTES and n.lower() not in task.engine_names
+        name
+        for name in _dns_names(plane, task.addresses)
+        if len(name.lower().encode()) <= _MAX_NAME_BYTES and name.lower() not in task.engine_names
     )
     for name in islice(dict.fromkeys(names), _MAX_NAMES):
         yield f"udp dport 53 {' '.join(_qname_matches(name))} ct original zone set {_DNS_ZONE} accept"
@@ -415,7 +433,11 @@ def _qname_matches(name: str) -> Iterator[str]:
 
 def _dns_names(plane: DataPlane, networks: Collection[NetworkID]) -> Iterator[str]:
     """Yield the DNS names in these networks: of services first, then of single containers."""
-    network_names = {n.id: n.name for n in plane.networks if n.id in networks and not n.is_ingress}
+    network_names = {
+        network.id: network.name
+        for network in plane.networks
+        if network.id in networks and not network.is_ingress
+    }
     parts = [
         (service, part, network_names[part.network_id])
         for service in plane.services

@@ -83,7 +83,7 @@ def following(vips: Vips, plane: DataPlane, network_id: NetworkID, family: Famil
 
 
 class Sharing(msgspec.Struct, frozen=True):
-    """The shared rules of one family for a set of networks, and what they were made of."""
+    """The shared rules of one family for a set of networks, and the VIPs that they are built from."""
 
     shared: Shared
     networks: Mapping[NetworkID, Mapping[str, Way]] = {}
@@ -104,7 +104,7 @@ class Sharing(msgspec.Struct, frozen=True):
 
 
 def no_sharing(family: Family) -> Sharing:
-    """The rules for networks without a virtual address."""
+    """Return the rules for networks without a virtual address."""
     marked = f"meta mark {REFUSED:#x}"
     refusals = f"{marked} meta l4proto tcp reject with tcp reset", f"{marked} reject"
     parts = Counter(UDP_COUNTER), Chain("refuse", refusals, hook("filter", "output", 0))
@@ -128,7 +128,7 @@ def _vip_sources(
 
 def _build_way(vip: str, source: _Source, before: Way | None) -> Way:
     """Build a VIP's chain.  Without backends it refuses, or drops if the service can wake."""
-    (part, counts) = source
+    part, counts = source
     name = _chain_name(vip)
     targets = (before.targets if before else NO_TARGETS).following(part.backends, family_of(vip))
     if targets.addresses:

@@ -23,17 +23,17 @@ DELAY_S = 1.0
 
 
 class StaleVipFlows:
-    """Has a loop of its own, so that no table waits for it."""
+    """Deletes stale flows in a loop of its own, so that writing a table never waits for that."""
 
     def __init__(self, kernel: Kernel, written: Callable[[TaskID], Written | None]) -> None:
         self._kernel = kernel
-        self._written = written
+        self._find_written = written
         #: the containers to check, each with the virtual addresses that it has lost
         self._due: dict[TaskID, set[str]] = {}
         self._bell = Bell()
 
     def note(self, task_ids: Iterable[TaskID], before: Written | None, now: Written) -> None:
-        """Note that the tables of these containers were changed in the same way."""
+        """Schedule a check of these containers, if the change from `before` to `now` needs one."""
         old = before.table.families if before and before.is_where(now) else {}
         lost: set[str] = set()
         is_due = bool(before and before.is_stale)
@@ -58,7 +58,7 @@ class StaleVipFlows:
             self._due = {}
             await asyncio.sleep(DELAY_S)
             for task_id, lost in due.items():
-                if written := self._written(task_id):
+                if written := self._find_written(task_id):
                     await self._delete(task_id, written, lost)
 
     async def _delete(self, task_id: TaskID, written: Written, lost: Collection[str]) -> None:
