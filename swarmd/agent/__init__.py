@@ -1,18 +1,53 @@
-"""The worker's side of a node: from assignments to containers, and back to statuses.
+"""The agent of a node: turns the leader's assignments into containers, and reports their statuses.
 
-Decide (no I/O): `task` and `outcome` (one task: what next, and what an outcome changes), `worker`
-(all tasks of the node), `assigned` (sets, differences, fencing), `outbox` (statuses to report),
-`payloads` (what is held in memory only), `presence` (which containers are here), `actions`,
-`local` (what is known of one task), `orders`, `records`, `saving`, `description`,
-`probes` (whether a task is ready and live), `hooks` (commands after its start and before its stop),
-`faults` (which faults of the node are reported), `statuses`, `masking` (hides secrets in errors).
+The invariant is that a task's container is started at most once, and is removed only when it is
+known to be unassigned, whenever swarmd or the engine crashes.  `task` derives each step from the
+desired, observed and saved state alone, so a restart needs no special path.  `worker` holds back an
+action that must not be repeated until its decision is on disk.  `executor` reports a call without
+an answer as lost, and the container is then inspected instead of guessed at.  Containers keep
+running without a leader, except those whose slot may move elsewhere, which `leases` stops in time.
 
-Act: `loop` (the `Agent`), `wiring` (what it is given), `executor` (orders → engine), `pulls` (images), `node_local` (networks that
-the node makes by itself), `files` (secrets and configs → memory), `observe` (engine → worker),
-`session` and `dispatcher` (the leader), `logs`, `state` (disk), `homes` (whose data is here),
-`leases` (how long a slot may run without the leader), `fences` (the same, in the kernel),
-`_renewals` (renews leases outside the session),
-`prober` (runs probes), `_inspection` (which of a container's volumes are remote),
-`folders` (a project's files → their volumes),
-`port_wait` (the ports that a task without a check waits for), `waiting`.
+These modules decide, and do no I/O:
+
+    worker       schedules the actions of all tasks of the node
+    task         decides one task's next action
+    outcome      applies an action's outcome to its task
+    local        the desired, observed and saved state of one task
+    actions      the actions and their outcomes
+    orders       what the worker asks the loop to do
+    assigned     tracks the assignments, and ignores deposed leaders
+    statuses     changes a task's status
+    outbox       queues the statuses to report
+    payloads     holds registry credentials in memory
+    presence     tracks which tasks have a container here
+    probes       decides whether a task is ready and live
+    port_wait    decides which ports a task without a health check waits for
+    hooks        decides on the commands after a start and before a stop
+    masking      hides secrets in error messages
+    faults       selects the node's faults to report
+    description  builds the node's description
+    records      the formats of the state files
+    saving       converts tasks to those records and back
+
+These modules act:
+
+    loop         the `Agent`, which runs everything else
+    wiring       the ports and hooks that the agent is given
+    executor     carries out orders as calls to the engine
+    pulls        pulls images
+    node_local   creates node-local networks
+    files        keeps secrets and configs in memory
+    folders/     brings a project's files into their volumes
+    observe      follows the engine's events and health
+    _inspection  finds out which of a container's volumes are remote
+    prober       runs the probes
+    session      keeps the session with the leader
+    dispatcher   the interface of the leader's dispatcher
+    logs         serves log subscriptions
+    state        reads and writes the state files
+    homes        remembers which slots have their data here
+    leases       stops a slot that has been without the leader for too long
+    fences       makes the kernel cut off such a slot, even if swarmd hangs
+    _renewals    renews the leases outside the session
+    waiting      a steady clock, and helpers for waiting
 """

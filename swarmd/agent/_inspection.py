@@ -1,6 +1,6 @@
 """Inspects a task's container, and finds out which of its volumes other nodes may share.
 
-A spec does not tell that of an `external` volume, which its user has created on each node.
+The spec does not say that for an `external` volume, which the user has created on each node.
 """
 
 from msgspec.structs import replace
@@ -9,7 +9,7 @@ from swarmd.ports import Container, Engine
 
 
 async def inspect_with_volumes(engine: Engine, reference: str) -> Container | None:
-    """As `Engine.inspect_container`, with the `remote_volumes` of a running container."""
+    """Inspect a container, and fill in its `remote_volumes` if it is running."""
     container = await engine.inspect_container(reference)
     if container is None or container.status != "running" or not container.volume_drivers:
         return container

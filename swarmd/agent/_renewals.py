@@ -1,4 +1,4 @@
-"""Renews this node's leases outside its session: when that is silent, and before swarmd stops."""
+"""Renews this node's leases outside its session, when that is silent or swarmd is about to stop."""
 
 import asyncio
 import contextlib
@@ -17,19 +17,26 @@ from swarmd.ports import Timestamp
 
 log = logging.getLogger(__name__)
 
-#: Asks the leader by way of any manager, and returns the extension.  Raises SwarmError.
+#: Asks the leader for a renewal through any manager, and returns the extension that it grants, in
+#: nanoseconds.  Raises SwarmError.
 AskRenewal: TypeAlias = Callable[[LeaseRenewal], Awaitable[int]]
 
-#: A lease lasts at least four heartbeats, so a third of it passes only if one is missing.
-_OVERDUE_SHARE = 3
+#: A renewal is overdue after a third of the lease.  A lease lasts at least four heartbeats, so that
+#: happens only if a heartbeat was missed.
+_OVERDUE_DIVISOR = 3
 _RETRY_INTERVAL_S = 1.0
 _EXTENSION_TIMEOUT_S = 3.0
+#: A lease below this length could expire before systemd's usual watchdog restarts a hung swarmd.
 _SHORT_LEASE = 90 * SECOND
 _POLL_INTERVAL_S = 0.02
 
 
 class LeaseRenewer:
-    """`may_serve` is false while the leader counts the node as down, and `wake` tells the agent."""
+    """Renews the leases from heartbeats, and by separate requests when those are overdue.
+
+    `may_serve` returns False while the leader counts the node as down.  `wake` notifies the agent
+    of a renewal.
+    """
 
     def __init__(
         self,
@@ -42,26 +49,29 @@ class LeaseRenewer:
         self._ask = ask
         self._may_serve = may_serve
         self._wake = wake
-        #: rung when the node has other leases
+        #: rung when the node's leases have changed
         self.learned = Bell()
-        #: whether the leader has renewed them since this process started
+        #: whether the leader has renewed the leases since this process started
         self._has_renewed = False
 
     @property
     def has_short_lease(self) -> bool:
-        """Whether a slot with a fence could not wait for systemd's usual watchdog."""
+        """Whether a fenced slot's lease is too short to wait for systemd's usual watchdog."""
         is_short = 0 < self._leases.find_shortest() < _SHORT_LEASE
         return is_short and self._leases.has_fences and self._has_renewed
 
     def on_answer(self, sent_at: Timestamp) -> None:
-        """Renew from a message that the leader has answered, unless the slots may fail over."""
+        """Renew the leases from a message that the leader has answered.
+
+        If slots may fail over, this happens only while the node may serve.
+        """
         if not self._leases.has_fences:
             self._leases.renew(sent_at)
         elif self._may_serve():
             self.renew(sent_at)
 
     def renew(self, sent_at: Timestamp, extension: int = 0) -> None:
-        """Renew, whatever the state of the engine."""
+        """Renew the leases, whatever the state of the engine."""
         self._has_renewed = True
         self._leases.renew(sent_at, extension)
         self._wake()
@@ -69,19 +79,19 @@ class LeaseRenewer:
     async def run(self, clock: SteadyClock) -> None:
         """Ask other managers while the leases are overdue and have not expired, until cancelled."""
         while self._ask:
-            if not (length := self._leases.find_shortest()):
+            length = self._leases.find_shortest()
+            if not length:
                 await self.learned.wait()
                 continue
             age = clock.now() - self._leases.renewed_at
-            if age < length // _OVERDUE_SHARE:
-                await self.learned.wait(
-                    (length // _OVERDUE_SHARE - age) / SECOND + _POLL_INTERVAL_S
-                )
+            overdue_age = length // _OVERDUE_DIVISOR
+            if age < overdue_age:
+                await self.learned.wait((overdue_age - age) / SECOND + _POLL_INTERVAL_S)
             elif age >= length or not await self._request(clock, is_stopping=False):
                 await asyncio.sleep(_RETRY_INTERVAL_S)
 
     async def extend(self, clock: SteadyClock, fences: FenceKeeper) -> None:
-        """Obtain time for a restart, and wait until the disk and the fences have it."""
+        """Extend the leases for a restart, and wait until that is on disk and in the fences."""
         if not self._leases.find_shortest():
             return
         with contextlib.suppress(TimeoutError):
@@ -95,9 +105,11 @@ class LeaseRenewer:
             log.warning("the leases were not extended, so a slow restart may stop their slots")
 
     async def _request(self, clock: SteadyClock, *, is_stopping: bool) -> bool:
+        """Ask the leader for a renewal, and return whether it was granted."""
         sent_at = clock.now()
         if self._ask and self._may_serve():
-            with contextlib.suppress(SwarmError):  # the lease ends, and the task's status says so
+            # If this fails, the lease expires, and the task's status reports that.
+            with contextlib.suppress(SwarmError):
                 request = LeaseRenewal(labels=self._leases.labels, is_stopping=is_stopping)
                 self.renew(sent_at, await self._ask(request))
                 self._leases.save()

@@ -1,8 +1,9 @@
 """The actions that the worker gives the executor, and their outcomes.
 
-An action is one call of the engine, or one wait for the node; a task has at most one in flight.
-Every action ends in exactly one outcome, so nothing is assumed about an engine that did not answer:
-`Lost` means that the call may or may not have been carried out, and only an inspection tells.
+An action is one call of the engine, or one wait for the node.  A task has at most one action in
+flight.  Every action ends in exactly one outcome, so nothing is assumed about an engine that did
+not answer.  `Lost` means that the call may or may not have been carried out, which only an
+inspection can tell.
 """
 
 from typing import Literal
@@ -35,18 +36,19 @@ class Pull(_Tagged, frozen=True, kw_only=True):
     """
 
     image: str
-    #: the version of the spec that names it
+    #: the spec version that names the image
     version: SpecKey
-    #: the node has no image of that name; if False, the task does not wait for a silent registry
+    #: whether the node has no image of that name; if False, the task does not wait for a silent
+    #: registry
     is_needed: bool = False
     #: value of X-Registry-Auth, or empty
     registry_auth: str = ""
-    #: if the pull fails, the image is copied from another node
+    #: whether to copy the image from another node if the pull fails
     is_shared: bool = False
-    #: the spec itself names the digest or id in `image`, so no worker has chosen it
+    #: whether the digest or id in `image` comes from the spec itself, and not from a worker
     is_pinned: bool = False
-    #: percent of the disk above which the image is removed once it is unneeded; 0 for the
-    #: default, which is never on a node below `DISK_LEVEL`
+    #: the disk usage, in percent, above which the image is removed once it is unneeded; 0 selects
+    #: the default, which on a node below `DISK_LEVEL` is never to remove it
     prune_at: int = 0
     #: a node below `ROLLOUT_LEVEL` ignores it
     policy: PullPolicy = PullPolicy.ALWAYS
@@ -76,12 +78,12 @@ class Create(_Tagged, frozen=True, kw_only=True):
 
     task: Task
     spec: ServiceSpec
-    #: the spec's, with its digest if that is known
+    #: the spec's image, with its digest if that is known
     image: str
-    #: the id of an image to use instead, if it is still here and has lost that name to another
+    #: the id of a local image to use instead, if it still exists and `image` now names another
     local_image: str = ""
     networks: TaskNetworks
-    #: folder of its secrets and configs; empty if it has none
+    #: the folder of the task's secrets and configs; empty if it has none
     files_at: str = ""
 
 
@@ -95,11 +97,11 @@ class Start(_Tagged, frozen=True, kw_only=True):
     """Start a container that has never run."""
 
     container_id: str
-    #: its service's labels, if it has to wait while a foreign container writes to its data
+    #: the service's labels, if the start must wait while a foreign container writes to its data
     guarded_labels: Labels | None = None
     #: the volumes of a project's folders → the versions to merge into them first
     folders: Labels = {}
-    #: `Task.copies`
+    #: the copies that the task's volumes must be; see `Task.copies`
     copies: tuple[ExpectedCopy, ...] = ()
 
 
@@ -122,7 +124,7 @@ class DrainConnections(_Tagged, frozen=True, kw_only=True):
     """Wait a limited time until no node sends the task new connections.  May be cancelled."""
 
     task: Task
-    #: nanoseconds for which it then waits for the open requests of routes
+    #: how many nanoseconds to wait afterwards for the open requests of routes
     request_limit: int = 0
 
 
@@ -168,7 +170,7 @@ class Pulled(_Tagged, frozen=True, kw_only=True):
 
     #: the registry's or the engine's error message
     error: str = ""
-    #: the registry has not answered yet
+    #: whether the registry had not answered in time, so that the pull continues
     is_late: bool = False
     #: digest of the pulled image
     digest: str = ""
@@ -192,9 +194,9 @@ class Created(_Tagged, frozen=True, kw_only=True):
     """The container was created, with all its endpoints."""
 
     container_id: str
-    #: the id of the version's local image, if that is gone and the tag stands in for it
+    #: the id of the version's local image, if that is gone and the tag was used instead
     lost_image: str = ""
-    #: the engine's, such as that it has discarded a limit
+    #: the engine's warnings, such as that it has discarded a limit
     warnings: tuple[str, ...] = ()
 
 
@@ -216,14 +218,14 @@ class HookSeen(_Tagged, frozen=True, kw_only=True):
 
     phase: Phase
     exit_code: int | None = None
-    #: why it has no exit code
+    #: why the hook has no exit code
     problem: str = ""
 
 
 class Done(_Tagged, frozen=True, kw_only=True):
     """A `Start`, `Signal`, `Kill`, `Remove` or `DrainConnections` has completed."""
 
-    #: after a drain: `Rules.signal_delay` would help no client, and only prolong an outage
+    #: set after a drain if `Rules.signal_delay` would help no client, and only prolong an outage
     skips_signal_delay: bool = False
 
 
@@ -241,7 +243,10 @@ class Lost(_Tagged, frozen=True, kw_only=True):
 
 
 class Blocked(_Tagged, frozen=True, kw_only=True):
-    """The container was not started, because a foreign one writes to its data, or a stamp differs."""
+    """The container was not started, because that could damage its data.
+
+    Either a foreign container writes to the data, or a volume's stamp is not the expected one.
+    """
 
     message: str
     #: the task's status message

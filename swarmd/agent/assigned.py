@@ -1,11 +1,13 @@
-"""The core that tracks this node's assignments, from complete sets and differences.
+"""Tracks this node's assignments, which arrive as complete sets and as differences.
 
-Fencing: a message with a lower term than any seen comes from a deposed leader and is ignored.  This
-survives a restart, because the term is on disk.  A deposed leader steps down within seconds.  So if
-no other leader appears for minutes, the managers have lost the later terms: their disks were rolled
-back, for example to a snapshot.  A difference applies only on top of the previous one in the same
-term; otherwise the agent requests a complete set.  Tasks share their specs, and a spec is kept
-while one of its tasks is assigned.
+A message with a lower term than the highest one seen comes from a deposed leader, and is ignored.
+This survives a restart, because the term is on disk.  A deposed leader steps down within seconds.
+So if no other leader appears for minutes, the managers have lost the later terms, because their
+disks were rolled back, for example to a snapshot.  The lower term is then accepted.
+
+A difference applies only on top of the previous message of the same term; otherwise the agent
+requests a complete set.  Tasks share their specs, and a spec is kept while one of its tasks is
+assigned.
 """
 
 import logging
@@ -53,11 +55,12 @@ class AssignedSet:
     """This node's assigned tasks, and its position in the leader's stream of messages."""
 
     def __init__(self) -> None:
-        #: highest term seen; 0 = none
+        #: the highest term seen, or 0
         self.term = 0
-        #: sequence number of the last message applied in `term`; 0 = none in this process
+        #: the sequence number of the last message applied in `term`; 0 until this process applies
+        #: one
         self._sequence = 0
-        #: a complete set was applied, in this process or before a restart
+        #: whether a complete set was applied, in this process or before a restart
         self.is_complete = False
         self.tasks: dict[TaskID, Task] = {}
         #: exactly the specs that `tasks` refer to
@@ -72,8 +75,8 @@ class AssignedSet:
         is_next = message.term == self.term and message.sequence == self._sequence + 1
         if not message.is_complete and not (self._sequence and is_next):
             return Difference(taken=Taken.GAP)
-        specs = {**self.specs, **{(s.service_id, s.version): s for s in message.specs}}
-        if any((t.service_id, t.spec_version) not in specs for t in message.tasks):
+        specs = {**self.specs, **{(spec.service_id, spec.version): spec for spec in message.specs}}
+        if any((task.service_id, task.spec_version) not in specs for task in message.tasks):
             return Difference(taken=Taken.GAP)
         tasks = {} if message.is_complete else dict(self.tasks)
         for removed_id in message.removed:
@@ -101,8 +104,10 @@ class AssignedSet:
     def _detect_term_rollback(self, now: Timestamp) -> bool:
         """Record a stale message, and return whether only stale ones came for `SET_BACK`."""
         since, last = self._stale_period or (now, now)
-        self._stale_period = (now if now - last > _MAX_MESSAGE_GAP else since, now)
-        return now - self._stale_period[0] >= SET_BACK
+        if now - last > _MAX_MESSAGE_GAP:
+            since = now
+        self._stale_period = (since, now)
+        return now - since >= SET_BACK
 
     def restore(self, term: int, tasks: tuple[Task, ...], specs: tuple[StoredSpec, ...]) -> None:
         """Load the set that the previous process saved.  The next message must be a full set."""
@@ -112,12 +117,12 @@ class AssignedSet:
         self._store({task.id: task for task in tasks}, stored)
 
     def spec_of(self, task: Task) -> StoredSpec:
-        """The spec of an assigned task."""
+        """Return the spec of an assigned task."""
         return self.specs[task.service_id, task.spec_version]
 
     def _store(self, tasks: dict[TaskID, Task], specs: dict[SpecKey, StoredSpec]) -> None:
         """Store the tasks, and only the specs that they use."""
-        used = dict.fromkeys((t.service_id, t.spec_version) for t in tasks.values())
+        used = dict.fromkeys((task.service_id, task.spec_version) for task in tasks.values())
         self.tasks = tasks
         self.specs = {key: specs[key] for key in used}
 
@@ -130,5 +135,5 @@ def _keep_higher_desired_state(previous: Task | None, task: Task) -> Task:
 
 
 def version_of(task: Task) -> SpecKey:
-    """The key of the spec that the task was made from."""
+    """Return the key of the spec that the task was made from."""
     return task.service_id, task.spec_version

@@ -1,7 +1,7 @@
 """Builds a node's description from the engine's and the daemon's facts.
 
-A pass.  While the engine has never answered, the node describes itself with what the daemon knows,
-so that it is listed under its name.
+This module is pure.  Until the engine has answered, the node is described with what the daemon
+knows, so that it is listed under its name.
 """
 
 import msgspec
@@ -32,26 +32,29 @@ class NodeFacts(msgspec.Struct, frozen=True, kw_only=True):
     #: from `--node-generic-resource`; the engine's values apply for the other kinds
     generic_resources: tuple[GenericResource, ...] = ()
     tls_info: TLSInfo | None = None
-    #: address for VXLAN; empty = the node's address
+    #: the address for VXLAN; empty to use the node's address
     data_path_address: str = ""
     #: the subnets of the host's own interfaces
     subnets: tuple[str, ...] = ()
     #: what this swarmd can do for a task
     feature_level: int = FIRST_LEVEL
-    #: the public WireGuard key; empty = no encrypted networks here
+    #: the public WireGuard key; empty if this node has no encrypted networks
     tunnel_key: str = ""
     tunnel_port: int = TUNNEL_PORT
     #: TCP port that the node advertises
     port: int = 0
-    #: `--allow`
+    #: the permissions that `--allow` grants
     grants: tuple[str, ...] = ()
     #: the host's addresses, except the advertised one
     other_addresses: tuple[str, ...] = ()
     swarmd_version: str = ""
     pool: PoolState = PoolState.NONE
+    #: the nanoseconds that it took to find that the pool takes no writes, or 0
     pool_failure: int = 0
+    #: whether a new image may not fit on the engine's disk
     is_disk_filling: bool = False
     held_socket: HeldSocket | None = None
+    #: whether swarmd answers on Docker's socket for the whole host
     is_front: bool = False
 
 
@@ -111,10 +114,11 @@ def describe(info: EngineInfo | None, facts: NodeFacts) -> NodeDescription:
 def _merge_generic_resources(
     info: EngineInfo, configured: tuple[GenericResource, ...]
 ) -> tuple[GenericResource, ...]:
+    """Return the configured generic resources, and those of other kinds that the engine reports."""
     configured_kinds = {kind_of(resource) for resource in configured}
     from_engine = (
-        generic_resource(k, value)
-        for k, value in info.generic_resources
-        if k not in configured_kinds
+        generic_resource(kind, value)
+        for kind, value in info.generic_resources
+        if kind not in configured_kinds
     )
     return (*configured, *from_engine)

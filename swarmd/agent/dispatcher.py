@@ -30,11 +30,14 @@ class DispatcherClient(Protocol):
     """One connection to the leader."""
 
     def open(self, request: SessionRequest) -> AsyncIterator[SessionMessage]:
-        """Register; the first message names the session.  Ends when the session is over."""
+        """Register the node, and stream the session's messages until it ends.
+
+        The first message has the session's id.
+        """
         ...
 
     async def heartbeat(self, beat: Heartbeat) -> bool:
-        """Prolong the session, and say whether the engine answers.  True means `STAYS_UP`."""
+        """Prolong the session and report the node's health; return True for the answer `STAYS_UP`."""
         ...
 
     async def goodbye(self, beat: Heartbeat) -> None:
@@ -62,7 +65,7 @@ class DispatcherClient(Protocol):
         ...
 
     async def publish_logs(self, batch: LogBatch) -> bool:
-        """Send a batch of logs, waiting for a slow reader.  False if the reader is gone."""
+        """Send a batch of logs, waiting for a slow reader; return False if the reader is gone."""
         ...
 
     async def close(self) -> None:

@@ -76,25 +76,26 @@ _HOOK_POLL_INTERVAL_S = 0.25
 
 #: Takes a container's id, and returns the context manager that surrounds its start.
 GuardStart = Callable[[str], AbstractAsyncContextManager[object]]
-#: Checks the stamps of a task's volumes, and returns why it must not start; empty if it may.
+#: Checks the stamps of a task's volumes.  Returns why the task must not start, or "" if it may.
 Admit = Callable[[Sequence[ExpectedCopy]], Awaitable[str]]
 
 
 class NodeNetworks(msgspec.Struct, metaclass=RenamedFields, frozen=True, kw_only=True):
     """What the node's data plane does for a task."""
 
-    #: awaited before a create; returns the task's endpoints once its networks are set up here.
-    #: EngineError with status 0: try again; other SwarmErrors reject the task
+    #: awaited before a create; returns the task's endpoints once its networks are set up here.  An
+    #: EngineError with status 0 causes a retry, and any other SwarmError rejects the task.
     ready: Callable[[Task], Awaitable[TaskNetworks]]
-    #: before a stop: returns when no node sends new connections to the task any more
+    #: awaited before a stop; returns when no node sends new connections to the task any more
     drained: Callable[[Task], Awaitable[None]]
     #: networks that the engine creates without the data plane
     local: LocalNetworks
-    #: after `drained`: returns when no proxy has an open request to the task
+    #: awaited after `drained`; returns when no proxy has an open request to the task
     requests_ended: Callable[[Task], Awaitable[None]] | None = None
-    #: after those: whether it has no clients, and no other task of its service serves
+    #: asked after both; returns whether the task has no clients and no other task of its service
+    #: serves
     is_last_and_idle: Callable[[Task], Awaitable[bool]] | None = None
-    #: before `ready`: returns when the node's proxy has given up the spec's host ports
+    #: awaited before `ready`; returns when the node's proxy has released the spec's host ports
     ports_released: Callable[[ServiceSpec], Awaitable[None]] | None = None
 
 
@@ -121,7 +122,7 @@ class Executor:
         self._networks = networks
         self._files = files
         self._pulls = pulls
-        #: returns None until the engine's id is known
+        #: returns the host's facts, or None until the engine's id is known
         self._get_host = place
         self._engine_lane = asyncio.Semaphore(config.engine_calls)
         self._quick_lane = asyncio.Semaphore(config.quick_calls)
@@ -186,9 +187,9 @@ class Executor:
             self._cancelled.discard(order.key)
 
     async def _await_host_ports(self, order: Order) -> None:
-        wait = self._networks.ports_released
-        if wait and order.spec and isinstance(order.action, AwaitNetworks):
-            await wait(order.spec)
+        ports_released = self._networks.ports_released
+        if ports_released and order.spec and isinstance(order.action, AwaitNetworks):
+            await ports_released(order.spec)
 
     def _handle_timeout(self, order: Order, timeout_s: Seconds) -> Outcome:
         if order.key in self._cancelled:
@@ -214,7 +215,8 @@ class Executor:
         match action:
             case Create() | Start():
                 return self._engine_lane, config.call_s
-            case Pull() | PrepareHook() | RunHook():  # a hook's pauses must hold no lane
+            case Pull() | PrepareHook() | RunHook():
+                # These mostly wait, so they get a semaphore of their own and block no lane.
                 timeout_s = config.pull_s if isinstance(action, Pull) else config.quick_call_s
                 return asyncio.Semaphore(1), timeout_s
             case BringFiles():
@@ -222,9 +224,8 @@ class Executor:
             case AwaitNetworks() | DrainConnections():
                 # The data plane does the work, so these need no shared lane.
                 is_stop = isinstance(action, DrainConnections)
-                return asyncio.Semaphore(
-                    1
-                ), config.drain_connections_s if is_stop else config.networks_s
+                timeout_s = config.drain_connections_s if is_stop else config.networks_s
+                return asyncio.Semaphore(1), timeout_s
             case Remove():
                 return self._quick_lane, config.call_s
             case Inspect() | Signal() | Kill():
@@ -253,9 +254,8 @@ class Executor:
             case Inspect(reference=reference):
                 return Inspected(container=await inspect_with_volumes(engine, reference))
             case Start(container_id=container_id):
-                if obstacle := await self._check_writers(action) or await self._check_stamps(
-                    action
-                ):
+                obstacle = await self._check_writers(action) or await self._check_stamps(action)
+                if obstacle:
                     return obstacle
                 async with self._guard_start(container_id):
                     if self._folders:
@@ -306,8 +306,10 @@ class Executor:
         if action.request_limit and self._networks.requests_ended and deadline:
             deadline.reschedule(asyncio.get_running_loop().time() + action.request_limit / 1e9)
             await self._networks.requests_ended(action.task)
-        check = self._networks.is_last_and_idle
-        return Done(skips_signal_delay=check is not None and await check(action.task))
+        is_last_and_idle = self._networks.is_last_and_idle
+        return Done(
+            skips_signal_delay=is_last_and_idle is not None and await is_last_and_idle(action.task)
+        )
 
     async def _advance_hook(self, action: PrepareHook | RunHook) -> Outcome:
         """Create, start or poll a hook's exec, whichever is next."""
@@ -374,8 +376,8 @@ class Executor:
         # The leader refuses these too, but a template can hide the name from it.
         for name in (name for name in request.volume_names if INCOMING_INFIX in name):
             volume = await self._engine.inspect_volume(name)
-            run = volume and volume.labels.get(OPERATION_LABEL)
-            if run and run != action.spec.labels.get(OPERATION_LABEL):
+            operation = volume and volume.labels.get(OPERATION_LABEL)
+            if operation and operation != action.spec.labels.get(OPERATION_LABEL):
                 raise PreconditionError(describe_incoming_mount(name))
         warnings: list[str] = []
         async with self._networks.local.standing(request.node_local):
@@ -387,7 +389,7 @@ class Executor:
         )
 
     async def _resolve_image(self, action: Create) -> str:
-        """The name or id of the version's image; empty if its local image is gone."""
+        """Return the name or id of the version's image, or "" if its local image is gone."""
         if action.local_image:
             tagged = await self._engine.inspect_image(action.image)
             if tagged is None or tagged.id != action.local_image:

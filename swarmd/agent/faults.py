@@ -13,11 +13,15 @@ from swarmd.model.faults import MAX_DETAIL_CHARS, MAX_FAULTS_PER_KIND, Fault, Fa
 from swarmd.model.ids import ServiceID, TaskID
 from swarmd.ports import Seconds
 
-#: Most faults clear sooner, such as those of a restart.  This is a little under two heartbeats.
+#: A fault is reported once it has lasted this long, which is a little under two heartbeats.  Most
+#: faults, such as those of a restart, clear sooner.
 _MIN_AGE_S: Seconds = 9.0
-#: OOM kills are a fault for twice the longest pause between them, within these bounds.
+#: After a task's last OOM kill, the fault lasts for twice the longest pause between its kills, but
+#: at least this long.
 _MIN_OOM_S = 90.0
+#: A task's OOM kills are forgotten this long after the last one.
 _MAX_OOM_S = 3600.0
+#: The times of this many kills are kept per task.
 _MAX_KILL_TIMES = 100
 
 
@@ -28,7 +32,7 @@ class StandingFaults:
         self._since: dict[tuple[str, str], Seconds] = {}
 
     def select(self, faults: Iterable[Fault], now: Seconds) -> tuple[Fault, ...]:
-        """Take all current faults, and return those to report."""
+        """Record all current faults, and return those that have lasted long enough to report."""
         current = {(fault.kind, fault.subject): fault for fault in faults}
         self._since = {key: self._since.get(key, now) for key in current}
         selected = []
@@ -63,7 +67,7 @@ class OomKills:
         self._counts.pop(task_id, None)
 
     def list_faults(self, now: Seconds) -> Iterator[Fault]:
-        """Yield a fault for each task whose kills may not be over."""
+        """Yield a fault for each task whose last OOM kill is recent enough that more may follow."""
         for task_id, times in list(self._times.items()):
             quiet_s = now - times[-1]
             pause_s = max((last - first for first, last in itertools.pairwise(times)), default=0)

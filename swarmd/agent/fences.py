@@ -1,8 +1,8 @@
 """Cuts a task off from the network when its slot's lease ends, even if swarmd or the engine hangs.
 
-A table in the container's own namespace drops every packet, also of open connections, unless an
-element of a set lets it pass.  Each renewal of the lease writes that element anew, with a time-out.
-So the kernel closes the fence by itself, and no process has to act.
+A *fence* is an nftables table in the container's own namespace.  It drops every packet, even of
+open connections, unless an element of a set lets it pass.  Each renewal of the lease rewrites that
+element with a new timeout.  So the kernel closes the fence by itself, and no process has to act.
 """
 
 import logging
@@ -32,7 +32,7 @@ def build_fence(open_for: int) -> str:
         f"add set {_TABLE} lease {{ type nf_proto; flags timeout; }}",
         f"flush set {_TABLE} lease",
     ]
-    if (seconds := open_for // SECOND) > 0:  # a time-out of 0 would mean none
+    if (seconds := open_for // SECOND) > 0:  # a timeout of 0 would never expire
         timeout = f"timeout {seconds}s"
         lines.append(f"add element {_TABLE} lease {{ ipv4 {timeout}, ipv6 {timeout} }}")
     for hook, device in (("input", "iif"), ("output", "oif")):
@@ -45,10 +45,11 @@ def build_fence(open_for: int) -> str:
 
 
 class Fences:
-    """A core that tracks which containers have a fence, and which leases that confirms."""
+    """Tracks which containers have a fence, and for which lease it was written.  It does no I/O."""
 
     def __init__(self) -> None:
-        #: the running ones, whose specs may be from before they were sticky; None until inspected
+        #: all running containers, because a spec may date from before its service became sticky;
+        #: None until they have been inspected
         self.containers: Mapping[TaskID, LocalContainer] | None = None
         #: the tasks that may have a fence
         self._fenced: set[TaskID] = set()
@@ -82,12 +83,12 @@ class Fences:
         self._written.pop(task_id, None)
 
     def has_fence(self, container: LocalContainer, fence_id: str, now: Timestamp) -> bool:
-        """Whether an earlier fence of this lease stands in for one that could not be written."""
+        """Return whether an earlier fence of this lease can stand in for one that failed."""
         written_id, closes_at = self._written.get(container.task.id, ("", 0))
         return written_id == fence_id and (now < closes_at or not container.is_serving)
 
     def needs_removal(self, task_id: TaskID, list_tasks: Callable[[], Iterable[Local]]) -> bool:
-        """Whether to remove the fence of a task that has no lease.
+        """Return whether to remove the fence of a task that has no lease.
 
         A stopping task keeps its fence, because it may have a successor.
         """
@@ -100,7 +101,7 @@ class Fences:
 class FenceKeeper:
     """Keeps the fences of this node's containers in step with their leases.
 
-    Until the containers are known, the last process's confirmation stands.
+    Until the containers are known, the leases that the previous process confirmed stay confirmed.
     """
 
     def __init__(self, kernel: Kernel | None, leases: LeaseKeeper) -> None:
@@ -109,11 +110,11 @@ class FenceKeeper:
         self._fences = Fences()
         self._bell = Bell()
         leases.on_change = self._bell.ring
-        #: the renewal that the last complete round has written
+        #: the time of the renewal that the last complete round has written
         self._written_at: Timestamp = 0
 
     def is_renewed(self, renewed_at: Timestamp) -> bool:
-        """Whether all fences have had their chance to get this renewal."""
+        """Return whether writing this renewal has been attempted for all fences."""
         return not (self._kernel and self._leases.has_fences) or self._written_at >= renewed_at
 
     def follow(self, containers: Iterable[LocalContainer]) -> None:
@@ -124,7 +125,7 @@ class FenceKeeper:
     async def run(
         self, worker: Worker, now: Callable[[], Timestamp], on_change: Callable[[], None]
     ) -> None:
-        """Run until cancelled.  `on_change` is called when the confirmed leases have changed."""
+        """Write the fences until cancelled, and call `on_change` when the confirmed leases change."""
         while self._kernel:
             await self._bell.wait()
             if self._fences.containers is None:

@@ -1,4 +1,4 @@
-"""The secrets and configs of tasks: fetched from the leader, kept in memory, never on a disk.
+"""Fetches the secrets and configs of tasks from the leader, and keeps them in memory only.
 
 Each task that uses any has its own folder while its container exists.  The content never changes,
 because a secret's data and a task's references are immutable.  So a restarted daemon reuses the
@@ -95,7 +95,7 @@ class TaskFiles:
             raise EngineError(0, f"cannot read the task's secrets: {error}") from error
 
     async def hide_secrets(self, task_id: TaskID, spec: ServiceSpec, outcome: Outcome) -> Outcome:
-        """Return the outcome without the values that the task's variables and commands may have."""
+        """Return the outcome with the secrets masked that the task's variables or commands contain."""
         if not fills_in_secrets(spec):
             return outcome
         try:
@@ -117,7 +117,7 @@ class TaskFiles:
             raise UnavailableError(str(error)) from error
 
     async def explained(self, task: Task, refusal: EngineError) -> EngineError:
-        """A clearer error if the engine did not find the task's files; otherwise `refusal`."""
+        """Return a clearer error if the engine did not find the task's files, or else `refusal`."""
         folder = self._memory.path(task.id)
         if f"does not exist: {folder}" not in refusal.message:
             return refusal
@@ -143,12 +143,12 @@ async def read_secrets(memory: MemoryFiles, task_id: TaskID, spec: ServiceSpec) 
 
 
 def fills_in_secrets(spec: ServiceSpec) -> bool:
-    """Whether a node writes secrets into the variables or commands of the spec's containers."""
+    """Return whether a node writes secrets into the variables or commands of the spec's containers."""
     return has_secret_variables(spec) or options_of(spec).command_secrets
 
 
 def container_root(info: EngineInfo) -> tuple[int, int]:
-    """The host uid and gid of a container's root user.
+    """Return the host uid and gid of a container's root user.
 
     An engine that remaps users has them in its root folder's name: `/var/lib/docker/100000.100000`.
     Raises UnsupportedError if the engine cannot read files owned by root.

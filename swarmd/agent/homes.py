@@ -1,4 +1,4 @@
-"""Remembers for which slots this host is the home, or was.  The file outlives `swarm leave`."""
+"""Remembers the slots whose home is or was this host.  The file survives `swarm leave`."""
 
 import asyncio
 import logging

@@ -1,8 +1,9 @@
 """Decides on the commands that run in a task's container after its start, and before its stop.
 
-A hook runs at most once.  The id of its exec is on disk before that is started, and the engine
-starts an exec only once.  So after a restart swarmd asks the engine how the hook has ended.  A hook
-that fails, is late, or whose end the engine has forgotten leaves a problem, and no later one runs.
+A hook runs at most once.  The id of its exec is saved before the exec is started, and the engine
+starts an exec only once.  So after a restart, swarmd asks the engine how the hook has ended.  If a
+hook fails or times out, or the engine has forgotten its result, that is recorded as a problem, and
+no later hook runs.
 """
 
 import msgspec
@@ -37,13 +38,13 @@ def _update_progress(local: Local, phase: Phase, **changes: object) -> Local:
 
 
 def is_pending(local: Local, phase: Phase) -> bool:
-    """Whether a hook of that phase runs, or has yet to."""
+    """Return whether a hook of this phase is running or still has to run."""
     run = run_of(local, phase)
     return not run.problem and run.done < len(_list_hooks(local, phase))
 
 
 def failed(local: Local, phase: Phase, how: str) -> Local:
-    """Mark the current hook as failed.  The message omits the command, which may hold a key."""
+    """Mark the current hook as failed.  The message omits the command, which may hold a secret."""
     problem = f"{phase} hook {run_of(local, phase).done + 1} {how}"
     return _update_progress(local, phase, problem=problem, exec_id="")
 

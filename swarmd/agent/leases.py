@@ -1,8 +1,8 @@
 """Stops the tasks of slots that may move elsewhere, once the node has lost the leader for too long.
 
-Each heartbeat that the leader answers renews all leases, from the moment at which it was sent.  The
-leases and that moment are on the disk too, so a restart of swarmd extends none.  Before a planned
-stop, the leader grants a moment in the future.
+Each heartbeat that the leader answers renews all leases, counted from when the heartbeat was sent.
+The leases and that time are saved on disk, so a restart of swarmd extends no lease.  Before a
+planned stop, the leader grants a renewal time in the future.
 """
 
 import logging
@@ -34,13 +34,17 @@ class LeaseKeeper:
         self._disk = disk
         self._cluster_id = cluster_id
         self._leases = NO_LEASES
+        #: the time from which all leases count
         self.renewed_at: Timestamp = 0
+        #: the value of `renewed_at` that is on disk
         self.saved_at: Timestamp = 0
         self._saved_leases = NO_LEASES
+        #: when every earlier lease that a restart could load from disk has expired
         self._former_leases_end: Timestamp = 0
         self._origin: ClockOrigin | None = None
         self._save_bell = Bell()
-        #: the home labels of leases with a fence that ended unnoticed, as while this process hung
+        #: the home labels of fenced leases that expired unnoticed, for example while this process
+        #: hung
         self._missed: set[str] = set()
         #: the leases whose fences are all written, for the node's description
         self.fence_ids: tuple[str, ...] = ()
@@ -55,14 +59,16 @@ class LeaseKeeper:
             renewed_at = 0 if self.has_fences else now  # the clock was set back, across a reboot
         self.renewed_at = self.saved_at = renewed_at
         self._saved_leases = self._leases
-        # The fences of the last process stand, and close by themselves unless this one renews them.
+        # The previous process's fences are still in place, and close by themselves unless this
+        # process renews them.
         self.fence_ids = load_fence_ids(self._disk, self._cluster_id)
 
     def learn(self, leases: Leases) -> bool:
         """Store the leases that the leader sent, and return whether they changed."""
         former = self._leases
         self._leases = leases
-        if is_new := leases != former:
+        is_new = leases != former
+        if is_new:
             known = (*former.values(), *self._saved_leases.values())
             end = self.renewed_at + max((lease.kill_after for lease in known), default=0)
             self._former_leases_end = max(self._former_leases_end, end)
@@ -71,7 +77,7 @@ class LeaseKeeper:
         return is_new
 
     def confirm(self, fence_ids: tuple[str, ...]) -> bool:
-        """Set and save `fence_ids`; returns whether they have changed."""
+        """Set and save `fence_ids`, and return whether they have changed."""
         is_new = fence_ids != self.fence_ids
         self.fence_ids = fence_ids
         if is_new:
@@ -84,22 +90,23 @@ class LeaseKeeper:
         return any(lease.fence_id for lease in self._leases.values())
 
     def find(self, spec: ServiceSpec, slot: int) -> Lease | None:
-        """The lease of a slot, or of the home that it shares."""
+        """Return the lease of a slot, or of the home that it shares."""
         return self._leases.get(_get_home_label(spec, slot)) if self._leases else None
 
     def list_saved_fences(self) -> set[str]:
-        """The ids of the leases with a fence that a restart of swarmd would not forget."""
+        """Return the fence ids of the leases that would survive a restart of swarmd."""
         return set(map(self._find_saved_fence, self._leases)) - {""}
 
     def list_fence_ids(self, lease: Lease) -> set[str]:
-        """The ids under which this lease, or the one before it, may be confirmed."""
+        """Return the ids under which this lease, or the one before it, may be confirmed."""
         labels = (label for label in self._leases if self._leases[label] == lease)
         return {lease.fence_id, *map(self._find_saved_fence, labels)}
 
     def _find_saved_fence(self, label: str) -> str:
-        """The id of the slot's lease that is on the disk.  That disk may be the one that has failed.
+        """Return the fence id of the slot's saved lease, or "" if there is none.
 
-        A revocation needs no disk once every lease that a restart could load has expired.
+        A revoked lease counts without being saved, once every lease that a restart could load has
+        expired.  This matters because the disk may be the very thing that has failed.
         """
         lease = self._leases[label]
         saved = self._saved_leases.get(label)
@@ -119,7 +126,7 @@ class LeaseKeeper:
             self.on_change()
 
     def save(self) -> None:
-        """Have the last renewal written to the disk."""
+        """Schedule writing the last renewal to disk."""
         self._save_bell.ring()
 
     @property
@@ -128,14 +135,14 @@ class LeaseKeeper:
         return tuple(self._leases)
 
     def find_shortest(self) -> int:
-        """How long the shortest lease lasts, of those that are not revoked; 0 without any."""
+        """Return the length of the shortest lease that is not revoked, or 0 if there is none."""
         return min((lease.stop_after for lease in self._list_valid()), default=0)
 
     def _list_valid(self) -> list[Lease]:
         return [lease for lease in self._leases.values() if not lease.is_revoked]
 
     def find_end(self, lease: Lease) -> Timestamp:
-        """When the lease's tasks must be dead or cut off."""
+        """Return when the lease's tasks must be dead or cut off."""
         return 0 if lease.is_revoked else self.renewed_at + lease.kill_after
 
     def enforce(self, worker: Worker, now: Timestamp) -> Timestamp | None:
@@ -150,12 +157,10 @@ class LeaseKeeper:
         if kill_times:
             for task in worker.assigned():
                 spec = worker.spec_of(task.id)
-                if (
-                    spec
-                    and (kill_at := kill_times.get(_get_home_label(spec, task.slot))) is not None
-                ):
+                kill_at = kill_times.get(_get_home_label(spec, task.slot)) if spec else None
+                if kill_at is not None:
                     worker.change(task.id, partial(fenced, now=now, kill_at=kill_at), now)
-        # After a renewal, an expired lease runs again.
+        # An expired lease counts with its full length, because a renewal would restart it.
         remaining = [
             lease.stop_after - (age if age < lease.stop_after else 0)
             for lease in self._list_valid()

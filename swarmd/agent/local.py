@@ -21,17 +21,18 @@ class Stopping(Record, frozen=True, kw_only=True):
     #: earliest time for the stop signal; until then open connections can finish
     signal_at: Timestamp
     kill_at: Timestamp
-    #: it is drained: no node is known to send it new connections; the stop signal waits for this
+    #: whether the task is drained, so that no node is known to send it new connections; the stop
+    #: signal waits for this
     is_led_away: bool = True
-    #: the engine accepted the stop signal
+    #: whether the engine accepted the stop signal
     is_signalled: bool = False
-    #: the container failed its check; the task will be FAILED, not SHUTDOWN
+    #: whether the container failed its health check, so that the task ends FAILED, not SHUTDOWN
     is_unhealthy: bool = False
-    #: it is stopped because its engine or host is about to stop
+    #: whether the task is stopped because its engine or host is about to stop
     is_interrupted: bool = False
-    #: somebody else sent the stop signal, and may have allowed it more time than its service does
+    #: whether somebody else sent the stop signal, perhaps with a longer grace period
     is_foreign: bool = False
-    #: its slot's lease has expired
+    #: whether the lease of the task's slot has expired
     is_fenced: bool = False
     #: the output of the failed health check; checks during the stop only reflect the stop
     health_output: str = ""
@@ -44,7 +45,7 @@ class HookRun(Record, frozen=True, kw_only=True):
     done: int = 0
     #: the engine's exec for the next hook, which may have been started
     exec_id: str = ""
-    #: the deadline for all hooks together; 0 = they have not begun
+    #: the deadline for all hooks together; 0 until they have begun
     ends_at: Timestamp = 0
     #: why the current hook failed
     problem: str = ""
@@ -55,25 +56,25 @@ class Memory(Record, frozen=True, kw_only=True):
 
     task_id: TaskID
     status: TaskStatus
-    #: id of the task's container; empty = none was created
+    #: the id of the task's container; empty if none was created
     container_id: str = ""
     stopping: Stopping | None = None
-    #: why its readiness probe fails; empty = it passes; None = no verdict
+    #: why the readiness probe fails; "" if it passes, and None if there is no verdict yet
     readiness: str | None = None
-    #: why its liveness probe has failed; the task is stopped for that
+    #: why the liveness probe has failed, which stops the task
     not_live: str = ""
     post_start: HookRun = HookRun()
     pre_stop: HookRun = HookRun()
-    #: None while it waits for its port, or if it waits for none
+    #: the result of waiting for the task's port; None while waiting, or if there is no such wait
     port_state: PortState | None = None
-    #: what the engine said when it created the container
+    #: the engine's warnings from creating the container
     warnings: tuple[str, ...] = ()
 
 
 class Image(Enum):
     """What is known about the presence of the task's image on this node."""
 
-    #: a registry may have a newer one by that name, and was not asked under this version of the spec
+    #: the registry may have a newer image of that name, and was not asked for this spec version
     UNASKED = "unasked"
     #: assumed to be present, which saves an inspection; the create fails if it is not
     ASSUMED = "assumed"
@@ -96,44 +97,45 @@ class Local(msgspec.Struct, frozen=True, kw_only=True):
     task: Task
     spec: ServiceSpec
     memory: Memory
-    #: None = inspect the container first
+    #: the last inspection; None if the container must be inspected first
     sighting: Sighting | None = None
-    #: no longer assigned, so its container must be removed
+    #: whether the task is no longer assigned, so that its container must be removed
     is_condemned: bool = False
     image: Image = Image.UNASKED
     #: why the last pull failed; becomes the task's error if there is no local image
     pull_error: str = ""
     #: see `Pulled.image_id`
     image_id: str = ""
-    #: the digest that the first node pulled for this spec version; empty = unknown or unavailable
+    #: the digest that the first node pulled for this spec version; empty if unknown or unavailable
     digest: str = ""
-    #: a digest that could not be pulled, or a local image that is gone: the tag stands in for it
+    #: a digest that could not be pulled, or a local image that is gone; the tag is used instead
     lost_image: str = ""
-    #: without a digest: the id of the image that this version has run here; empty = none yet
+    #: the id of the image that this version has run here, if it has no digest; empty until then
     local_image: str = ""
-    #: value of X-Registry-Auth; None = needed, but lost with the last process
+    #: the value of X-Registry-Auth; None if it is needed, but was lost when swarmd restarted
     registry_auth: str | None = ""
     networks: TaskNetworks | None = None
-    #: folder of its secrets and configs; empty = it has none, or they may not be here
+    #: the folder of the task's secrets and configs; empty if it has none, or they may be missing
     files_at: str = ""
     #: the engine's error message if the container's name was in use
     conflict: str = ""
-    #: a container that swarmd does not own has this name
+    #: whether a container that swarmd does not own has this task's container name
     is_name_foreign: bool = False
-    #: the container may lack networks, because the process that created it died halfway
+    #: whether the container may lack networks, because swarmd died while creating it
     is_doubtful: bool = False
-    #: as the engine reported it
+    #: the exit code from the engine's `die` event
     exit_code: int | None = None
-    #: the container was seen unstarted, and no start was requested since
+    #: whether the container was seen unstarted, and no start was requested since
     is_unstarted: bool = False
-    #: the engine went away, and the container has not been seen running since
+    #: whether the engine has stopped, and the container has not been seen running since
     is_cut_off: bool = False
-    #: the container was started before the host's last boot
+    #: whether the container was started before the host's last boot
     is_of_earlier_boot: bool = False
     #: the engine's error message if it refused the start
     start_error: str = ""
-    #: the number of consecutive failed actions, and the earliest time for a retry
+    #: the number of consecutive failed actions
     failures: int = 0
+    #: the earliest time to retry a failed action
     retry_at: Timestamp = 0
     #: only for programs that use `Worker.signalled` of version 0.2.0
     is_signalled: bool = False
@@ -166,7 +168,7 @@ class Local(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def unreadiness(self) -> str:
-        """Why its readiness probe fails.  Without a verdict, what was last reported holds."""
+        """Why the readiness probe fails, or "".  Without a verdict, the last report applies."""
         if self.memory.readiness is not None:
             return self.memory.readiness
         return self.memory.status.err if self.memory.status.fails_probe else ""
@@ -185,7 +187,7 @@ class Local(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def pinned_image(self) -> str:
-        """The id of the local image to run, if there is one.  A job's run takes the newest build."""
+        """The id of the local image to run, or "".  A job always runs the newest build instead."""
         return "" if self.digest or self.spec.mode.kind.is_job else self.local_image
 
     @property
@@ -197,13 +199,15 @@ class Local(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def container_spec(spec: ServiceSpec) -> ContainerSpec:
-    """The service's container spec, or an empty one, which fails at create for lack of an image."""
+    """Return the service's container spec, or an empty one, which the create then rejects."""
     return spec.task_template.container_spec or ContainerSpec()
 
 
 def list_host_ports(spec: ServiceSpec, container: Container) -> tuple[HostPort, ...]:
-    """The ports of mode=host as the engine bound them."""
-    wanted = {(p.protocol or "tcp", p.target_port) for p in spec.ports if not p.is_ingress}
+    """Return the ports with mode=host, as the engine has bound them."""
+    wanted = {
+        (port.protocol or "tcp", port.target_port) for port in spec.ports if not port.is_ingress
+    }
     return tuple(
         HostPort(protocol=protocol, target_port=target, published_port=published)
         for protocol, target, published in container.ports

@@ -143,8 +143,8 @@ class LogServer:
         while True:
             batch, size_bytes = await subscription.next_batch()
             await asyncio.sleep(self._bucket.delay_s(size_bytes, self._clock.monotonic()))
-            # No deadline: a person may pause their pager for as long as they like.  The session's
-            # end, or the subscription's, ends the wait.
+            # There is no deadline, because a person may pause their pager for as long as they like.
+            # The wait ends with the session or the subscription.
             if not await self._send_batch(client, batch, subscription):
                 log.debug("the log reader disconnected", extra={"subscription": subscription.id})
                 self._subscriptions.pop(subscription.id, None)
@@ -155,7 +155,10 @@ class LogServer:
     async def _send_batch(
         client: DispatcherClient, batch: LogBatch, subscription: "_Subscription"
     ) -> bool:
-        """Send a batch and return whether the reader wants more.  Report a failure to it."""
+        """Send a batch, and return whether the reader wants more.
+
+        A failure is sent to the reader.
+        """
         try:
             return await client.publish_logs(batch)
         except SESSION_ENDS as error:

@@ -1,4 +1,4 @@
-"""The agent: the worker's side of a node, put together from ports.
+"""The agent, which runs this node's tasks: it connects the worker to the engine and the leader.
 
 One loop asks the worker (the core) what to do next.  It passes actions to the executor, and changes
 to the disk and to watchers of the node's containers.  `observe`, the session with the leader and
@@ -10,6 +10,7 @@ import contextlib
 import logging
 from collections.abc import Callable
 from functools import partial
+from typing import NamedTuple
 
 import msgspec
 
@@ -60,15 +61,26 @@ _NS_PER_SECOND = 1_000_000_000
 _SWEEP_RETRY_INTERVAL_S = 30.0
 #: The pause after a failed write.
 _SAVE_RETRY_INTERVAL_S = 1.0
-#: The longest waits of `vacate`, for the tasks and then for the leader.  The command calls it again.
+#: How long one call of `vacate` waits for the tasks to stop.  The command then calls it again.
 _VACATE_TIMEOUT_S = 15.0
+#: How long it waits after that for the leader to acknowledge their statuses.
 _REPORT_TIMEOUT_S = 2.0
-#: Covers the waits for a task's withdrawal, for its open requests, and for the engine.
+_REPORT_POLL_INTERVAL_S = _REPORT_TIMEOUT_S / 20
+#: The time added to a task's grace period for its withdrawal, its open requests and the engine.
 _STOP_SLACK_S = 60
 #: A vacated node takes tasks again after this time, if its engine has not restarted.
 _VACANCY_TIMEOUT_S = 60.0
-#: Within an update's default monitor period, so that a dropped event hides no crash at the start.
+#: A container is inspected again this long after its start, in case the event of an early crash was
+#: dropped.  That is within an update's default monitor period.
 _REINSPECT_DELAY_S = 3.0
+
+
+class _Running(NamedTuple):
+    """The parts of an agent that exist only while `Agent.run` is active."""
+
+    worker: Worker
+    rules: Rules
+    clock: SteadyClock
 
 
 class Agent:
@@ -111,14 +123,17 @@ class Agent:
         self._was_reachable = False
         #: `EngineWatch.finds` at the last call of the `on_engine` hook
         self._engine_connects = 0
-        #: set by `vacate`: `EngineWatch.finds` then, and when it expires as a false alarm
-        self._vacancy = 0, 0
-        #: a task that outlives this after `vacate` cannot be killed
+        #: `EngineWatch.finds` at the last `vacate`; the node is vacated until that count changes
+        self._vacated_at_finds = 0
+        #: when the node takes tasks again even though its engine has not restarted
+        self._vacated_until: Timestamp = 0
+        #: when all tasks that `vacate` stops should be dead; one that outlives this cannot be
+        #: killed
         self._stop_deadline: Timestamp = 0
-        #: from the leader's latest session message
+        #: whether to rotate containers' logs, according to the leader's latest session message
         self._rotates_logs = False
         #: set while `run` is active
-        self._running: tuple[Worker, Rules, SteadyClock] | None = None
+        self._running: _Running | None = None
 
     @property
     def is_engine_reachable(self) -> bool:
@@ -126,7 +141,7 @@ class Agent:
         return self._watch.is_reachable
 
     def get_engine_root(self) -> str | None:
-        """The engine's data directory; None while the engine does not answer."""
+        """Return the engine's data directory, or None while the engine does not answer."""
         return self._watch.info.root_dir if self._watch.info and self._watch.is_reachable else None
 
     async def run(self) -> None:
@@ -143,7 +158,7 @@ class Agent:
         worker = Worker(rules, patience=int(config.report_s * _NS_PER_SECOND), saved=saved)
         files = TaskFiles(ports.memory_files, self._fetch_payload, lambda: self._watch.info)
         session = self._session = self._make_session_loop(worker)
-        self._running = worker, rules, clock
+        self._running = _Running(worker, rules, clock)
         try:
             async with asyncio.TaskGroup() as group:
                 group.create_task(self._watch.run(worker, self._on_engine_change, clock))
@@ -174,7 +189,8 @@ class Agent:
                 )
                 await self._reconcile(worker, executor, clock, group)
         finally:
-            self._session = self._running = None
+            self._session = None
+            self._running = None
 
     def _load(self, clock: SteadyClock) -> Saved:
         self._homes.load()
@@ -187,12 +203,12 @@ class Agent:
         return self._session is not None and self._session.is_removed
 
     def spec_of(self, task_id: TaskID) -> ServiceSpec | None:
-        """The spec of a task; None unless it is assigned to this node."""
-        return self._running[0].spec_of(task_id) if self._running else None
+        """Return the spec of a task; None unless it is assigned to this node."""
+        return self._running.worker.spec_of(task_id) if self._running else None
 
     def tasks(self) -> list[Local]:
-        """See `Worker.tasks`."""
-        return self._running[0].tasks() if self._running else []
+        """Return the node's tasks (see `Worker.tasks`), or none while the agent is not running."""
+        return self._running.worker.tasks() if self._running else []
 
     def manager_heard(self) -> None:
         """Notify the session that an unreachable manager is reachable again."""
@@ -207,7 +223,7 @@ class Agent:
     async def extend_leases(self) -> None:
         """Obtain time for a restart of swarmd, if the leader grants it."""
         if self._running:
-            await self._renewer.extend(self._running[2], self._fences)
+            await self._renewer.extend(self._running.clock, self._fences)
 
     async def goodbye(self) -> None:
         """Try to announce a graceful stop, so that the leader gives the node time to return."""
@@ -217,18 +233,19 @@ class Agent:
     async def vacate(self, *, is_engine_only: bool) -> tuple[int, int] | str:
         """Stop all tasks in order, and take no new ones until the engine has restarted.
 
-        Returns how many were asked to stop, and how many of them still run after the timeout;
-        or the reason why none was asked.
+        Returns how many tasks were asked to stop and how many of them still run after the timeout,
+        or else a message that says why no task was asked.
         """
         if is_engine_only and self._watch.info and self._watch.info.has_live_restore:
             return "the engine has live-restore, so tasks keep running while it restarts"
         if not (self._running and self._session and self._watch.is_reachable):
             return "swarmd is not connected to the engine; `swarmd doctor` says why"
         worker, rules, clock = self._running
-        if self._accepts_tasks():  # else the command only asks again
+        if self._accepts_tasks():  # otherwise this is a repeated call, which keeps the deadline
             specs = (local.spec for local in filter(is_working, worker.tasks()))
             self._stop_deadline = clock.now() + max(map(_longest_stop, specs), default=0)
-        self._vacancy = self._watch.finds, clock.now() + int(_VACANCY_TIMEOUT_S * _NS_PER_SECOND)
+        self._vacated_at_finds = self._watch.finds
+        self._vacated_until = clock.now() + int(_VACANCY_TIMEOUT_S * _NS_PER_SECOND)
         self._session.health.ring()
         stopping = set(worker.working())
         now = clock.now()
@@ -241,17 +258,23 @@ class Agent:
                     await self._tasks_changed.wait()
             async with asyncio.timeout(_REPORT_TIMEOUT_S):
                 while worker.outbox.due_at is not None:  # noqa: ASYNC110 - nothing announces it
-                    await asyncio.sleep(_REPORT_TIMEOUT_S / 20)
+                    await asyncio.sleep(_REPORT_POLL_INTERVAL_S)
         return len(stopping), len(stopping.intersection(worker.working()))
 
     def is_stop_pending(self) -> bool:
-        """Whether the tasks that `vacate` stops have not yet used up their time."""
-        return self._running is not None and self._running[2].now() < self._stop_deadline
+        """Return whether the tasks that `vacate` stops have not yet used up their time."""
+        return self._running is not None and self._running.clock.now() < self._stop_deadline
 
     def _accepts_tasks(self) -> bool:
-        """Whether the engine is reachable and the node not vacated; reported as engine health."""
-        finds, until = self._vacancy
-        is_vacant = self._running and finds == self._watch.finds and self._running[2].now() < until
+        """Return whether the engine is reachable and the node is not vacated.
+
+        The leader is told this as the engine's health.
+        """
+        is_vacant = (
+            self._running
+            and self._vacated_at_finds == self._watch.finds
+            and self._running.clock.now() < self._vacated_until
+        )
         return self._watch.is_reachable and not is_vacant
 
     # -- loops
@@ -405,7 +428,8 @@ class Agent:
 
     def _check_health(self) -> NodeHealth:
         now = asyncio.get_running_loop().time()
-        # Much fails without an engine.  Those faults must not count as lasting once it is back.
+        # Many things fail without an engine.  Those faults must not count as lasting once it is
+        # back.
         faults = (*self._hooks.list_faults(), *self.oom_kills.list_faults(now))
         standing = self._faults.select(faults if self._watch.is_reachable else (), now)
         return NodeHealth(wall=self._ports.clock.wall(), faults=standing)
@@ -458,7 +482,7 @@ class Agent:
 
 
 def _longest_stop(spec: ServiceSpec) -> int:
-    """Nanoseconds until a task that is asked to stop has been killed."""
+    """Return the most nanoseconds that can pass until a stopping task has been killed."""
     grace = container_spec(spec).stop_grace_period or STOP_GRACE
     return _STOP_SLACK_S * _NS_PER_SECOND + pre_stop_limit(spec) + grace
 

@@ -1,6 +1,7 @@
-"""Hides the secrets that a node has filled in, where the engine or a health check quotes them.  Pure.
+"""Masks the secrets that a node has filled in, where the engine or a health check quotes them.
 
-Statuses reach viewers, receivers, logs and the history.
+Such texts end up in task statuses, which reach viewers, notification receivers, logs and the
+history.  This module is pure.
 """
 
 import json
@@ -23,19 +24,22 @@ from swarmd.lib.gotemplate.functions import escape_all
 from swarmd.lib.gotemplate.literals import from_utf8, quoted
 
 HIDDEN = "(hidden)"
-#: Anything shorter occurs in texts by chance.
+#: Shorter secrets are not masked, because they occur in texts by chance.
 _MIN_CHARS = 4
-#: A shell splits a value, and may quote any part.  Such runs also survive every way of escaping.
+#: Long runs of letters and digits in a secret are masked too.  A shell may split a value and quote
+#: any part of it, and such runs survive every kind of escaping.
 _WORD = re.compile("[A-Za-z0-9]{6,}")
+#: In a secret of several lines, only runs of this length are masked.
 _LONG_WORD = re.compile("[A-Za-z0-9]{16,}")
 #: How the engine ends a health check's output that it has cut.
 _ELLIPSIS = "..."
-#: A missing image or network, and a taken name.  The agent reads these, and they quote only names.
+#: The statuses for a missing image or network, and for a name in use.  These errors quote only
+#: names, and are not masked because the agent parses them.
 _NAME_STATUSES = (404, 409)
 
 
 def has_text(action: Action, outcome: Outcome) -> bool:
-    """Whether the outcome has a text that may quote a command or a variable."""
+    """Return whether the outcome has a text that may quote a command or a variable."""
     match outcome:
         case Refused() if isinstance(action, Create):
             return outcome.status not in _NAME_STATUSES
@@ -51,11 +55,13 @@ def has_text(action: Action, outcome: Outcome) -> bool:
 
 
 def mask_outcome(outcome: Outcome, secrets: Collection[bytes] | None) -> Outcome:
-    """Mask the outcome's texts.  If the secrets are unknown, those are hidden as a whole."""
+    """Mask the secrets in the outcome's texts.  If `secrets` is None, hide the texts entirely."""
     replace = msgspec.structs.replace
 
     def hide(text: str) -> str:
-        return text and (HIDDEN if secrets is None else mask(text, secrets))
+        if not text:
+            return text
+        return HIDDEN if secrets is None else mask(text, secrets)
 
     match outcome:
         case Refused():
@@ -85,6 +91,7 @@ def mask(text: str, secrets: Collection[bytes]) -> str:
 
 
 def _list_forms(secret: bytes) -> set[str]:
+    """Return the strings as which a secret, or a part of it, may appear in a text."""
     value = from_utf8(secret).removeprefix("\ufeff").strip()
     if len(value) < _MIN_CHARS:
         return set()
@@ -97,6 +104,7 @@ def _list_forms(secret: bytes) -> set[str]:
 
 
 def _find_spans(text: str, form: str) -> Iterator[tuple[int, int]]:
+    """Yield (start, end) of each occurrence of `form`, also if an end of the text cuts it off."""
     start = text.find(form)
     while start >= 0:
         yield start, start + len(form)
@@ -109,7 +117,10 @@ def _find_spans(text: str, form: str) -> Iterator[tuple[int, int]]:
 
 
 def _measure_overlap(first: str, second: str) -> int:
-    """The length of the longest end of `first` with which `second` begins; 0 for a short one."""
+    """Return the length of the longest suffix of `first` that is a prefix of `second`.
+
+    An overlap of less than `_MIN_CHARS` counts as 0.
+    """
     head = second[:_MIN_CHARS]
     start = first.find(head, max(len(first) - len(second), 0)) if len(head) == _MIN_CHARS else -1
     while start >= 0 and not second.startswith(first[start:]):

@@ -21,9 +21,9 @@ log = logging.getLogger(__name__)
 
 #: The retry interval after a failed removal of unused networks.
 AGAIN_S: Seconds = 2.0
-#: No container has a label without a name.
+#: A label filter that matches no container, because no label has an empty name.
 _NO_LABEL = ""
-#: The engine takes a parent interface that does not exist for a misspelt VLAN.
+#: The engine reports a parent interface that does not exist as a misspelt VLAN.
 _NO_PARENT = re.compile(r"invalid subinterface vlan name (\S+),")
 
 
@@ -114,7 +114,7 @@ class LocalNetworks:
         return config
 
     async def tidy(self) -> bool:
-        """Remove networks without any container, even a stopped one.  False if that failed."""
+        """Remove the networks without any container, even a stopped one; return False on failure."""
         try:
             async with self._lock:
                 unused = [

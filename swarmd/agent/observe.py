@@ -1,9 +1,9 @@
 """Watches whether the engine answers, and which containers must be inspected.
 
-Level-triggered.  All containers are inspected when the engine is found, when its event stream
-breaks, and every 30 s.  Events only speed that up, because the engine silently drops them for a
-slow reader.  A second scan follows the first at once, to catch changes made before the event stream
-really started.
+The watch is level-triggered.  All containers are inspected when the engine is found, when its event
+stream breaks, and every 30 s.  Events only speed that up, because the engine silently drops them
+for a slow reader.  A second scan follows soon after the first, to catch changes that were made
+before the event stream really started.
 """
 
 import asyncio
@@ -82,9 +82,9 @@ class EngineWatch:
     async def run(self, worker: Worker, changed: Callable[[], None], clock: SteadyClock) -> None:
         """Watch the engine until cancelled.  Calls `changed` after notifying the worker.
 
-        An engine that shuts down refuses calls first, then stops the containers, and ends its event
-        stream last.  A slow engine keeps the stream open.  So only its end shows a restart,
-        or the engine's start id if this process was not there to see that.
+        An engine that shuts down first refuses calls, then stops the containers, and ends its event
+        stream last.  A slow engine keeps the stream open.  So only the end of the stream shows that
+        the engine has stopped.  If swarmd was not running at that time, a new start id shows it.
         """
         backoff = self._make_backoff()
         loop = asyncio.get_running_loop()
@@ -108,8 +108,9 @@ class EngineWatch:
         """Inspect the containers while the engine answers, and wait for it while it does not."""
         while True:
             self.finds += 1
-            is_restored = self.info is None or self.info.has_live_restore
-            worker.engine_found(self.info.start_id if self.info and not is_restored else "")
+            # With live-restore, containers survive the engine's restart, so its start id is ignored.
+            info = self.info
+            worker.engine_found(info.start_id if info and not info.has_live_restore else "")
             on_change()
             await first_end(
                 self._rescan_periodically(worker, on_change),

@@ -14,7 +14,7 @@ class Order(msgspec.Struct, frozen=True, kw_only=True):
     #: the task's id, or the id of a container that has no task
     key: str
     action: Action
-    #: the task's; it names the secrets that the outcome must not quote
+    #: the task's spec, which names the secrets that the outcome must not quote
     spec: ServiceSpec | None = None
 
 
@@ -28,5 +28,5 @@ class Work(msgspec.Struct, frozen=True, kw_only=True):
     wake_at: Timestamp | None = None
     #: states that tasks have reached since the last tick, for the log
     reached: tuple[StatusUpdate, ...] = ()
-    #: there may be files that no task needs (see `needs_files`)
+    #: whether there may be secrets or configs that no task needs (see `Worker.needs_files`)
     has_leftovers: bool = False

@@ -1,4 +1,4 @@
-"""Queues task statuses for the manager: the newest of each task, urgent ones sent at once.
+"""Queues the newest status of each task for the leader, and decides when to send them.
 
 Updates and clients wait for RUNNING, READY and final states, so these are urgent.  The others are
 only displayed and go with the next report, within a second.  A status stays queued until a manager
@@ -23,7 +23,7 @@ class Outbox:
         self._statuses: dict[TaskID, TaskStatus] = {}
         #: digests and ids of images, which go along with the next report
         self._images: dict[SpecKey, FoundImage] = {}
-        #: when the next report is due; None = nothing is queued
+        #: when the next report is due; None while nothing is queued
         self.due_at: Timestamp | None = None
 
     def put(
@@ -31,8 +31,9 @@ class Outbox:
     ) -> None:
         """Queue a task's status, replacing any older one.
 
-        While more tasks start here, one that runs waits briefly for them: each report of it costs a
-        commit, and a change of the tables on every node.
+        `more_start` says that other tasks are starting on this node.  A RUNNING status then waits
+        briefly for theirs, because each such report costs a commit, and changes the tables on every
+        node.
         """
         self._statuses[task_id] = status
         due_at = now if is_urgent(status.state) else now + self._max_delay
@@ -43,16 +44,17 @@ class Outbox:
     def found(self, version: SpecKey, digest: str = "", *, image_id: str = "") -> None:
         """Queue the digest that was pulled for a spec version, or else the id of its local image."""
         if digest or version not in self._images:
+            service_id, spec_version = version
             self._images[version] = FoundImage(
-                service_id=version[0], version=version[1], digest=digest, image_id=image_id
+                service_id=service_id, version=spec_version, digest=digest, image_id=image_id
             )
 
     def images(self) -> tuple[FoundImage, ...]:
-        """The queued images.  They stay queued until acknowledged."""
+        """Return the queued images.  They stay queued until acknowledged."""
         return tuple(self._images.values())
 
     def take(self, count: int) -> tuple[StatusUpdate, ...]:
-        """Up to `count` statuses, oldest first.  They stay queued until acknowledged."""
+        """Return up to `count` statuses, oldest first.  They stay queued until acknowledged."""
         oldest = list(self._statuses.items())[:count]
         return tuple(StatusUpdate(task_id=task_id, status=status) for task_id, status in oldest)
 
@@ -61,7 +63,8 @@ class Outbox:
     ) -> None:
         """Drop what a manager has received.  Statuses that changed meanwhile stay queued."""
         for image in images:
-            if self._images.get(version := (image.service_id, image.version)) == image:
+            version = (image.service_id, image.version)
+            if self._images.get(version) == image:
                 del self._images[version]
         for update in updates:
             if self._statuses.get(update.task_id) == update.status:
@@ -77,5 +80,5 @@ class Outbox:
 
 
 def is_urgent(state: TaskState) -> bool:
-    """Whether to report this state at once, because the leader's next step depends on it."""
+    """Return whether to report this state at once, because the leader's next step depends on it."""
     return state in (TaskState.READY, TaskState.RUNNING) or state.is_terminal

@@ -1,8 +1,8 @@
 """Applies an action's outcome to the observed and stored state of its task.
 
-The pure counterpart of `task.next_step`.  An engine error ends a task only if it concerns the task
-itself: its image, its mounts or its start.  A failed inspection, kill or removal is retried with
-backoff.
+This is the counterpart of `task.next_step`, and is pure too.  An engine error ends a task only if
+it concerns the task itself: its image, its mounts or its start.  A failed inspection, kill or
+removal is retried with backoff.
 """
 
 import re
@@ -46,12 +46,14 @@ from swarmd.wire.container import CLUSTER_LABEL
 
 #: The upper limit of the backoff for a failing action.
 _MAX_RETRY_INTERVAL = 30 * SECOND
+_MAX_BACKOFF_DOUBLINGS = 10
 _BLOCKED_RETRY_INTERVAL = 2 * SECOND
 
 #: A task's message while no manager provides its files, for example after a reboot.
 WAITING_FOR_FILES = "waiting for a manager: it has the secrets and configs of this task"
 
-#: "No such image: …", "image with reference … was found but does not provide the specified platform".
+#: Matches the engine's errors "No such image: …" and "image with reference … was found but does not
+#: provide the specified platform".
 _IMAGE_ERROR = re.compile(r"\bimage\b(?!-)", re.IGNORECASE)
 
 _ABSENT = Sighting(container=None)
@@ -73,9 +75,8 @@ def after(local: Local, action: Action, outcome: Outcome, *, now: Timestamp, rul
             changes = {"files_at": files_at}
         case Created(container_id=container_id, lost_image=lost):
             local = with_memory(local, warnings=outcome.warnings)
-            changes = _changes_after_create(local, container_id) | {
-                "lost_image": lost or local.lost_image
-            }
+            changes = _changes_after_create(local, container_id)
+            changes["lost_image"] = lost or local.lost_image
         case Inspected(container=container):
             changes = _changes_after_inspect(local, container, rules)
         case HookPrepared() | HookSeen():
@@ -104,7 +105,8 @@ def _handle_failure(
 def _changes_after_pull(local: Local, pulled: Pulled) -> dict[str, object]:
     """Return the fields that a pull changes.
 
-    A failed pull rejects nothing: the create decides, as an image of that name may be local.
+    A failed pull does not reject the task.  The create decides that, because an image of that name
+    may exist locally.
     """
     if pulled.image_id:
         return {"image": Image.TRIED}
@@ -131,7 +133,8 @@ def _changes_after_create(local: Local, container_id: str) -> dict[str, object]:
         "is_unstarted": True,
         "is_cut_off": False,
         "start_error": "",
-        # The image existed.  If it goes with the container before the start, it is pulled again.
+        # The image exists now.  If it is deleted with the container before the start, it is pulled
+        # again.
         "image": Image.ASSUMED,
     }
 
@@ -151,21 +154,23 @@ def _changes_after_inspect(
         return changes
     has_ended = not is_alive(container) and container.status != "created"
     may_lack_networks = container.status == "created" and len(local.task.attachments) > 1
+    is_down = has_ended or bool(local.start_error or container.error)
+    is_unstarted = container.status == "created" or (
+        is_going(container) and not container.started_at
+    )
     return {
         "sighting": Sighting(container=container),
         "memory": _update_memory(local, container_id=container.id),
         "conflict": "",
         "is_name_foreign": False,
         "is_doubtful": not known_id and may_lack_networks,
-        "is_cut_off": local.is_cut_off
-        and (has_ended or bool(local.start_error or container.error)),
-        "is_unstarted": container.status == "created"
-        or (is_going(container) and not container.started_at),
+        "is_cut_off": local.is_cut_off and is_down,
+        "is_unstarted": is_unstarted,
     }
 
 
 def is_of(container: Container, local: Local, rules: Rules) -> bool:
-    """Whether a container is this task's: by the labels it was made with, and the recorded id."""
+    """Return whether a container belongs to this task, judging by its labels and the recorded id."""
     labels = container.labels
     return (
         labels.get(TASK_ID_LABEL) == local.task.id
@@ -175,7 +180,7 @@ def is_of(container: Container, local: Local, rules: Rules) -> bool:
 
 
 def is_in_vain(local: Local, action: Action) -> bool:
-    """Whether to cancel a running action because its task is no longer wanted."""
+    """Return whether to cancel a running action because its task is no longer wanted."""
     if isinstance(action, Pull | AwaitNetworks | BringFiles):
         return not local.is_wanted
     # Neither a forced removal nor an expired lease waits for traffic.
@@ -248,7 +253,7 @@ def _handle_refusal(local: Local, action: Action, refused: Refused, now: Timesta
 
 
 def _is_missing_image(refused: Refused) -> bool:
-    """Whether the error means that no local image fits.  A missing network is a 404 too."""
+    """Return whether the error means that no local image fits.  A missing network is a 404 too."""
     return refused.status == 404 and _IMAGE_ERROR.search(refused.message) is not None
 
 
@@ -262,15 +267,14 @@ def _handle_lost_call(local: Local, action: Action, lost: Lost, now: Timestamp) 
     if isinstance(action, Start):
         local = msgspec.structs.replace(local, is_unstarted=False)
     if isinstance(action, Create):
-        # By the next try the node's part of the networks may have been made anew, and the files
-        # may have gone.
+        # Before the next attempt, the node may have recreated its networks or lost the files.
         local = msgspec.structs.replace(local, networks=None, files_at="")
     return _schedule_retry(local, now)
 
 
 def _schedule_retry(local: Local, now: Timestamp) -> Local:
     """Schedule a retry with exponential backoff."""
-    pause = min(SECOND << min(local.failures, 10), _MAX_RETRY_INTERVAL)
+    pause = min(SECOND << min(local.failures, _MAX_BACKOFF_DOUBLINGS), _MAX_RETRY_INTERVAL)
     return msgspec.structs.replace(local, failures=local.failures + 1, retry_at=now + pause)
 
 

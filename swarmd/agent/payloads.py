@@ -1,7 +1,7 @@
-"""What a node holds in memory only: the registry credentials of its services.
+"""Holds the registry credentials of a node's services, in memory only.
 
-Managers send them with the assignments.  The disk knows only which services need some, so that after
-a restart a task waits for a manager instead of pulling its image without them.
+Managers send the credentials with the assignments.  The disk records only which services need some,
+so that after a restart a task waits for a manager instead of pulling without them.
 """
 
 from collections.abc import Iterable
@@ -16,7 +16,7 @@ class RegistryCredentials:
 
     def __init__(self, with_credentials: Iterable[ServiceID] = ()) -> None:
         self._credentials: dict[ServiceID, str] = {}
-        #: service → the host that may see them; an older manager names none
+        #: service → the registry that its credentials are for; an older manager names none
         self._registries: dict[ServiceID, str] = {}
         #: services that need credentials, whether or not they are here
         self._with_credentials = dict.fromkeys(with_credentials)
@@ -30,14 +30,16 @@ class RegistryCredentials:
         self._credentials.update(message.registry_auth)
         self._registries.update(message.registries)
         self._with_credentials.update(dict.fromkeys(message.registry_auth))
-        for service_id in [i for i, auth in message.registry_auth.items() if not auth]:
-            del self._with_credentials[service_id], self._credentials[service_id]
-            self._registries.pop(service_id, None)
+        for service_id, auth in message.registry_auth.items():
+            if not auth:  # the service no longer has credentials
+                del self._with_credentials[service_id], self._credentials[service_id]
+                self._registries.pop(service_id, None)
 
     def registry_auth(self, service_id: ServiceID, image: str) -> str | None:
-        """The credentials for an image of a service.
+        """Return the credentials for an image of a service.
 
-        Empty if it needs none or they are for another registry, None if they are not here yet.
+        The result is "" if the service needs none, or they are for another registry.  It is None if
+        they have not arrived yet.
         """
         if service_id not in self._with_credentials:
             return ""

@@ -1,7 +1,8 @@
-"""Decides which ports a task without a check waits for, and what the probes of them mean.
+"""Decides which ports a task without a health check waits for, and records the result.
 
-The task is STARTING until one of them answers and the others have had a moment, or until
-`swarmd.port-wait` has passed.  The leader decides whether a closed port is a failure.
+The task stays STARTING until one of the ports answers and the others have had a short time to
+follow, or until `swarmd.port-wait` has passed.  The leader decides whether a closed port is a
+failure.
 """
 
 import msgspec
@@ -15,12 +16,12 @@ from swarmd.model.settings import value
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.task import PortState
 
-#: Of a published range, only the first ones are probed.
+#: Only this many of a task's ports are probed, since a published range can be large.
 _MAX_PORTS = 16
 
 
 def list_awaited_ports(local: Local) -> tuple[int, ...]:
-    """The ports that the task still waits for; none if it has a check, or one has answered."""
+    """Return the ports that the task still waits for: none if it has a check, or one answered."""
     has_check = options_of(local.spec).ready or (local.container and local.container.health)
     if has_check or local.memory.port_state in (PortState.OPEN, PortState.LATE):
         return ()
@@ -28,7 +29,7 @@ def list_awaited_ports(local: Local) -> tuple[int, ...]:
 
 
 def list_probed_ports(spec: ServiceSpec) -> tuple[int, ...]:
-    """The ports that a task without a check waits for: the routed, or else the published ones."""
+    """Return the ports to probe: those of the service's routes, or else its published TCP ports."""
     if not value(spec.labels, PORT_WAIT) or spec.runs_to_completion:
         return ()
     routed = {route.port for route in routes_of(spec) if route.port}
@@ -37,12 +38,12 @@ def list_probed_ports(spec: ServiceSpec) -> tuple[int, ...]:
 
 
 def awaits_port(local: Local) -> bool:
-    """Whether the task is still waiting for one of its ports to answer."""
+    """Return whether the task is still waiting for one of its ports to answer."""
     return local.memory.port_state is None and bool(list_awaited_ports(local))
 
 
 def describe_closed_port(local: Local) -> str:
-    """The task's error if the wait for its ports timed out; otherwise empty."""
+    """Return the task's error if the wait for its ports timed out, or else ""."""
     if local.memory.port_state is not PortState.CLOSED:
         return ""
     ports = " or ".join(map(str, list_awaited_ports(local)))

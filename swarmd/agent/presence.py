@@ -23,17 +23,17 @@ class LocalContainer(msgspec.Struct, frozen=True, kw_only=True):
     task: Task
     spec: ServiceSpec
     container_id: str
-    #: 0 until it runs
+    #: the id of the container's process, or 0 until it runs
     pid: int
-    #: as observed; `task.status` is as the manager last knew it
+    #: the observed state, which may be newer than the manager's in `task.status`
     state: TaskState
-    #: RUNNING, and not being stopped: traffic may go there
+    #: whether the task is RUNNING and not being stopped, so that it may get traffic
     is_serving: bool
-    #: its readiness probe fails; unlike a stop, that may be temporary
+    #: whether its readiness probe fails, which unlike a stop may be temporary
     is_unready: bool = False
-    #: where its probes go
+    #: the address that probes connect to
     address: str = ""
-    #: see `port_wait`
+    #: the ports that the task still waits for; see `port_wait`
     awaited_ports: tuple[int, ...] = ()
 
 

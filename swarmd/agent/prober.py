@@ -29,9 +29,11 @@ from swarmd.ports.task_probes import ProbeRequest, TaskProbes
 
 log = logging.getLogger(__name__)
 
+#: The longest interval between probes of a port that did not open in time.
 _CLOSED_PORT_INTERVAL = 5 * SECOND
-#: How long a task that answers on one port waits for its others.  Many publish one that they never
-#: open, so the wait is short, and the service's next tasks on this node skip such a port.
+#: How long a task that answers on one port waits for its other ports.  Many services publish a port
+#: that they never open, so the wait is short, and the service's next tasks on this node skip such a
+#: port.
 _OTHER_PORTS_WAIT_S = 10.0
 _MAX_REMEMBERED_SERVICES = 1000
 
@@ -52,9 +54,9 @@ class Prober:
         self._now = now
         self._update_task = change
         self._group = group
-        #: by task, pid and address
+        #: the probe loops of each container, by (task id, pid, address)
         self._loops: dict[tuple[TaskID, int, str], list[asyncio.Task[None]]] = {}
-        #: by service, the ports that its last task has left closed; oldest first
+        #: the ports that each service's last task never opened, oldest service first
         self._unused_ports: dict[ServiceID, set[int]] = {}
 
     def follow(self, containers: Iterable[LocalContainer]) -> None:
@@ -75,8 +77,8 @@ class Prober:
         options = options_of(container.spec)
         loops = []
         if probe := options.ready:
-            tally = Readiness(probe, self._now(), has_run=container.state is TaskState.RUNNING)
-            loops.append(self._probe_forever(container, probe, tally))
+            results = Readiness(probe, self._now(), has_run=container.state is TaskState.RUNNING)
+            loops.append(self._probe_forever(container, probe, results))
         if probe := options.live:
             loops.append(self._probe_forever(container, probe, Liveness(probe, self._now())))
         if container.awaited_ports:
@@ -84,6 +86,7 @@ class Prober:
         return [self._group.create_task(loop) for loop in loops]
 
     async def _await_port(self, container: LocalContainer) -> None:
+        """Probe the container's ports, and record when they answer or the wait times out."""
         started_at = self._now()
         closed = set(container.awaited_ports)
         poll = partial(self._poll_ports, container, closed, started_at)
@@ -100,7 +103,8 @@ class Prober:
                     await poll(EAGER_PAUSE)
         self._remember_unused(container.task.service_id, closed)
         self._update_task(container.task.id, partial(record_port, is_open=True))
-        with contextlib.suppress(TimeoutError):  # a port that opens late is awaited again next time
+        # `_unused_ports` holds `closed` itself, so the next task waits for a port that opens late.
+        with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(value(container.spec.labels, PORT_WAIT) / SECOND):
                 while closed:
                     await poll(_CLOSED_PORT_INTERVAL)
@@ -115,7 +119,7 @@ class Prober:
     async def _poll_ports(
         self, container: LocalContainer, closed: set[int], started_at: Timestamp, longest: int
     ) -> None:
-        """Probe the `closed` ports until one answers, and remove that."""
+        """Probe the `closed` ports until one answers, and remove that port from `closed`."""
         while True:
             interval = choose_port_interval(self._now() - started_at, longest)
             for port in sorted(closed):
@@ -127,11 +131,11 @@ class Prober:
             await asyncio.sleep(on_the_beat(interval, self._now()) / SECOND)
 
     async def _probe_forever(
-        self, container: LocalContainer, probe: Probe, tally: Readiness | Liveness
+        self, container: LocalContainer, probe: Probe, results: Readiness | Liveness
     ) -> None:
         request = _build_request(container, probe)
         task_id = container.task.id
-        apply = with_readiness if isinstance(tally, Readiness) else with_liveness
+        record_verdict = with_readiness if isinstance(results, Readiness) else with_liveness
         is_logged = False
         while True:
             try:
@@ -143,10 +147,10 @@ class Prober:
                     log.warning("could not probe a task, trying again", extra=extra)
                     is_logged = True
             else:
-                if (verdict := tally.count(failure, self._now())) is not None:
-                    self._update_task(task_id, partial(apply, verdict=verdict))
+                if (verdict := results.count(failure, self._now())) is not None:
+                    self._update_task(task_id, partial(record_verdict, verdict=verdict))
             now = self._now()
-            await asyncio.sleep(on_the_beat(tally.pause(now), now) / SECOND)
+            await asyncio.sleep(on_the_beat(results.pause(now), now) / SECOND)
 
 
 def _build_request(container: LocalContainer, probe: Probe) -> ProbeRequest:

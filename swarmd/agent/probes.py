@@ -1,7 +1,7 @@
 """Decides from the results of probes whether a task is ready and live, and when to probe again.
 
-A verdict costs a commit, so verdicts are rare: a single failure is ignored, a flapping task needs
-ever more passes, and a changing cause is reported only at intervals.
+Each verdict costs a commit, so verdicts are kept rare.  A single failure is ignored, a flapping
+task needs more and more passes to recover, and a changing cause is reported only at intervals.
 """
 
 import msgspec
@@ -15,8 +15,9 @@ from swarmd.model.spec import SECOND
 from swarmd.model.task import NOT_HEALTHY, NOT_LIVE, NOT_READY, TaskState
 from swarmd.ports import Container, Timestamp
 
-#: The probe interval of a new task, and its duration, so that a ready task gets traffic soon.
+#: A new task is probed at this interval, so that it gets traffic soon after it is ready.
 EAGER_PAUSE = SECOND // 2
+#: How long a task that is not ready yet is probed at that interval.
 EAGER_FOR = 300 * SECOND
 #: The first interval between tries of a new task's port.
 _MIN_PORT_INTERVAL = EAGER_PAUSE // 32
@@ -26,6 +27,7 @@ QUIET_START = 5 * SECOND
 RETOLD_AFTER = 30 * SECOND
 #: A task flaps if it fails again within this time of its recovery.
 FLAPPING = 60 * SECOND
+#: The most consecutive passes that a flapping task needs to recover.
 MOST_PASSES = 16
 
 
@@ -36,16 +38,19 @@ class Readiness:
         self._probe = probe
         self._started_at = now
         self._is_new = not has_run
-        #: consecutive passes and failures
-        self._passes = self._failures = 0
+        #: the number of consecutive passes
+        self._passes = 0
+        #: the number of consecutive failures
+        self._failures = 0
         #: the passes that an unready task needs to recover
         self._required_passes = 1
-        #: None = no verdict since this process began
+        #: the last verdict; None if there was none since this process started
         self._verdict: str | None = None
-        self._reported_at = self._recovered_at = 0
+        self._reported_at = 0
+        self._recovered_at = 0
 
     def pause(self, now: Timestamp) -> int:
-        """Nanoseconds until the next probe."""
+        """Return the nanoseconds until the next probe."""
         is_eager = self._is_new and now - self._started_at < EAGER_FOR
         return min(EAGER_PAUSE, self._probe.interval) if is_eager else self._probe.interval
 
@@ -94,15 +99,15 @@ class Liveness:
         self._failures = 0
 
     def pause(self, _now: Timestamp) -> int:
-        """Nanoseconds until the next probe."""
+        """Return the nanoseconds until the next probe."""
         return self._probe.interval
 
     def count(self, failure: str, now: Timestamp) -> str | None:
         """Record a probe's result, and return why the task must be replaced, or None."""
         probe = self._probe
         self._has_passed = self._has_passed or not failure
-        counts = self._has_passed or now - self._started_at >= probe.start_period
-        self._failures = self._failures + 1 if failure and counts else 0
+        is_counted = self._has_passed or now - self._started_at >= probe.start_period
+        self._failures = self._failures + 1 if failure and is_counted else 0
         if self._failures < probe.retries:
             return None
         hint = f"; it never passed in its start-period of {duration_text(probe.start_period)}"
@@ -110,7 +115,7 @@ class Liveness:
 
 
 def choose_port_interval(waited: int, longest: int) -> int:
-    """Nanoseconds until a closed port is tried again.  No event tells when it opens.
+    """Return the nanoseconds until a closed port is probed again; no event tells when it opens.
 
     The interval grows with the wait, so a quick server gets traffic soon, and a slow one costs little.
     """
@@ -138,7 +143,7 @@ def with_liveness(local: Local, verdict: str) -> Local:
 
 
 def slow_start_ends_at(local: Local, container: Container) -> Timestamp:
-    """Until when an unhealthy container is spared because it has never been healthy; else 0."""
+    """Return until when a container that has never been healthy may stay unhealthy, or 0."""
     if container.health != "unhealthy" or local.state is not TaskState.STARTING:
         return 0
     deadline: int | None = value(local.spec.labels, START_DEADLINE)
@@ -146,5 +151,5 @@ def slow_start_ends_at(local: Local, container: Container) -> Timestamp:
 
 
 def describe_slow_start(local: Local) -> str:
-    """The error of an unhealthy task that is still within its start deadline."""
+    """Return the error of an unhealthy task that is still within its start deadline."""
     return f"{NOT_HEALTHY}, and has {local.spec.labels[START_DEADLINE]} to start ({START_DEADLINE})"

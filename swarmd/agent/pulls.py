@@ -1,4 +1,4 @@
-"""Pulls images: each only once, however many tasks wait for it.
+"""Pulls images, once for all the tasks that wait for the same one.
 
 A task does not wait for a silent registry if the node may have an older image of that name.  The
 pull then continues in the background.  Otherwise it is cancelled when no task waits for it.  The
@@ -28,7 +28,7 @@ FetchImage = Callable[[Pull, Callable[[], None]], Awaitable[Pulled]]
 
 
 def make_pre_pull(stored: StoredSpec, image: str, registry_auth: str) -> Pull:
-    """The request with which a node fetches a version's image before it has a task of it."""
+    """Return the request with which a node fetches a version's image before it has a task of it."""
     labels = stored.spec.labels
     return Pull(
         image=image,
@@ -43,7 +43,7 @@ def make_pre_pull(stored: StoredSpec, image: str, registry_auth: str) -> Pull:
 
 
 def make_copy_request(pull: Pull) -> Pull:
-    """The request for a version's shared image, which asks no registry."""
+    """Return the request for a version's shared image, which asks no registry."""
     return replace(pull, image=pull.shared_image, is_shared=True, is_pinned=True, shared_image="")
 
 
@@ -57,7 +57,7 @@ class _ActivePull:
         self.is_answered = asyncio.Event()
         self._answer_deadline = answer_deadline
         self.waiters = 0
-        #: a task started with the local image, so the pull continues in the background
+        #: whether a task went ahead with the local image, so that the pull goes on without waiters
         self.is_detached = False
 
     async def wait_for_registry(self) -> bool:
@@ -70,13 +70,13 @@ class _ActivePull:
 
 
 class Pulls:
-    """The pulls of one node; `group` is where they run."""
+    """Runs the image pulls of one node, as tasks of `group`."""
 
     def __init__(self, fetch: FetchImage, config: AgentConfig, group: asyncio.TaskGroup) -> None:
         self._fetch = fetch
         self._config = config
         self._group = group
-        #: by spec version and image name
+        #: the pulls in progress, by spec version and image name
         self._active: dict[_Key, _ActivePull] = {}
 
     async def bring(self, action: Pull) -> Pulled | Lost:

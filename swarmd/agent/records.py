@@ -1,10 +1,11 @@
 """What the agent keeps on disk, as structs.
 
-Two files, since they change at different times: the assignments (what is wanted) and the memories
-(what was seen and decided).  Both name their cluster: a node that left one and joined another must
-not act on what the first one wanted.  Unassigned tasks need no file: whatever container of this
-cluster is not assigned is found by its label and removed.  Registry credentials are never in them, only which services
-need some.
+The assignments (what is wanted) and the memories (what was observed and decided) are in two files,
+because they change at different times.  Both name their cluster, so that a node which has moved to
+another cluster does not act on what the first one wanted.
+
+Unassigned tasks need no record: any container of this cluster that is not assigned is found by its
+label and removed.  Registry credentials are never saved, only which services need them.
 """
 
 from swarmd.agent.local import Memory

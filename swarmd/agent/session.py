@@ -38,13 +38,15 @@ from swarmd.ports import Random, Timestamp
 
 log = logging.getLogger(__name__)
 
-#: Statuses in the request for a session.  A leader of feature level 7 refuses a request past 256 KiB.
+#: The most statuses in a session request.  A leader of feature level 7 refuses a request above 256
+#: KiB.
 _MAX_INTERRUPTED = 500
 
 T = TypeVar("T")
 
-#: A removal is believed this long after a manager's last refusal.  If all others are lost later, a
-#: removed manager has the last copy of the swarm, and must be able to recover it.
+#: The node counts as removed for this long after a manager's last refusal.  That must expire: if
+#: all other managers are lost later, a removed one has the last copy of the swarm, and must be able
+#: to recover it.
 _REMOVAL_EXPIRY_NS = 120 * 10**9
 
 #: Connects to the leader, or raises an error that says why there is none.
@@ -59,9 +61,9 @@ class NodeView(msgspec.Struct, frozen=True, kw_only=True):
     #: called when the leader has answered, with the time at which it was asked
     on_answer: Callable[[Timestamp], None] = lambda _: None
     check_health: Callable[[], NodeHealth | None] = lambda: None
-    #: for `Heartbeat.is_stopping`
+    #: returns the value of `Heartbeat.is_stopping`
     is_stopping: Callable[[], bool] = lambda: False
-    #: as `on_answer`, if the answer was `STAYS_UP`
+    #: called instead of `on_answer` if the answer was `STAYS_UP`
     on_stays_up: Callable[[Timestamp], None] = lambda _: None
 
 
@@ -152,7 +154,7 @@ class SessionLoop:
                 backoff.reset()
 
     async def goodbye(self) -> None:
-        """Tell the leader that the agent stops and means to come back; best effort."""
+        """Tell the leader that the agent is stopping and intends to come back; best effort."""
         if self._current is None:
             return
         try:
@@ -187,7 +189,9 @@ class SessionLoop:
                 description=self._node.describe(),
                 engine_reachable=self._node.is_engine_reachable(),
                 interrupted=tuple(
-                    _to_wall_clock(u, clock) for u in queued if u.status.is_interrupted
+                    _to_wall_clock(update, clock)
+                    for update in queued
+                    if update.status.is_interrupted
                 ),
                 health=self._node.check_health(),
             )
@@ -243,7 +247,10 @@ class SessionLoop:
             sent_at = clock.now()
             async with asyncio.timeout(self._config.manager_call_s):
                 stays_up = await session.client.heartbeat(self._make_heartbeat(session))
-            (self._node.on_stays_up if stays_up else self._node.on_answer)(sent_at)
+            if stays_up:
+                self._node.on_stays_up(sent_at)
+            else:
+                self._node.on_answer(sent_at)
 
     def _make_heartbeat(self, session: _Session) -> Heartbeat:
         return Heartbeat(
@@ -260,6 +267,7 @@ class SessionLoop:
         clock: SteadyClock,
         on_assigned: Callable[[], None],
     ) -> None:
+        """Apply the stream of assignments, and reopen it for a complete set after a gap."""
         backoff = self._make_backoff(random)
         while True:
             async with closing(session.client.assignments(session.id)) as stream:

@@ -31,7 +31,7 @@ log = logging.getLogger(__name__)
 ASSIGNMENTS_FILE = "agent/assignments"
 MEMORIES_FILE = "agent/tasks"
 LEASES_FILE = "agent/leases"
-#: Not below `agent/`: the volumes stay when the node leaves, and so does this.
+#: This is outside `agent/`, because it must survive when the node leaves, as the volumes do.
 HOMES_FOLDER = "homes/"
 
 _File = TypeVar("_File", SavedAssignments, SavedMemories, SavedHomes, SavedLeases)
@@ -60,7 +60,10 @@ def write_homes(disk: Disk, cluster_id: ClusterID, changes: HomeChanges) -> None
 def load_leases(
     disk: Disk, cluster_id: ClusterID, origin: ClockOrigin | None = None
 ) -> tuple[Leases, Timestamp]:
-    """Read the leases, and when they were renewed, in the time of `origin`.  Blocks; raises OSError."""
+    """Read the leases and their renewal time, converted to the clock of `origin`.
+
+    Blocks; raises OSError.
+    """
     saved = _read(disk, LEASES_FILE, SavedLeases, cluster_id)
     if saved is None:
         return NO_LEASES, 0
@@ -70,7 +73,7 @@ def load_leases(
 
 
 def has_leases_of_boot(disk: Disk, cluster_id: ClusterID, origin: ClockOrigin | None) -> bool:
-    """Whether the leases were saved since the host's last boot.  Blocks; raises OSError."""
+    """Return whether the leases were saved since the host's last boot.  Blocks; raises OSError."""
     saved = _read(disk, LEASES_FILE, SavedLeases, cluster_id)
     return bool(origin and saved and saved.origin and origin.boot == saved.origin.boot)
 

@@ -1,4 +1,4 @@
-"""Changes a task's status, which never goes back."""
+"""Changes a task's status.  The state only ever advances."""
 
 import re
 
@@ -9,19 +9,19 @@ from swarmd.model.task import EXITED, ContainerStatus, Task, TaskState, TaskStat
 from swarmd.ports import Container, Timestamp
 
 UNHEALTHY = "dockerexec: unhealthy container"
-#: A word with a digit: a time, a counter, the id of a request.
+#: Matches a word that contains a digit, such as a time, a counter or a request id.
 _NUMBERED = re.compile(r"\w*\d\w*")
 
 
 def at_least(local: Local, state: TaskState, message: str) -> Local:
-    """The task advanced to `state`, unless it has already reached that state."""
+    """Return the task advanced to `state`, unless it has already reached that state."""
     if local.state.rank >= state.rank:
         return local
     return with_status(local, TaskStatus(state=state, message=message))
 
 
 def ended(local: Local, state: TaskState, err: str, container: Container | None = None) -> Local:
-    """The task marked failed or rejected, with `err` as the reason.  Its message is kept."""
+    """Return the task marked failed or rejected, with `err` as the reason.  Its message is kept."""
     previous = local.memory.status
     reported = previous.container
     if container is not None:
@@ -38,7 +38,7 @@ def ended(local: Local, state: TaskState, err: str, container: Container | None 
 
 
 def note_exit(local: Local) -> Local:
-    """The task marked unready if it has exited, while its engine is gone and cannot confirm that."""
+    """Mark the task unready if it has exited while its engine is down and cannot confirm that."""
     if not local.is_cut_off or local.exit_code is None or local.state is not TaskState.RUNNING:
         return local
     status = msgspec.structs.replace(local.memory.status, is_unready=True, err=EXITED)
@@ -46,7 +46,7 @@ def note_exit(local: Local) -> Local:
 
 
 def with_status(local: Local, status: TaskStatus) -> Local:
-    """The task with a new status; unchanged if the state is earlier or only the time differs."""
+    """Return the task with a new status, unless its state is earlier or only its time differs."""
     previous = local.memory.status
     if status.state.rank < previous.state.rank:
         return local
@@ -60,17 +60,18 @@ def with_status(local: Local, status: TaskStatus) -> Local:
 
 
 def stamped(local: Local, before: TaskStatus, now: Timestamp) -> TaskStatus:
-    """The task's new status with its time and, if the task has just ended, with how long it ran.
+    """Return the task's new status with a timestamp, and with its run time if it has just ended.
 
-    Both measures can only be too long: the agent may notice the end late, and the container may
-    have taken long to get healthy.
+    The run time is the shorter of two measures, because each can only be too long.  The time since
+    RUNNING includes the agent's delay in noticing the end.  The container's lifetime includes the
+    time that it took to become healthy.
     """
     status = msgspec.structs.replace(local.memory.status, timestamp=now)
     if before.state is status.state is TaskState.STARTING and before.container:
         return msgspec.structs.replace(status, timestamp=before.timestamp)  # only a check changed
     if before.state is not TaskState.RUNNING:
         return status
-    if not status.state.is_terminal:  # it has been running since then
+    if not status.state.is_terminal:  # the timestamp stays the time at which the task began to run
         return msgspec.structs.replace(status, timestamp=before.timestamp)
     container = local.container
     lifetime = container.finished_at - container.started_at if container else 0
@@ -79,7 +80,7 @@ def stamped(local: Local, before: TaskStatus, now: Timestamp) -> TaskStatus:
 
 
 def not_behind(memory: Memory | None, task: Task) -> Memory:
-    """The task's `Memory`, advanced to the manager's status if that is further along.
+    """Return the task's `Memory`, advanced to the manager's status if that is further along.
 
     That includes a failed probe which the last process reported, but had no time to save.
     """
@@ -99,7 +100,10 @@ def with_memory(local: Local, **changes: object) -> Local:
 
 
 def choose_health_output(local: Local, container: Container) -> str:
-    """The check output to report.  Each change costs a commit, so changed numbers are ignored."""
+    """Return the health check output to report.
+
+    Each change costs a commit, so the old output is kept if only numbers in it have changed.
+    """
     reported = local.memory.status.container
     old = reported.health_output if reported else ""
     new = container.health_output

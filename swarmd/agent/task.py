@@ -6,11 +6,13 @@ Neither waits or assumes anything that the engine did not report: after a lost c
 inspected again.  So the same rules cover a new assignment, a restart of swarmd and an outage of the
 engine.
 
-Three rules are kept through any crash.  A container is started at most once per task: STARTING is on
-disk before the start goes out, and only a container that has never run is started.  An engine that
-does not answer fails nothing.  A stop is a signal, a deadline on disk, then a kill.
+Three rules hold through any crash.  A container is started at most once per task, because STARTING
+is saved before the start is requested, and only a container that has never run is started.  An
+engine that does not answer never fails a task.  A stop sends a signal, and kills the container at a
+deadline that is saved on disk.
 
-States, messages and texts: swarmkit agent/exec/controller.go, moby daemon/cluster/executor/container.
+The states and messages follow swarmkit's agent/exec/controller.go and moby's
+daemon/cluster/executor/container.
 """
 
 import re
@@ -73,9 +75,19 @@ FENCED = (
 _TAG_FALLBACK = "runs this node's image of the tag, because {:.19} is not available"
 _IN_HOOKS = TaskStatus(state=TaskState.STARTING, message="running post_start hooks")
 #: Events name signals by their numbers.  These are the ones that images use as stop signals.
-_SIGNALS = {"1": "HUP", "2": "INT", "3": "QUIT", "10": "USR1", "12": "USR2", "15": "TERM"}
-_SIGNALS |= {"28": "WINCH", "30": "PWR", "37": "RTMIN+3"}
-_KILL = "9"
+_SIGNALS = {
+    "1": "HUP",
+    "2": "INT",
+    "3": "QUIT",
+    "10": "USR1",
+    "12": "USR2",
+    "15": "TERM",
+    "28": "WINCH",
+    "30": "PWR",
+    "37": "RTMIN+3",
+}
+_SIGKILL_NUMBER = "9"
+_SIGKILL_EXIT_CODE = 128 + 9
 _ALIVE_STATUSES = ("running", "paused", "restarting")
 #: A removal is in progress or has failed; the container's name is taken until it is gone.
 _REMOVAL_STATUSES = ("removing", "dead")
@@ -87,7 +99,7 @@ class Rules(Record, frozen=True, kw_only=True):
     """The settings that all tasks of a node share."""
 
     cluster_id: ClusterID
-    #: the host's boot id; empty = unknown
+    #: the host's boot id; empty if it is unknown
     boot: str = ""
     #: minimum nanoseconds from withdrawal to stop signal, for tasks in cluster networks
     signal_delay: int = 0
@@ -100,12 +112,12 @@ class Step(msgspec.Struct, frozen=True, kw_only=True):
     action: Action | None = None
     #: when to decide again, even without an event
     wake_at: Timestamp | None = None
-    #: nothing of the task is left on this node, so it can be dropped
+    #: whether nothing of the task is left on this node, so that it can be dropped
     is_forgotten: bool = False
 
 
 def next_step(local: Local, now: Timestamp, rules: Rules) -> Step:
-    """The status that the task has now, and what to do next; never more than one action."""
+    """Decide the task's current status, and at most one action to take next."""
     if local.is_condemned:
         return _remove(local)
     local = at_least(local, TaskState.ACCEPTED, "accepted")
@@ -166,7 +178,7 @@ def _create(local: Local) -> Step:
 
 
 def _plan_pull(local: Local) -> Pull | None:
-    """The pull that has to come before the create, if any."""
+    """Return the pull that has to come before the create, if any."""
     is_missing = local.image is Image.MISSING
     is_stale = local.image is Image.STALE
     policy = PullPolicy(value(local.spec.labels, PULL_POLICY))
@@ -220,7 +232,8 @@ def _supervise(local: Local, container: Container, now: Timestamp, rules: Rules)
     if _awaits_post_start(local) and is_alive(container):
         # The status has no container yet, so the services that depend on this one wait.
         return _run_hook(with_status(local, _IN_HOOKS), "post_start")
-    if _awaits_post_start(local) and memory.post_start.exec_id:  # it may have ended just before
+    # The hook may have finished just before the container did, so fetch its result.
+    if _awaits_post_start(local) and memory.post_start.exec_id:
         return _step(local, hooks.next_action(local, "post_start"))
     if not is_alive(container):
         return _step(_mark_exited(local, container))
@@ -246,27 +259,28 @@ def _mark_alive(local: Local, container: Container) -> Local:
         has_volumes=container.has_volumes,
         remote_volumes=container.remote_volumes,
     )
-    is_checked = container.health == "starting"
+    awaits_health = container.health == "starting"
     unready = local.unreadiness
     if container.health == "unhealthy":
-        is_checked = True
+        awaits_health = True
         unready = describe_slow_start(local)
-    if is_checked and local.state is TaskState.STARTING:
+    if awaits_health and local.state is TaskState.STARTING:
         process = msgspec.structs.replace(
             process, health_output=statuses.choose_health_output(local, container)
         )
-    is_awaited = local.state is TaskState.STARTING and (is_checked or awaits_port(local))
-    if is_awaited or local.awaits_readiness:
+    is_waiting = local.state is TaskState.STARTING and (awaits_health or awaits_port(local))
+    if is_waiting or local.awaits_readiness:
         starting = msgspec.structs.replace(
             local.memory.status, message="starting", container=process, err=unready
         )
         return with_status(local, starting)
+    error = unready or describe_closed_port(local)
+    if not error and local.lost_image:
+        error = _TAG_FALLBACK.format(local.lost_image)
     running = TaskStatus(
         state=TaskState.RUNNING,
         message=NOT_READY if unready else "started",
-        err=unready
-        or describe_closed_port(local)
-        or (local.lost_image and _TAG_FALLBACK.format(local.lost_image)),
+        err=error,
         is_unready=bool(unready),
         port_state=local.memory.port_state,
         container=process,
@@ -290,7 +304,7 @@ def _start(local: Local, container: Container) -> Step:
         # This is not the container that ran: somebody removed and recreated it.
         return _step(ended(local, TaskState.FAILED, DESTROYED))
     if local.lacks_files:
-        # The machine was restarted since the container was made, or swarmd was.
+        # The machine or swarmd has restarted since the container was created.
         return _step(local, BringFiles(task=local.task, spec=local.spec))
     labels = local.spec.labels if needs_guard(local.spec) else None
     folders = list_folder_versions(local.spec)
@@ -336,13 +350,15 @@ def _mark_exited(local: Local, container: Container) -> Local:
         return ended(local, TaskState.FAILED, UNHEALTHY, container)
     cause = UNHEALTHY if is_unhealthy else container.error
     if container.oom_killed and not cause:  # the flag stays set after the kill of a child
-        cause = "out of memory" if code == 128 + 9 else "a process ran out of memory earlier"
+        cause = (
+            "out of memory" if code == _SIGKILL_EXIT_CODE else "a process ran out of memory earlier"
+        )
     text = f"task: non-zero exit ({code})" + (f": {cause}" if cause else "")
     return ended(local, TaskState.FAILED, text, container)
 
 
 def _post_start_problem(local: Local, container: Container) -> str:
-    """The post_start hooks' error; empty if the container's own failure is the cause."""
+    """Return the post_start hooks' error, or "" if the container's own failure is the cause."""
     if container.exit_code and not local.memory.stopping:
         return ""
     if _awaits_post_start(local):
@@ -351,7 +367,7 @@ def _post_start_problem(local: Local, container: Container) -> str:
 
 
 def _mark_interrupted(local: Local, err: str) -> Local:
-    """Fail a task that ended with its engine or host.  Its exit code is no result."""
+    """Fail a task that ended with its engine or host; its exit code says nothing about it."""
     local = ended(local, TaskState.FAILED, err, local.container)
     return with_status(local, msgspec.structs.replace(local.memory.status, is_interrupted=True))
 
@@ -400,10 +416,10 @@ def _stop(local: Local, container: Container, now: Timestamp, rules: Rules) -> S
         stopping, signal_at=min(stopping.signal_at, latest), kill_at=min(stopping.kill_at, latest)
     )
     local = with_memory(local, stopping=stopping)
-    is_too_late = stopping.is_signalled or stopping.is_fenced or local.state.is_terminal
-    has_hooks = not is_too_late and bool(options_of(local.spec).pre_stop)
-    is_planned = not (stopping.is_led_away or stopping.is_unhealthy or is_too_late)
-    limit = request_limit(local.spec, is_hurried=stopping.is_interrupted) if is_planned else 0
+    skips_hooks = stopping.is_signalled or stopping.is_fenced or local.state.is_terminal
+    has_hooks = not skips_hooks and bool(options_of(local.spec).pre_stop)
+    awaits_requests = not (stopping.is_led_away or stopping.is_unhealthy or skips_hooks)
+    limit = request_limit(local.spec, is_hurried=stopping.is_interrupted) if awaits_requests else 0
     if now >= stopping.kill_at + limit and not has_hooks:
         return _step(local, Kill(container_id=container.id))
     if not stopping.is_led_away:
@@ -444,7 +460,7 @@ def _plan_stop(
 
 
 def is_working(local: Local) -> bool:
-    """Whether the task's container was started and has not been seen to end."""
+    """Return whether the task's container was started and has not been seen to end."""
     return local.state in (TaskState.STARTING, TaskState.RUNNING) and not local.is_unstarted
 
 
@@ -476,10 +492,14 @@ def fenced(local: Local, now: Timestamp, kill_at: Timestamp) -> Local:
 def signalled(local: Local, number: str, now: Timestamp) -> Local:
     """Record an external signal to the task's container, as from an engine that shuts down.
 
-    After its stop signal it gets no more traffic.  That is final, so it is killed if it stays.
+    A task that got its stop signal gets no more traffic.  That cannot be undone, so the container
+    is killed if it keeps running.
     """
     name = (local.container or container_spec(local.spec)).stop_signal or "TERM"
-    is_stop = number == _KILL or name.upper().removeprefix("SIG") in (number, _SIGNALS.get(number))
+    is_stop = number == _SIGKILL_NUMBER or name.upper().removeprefix("SIG") in (
+        number,
+        _SIGNALS.get(number),
+    )
     if local.memory.stopping or not (is_stop and is_working(local)):
         return local
     kill_at = now + max(_grace_period(local), FOREIGN_GRACE)
@@ -488,12 +508,15 @@ def signalled(local: Local, number: str, now: Timestamp) -> Local:
 
 
 def is_alive(container: Container | None) -> bool:
-    """Whether the container had a process when it was inspected."""
+    """Return whether the container had a process when it was inspected."""
     return container is not None and container.status in _ALIVE_STATUSES
 
 
 def is_going(container: Container) -> bool:
-    """Whether the container is being removed.  Its exit code is meaningless if it never ran."""
+    """Return whether the container is being removed.
+
+    Its exit code is meaningless if it never ran.
+    """
     return container.status in _REMOVAL_STATUSES
 
 

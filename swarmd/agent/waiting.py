@@ -25,11 +25,11 @@ class SteadyClock:
         self._offset = clock.wall() - int(clock.monotonic() * _NS_PER_SECOND)
 
     def now(self) -> Timestamp:
-        """Nanoseconds since 1970."""
+        """Return the nanoseconds since 1970."""
         return self._offset + int(self._clock.monotonic() * _NS_PER_SECOND)
 
     def find_origin(self) -> ClockOrigin:
-        """What a later process needs to convert these times, even if the wall clock is set meanwhile."""
+        """Return what a later process needs to convert these times, even after a clock change."""
         return ClockOrigin(boot=self._clock.boot(), offset=self._offset)
 
     def as_shown(self, at: Timestamp) -> Timestamp:
@@ -40,7 +40,7 @@ class SteadyClock:
         return at + round((self._clock.wall() - self.now()) / _NS_PER_SECOND) * _NS_PER_SECOND
 
     def until(self, at: Timestamp | None) -> Seconds | None:
-        """The seconds from now until `at`; None if `at` is None."""
+        """Return the seconds from now until `at`, or None if `at` is None."""
         return None if at is None else max(0, at - self.now()) / _NS_PER_SECOND
 
 

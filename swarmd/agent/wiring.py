@@ -1,4 +1,4 @@
-"""What the daemon gives its agent: ports, and hooks into its other parts."""
+"""The ports and hooks that the daemon passes to its agent."""
 
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import nullcontext

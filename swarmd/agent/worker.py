@@ -4,12 +4,13 @@ Its inputs are assignments, outcomes, observed containers, events and the engine
 `tick` returns the actions to start, the actions to cancel, and when to call it again.  Each task
 has at most one action in flight; an event during that action causes another inspection afterwards.
 
-Invariants.  A container is removed only if it carries this cluster's label and a complete set, in
-this session or on disk, did not name its task.  A container is made or started only when the disk
-knows of the task, and of the decision to start it: whatever set is found on disk is never older
-than the containers it is compared with.  A task's status never goes back.  The end of a task that
-has not run is reported only when the disk knows of it, or a restart could still run the task.  The
-exception is a disk that refuses (`Worker.not_saved`).
+The worker keeps four invariants.  First, a container is removed only if it carries this cluster's
+label and a complete set of assignments, received or loaded from disk, does not name its task.
+Second, a container is created or started only after its task and that decision are saved, so the
+set on disk is never older than the containers that it is compared with.  Third, a task's state
+never goes back.  Fourth, the end of a task that has not run is reported only after it is saved,
+since a restart could otherwise still run the task.  The exception to that is a disk that refuses
+the write (`Worker.not_saved`).
 """
 
 import heapq
@@ -60,14 +61,16 @@ class Worker:
         self._due: dict[TaskID, None] = {}
         #: a heap of (when, task); a stale entry only costs one more decision
         self._timers: list[tuple[Timestamp, TaskID]] = []
-        #: containers of this cluster that no task has
+        #: the ids of this cluster's containers that belong to no task
         self._strays: dict[str, None] = {}
         self._is_engine_reachable = False
-        #: `EngineInfo.start_id` as last seen, and whether that engine's end has been handled
+        #: `EngineInfo.start_id` as last seen
         self._engine_start = saved.memories.engine_start if saved and saved.memories else ""
+        #: whether the end of that engine has been handled
         self._is_stop_noted = False
-        #: the revision of the persistent state, and the latest one that is saved
+        #: the revision of the persistent state, which rises with each change
         self._revision = 0
+        #: the latest revision that is on disk
         self._saved_revision = 0
         #: task → revision of its last change
         self._revisions: dict[TaskID, int] = {}
@@ -219,11 +222,11 @@ class Worker:
             self._update(local, how(local), now)
 
     def assigned(self) -> Iterable[Task]:
-        """The tasks that the managers have given to this node."""
+        """Return the tasks that the managers have given to this node."""
         return self._assigned.tasks.values()
 
     def working(self) -> list[TaskID]:
-        """The tasks whose containers were started and have not been seen to end."""
+        """Return the tasks whose containers were started and have not been seen to end."""
         return [task_id for task_id, local in self._tasks.items() if is_working(local)]
 
     def started(self, task_id: TaskID) -> None:
@@ -240,9 +243,13 @@ class Worker:
             self.look(task_id)
 
     def unknown(self, container_ids: Iterable[str]) -> tuple[str, ...]:
-        """The listed containers that belong to no known task, and so need an inspection."""
+        """Return the listed containers that belong to no known task, and so need an inspection."""
         known = {local.memory.container_id for local in self._tasks.values()}
-        return tuple(c for c in container_ids if c not in known and c not in self._in_flight)
+        return tuple(
+            container_id
+            for container_id in container_ids
+            if container_id not in known and container_id not in self._in_flight
+        )
 
     def sighted(self, container: Container) -> None:
         """Handle an inspected container that has this cluster's label but no known task."""
@@ -284,7 +291,8 @@ class Worker:
     def tick(self, now: Timestamp) -> Work:
         """Return the work that is due by `now`.  Each order is returned exactly once."""
         while self._timers and self._timers[0][0] <= now:
-            self._due[heapq.heappop(self._timers)[1]] = None
+            _, task_id = heapq.heappop(self._timers)
+            self._due[task_id] = None
         self._report_saved(now)
         due = self._due
         self._due = {}
@@ -336,7 +344,8 @@ class Worker:
         if local.retry_at > now:
             heapq.heappush(self._timers, (local.retry_at, task_id))
             return []
-        # A restart must not repeat these, nor take their containers for strays.
+        # Wait for the disk, so that a restart neither repeats the action nor takes its container
+        # for a stray.
         if isinstance(step.action, Once) and self._revisions[task_id] > self._saved_revision:
             self._unsaved[task_id] = None
             return []
@@ -421,7 +430,7 @@ class Worker:
         return self._revision > self._saved_revision
 
     def snapshot(self) -> tuple[int, Saved]:
-        """The revision to pass to `saved`, and the state to write to disk."""
+        """Return the revision to pass to `saved`, and the state to write to disk."""
         tasks = self._tasks.values()
         saved = to_save(tasks, self._assigned, self._credentials, self._rules, self._engine_start)
         return self._revision, saved
@@ -433,7 +442,7 @@ class Worker:
         self._unsaved = {}
 
     def not_saved(self) -> None:
-        """Release reports after a failed save, or the leader could not move these tasks."""
+        """Release the waiting reports after a failed save, so that the leader can move the tasks."""
         self._unreported = dict.fromkeys(self._unreported, 0)
 
     def _restore(self, saved: Saved) -> None:
@@ -449,7 +458,8 @@ class Worker:
             if local.memory.container_id:
                 self._pulled_versions.add(version_of(task))
             self._track_uninspected(local)
-            if local.memory.status.is_interrupted and task.is_wanted:  # the session begins with it
+            # Queue this status now, because the request for a session includes it.
+            if local.memory.status.is_interrupted and task.is_wanted:
                 self._report_again(task.id, 0)
             self._revisions[task.id] = 0
             self._due[task.id] = None
@@ -457,19 +467,19 @@ class Worker:
     # -- queries
 
     def containers(self) -> tuple[LocalContainer, ...] | None:
-        """All containers of tasks, if they changed since the last call.
+        """Return all containers of tasks, or None if they have not changed since the last call.
 
-        Also None until all assignments are known and their containers inspected.  Otherwise a
-        restart would briefly remove the network rules of running containers.
+        The result is also None until all assignments are known and their containers inspected.
+        Otherwise a restart would briefly remove the network rules of running containers.
         """
         if not self._assigned.is_complete or self._uninspected:
             return None
         return self._presence.taken()
 
     def needs_files(self, task_id: TaskID) -> bool:
-        """Whether to keep a task's secrets and configs: it has a container, or will get one.
+        """Return whether to keep a task's secrets and configs: it has a container, or will get one.
 
-        True for unknown tasks until the first complete set of assignments arrives.
+        This is True for unknown tasks until the first complete set of assignments arrives.
         """
         local = self._tasks.get(task_id)
         if local is None:
@@ -478,21 +488,21 @@ class Worker:
         return not (local.state.is_terminal and is_absent)
 
     def spec_of(self, task_id: TaskID) -> ServiceSpec | None:
-        """The spec of a task; None unless it is assigned to this node."""
+        """Return the spec of a task; None unless it is assigned to this node."""
         task = self._assigned.tasks.get(task_id)
         return self._assigned.spec_of(task).spec if task else None
 
     def tasks(self) -> list[Local]:
-        """All tasks that are assigned, or whose containers are yet to be removed."""
+        """Return all tasks that are assigned, or whose containers are yet to be removed."""
         return list(self._tasks.values())
 
     def container_of(self, task_id: TaskID) -> str | None:
-        """The id of a task's container on this node, if it was created."""
+        """Return the id of a task's container on this node, if it was created."""
         local = self._tasks.get(task_id)
         return (local.memory.container_id or None) if local else None
 
     def has_begun(self, task_id: TaskID) -> bool:
-        """Whether a task's container was started, or will never be.
+        """Return whether a task's container was started, or will never be.
 
         Before the start the engine has no log, and a request to follow it ends at once.
         """

@@ -19,7 +19,7 @@ class Downloads:
         self._running: dict[tuple[str, str], asyncio.Task[str]] = {}
 
     async def fetch(self, volume: str, version: str) -> str:
-        """Begin the download or wait for it.  Returns why it has failed, or ""."""
+        """Start the download or join a running one.  Returns why it failed, or "" on success."""
         key = volume, version
         if key not in self._running:
             self._running[key] = self._group.create_task(self._download(volume, version))

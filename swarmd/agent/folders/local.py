@@ -32,11 +32,14 @@ _POLL_INTERVAL_S = 2.0
 
 
 def list_folder_versions(spec: ServiceSpec) -> dict[str, str]:
-    """The version of each folder's volume that a task of the spec starts with."""
+    """Return the version of each folder's volume that a task of the spec starts with."""
     container = spec.task_template.container_spec
     mounts = container.mounts if container else ()
-    versions = find_versions([(m.source, m.target) for m in mounts if m.type == "volume"])
-    # Only a project's own services go back to the time before the first version.
+    versions = find_versions(
+        [(mount.source, mount.target) for mount in mounts if mount.type == "volume"]
+    )
+    # An empty version stands for the state before the first version.  Only a project's own services
+    # may return a volume to that state.
     project_prefix = f"{spec.labels.get(NAMESPACE_LABEL, '')}_{DATA_DIRECTORY}"
     return {
         name: version
@@ -46,13 +49,17 @@ def list_folder_versions(spec: ServiceSpec) -> dict[str, str]:
 
 
 def _choose_version(tasks: Sequence[Local], name: str, applied: str) -> str | None:
-    """The version that a volume should have now; None if no other one is running.
+    """Return the version that a volume should have, or None if only tasks of `applied` run.
 
-    It goes back once all tasks of `applied` have failed or were stopped.
+    The volume returns to the version of the other running tasks once all tasks of `applied` have
+    failed or were stopped.
     """
     states = [(list_folder_versions(local.spec).get(name), local.state) for local in tasks]
-    running = {version for version, state in states if state is TaskState.RUNNING} - {None, applied}
-    if not running:
+    other_running = {version for version, state in states if state is TaskState.RUNNING} - {
+        None,
+        applied,
+    }
+    if not other_running:
         return None
     applied_states = {state for version, state in states if version == applied}
     is_needed = not applied_states or applied_states & {
@@ -60,7 +67,7 @@ def _choose_version(tasks: Sequence[Local], name: str, applied: str) -> str | No
         TaskState.RUNNING,
         TaskState.COMPLETE,
     }
-    return applied if is_needed or len(running) > 1 else running.pop()
+    return applied if is_needed or len(other_running) > 1 else other_running.pop()
 
 
 async def find_paths(engine: Engine, name: str) -> dict[str, str]:
@@ -120,7 +127,7 @@ class LocalFolders:
     async def _merge(self, name: str, version: str) -> None:
         """Merge a version into the volume, downloading it first if necessary."""
         paths = list((await find_paths(self._engine, name)).values())
-        if len(paths) < 2:
+        if len(paths) < 2:  # the volume or its store is missing, or is not a plain local one
             if version:
                 raise PreconditionError(
                     f"volume {name} has a driver or options here, and gets no files of the "
@@ -142,13 +149,16 @@ class LocalFolders:
             log.warning("a volume lacks some of its project's files", extra=extra)
 
     async def _download(self, name: str, version: str, store_path: str) -> str:
-        """Get the version from the backups if the store lacks it.  Returns a clause if that fails."""
+        """Restore the version from the backups if the store lacks it.
+
+        Returns a sentence to append to an error message if that fails, and "" otherwise.
+        """
         if self._downloads is None or version in ("", UNKNOWN_VERSION):
             return ""
         if await self._files.edit([store_path], functools.partial(has_version, version)):
             return ""
         reason = await self._downloads.fetch(name, version)
-        return reason and f". It could not be restored from the backups: {reason}"
+        return f". It could not be restored from the backups: {reason}" if reason else ""
 
     async def inspect(self, name: str, query: FolderQuery) -> FolderState | Entries:
         """Return a folder's state or entries, from which a client plans the next version."""

@@ -1,10 +1,12 @@
 """Applies a version from a folder's store to its volume.  It blocks, and uses only the Tree port.
 
+The store is a second volume with these files:
+
     record         the version that the volume has, and the journal of a merge under way
     versions       the ids of the versions, oldest first
     version-ID     a `FolderVersion`
-    SHA256         a content that was sent, or that a merge has replaced
-    replaced/ID/…  the application's files that a user had overwritten; never deleted
+    SHA256         a file's content, named by its hash, that a client sent or a merge replaced
+    replaced/ID/…  the application's files that a user chose to overwrite; never deleted
 
 A merge changes the volume only when all new files and its journal are on the disk.  A service could
 mount the store writable, so nothing in it is trusted.
@@ -46,7 +48,7 @@ from swarmd.ports.trees import ROOT, Entry, EntryKind, Tree
 T = TypeVar("T")
 replace = msgspec.structs.replace
 
-#: This exceeds the number of revisions that a stack keeps.
+#: How many versions a store keeps.  This exceeds the number of revisions that a stack keeps.
 MAX_VERSIONS = 25
 _RECORD = "record"
 _VERSIONS = "versions"
@@ -55,15 +57,22 @@ _CONTENT_NAME = re.compile("[0-9a-f]{64}")
 
 
 class _Record(Record, frozen=True, kw_only=True):
+    """The store's record of what its volume contains."""
+
     state: FolderState = FolderState()
     #: the entries that an interrupted merge may have written
     journal: Changes = {}
-    #: the version before, and what the application had at the paths that were then forced
+    #: the version that the volume had before the last merge
     previous: str = ""
+    #: what the application had at the paths that this merge overwrote by force
     displaced: Changes = {}
 
 
 def _load(store: Tree | None, name: str, type_: type[T]) -> T | None:
+    """Decode a JSON file of the store, or return None if it is missing.
+
+    Raises PreconditionError.
+    """
     data = store.read(name, _MAX_RECORD_BYTES) if store else b""
     try:
         return msgspec.json.decode(data, type=type_) if data else None
@@ -74,11 +83,13 @@ def _load(store: Tree | None, name: str, type_: type[T]) -> T | None:
 
 
 def _make_private_entry(store: Tree, kind: EntryKind) -> Entry:
+    """Return an entry that only the store's owner can access."""
     root = store.inspect(ROOT) or Entry(kind)
     return Entry(kind, mode=0o600 if kind is EntryKind.FILE else 0o700, uid=root.uid, gid=root.gid)
 
 
 def _save(store: Tree, name: str, value: object) -> None:
+    """Write a JSON file to the store, atomically and durably."""
     store.stage(name, msgspec.json.encode(value))
     store.sync()
     store.put(name, _make_private_entry(store, EntryKind.FILE))
@@ -93,17 +104,19 @@ def _load_record(volume: Tree | None, store: Tree | None) -> _Record:
     if record is None:
         adopted_at = volume.get_arrival_time() if volume.list_names() else 0
         return _Record(state=FolderState(adopted_at=adopted_at))
-    # A path whose kind changes is empty for a moment.
-    written = {
-        path: actual and entry
-        for path, entry in record.journal.items()
-        if (actual := volume.inspect(path)) is None or has_same_content(actual, entry)
-    }
+    written: dict[str, Entry | None] = {}
+    for path, entry in record.journal.items():
+        actual = volume.inspect(path)
+        if actual is None:
+            written[path] = None  # A path whose kind changes is missing for a moment.
+        elif has_same_content(actual, entry):
+            written[path] = entry
     entries = _apply_changes(record.state.entries, written)
     return replace(record, state=replace(record.state, entries=entries))
 
 
 def _apply_changes(entries: Entries, changes: Changes) -> Entries:
+    """Return the entries with the changes applied; a change to None deletes its path."""
     return {path: entry for path, entry in {**entries, **changes}.items() if entry}
 
 
@@ -119,7 +132,7 @@ def load_version(store: Tree, version_id: str) -> FolderVersion | None:
 
 
 def has_version(version_id: str, store: Tree) -> bool:
-    """Whether the store has that version."""
+    """Return whether the store has that version."""
     return bool(store.read(VERSION_PREFIX + version_id, 1))
 
 
@@ -131,7 +144,10 @@ def forget_record(store: Tree) -> None:
 
 
 def inspect_paths(volume: Tree, paths: Iterable[str], *, is_read_only: bool) -> Entries:
-    """Return the entries at these paths.  A database's paths are untouchable, even unused ones."""
+    """Return the entries at these paths.
+
+    A path that belongs to a database is reported as untouchable, even if nothing is there yet.
+    """
     list_names = functools.cache(lambda path: frozenset(volume.list_names(path)))
     is_database = functools.cache(lambda path: is_database_directory(list_names(path)))
     existing = {}
@@ -151,10 +167,11 @@ def inspect_paths(volume: Tree, paths: Iterable[str], *, is_read_only: bool) -> 
 
 
 def add_to_store(incoming: Tree, store: Tree) -> None:
-    """Move a client's contents and version in, and delete what only the oldest versions need."""
+    """Move a client's version and contents into the store, and prune the oldest versions."""
     store.put(ROOT, _make_private_entry(store, EntryKind.DIRECTORY))
     names = incoming.list_names()
     new = [name.removeprefix(VERSION_PREFIX) for name in names if name.startswith(VERSION_PREFIX)]
+    # Validate everything before anything is moved.
     for name in names:
         if name.startswith(VERSION_PREFIX):
             _load(incoming, name, FolderVersion)
@@ -176,7 +193,8 @@ def _prune(store: Tree, record: _Record, versions: Collection[str]) -> None:
     needed = {entry.content for entry in record.displaced.values() if entry}
     for name in (VERSION_PREFIX + version for version in versions):
         version = _load(store, name, FolderVersion) or FolderVersion()
-        needed.update([name], (entry.content for entry in version.entries.values()))
+        needed.add(name)
+        needed.update(entry.content for entry in version.entries.values())
     for name in set(store.list_names()) - needed:
         if name.startswith(VERSION_PREFIX) or _CONTENT_NAME.fullmatch(name):
             store.remove(name)
@@ -200,7 +218,7 @@ def apply_version(version_id: str, volume: Tree, store: Tree) -> str:
         problem = "this node lacks that version of the project's files: run `swarmd up`"
         if is_new:
             raise PreconditionError(problem)
-        return problem  # as after the restore of an older backup
+        return problem  # this can happen after an older backup was restored
     if is_new:
         _save(store, _RECORD, record)  # any earlier record is of a removed volume
     skipped = _merge_into(volume, store, record, version_id, version)
@@ -208,7 +226,10 @@ def apply_version(version_id: str, volume: Tree, store: Tree) -> str:
 
 
 def _began_unversioned(store: Tree) -> bool:
-    """Whether a rollback can lead to a spec without a version.  It may pass over several."""
+    """Return whether a stored version follows a spec without a version.
+
+    A rollback can then lead to that spec.  All versions count, since a rollback may skip several.
+    """
     names = (VERSION_PREFIX + version for version in _load(store, _VERSIONS, list[str]) or ())
     versions = (_load(store, name, FolderVersion) for name in names)
     return any(version and version.follows_unversioned for version in versions)
@@ -220,7 +241,9 @@ def _merge_into(
     """Merge a version into the volume, and return the paths that could not be changed."""
     state = record.state
     is_next = record.state.version == version.parent
-    kept, forced = (version.kept, version.forced) if is_next else ((), ())
+    # The user's choices of what to keep, force or decline were made against the version's parent.
+    kept = version.kept if is_next else ()
+    forced = version.forced if is_next else ()
     declined = state.find_declined(version.entries).difference(forced)
     if is_next:
         declined.update(version.declined)
@@ -228,6 +251,7 @@ def _merge_into(
     base = _apply_changes(
         state.entries, {path: version.entries.get(path) for path in (*kept, *declined)}
     )
+    # A rollback to the previous version also restores what the last merge overwrote by force.
     wanted = _apply_changes(
         version.entries, record.displaced if version_id == record.previous else {}
     )
@@ -241,10 +265,12 @@ def _merge_into(
     }
     changes = _stage(volume, store, merged.changes, existing)
     _back_up_displaced(volume, store, f"{REPLACED}/{version_id}", _apply_changes({}, displaced))
-    displaced |= record.displaced if record.journal and is_next else {}
+    if record.journal and is_next:  # an interrupted merge has already overwritten these
+        displaced |= record.displaced
     record = replace(record, previous=state.version, displaced=displaced)
     _save(store, _RECORD, replace(record, journal={path: wanted.get(path) for path in changes}))
-    skipped = {*merged.conflicts, *(merged.changes.keys() - _write(volume, changes, existing))}
+    written = _write(volume, changes, existing)
+    skipped = {*merged.conflicts, *(merged.changes.keys() - written)}
     entries = _apply_changes(version.entries, {path: base.get(path) for path in skipped})
     state = replace(state, version=version_id, entries=entries)
     _save(store, _RECORD, replace(record, state=state, journal={}))
@@ -252,7 +278,10 @@ def _merge_into(
 
 
 def _stage(volume: Tree, store: Tree, changes: Changes, existing: Entries) -> Changes:
-    """Stage the new contents, and store the old ones.  Returns the changes that have both."""
+    """Stage the new contents in the volume, and save the old ones in the store.
+
+    Returns the changes for which both succeeded.
+    """
     stored = set(store.list_names())
     saved = set[str]()
     ready = {}
@@ -277,6 +306,7 @@ def _stage(volume: Tree, store: Tree, changes: Changes, existing: Entries) -> Ch
 
 
 def _back_up_displaced(volume: Tree, store: Tree, directory: str, entries: Entries) -> None:
+    """Copy these entries of the volume to a directory of the store, without overwriting a copy."""
     private = _make_private_entry(store, EntryKind.DIRECTORY)
     for path, entry in entries.items():
         copy = f"{directory}/{path}"
@@ -297,6 +327,7 @@ def _write(volume: Tree, changes: Changes, existing: Entries) -> set[str]:
     expected = dict(existing)
     paths = sort_paths(changes)
     done = set[str]()
+    # First remove what is deleted or changes its kind, children before their parents.
     for path in reversed(paths):
         old = existing.get(path)
         new = changes[path]
@@ -309,6 +340,7 @@ def _write(volume: Tree, changes: Changes, existing: Entries) -> set[str]:
             ):
                 volume.remove(path)
                 del expected[path]
+    # Then write the new entries, wherever a path still has the expected content.
     for path in paths:
         old = expected.get(path)
         new = changes[path]
