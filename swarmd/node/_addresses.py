@@ -1,4 +1,4 @@
-"""Where this node reaches the port of another one."""
+"""Finds the address at which this node reaches another node's port."""
 
 from swarmd.model.networking.dataplane import PlaneNode
 from swarmd.model.node import Node
@@ -9,12 +9,15 @@ from swarmd.ports import Address
 
 
 def locate_port(own: Identity, host: str, node: Node | None) -> Address:
-    """The port of the node on that host.  Without a record, it is taken to be this node's."""
+    """Return the address of the node's port on `host`.
+
+    If `node` is None, it is assumed to use the same port number as this node.
+    """
     return join_address(host, port_of(node, own.advertise_address))
 
 
 def locate_plane_node(own: Identity, node: PlaneNode) -> str:
-    """The port of a node of the data plane.  A manager's advertised address comes first."""
+    """Return the address of a data plane node's port, preferring a manager's advertised one."""
     host = node.addresses[0]
     address = join_address(host, node.port) if node.port else locate_port(own, host, None)
     return next(

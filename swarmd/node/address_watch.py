@@ -20,20 +20,24 @@ STAYS_S: Seconds = 10.0
 async def follow_address(
     ports: Ports, own: Callable[[], Identity], move: Callable[[Identity], Awaitable[None]]
 ) -> None:
-    """Run until cancelled.  `move` gets the identity with the new address, and may raise OSError."""
+    """Call `move` whenever the host's address has changed, until cancelled.
+
+    `move` gets the identity with the new address.  If it raises OSError, it is called again.
+    """
     network = ports.network
     clock = ports.clock
-    known = network.addresses()
-    since = clock.monotonic()
+    known_addresses = network.addresses()
+    last_seen_at = clock.monotonic()
     while True:
         await asyncio.sleep(LOOK_S)
         identity = placed(own(), network)
         now = clock.monotonic()
         if identity.advertise_address == own().advertise_address:
-            known = network.addresses()
-            since = now
-        # One that the machine had all along is of another link: the node's own may be up again soon.
-        elif identity.host not in known or now - since > STAYS_S:
+            known_addresses = network.addresses()
+            last_seen_at = now
+        # An address that the machine had all along belongs to another interface.  Wait before
+        # moving to it, because the node's own interface may come up again soon.
+        elif identity.host not in known_addresses or now - last_seen_at > STAYS_S:
             try:
                 await move(identity)
             except OSError as error:

@@ -24,11 +24,14 @@ from swarmd.wire.packed import pack, unpack
 
 log = logging.getLogger(__name__)
 
+#: The timeout of a renewal request.
 RENEW_CALL_S = 15.0
+#: The pause after a failed renewal.
 RENEW_AGAIN_S = 5.0
 #: Interval of checks of the wall clock, which may jump: late at boot, or after a suspend.
 LOOK_S = 60.0
-#: Minimum pause between scheduled renewals: with a clock far ahead, each is due at once.
+#: The minimum pause between scheduled renewals.  If the clock is far ahead, every new certificate
+#: is due at once.
 LEAST_S = 600.0
 #: Renewals that all nodes start for the same reason are spread over this time.
 SPREAD_S = 1.0
@@ -40,7 +43,7 @@ class Leader(Protocol):
     authority: Authority
 
     def is_leader(self) -> bool:
-        """Whether this manager is the leader."""
+        """Return whether this manager is the leader."""
         ...
 
 
@@ -60,19 +63,22 @@ class CertificateRenewal:
         self._keep = keep
         self._ports = ports
         self._links = links
-        #: the leader's address as the agent knows it, empty if it knows none; and the own manager half
+        #: returns the leader's address as the agent knows it, or "" if it knows none
         self._leader = leader
+        #: returns this node's manager, or None on a worker
         self._manager = manager
-        #: the certificate expired before it was renewed, so the node must be readmitted
+        #: whether the certificate expired before it was renewed, so that the node must be
+        #: readmitted
         self.has_expired = False
-        #: the epoch of the swarm in which this process has renewed it
+        #: the swarm's epoch (`Identity.begun_at`) when this process last renewed the certificate
         self._renewed_in: Timestamp = 0
-        #: when it did so last, by the wall clock; until when no date is a reason to do it again
+        #: when it did so, by the wall clock
         self._renewed_at: Timestamp = 0
+        #: no scheduled renewal starts before this time on the monotonic clock
         self._quiet_until: Seconds = 0.0
         self._is_due = asyncio.Event()
-        #: sets that within a moment
-        self._soon: asyncio.TimerHandle | None = None
+        #: the timer of `renew_soon`, which sets `_is_due`
+        self._delayed_renewal: asyncio.TimerHandle | None = None
 
     def renew_now(self) -> None:
         """Renew at once, because the certificate's content or key must change."""
@@ -80,23 +86,23 @@ class CertificateRenewal:
 
     def renew_soon(self) -> None:
         """Renew after a random delay, so that not all nodes call the leader at once."""
-        if self._soon is None:
+        if self._delayed_renewal is None:
             delay_s = self._ports.random.uniform(0, SPREAD_S)
-            self._soon = asyncio.get_running_loop().call_later(delay_s, self._is_due.set)
+            self._delayed_renewal = asyncio.get_running_loop().call_later(delay_s, self._is_due.set)
 
     async def run(self) -> None:
         """Renew the certificate whenever it is due, until cancelled."""
         while True:
             certificate = self._ports.crypto.facts(self._identity().certificate)
-            at = self._at(certificate)
-            while not self._is_due.is_set() and (left_s := self._left_s(at)) > 0:
+            due_at = self._choose_renewal_time(certificate)
+            while not self._is_due.is_set() and (left_s := self._seconds_until(due_at)) > 0:
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(min(left_s, LOOK_S)):
                         await self._is_due.wait()
             self._is_due.clear()
-            if self._soon is not None:
-                self._soon.cancel()
-                self._soon = None
+            if self._delayed_renewal is not None:
+                self._delayed_renewal.cancel()
+                self._delayed_renewal = None
             try:
                 await self._renew()
                 self.has_expired = False
@@ -109,19 +115,22 @@ class CertificateRenewal:
                 await asyncio.sleep(RENEW_AGAIN_S)
                 self._is_due.set()
 
-    def _at(self, certificate: CertificateFacts) -> Timestamp:
+    def _choose_renewal_time(self, certificate: CertificateFacts) -> Timestamp:
+        """Return the wall-clock time at which the certificate should be renewed."""
         if certificate.not_before < self._renewed_at < certificate.not_after:
-            # One that is dated long ago is not due on that account: the next would be dated so as well.
+            # Count the lifetime from when we received the certificate.  An early start date is no
+            # reason to renew it, because the next certificate would be backdated too.
             certificate = msgspec.structs.replace(certificate, not_before=self._renewed_at)
-        at = renew_at(certificate, self._ports.random.uniform)
+        due_at = renew_at(certificate, self._ports.random.uniform)
         own = self._identity()
         if own.begun_at > self._renewed_in and is_of_former_life(own, certificate):
-            return min(at, own.begun_at + SETTLED)
-        return at
+            return min(due_at, own.begun_at + SETTLED)
+        return due_at
 
-    def _left_s(self, at: Timestamp) -> Seconds:
+    def _seconds_until(self, due_at: Timestamp) -> Seconds:
+        """Return the seconds until a renewal that is due at `due_at` may start."""
         clock = self._ports.clock
-        return max((at - clock.wall()) / 1e9, self._quiet_until - clock.monotonic())
+        return max((due_at - clock.wall()) / 1e9, self._quiet_until - clock.monotonic())
 
     async def _renew(self) -> None:
         request, key = self._ports.crypto.new_request()
@@ -134,10 +143,11 @@ class CertificateRenewal:
         self._keep(renewed(self._identity(), issued, key, raft_key))
 
     async def _ask(self, call: RenewCall) -> bytes:
+        """Send the renewal request to the leader, and return its answer."""
         manager = self._manager()
         if manager is not None and manager.is_leader():
-            # Not over the wire: a lone manager that slept until its certificate had ended could not
-            # come in at its own door.
+            # Call the authority directly.  A lone manager that slept until its certificate expired
+            # would refuse its own connection.
             own = Peer(node_id=self._identity().node_id, role=Role.MANAGER.value)
             return await manager.authority.renew(own, pack(call))
         leader = await self._find_leader() if self.has_expired else self._leader()
@@ -146,7 +156,11 @@ class CertificateRenewal:
         return await self._links.call(leader, methods.RENEW, pack(call), timeout_s=RENEW_CALL_S)
 
     async def _find_leader(self) -> str:
-        """Ask the managers who leads.  The agent cannot know, since they refuse its sessions."""
+        """Ask the managers for the leader's address.
+
+        The agent does not know it, because the managers refuse sessions with an expired
+        certificate.
+        """
         for manager in self._identity().managers:
             with contextlib.suppress(SwarmError):
                 answer = await self._links.call(
@@ -158,7 +172,7 @@ class CertificateRenewal:
 
 
 def renewed(identity: Identity, issued: Issued, key: str, raft_key: bytes) -> Identity:
-    """The identity with its new certificate.
+    """Return the identity with its new certificate.
 
     A change of role resets the Raft membership, with `raft_key` as the new key.  So a manager's
     keys are encrypted before they are first written, and a worker's plaintext keys cannot decrypt a

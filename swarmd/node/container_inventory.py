@@ -1,4 +1,4 @@
-"""Keeps a manager informed of the other nodes' standalone containers, so that a lookup asks no node.
+"""Caches the other nodes' standalone containers on a manager, so that a lookup needs no call.
 
 From its first lookup on, a manager long-polls every node.  It sends the digest of the list that it
 has, and the node answers when its list differs.  The lists are only in memory.
@@ -29,18 +29,19 @@ from swarmd.wire.packed import pack, unpack
 log = logging.getLogger(__name__)
 
 MAX_CONTAINERS = 2000
-_MAX_NAME = 255
+_MAX_NAME_LENGTH = 255
 #: How long after the first lookup a lookup still waits for nodes to answer.
 WARM_UP_S: Seconds = 1.0
 #: The longest that a node delays its answer.
 HOLD_S: Seconds = 300.0
-#: Between two polls of a node, however often its containers change.
+#: The minimum pause between two polls of a node, however often its containers change.
 PAUSE_S: Seconds = 0.2
 _MAX_RETRY_S: Seconds = 30.0
-_NODES_S: Seconds = 1.0
-_DIALS_AT_ONCE = 32
+#: How often the polls are adjusted to the current nodes.
+_NODE_CHECK_INTERVAL_S: Seconds = 1.0
+_MAX_CONCURRENT_DIALS = 32
 
-_Name = Annotated[str, msgspec.Meta(max_length=_MAX_NAME)]
+_Name = Annotated[str, msgspec.Meta(max_length=_MAX_NAME_LENGTH)]
 _ID = Annotated[str, msgspec.Meta(pattern=r"\A[0-9a-f]{64}\Z")]
 
 
@@ -60,12 +61,15 @@ class InventorySource:
         self._changed = asyncio.Event()
 
     def on_change(self) -> None:
-        """The engine's containers may have changed."""
+        """Wake the waiting polls, because the engine's containers may have changed."""
         self._changed.set()
         self._changed = asyncio.Event()
 
     async def answer(self, _peer: Peer, known: bytes) -> bytes:
-        """The list, as soon as its digest may differ from `known`.  Raises EngineError."""
+        """Return the list of containers as soon as its digest may differ from `known`.
+
+        Raises EngineError.
+        """
         changed = self._changed
         listing = await self._list()
         if _digest(listing) != known:
@@ -77,12 +81,19 @@ class InventorySource:
 
     async def _list(self) -> bytes:
         found = await self._engine.list_names(TASK_ID_LABEL)
-        fitting = (pair for pair in found.items() if len(pair[0]) <= _MAX_NAME)
+        fitting = (
+            (name, container_id)
+            for name, container_id in found.items()
+            if len(name) <= _MAX_NAME_LENGTH
+        )
         return pack(_Listing(dict(islice(fitting, MAX_CONTAINERS))))
 
 
 class InventoryCache:
-    """A manager's copy of the lists.  A lost node's list stays, so no other node gets its names."""
+    """A manager's copy of each node's list of containers.
+
+    The list of an unreachable node is kept, so that its names do not resolve to another node.
+    """
 
     def __init__(
         self,
@@ -90,35 +101,37 @@ class InventoryCache:
         view: Callable[[], View | None],
         peers: ConnectionPool,
     ) -> None:
-        #: `view` gives None while this node is not a manager
         self._identity = identity
+        #: returns the swarm's state, or None while this node is not a manager
         self._view = view
         self._peers = peers
         self._lists: dict[NodeID, Mapping[str, str]] = {}
+        #: set by the first lookup, which starts the polls
         self._wanted = asyncio.Event()
+        #: set once every node has been tried, or the first lookups have waited long enough
         self._warm = asyncio.Event()
         self._untried: set[NodeID] = set()
-        self._dialling = asyncio.Semaphore(_DIALS_AT_ONCE)
+        self._dialling = asyncio.Semaphore(_MAX_CONCURRENT_DIALS)
 
     async def current(self, view: View) -> Inventory:
-        """What the nodes have reported.  Only the first lookups wait."""
+        """Return what the nodes have reported.  Only the first lookups wait."""
         self._wanted.set()
         if not self._warm.is_set():
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(WARM_UP_S):
                     await self._warm.wait()
             self._warm.set()
-        return Inventory(dict(self._lists), self._working(view) - self._lists.keys())
+        return Inventory(dict(self._lists), self._list_working_nodes(view) - self._lists.keys())
 
     async def run(self) -> None:
-        """Poll from the first lookup until this node is demoted, again and again."""
+        """Poll the nodes from the first lookup until this node is demoted, and then start over."""
         while True:
             await self._wanted.wait()
             async with asyncio.TaskGroup() as group:
                 polls: dict[NodeID, asyncio.Task[None]] = {}
                 while (view := self._view()) is not None:
                     self._follow_nodes(view, group, polls)
-                    await asyncio.sleep(_NODES_S)
+                    await asyncio.sleep(_NODE_CHECK_INTERVAL_S)
                 for poll in polls.values():
                     poll.cancel()
             self._lists.clear()
@@ -128,7 +141,8 @@ class InventoryCache:
     def _follow_nodes(
         self, view: View, group: asyncio.TaskGroup, polls: dict[NodeID, asyncio.Task[None]]
     ) -> None:
-        working = self._working(view)
+        """Start a poll for each new working node, and drop the polls and lists of former nodes."""
+        working = self._list_working_nodes(view)
         for node_id in polls.keys() - working:
             polls.pop(node_id).cancel()
         for node_id in self._lists.keys() - view.nodes().keys():
@@ -139,7 +153,8 @@ class InventoryCache:
         if not working:
             self._warm.set()
 
-    def _working(self, view: View) -> set[NodeID]:
+    def _list_working_nodes(self, view: View) -> set[NodeID]:
+        """Return the other nodes that are ready, and whose engine is reachable."""
         return {
             node.id
             for node in view.nodes().values()
@@ -168,7 +183,8 @@ class InventoryCache:
         node = None if view is None else view.node(node_id)
         if node is None:
             return b""
-        # Unreachable nodes must not hold up those that have just answered.
+        # Only nodes without a known list wait for the semaphore, so that unreachable nodes do not
+        # hold up those that have just answered.
         async with contextlib.nullcontext() if known else self._dialling:
             link = await self._peers.to_node(node, self._identity().advertise_address)
         async with asyncio.timeout(2 * HOLD_S):

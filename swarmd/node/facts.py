@@ -1,4 +1,4 @@
-"""What the daemon knows of its node, for the node's description."""
+"""Collects what the daemon knows about its node, for the node's description."""
 
 import msgspec
 
@@ -14,9 +14,10 @@ from swarmd.store.entry import FEATURE_LEVEL
 def current_facts(
     fixed: NodeFacts, identity: Identity, written: Identity, planes: DataPlanes, crypto: Crypto
 ) -> NodeFacts:
-    """The facts as of now.  `written` is the identity that is on the disk."""
-    # Once all nodes tell of certificates of the next root, the others are worth nothing: also to a
-    # node that is killed before it has written what it tells.
+    """Return the node's current facts.  `written` is the identity that is on disk."""
+    # Report the certificate that is on disk, not the one in memory.  Once all nodes report
+    # certificates from the next root, the old ones stop working, and a node that was killed before
+    # it saved its new one would be locked out.
     issuer = crypto.issuer(written.certificate, written.trusted)
     host, port = split_address(Address(identity.advertise_address))
     return msgspec.structs.replace(
@@ -27,5 +28,5 @@ def current_facts(
         feature_level=FEATURE_LEVEL,
         tunnel_key=planes.tunnel.public_key,
         port=port,
-        other_addresses=tuple(a for a in planes.host_addresses if a != host),
+        other_addresses=tuple(address for address in planes.host_addresses if address != host),
     )

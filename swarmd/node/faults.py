@@ -26,22 +26,25 @@ log = logging.getLogger(__name__)
 
 _WRITERS_INTERVAL_S: Seconds = 30.0
 _DISK_INTERVAL_S: Seconds = 30.0
-#: Updates pull first from the second percentage on, until the disk is below the first.
+#: A disk stops counting as filling when its usage falls below this percentage.
 _ROOMY_PERCENT = 70
+#: A disk counts as filling from this percentage on.  Updates then pull their image first.
 _PULL_FIRST_PERCENT = 75
-#: The same in free bytes, because one large image can fill a small disk that is half empty.
+#: The same two limits in free bytes, because one large image can fill a small disk that is half
+#: empty.
 _ROOMY_BYTES = 12 << 30
 _PULL_FIRST_BYTES = 10 << 30
-#: From here on a node finds out what fills its disk, so that the leader's warning at 90% can say it.
-_FILLING_PERCENT = 88
-#: That reads all volumes, so it is repeated only when the disk has changed, or after this time.
+#: From this percentage on, a node measures what fills its disk, so that the leader's warning at 90%
+#: can name it.
+_MEASURE_FROM_PERCENT = 88
+#: Measuring reads all volumes, so it is repeated only if the usage has changed, or after this time.
 _MAX_USAGE_AGE_S: Seconds = 3600.0
 _UNRECORDED_TIMEOUT_S: Seconds = 60.0
 _MAX_NAMED_IMAGES = 10
 
 
 class NodeFaults:
-    """What is wrong on one node."""
+    """Collects the faults of one node."""
 
     def __init__(
         self,
@@ -57,30 +60,30 @@ class NodeFaults:
         self._planes = planes
         self._take_overs = take_overs
         self._list_pool_faults = list_pool_faults
-        self._of_writers: Sequence[Fault] = ()
+        self._writer_faults: Sequence[Fault] = ()
         self._list_unrecorded = list_unrecorded
-        self._of_disk: Fault | None = None
-        self._of_images: Fault | None = None
+        self._disk_fault: Fault | None = None
+        self._unrecorded_images_fault: Fault | None = None
         self._is_disk_filling = False
 
     def add_facts(self, facts: NodeFacts) -> NodeFacts:
-        """The node's facts with that of its disk."""
+        """Return the node's facts with `is_disk_filling` set."""
         return replace(facts, is_disk_filling=self._is_disk_filling)
 
     def list_faults(self) -> Iterator[Fault]:
-        """All faults at this moment."""
+        """Yield all faults at this moment."""
         if crashing := self._ports.crashing():
             yield Fault(kind=FaultKind.CRASHING_LOOP, detail="; ".join(crashing))
         yield from self._planes.list_faults()
         yield from self._planes.proxy.list_faults()
         yield from self._take_overs.list_faults()
         yield from self._list_pool_faults()
-        yield from self._of_writers
-        if self._of_disk:
-            yield from filter(None, (self._of_disk, self._of_images))
+        yield from self._writer_faults
+        if self._disk_fault:
+            yield from filter(None, (self._disk_fault, self._unrecorded_images_fault))
 
     async def watch_disk(self, get_engine_root: Callable[[], str | None]) -> None:
-        """Tell what fills the engine's disk while it is nearly full, until cancelled."""
+        """Measure what fills the engine's disk whenever it is nearly full, until cancelled."""
         clock = self._ports.clock
         measured_at = 0.0
         while True:
@@ -92,12 +95,14 @@ class NodeFaults:
                 space = await measure_engine_disk(self._ports.meters, info)
                 percent = 100 * space.used_bytes // (space.total_bytes or 1)
                 self._is_disk_filling = _is_filling(space, was_filling=self._is_disk_filling)
-                is_known = self._of_disk is not None and abs(self._of_disk.count - percent) <= 1
-                if percent < _FILLING_PERCENT:
-                    self._of_disk = None
+                is_known = (
+                    self._disk_fault is not None and abs(self._disk_fault.count - percent) <= 1
+                )
+                if percent < _MEASURE_FROM_PERCENT:
+                    self._disk_fault = None
                 elif not is_known or clock.monotonic() - measured_at > _MAX_USAGE_AGE_S:
-                    self._of_disk = await self._measure_disk(space.used_bytes, percent)
-                    self._of_images = await self._find_unrecorded()
+                    self._disk_fault = await self._measure_disk(space.used_bytes, percent)
+                    self._unrecorded_images_fault = await self._find_unrecorded()
                     measured_at = clock.monotonic()
             except (EngineError, OSError) as error:
                 log.debug("could not measure the disk", extra={"reason": str(error)})
@@ -123,7 +128,11 @@ class NodeFaults:
         return None
 
     async def watch_writers(self, list_tasks: Callable[[], Sequence[Local]]) -> None:
-        """Run until cancelled.  The leader cannot ask a node behind NAT for its containers."""
+        """Check for foreign containers that write to the tasks' data, until cancelled.
+
+        The node does this itself, because the leader cannot ask a node behind NAT for its
+        containers.
+        """
         while True:
             await asyncio.sleep(_WRITERS_INTERVAL_S)
             guarded = {
@@ -131,23 +140,26 @@ class NodeFaults:
                 for local in list_tasks()
                 if local.is_wanted and needs_guard(local.spec)
             }
-            with contextlib.suppress(EngineError):  # no answer is no all-clear
+            with contextlib.suppress(EngineError):  # without an answer, the previous faults stay
                 writers = await self._ports.engine.list_writers(self._cluster_id) if guarded else ()
-                self._of_writers = tuple(list_writer_faults(guarded, writers))
+                self._writer_faults = tuple(list_writer_faults(guarded, writers))
 
 
 def list_socket_faults(tasks: Iterable[Local], held: HeldSocket | None) -> Iterator[Fault]:
-    """A fault for each container that has the engine's socket or a dead one, instead of `held`."""
-    present = str(held.inode) if held else None
+    """Yield a fault for each container that should have the socket `held`, but has another.
+
+    That is either the engine's own socket or a dead one.
+    """
+    held_inode = str(held.inode) if held else None
     for local in tasks:
         container = local.sighting.container if local.sighting else None
-        is_meant = local.spec.docker_socket == SWARM and local.is_wanted
-        if is_meant and container and container.labels.get(INODE_LABEL) != present:
+        wants_swarm_socket = local.spec.docker_socket == SWARM and local.is_wanted
+        if wants_swarm_socket and container and container.labels.get(INODE_LABEL) != held_inode:
             yield Fault(kind=FaultKind.SOCKET, subject=local.task.id)
 
 
 def _is_filling(space: DiskSpace, *, was_filling: bool) -> bool:
-    """Whether a new image may not fit.  A disk of unknown size has room."""
+    """Return whether a new image may not fit.  A disk of unknown size counts as having room."""
     if not space.total_bytes:
         return False
     percent = 100 * space.used_bytes // space.total_bytes

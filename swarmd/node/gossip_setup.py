@@ -21,7 +21,7 @@ def new_gossip(
     on_change: Callable[[GossipMember], None],
     settings: NodeSettings,
 ) -> Gossip:
-    """The node's part in the gossip, which does not run yet."""
+    """Create the node's gossip, without starting it."""
     me = GossipMember(
         node_id=identity.node_id,
         address=join_address(identity.host, GOSSIP_PORT),
@@ -40,16 +40,17 @@ def new_gossip(
 
 
 def seeds(identity: Identity) -> list[Address]:
-    """Where the other managers gossip."""
+    """Return the gossip addresses of the other managers."""
     hosts = [split_address(Address(manager.address))[0] for manager in identity.managers]
     return [join_address(host, GOSSIP_PORT) for host in hosts if host != identity.host]
 
 
 def is_live(gossip: Gossip, node_id: NodeID) -> bool:
-    """Whether gossip knows the node, and counts it as running."""
-    return (member := gossip.member(node_id)) is not None and member.is_live
+    """Return whether gossip knows the node, and counts it as running."""
+    member = gossip.member(node_id)
+    return member is not None and member.is_live
 
 
 def list_dead(gossip: Gossip) -> list[NodeID]:
-    """The nodes that gossip counts as dead."""
+    """Return the nodes that gossip counts as dead."""
     return [NodeID(member.node_id) for member in gossip.members() if member.status is Status.DEAD]

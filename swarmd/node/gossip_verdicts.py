@@ -11,15 +11,19 @@ from swarmd.lib.bell import Bell
 from swarmd.model.ids import NodeID
 from swarmd.ports import Seconds
 
-#: So many reports of a node's death are believed unchecked, until there was none for `QUIET_S`.
+#: This many reports of a node's death are believed without a check.
 UNCHECKED = 3
+#: The count starts over after this long without such a report.
 QUIET_S: Seconds = 60.0
 #: The longest wait for a node's answer, and the pause before it is asked again.
 VERIFY_S: Seconds = 1.0
 
 
 class Liveness:
-    """Calls `tell(node_id, is_alive)`.  `answers` must verify the node's certificate."""
+    """Passes gossip's verdicts to `tell(node_id, is_alive)`, after verifying suspicious ones.
+
+    `answers` returns whether a node is reachable, and must verify the node's certificate.
+    """
 
     def __init__(
         self, tell: Callable[[NodeID, bool], None], answers: Callable[[NodeID], Awaitable[bool]]
@@ -28,25 +32,31 @@ class Liveness:
         self._answers = answers
         #: node → how often it was reported dead, and when last; the oldest comes first
         self._reports: dict[NodeID, tuple[int, Seconds]] = {}
-        #: reported dead, but still treated as alive
+        #: the nodes that were reported dead, but are still treated as alive
         self._doubted: dict[NodeID, None] = {}
         self._bell = Bell()
 
     def hear(self, node_id: NodeID, *, is_alive: bool) -> None:
-        """Take one of gossip's verdicts."""
-        if is_alive or self._count(node_id) <= UNCHECKED:
+        """Handle one of gossip's verdicts."""
+        if is_alive or self._count_report(node_id) <= UNCHECKED:
             self._doubted.pop(node_id, None)
             self._tell(node_id, is_alive)
         else:
             self._doubted[node_id] = None
             self._bell.ring()
 
-    def _count(self, node_id: NodeID) -> int:
+    def _count_report(self, node_id: NodeID) -> int:
+        """Record a report of the node's death, and return how many recent ones there are."""
         now = asyncio.get_running_loop().time()
         reports = self._reports
-        while reports and reports[oldest := next(iter(reports))][1] < now - QUIET_S:
+        while reports:
+            oldest = next(iter(reports))
+            _, reported_at = reports[oldest]
+            if reported_at >= now - QUIET_S:
+                break
             del reports[oldest]
-        count = reports.pop(node_id, (0, now))[0] + 1
+        earlier_count, _ = reports.pop(node_id, (0, now))
+        count = earlier_count + 1
         reports[node_id] = count, now
         return count
 

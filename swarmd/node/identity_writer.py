@@ -1,4 +1,4 @@
-"""Keeps the node's identity on its disk.  The node works from memory, so a full disk stops nothing."""
+"""Saves the node's identity to disk.  The node works from memory, so a full disk stops nothing."""
 
 import asyncio
 import logging
@@ -26,7 +26,7 @@ def apply_session(identity: Identity, message: SessionMessage) -> Identity:
         managers=message.managers or identity.managers,
         gossip_keys=message.gossip_keys,
         trusted=message.trusted or identity.trusted,
-        # An older leader names none.
+        # An older leader does not send this field.
         demoted=message.demoted or identity.demoted,
     )
 
@@ -41,11 +41,11 @@ class IdentityWriter:
         ports: Ports,
         on_certificates: Callable[[], None],
     ) -> None:
-        #: as it lies on the disk
+        #: the identity that is on disk
         self.written = written
         self._newest = newest
         self._ports = ports
-        #: called when the disk has another certificate, or other trusted roots
+        #: called after a new certificate or new trusted roots were written
         self._on_certificates = on_certificates
         self._unsaved = Bell()
         if newest() != written:
@@ -56,7 +56,7 @@ class IdentityWriter:
         self._unsaved.ring()
 
     async def write(self, identity: Identity) -> None:
-        """Return when the disk has it.  Raises OSError."""
+        """Write the identity, and return once it is on disk.  Raises OSError."""
         await save(identity, self._ports)
         before = self.written
         self.written = identity
@@ -64,7 +64,7 @@ class IdentityWriter:
             self._on_certificates()
 
     async def run(self) -> None:
-        """Write when asked to, until cancelled, and try again while the disk refuses."""
+        """Write the identity after each `write_soon`, retrying on failure, until cancelled."""
         while True:
             await self._unsaved.wait()
             try:

@@ -14,7 +14,7 @@ from swarmd.ports import Network
 
 
 class LivenessProbe:
-    """`dispatcher.down_checks.Witness` of a manager."""
+    """Implements `dispatcher.down_checks.Witness` for a manager."""
 
     def __init__(
         self,
@@ -29,7 +29,7 @@ class LivenessProbe:
         self.is_alive = is_alive
 
     async def ask(self, node: Node) -> Answer:
-        """See `Witness`."""
+        """Connect to the node's port, and return who answered, if anybody; see `Witness`."""
         if not node.status.addr:
             return Answer.SILENT
         identity = self._identity()
@@ -47,7 +47,7 @@ class LivenessProbe:
         return Answer.ALIVE if connection.peer.node_id == node.id else Answer.ANOTHER
 
     async def is_host_up(self, node: Node) -> bool:
-        """See `Witness`."""
+        """Return whether the node's host responds at all; see `Witness`."""
         if not node.status.addr:
             return False
         port = port_of(node, self._identity().advertise_address)

@@ -1,7 +1,7 @@
 """Follows a manager to the address that gossip reports, once the manager answers there.
 
-All nodes share gossip's keys, so any of them can report any address.  An unverified one would
-replace the right one, on disk too.
+All nodes share gossip's keys, so any of them can report any address.  Without verification, a false
+address would replace the right one, even on disk.
 """
 
 import asyncio
@@ -20,7 +20,7 @@ RETRY_S: Seconds = 1.0
 
 
 class Relocations:
-    """Calls `learn` with all managers when one of them has moved."""
+    """Verifies managers' new addresses, and calls `learn` with all managers when one has moved."""
 
     def __init__(
         self,
@@ -31,12 +31,12 @@ class Relocations:
         self._managers = managers
         self._peers = peers
         self._learn = learn
-        #: manager → its gossip address, while that is on an unverified host
+        #: manager → the gossip address that was reported for it, until that host is verified
         self._reported: dict[NodeID, Address] = {}
         self._bell = Bell()
 
     def hear(self, member: GossipMember) -> None:
-        """Take gossip's newest report on a node."""
+        """Handle gossip's newest report about a node."""
         node_id = NodeID(member.node_id)
         self._reported.pop(node_id, None)
         if member.is_live and self._new_address(node_id, member.address):
@@ -54,9 +54,19 @@ class Relocations:
                     await asyncio.sleep(RETRY_S)
 
     def _new_address(self, node_id: NodeID, reported: Address) -> str:
-        """The manager's port on the reported host; empty if known already, or not a manager's."""
+        """Return the address of the manager's port on the reported host.
+
+        Returns "" if that address is already known, or the node is not a manager.
+        """
         known = self._managers()
-        return next((m.address for m in elsewhere(known, node_id, reported) if m not in known), "")
+        return next(
+            (
+                manager.address
+                for manager in elsewhere(known, node_id, reported)
+                if manager not in known
+            ),
+            "",
+        )
 
     async def _verify(self, node_id: NodeID, reported: Address) -> None:
         address = self._new_address(node_id, reported)

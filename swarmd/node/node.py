@@ -1,4 +1,4 @@
-"""A node in a swarm: its port, gossip, agent, certificate, and the manager half while it is one."""
+"""A node in a swarm: its port, gossip, agent and certificate, and its manager if it has that role."""
 
 import asyncio
 import logging
@@ -83,7 +83,7 @@ class Node:
         self, identity: Identity, ports: Ports, settings: NodeSettings, hooks: NodeHooks
     ) -> None:
         self.identity = placed(identity, ports.network)
-        #: while the node has that role
+        #: the node's manager; None on a worker
         self.manager: Manager | None = None
         #: the leader's newest message; None before the first session
         self.session: SessionMessage | None = None
@@ -96,10 +96,12 @@ class Node:
             return self.identity.credentials
 
         self._writer = IdentityWriter(identity, own, ports, self._describe_anew)
-        # Each part is made after those that it calls.  What it reports goes to a method of the node.
+        # Each part is created after the parts that it calls.  It reports back through methods of
+        # the node.
         self.trust = Trust(own, self._records, ports.clock, ports.crypto)
+        #: the connections to managers
         self.links = ConnectionPool(ports.network, credentials, self.trust.judge_manager)
-        #: to every node, not to managers alone
+        #: the connections to nodes of any role
         self.peers = ConnectionPool(ports.network, credentials, self.trust.judge_node)
         self._listener = PeerListener(ports, credentials, self._serve, self.trust.is_over)
         self.manager_picker = ManagerPicker(self.links, own, self._manager, self._learn)
@@ -111,33 +113,55 @@ class Node:
         self._liveness = Liveness(self._on_liveness, self._answers)
         self._relocations = Relocations(lambda: self.identity.managers, self.peers, self._learn)
         self.planes = self._new_planes()
-        entry = self.planes.proxy, self._call_node, identity.node_id, settings.facts.grants
-        self.entrance = Entrance(ports, *entry, self.planes.read_planes)
+        self.entrance = Entrance(
+            ports,
+            self.planes.proxy,
+            self._call_node,
+            identity.node_id,
+            settings.facts.grants,
+            self.planes.read_planes,
+        )
         self.sampler = Sampler(ports, *self.planes.counters, lambda: self.agent.oom_kills.totals)
         self.collector = Collector(own, self.peers, self.sampler)
         self.images = Images(ports, own, self.links, self.peers, self._ask_leader)
         self._artifacts = Artifacts(ports, own, self.links, self.peers, self.images, self._records)
-        calls = own().node_id, self.peers, self._ask_leader, self._export, self.images.pre_pull
         self._runner = Runner(
             ports,
-            *calls,
+            own().node_id,
+            self.peers,
+            self._ask_leader,
+            self._export,
+            self.images.pre_pull,
             artifacts=self._artifacts,
             list_tasks=self._tasks,
             image_holder=self.images.held,
         )
         self._mirrors = self._runner.mirrors
         self.stamps = self._runner.stamps
-        files = ports.volume_files
-        remove = self.stamps.remove
-        slots = self._mirrors.list_slots
-        self.volumes = VolumeReports(ports.engine, own, self.peers, files, remove, slots)
-        self.take_overs = TakeOverCalls(ports, own, self.peers, remove, self._runner.transfers)
-        parts = self.planes, self.take_overs.own, self._mirrors.list_faults
-        self._faults = NodeFaults(ports, identity.cluster_id, *parts, self.images.list_unrecorded)
+        self.volumes = VolumeReports(
+            ports.engine,
+            own,
+            self.peers,
+            ports.volume_files,
+            self.stamps.remove,
+            self._mirrors.list_slots,
+        )
+        self.take_overs = TakeOverCalls(
+            ports, own, self.peers, self.stamps.remove, self._runner.transfers
+        )
+        self._faults = NodeFaults(
+            ports,
+            identity.cluster_id,
+            self.planes,
+            self.take_overs.own,
+            self._mirrors.list_faults,
+            self.images.list_unrecorded,
+        )
         self._listing = InventorySource(ports.engine)
         self.inventory = InventoryCache(own, self._records, self.peers)
-        alive = self.gossip.alive
-        self.checker = Checker(ports, own, self.peers, alive, self.planes, settings.state_dir)
+        self.checker = Checker(
+            ports, own, self.peers, self.gossip.alive, self.planes, settings.state_dir
+        )
         self.keeper = Keeper(ports, settings.kept_logs, identity.cluster_id, self._tasks)
         self.images.manage_logs(self.keeper)
         self.log_search = Gatherer(ports, own, self.peers, self.keeper)
@@ -200,9 +224,14 @@ class Node:
         await self.keeper.before_removal(container_id)
 
     def _new_role_watcher(self) -> RoleWatcher:
-        verdicts = partial(list_dead, self.gossip), partial(is_live, self.gossip)
+        witness = LivenessProbe(
+            self._ports.network,
+            self._own,
+            dead=partial(list_dead, self.gossip),
+            is_alive=partial(is_live, self.gossip),
+        )
         hooks = RoleWatcherHooks(
-            witness=LivenessProbe(self._ports.network, self._own, *verdicts),
+            witness=witness,
             believes=self.trust.believes_member,
             announce=self._announce,
             usage=self.collector.current,
@@ -223,7 +252,7 @@ class Node:
             self._own, self.keep_for_good, self._ports, self.links, hooks, self._settings.raft
         )
 
-    # ---- what changes while the node runs, for its parts
+    # ---- getters through which the parts read what changes while the node runs
 
     def _own(self) -> Identity:
         return self.identity
@@ -324,7 +353,7 @@ class Node:
         if identity.certificate != before.certificate:
             self.links.forget()
             self.peers.forget()
-        if not identity.trusted.endswith(before.trusted):  # a next root comes in front
+        if not identity.trusted.endswith(before.trusted):  # a new root is added at the front
             log.warning(
                 "a former root certificate is not trusted any more: opening all connections again"
             )
@@ -338,7 +367,10 @@ class Node:
     # ---- the port
 
     async def _move(self, identity: Identity) -> None:
-        """Raises OSError, with all as it was, if the new address cannot be bound."""
+        """Switch to the identity's new address.
+
+        Raises OSError, and changes nothing, if the address cannot be bound.
+        """
         old = self.identity
         new = identity
         log.warning("the host's address changed", extra={"old": old.host, "new": new.host})
@@ -351,7 +383,11 @@ class Node:
         self._reconnect()
 
     def _reconnect(self) -> None:
-        """End all connections: nothing comes back over those of an old address, or they are a thief's."""
+        """Close all connections, so that they are opened again.
+
+        After an address change, the old connections get no answers.  After a root certificate is
+        distrusted, they may belong to somebody who stole a certificate.
+        """
         self._listener.hang_up()
         self.links.drop_all()
         self.peers.drop_all()
@@ -359,9 +395,10 @@ class Node:
             self.manager.raft.hang_up()
 
     async def _serve(self, connection: Connection) -> None:
+        """Serve an incoming connection according to the purpose that its first frame names."""
         purpose = await connection.receive()
         if purpose == methods.RPC:
-            await serve(connection, self._handler, self.trust.permit)
+            await serve(connection, self._find_handler, self.trust.permit)
         elif purpose == methods.RAFT and self.manager is not None:
             self.trust.permit(methods.STEP, connection.peer)
             claimed = (await connection.receive()).decode("ascii", "replace")
@@ -373,8 +410,8 @@ class Node:
             self.trust.permit(permission, connection.peer)
             await serve_stream(connection)
 
-    def _handler(self, method: str) -> Handler | None:
-        own: dict[str, Handler] = {
+    def _find_handler(self, method: str) -> Handler | None:
+        handlers: dict[str, Handler] = {
             methods.FORWARD: self._hooks.api.forward,
             methods.WITHDRAWN: self.planes.withdrawn,
             methods.OPEN_REQUESTS: self.planes.open_requests.answer,
@@ -392,9 +429,9 @@ class Node:
             methods.SUMMON: self._on_announcement,
         }
         if self.manager is None:
-            return own.get(method)
-        own |= {methods.DISCOVER: self._hooks.api.discover, **self._artifacts.manager_handlers}
-        return own.get(method) or self.manager.handlers.get(method)
+            return handlers.get(method)
+        handlers |= {methods.DISCOVER: self._hooks.api.discover, **self._artifacts.manager_handlers}
+        return handlers.get(method) or self.manager.handlers.get(method)
 
     async def _export(self) -> bytes:
         if self.manager is None:
@@ -409,37 +446,40 @@ class Node:
         return await self.links.call(leader, method, payload, timeout_s=timeout_s)
 
     async def visit(self, node: NodeRecord) -> Connection:
-        """A connection to another node's API.  Raises UnavailableError."""
-        door = locate_port(self.identity, node.status.addr, node)
+        """Open a connection to another node's API.  Raises UnavailableError."""
+        address = locate_port(self.identity, node.status.addr, node)
         try:
-            return await self.peers.dial(door, methods.API, node_id=node.id)
+            return await self.peers.dial(address, methods.API, node_id=node.id)
         except UnavailableError as error:
             raise UnavailableError(f"{node.hostname} is not reached: {error}") from error
 
     async def _announce(self, host: str, announcement: LeaderAnnouncement) -> AnnouncementReply:
+        """Send a leader's announcement to the node on `host`, and return its reply."""
         view = self._records()
         nodes = view.nodes().values() if view else ()
-        there = (n for n in nodes if n.status.addr == host)
-        door = locate_port(self.identity, host, next(there, None))
-        answer = await self.peers.call(door, methods.SUMMON, pack(announcement), timeout_s=TOLD_S)
-        # An older swarmd says nothing.
+        nodes_on_host = (node for node in nodes if node.status.addr == host)
+        address = locate_port(self.identity, host, next(nodes_on_host, None))
+        answer = await self.peers.call(
+            address, methods.SUMMON, pack(announcement), timeout_s=TOLD_S
+        )
+        # An older swarmd sends an empty reply.
         return unpack(answer, AnnouncementReply) if answer else AnnouncementReply()
 
     async def _on_announcement(self, peer: Peer, payload: bytes) -> bytes:
-        """LeaderAnnouncement → AnnouncementReply."""
+        """Handle an encoded `LeaderAnnouncement`, and return an encoded `AnnouncementReply`."""
         announcement = unpack(payload, LeaderAnnouncement)
         before = self.identity
         manager = self.manager
         if announcement.begun_at > before.begun_at:
             self._follow(announcement)
-            # Whoever leads this node now is a manager of that former epoch.
+            # The node's current connections lead to managers of the former epoch.
             self.links.drop_all()
         elif announcement.begun_at < before.begun_at and manager is not None and manager.leading:
             manager.leading.announcer.hear_of(peer.host)
         return pack(AnnouncementReply(managers=before.managers))
 
     def _follow(self, announcement: LeaderAnnouncement) -> None:
-        """The swarm was begun anew: what this node has of its former epoch counts no more."""
+        """Follow a manager that has recovered the swarm, and discard the former epoch's state."""
         log.warning(
             "another manager recovered the swarm: this node follows it",
             extra={"managers": ",".join(manager.address for manager in announcement.managers)},
@@ -455,20 +495,24 @@ class Node:
         return await self.peers.call(self._address_of(node), method, b"", timeout_s=None)
 
     async def _answers(self, node_id: NodeID) -> bool:
+        """Return whether the node answers at its address in the data plane."""
         node = self.planes.node(node_id)
         return node is not None and await self.peers.answers(self._address_of(node), node_id)
 
     def _records(self) -> View | None:
+        """Return a view of the swarm's state, or None on a worker."""
         return None if self.manager is None else self.manager.store.glance()
 
     # ---- the agent's session
 
     async def _connect(self) -> RpcDispatcher:
-        # If the node told the leader of no key, the others would close their tunnels to it.
+        # Wait for the tunnel's key.  If the node reported none, the others would close their
+        # tunnels to it.
         await self.planes.tunnel.has_begun.wait()
         return await self.manager_picker.connect()
 
     def _on_session(self, message: SessionMessage) -> bool:
+        """Apply a session message, and return False if its sender belongs to a former epoch."""
         if message.begun_at < self.identity.begun_at:
             log.warning(
                 "disconnecting from a manager that does not know that the swarm was recovered",
@@ -495,7 +539,7 @@ class Node:
         return True
 
     def _learn(self, managers: Sequence[ManagerAddress]) -> None:
-        """Other managers than the last leader named."""
+        """Store a list of managers that was learned outside the session."""
         if tuple(managers) != self.identity.managers:
             self.keep(msgspec.structs.replace(self.identity, managers=tuple(managers)))
 

@@ -15,9 +15,9 @@ class NodeSettings(msgspec.Struct, frozen=True, kw_only=True):
     """What a node is started with, beside its identity."""
 
     facts: NodeFacts
-    #: where it keeps its files
+    #: the directory of the node's files
     state_dir: str = ""
-    #: the path of a unix socket on which it serves the API
+    #: the path of the Unix socket on which the node serves the API
     api_socket: str = ""
     #: returns the current name servers for external names
     upstreams: Callable[[], Upstreams] = Upstreams

@@ -81,7 +81,7 @@ def test_a_worker_answers_another_worker_only_about_stopped_tasks_and_offered_im
             node.trust.permit(method, certificate_of(swarm.third))
         except NotPermittedError:
             return False
-        return method == methods.VISIT or node._handler(method) is not None
+        return method == methods.VISIT or node._find_handler(method) is not None
 
     async def story() -> None:
         await swarm.join(swarm.second, Role.WORKER)
