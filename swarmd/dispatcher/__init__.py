@@ -1,5 +1,18 @@
 """The leader's decisions, and its side of the agents' sessions.
 
+Invariant: the store is the only record of what the leader has decided.  A node is told to run or
+stop a task only after that decision is committed, so a new leader needs nothing from the memory of
+the old one.  Three rules keep it so:
+
+- The passes in `control` and `scheduler` are pure.  They compute changes from a view of the store,
+  and the control loop commits them.
+- `assignments` and `feed` derive what a node is sent from the committed state.
+- What an agent reports about its tasks and its node is checked by `statuses` and `nodes`, and is
+  committed before a pass acts on it.
+
+Sessions, their deadlines and the nodes' fault reports live in memory.  Each term starts them
+afresh, and gives every live node a grace period in which to register again.
+
     control/    the passes that create, update and stop tasks
     scheduler/  chooses a node for each task
     feed/       what each node must know of networks
@@ -11,7 +24,7 @@
     _slow_stops  keeps a vacated node up while it stops a task with a fail-over
     host_watch   whether the host of a node that is down still answers
 
-Pure:
+The modules without I/O:
 
     sessions       tracks which nodes are alive
     session_facts  managers, roles and periods, from the records

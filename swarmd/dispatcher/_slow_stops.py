@@ -1,7 +1,7 @@
 """Keeps a vacated node from being marked down while it stops a task whose slot may fail over.
 
-A fail-over's delay counts from the moment at which the home is marked down.  So a node that is told
-that this has not happened may renew its leases, and give the task its whole grace period.
+A fail-over's delay counts from the moment at which the slot's home is marked down.  A node that is
+told that it is still up may therefore renew its leases, and give the task its whole grace period.
 """
 
 from swarmd.dispatcher.nodes import ENGINE_GRACE, without_engine
@@ -12,7 +12,7 @@ from swarmd.store.view import View
 
 
 class SlowStops:
-    """What one leader has promised.  The next one has promised nothing."""
+    """The nodes that this leader has promised to keep up.  The next leader is not bound by that."""
 
     def __init__(self) -> None:
         self._held: set[NodeID] = set()
@@ -30,5 +30,5 @@ class SlowStops:
         return node.id in self._held
 
     def list_overdue(self, view: View, now: Timestamp) -> list[NodeID]:
-        """The nodes to mark down, because their engine has been away for too long."""
+        """Return the nodes to mark down, because their engine has been unreachable for too long."""
         return [node_id for node_id in without_engine(view, now) if node_id not in self._held]

@@ -56,8 +56,13 @@ class AssignmentFeed:
         self._credentials: dict[ServiceID, _Credentials] = {}
 
     def next(self, view: View) -> Assignments | None:
-        """Return the next message: the complete set first, then deltas; None if nothing changed."""
-        tasks = {t.id: t for t in view.tasks_on(self._node_id).values() if is_assigned(t)}
+        """Return the next message, or None if nothing changed.
+
+        The first message holds the complete set, and later ones hold only the changes.
+        """
+        tasks = {
+            task.id: task for task in view.tasks_on(self._node_id).values() if is_assigned(task)
+        }
         changed = [
             task for task in tasks.values() if self._sent_state.get(task.id) != _sent_state(task)
         ]
@@ -78,8 +83,8 @@ class AssignmentFeed:
             tasks=tuple(changed),
             specs=tuple(specs),
             removed=removed,
-            registry_auth={i: login.auth for i, login in credentials.items()},
-            registries={i: login.registry for i, login in credentials.items()},
+            registry_auth={service_id: login.auth for service_id, login in credentials.items()},
+            registries={service_id: login.registry for service_id, login in credentials.items()},
         )
 
     def _collect_new_specs(self, view: View, tasks: Iterable[Task]) -> list[StoredSpec]:
@@ -107,12 +112,19 @@ class AssignmentFeed:
         for task in tasks:
             if task.is_active and not task.is_running:
                 starting.setdefault(task.service_id, []).append(task)
-        found = {i: _credentials(view, group, self._header) for i, group in starting.items()}
-        wanted = {i: login for i, login in found.items() if login.auth}
+        found = {
+            service_id: _credentials(view, group, self._header)
+            for service_id, group in starting.items()
+        }
+        wanted = {service_id: login for service_id, login in found.items() if login.auth}
         previous = self._credentials
         self._credentials = wanted
         current = dict.fromkeys(previous, _Credentials()) | wanted
-        return {i: login for i, login in current.items() if previous.get(i) != login}
+        return {
+            service_id: login
+            for service_id, login in current.items()
+            if previous.get(service_id) != login
+        }
 
 
 def _credentials(view: View, tasks: Sequence[Task], header: Header) -> _Credentials:
@@ -124,7 +136,7 @@ def _credentials(view: View, tasks: Sequence[Task], header: Header) -> _Credenti
     newest = view.spec_of(max(tasks, key=lambda task: task.spec_version)).image
     registry = registry_of(newest)
     login = login_of(view, newest)
-    # The node uses it for every image of that registry, and a login may be for one path only.
+    # The node uses the login for every image of that registry, but a login may cover one path only.
     images = {view.spec_of(task).image for task in tasks}
     if any(registry_of(image) == registry and login_of(view, image) is None for image in images):
         login = None
@@ -132,7 +144,7 @@ def _credentials(view: View, tasks: Sequence[Task], header: Header) -> _Credenti
 
 
 def is_assigned(task: Task) -> bool:
-    """Whether the task has been assigned to a node's agent."""
+    """Return whether the task has been assigned to a node's agent."""
     return task.state.rank >= TaskState.ASSIGNED.rank
 
 

@@ -1,7 +1,7 @@
 """Detects hosts that share a node identity, such as a cloned virtual machine.
 
-Each ends the other's session, and gets it back a moment later.  A node that moves to another address
-does so once.
+Each such host ends the other's session, and loses its own a moment later.  A node that merely moves
+to another address changes its host only once.
 """
 
 from swarmd.model.ids import NodeID

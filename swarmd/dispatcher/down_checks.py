@@ -25,11 +25,12 @@ from swarmd.ports import Clock, Seconds
 
 log = logging.getLogger(__name__)
 
-#: Probes within CONFIRM_S.  The kernel would retransmit a lost one only after a second.
+#: The number of probes within CONFIRM_S.  The kernel would retransmit a lost probe only after a
+#: second.
 KNOCKS = 10
-#: The limit for one suspicion; gossip's longest, among 30,000 nodes, lasts 3.6 s.
+#: The most probes for one suspicion.  Gossip's longest suspicion, among 30,000 nodes, lasts 3.6 s.
 _MAX_PROBES = 5 * KNOCKS
-#: Hosts that are probed at the same time; each takes up to KNOCKS sockets.
+#: The most hosts that are probed at the same time.  Each takes up to KNOCKS sockets.
 _MAX_PARALLEL_HOSTS = 50
 
 
@@ -48,19 +49,19 @@ class Witness(Protocol):
     """Evidence other than heartbeats of whether a node is alive."""
 
     def dead(self) -> Iterable[NodeID]:
-        """The nodes that gossip currently reports dead."""
+        """Return the nodes that gossip currently reports dead."""
         ...
 
     def is_alive(self, node_id: NodeID, /) -> bool:
-        """Whether gossip currently reports the node alive."""
+        """Return whether gossip currently reports the node alive."""
         ...
 
     async def ask(self, node: Node) -> Answer:
-        """Probe the node's port; takes CONFIRM_S at most."""
+        """Probe the node's port, for at most CONFIRM_S."""
         ...
 
     async def is_host_up(self, node: Node) -> bool:
-        """Whether the node's kernel accepts or refuses a connection; takes CONFIRM_S at most."""
+        """Return whether the node's kernel accepts or refuses a connection within CONFIRM_S."""
         ...
 
 
@@ -76,10 +77,12 @@ class Report(Enum):
 
 
 class _Check(msgspec.Struct, kw_only=True):
+    """One check of whether a node is still alive."""
+
     node: Node
     #: SUSPECTED becomes DEAD when gossip decides so
     report: Report
-    #: a heartbeat after this ends the check
+    #: when the check was requested; a heartbeat after this time ends the check
     since: Seconds
 
 
@@ -123,9 +126,8 @@ class DownChecks:
             return
         check = _Check(node=node, report=report, since=self._clock.monotonic())
         if report is Report.SUSPECTED:
-            if (
-                node.id not in self._probeable and node.member is None
-            ):  # Raft needs a manager's port
+            # A manager's port counts as reachable, because Raft needs it.
+            if node.id not in self._probeable and node.member is None:
                 return
             self._early_checks[node.id] = check
         self._queue.put_nowait(check)
@@ -146,9 +148,8 @@ class DownChecks:
         async with self._first_probe_limit:
             if await self._witness.is_host_up(node):
                 self._probeable.add(node.id)
-        if (
-            len(self._probeable) > 2 * self._size_after_prune
-        ):  # so that a join seldom costs a walk over all
+        # Prune only when the set has doubled, so that few joins cost a walk over all nodes.
+        if len(self._probeable) > 2 * self._size_after_prune:
             self._probeable = set(filter(self._sessions.has, self._probeable))
             self._size_after_prune = len(self._probeable)
 
@@ -189,14 +190,17 @@ class DownChecks:
                 return
 
     async def _stays_silent(self, check: _Check, count: int) -> bool:
-        """Whether host and session stay silent for `count` probes, or longer for a suspect.
+        """Return whether the host and the session stay silent for `count` probes.
 
-        Probes are counted, not seconds: a leader that stalls has not asked meanwhile.
+        A node that is only suspected gets up to `_MAX_PROBES`.  The wait is counted in probes and
+        not in seconds, because a leader that stalls sends no probes meanwhile.
         """
         probes: list[asyncio.Task[bool]] = []
 
         def is_unanswered() -> bool:
-            return self._is_awaited(check) and not any(p.done() and p.result() for p in probes)
+            return self._is_awaited(check) and not any(
+                probe.done() and probe.result() for probe in probes
+            )
 
         async with self._check_limit, asyncio.TaskGroup() as group:
             while (is_silent := is_unanswered()) and len(probes) < (
@@ -209,6 +213,7 @@ class DownChecks:
         return is_silent
 
     def _is_awaited(self, check: _Check) -> bool:
+        """Return whether the node is not down yet, and has sent no heartbeat since the check began."""
         return self._sessions.is_awaited(check.node.id, check.since)
 
     def _confirm_dead(self, check: _Check) -> None:

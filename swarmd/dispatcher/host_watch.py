@@ -58,12 +58,15 @@ class HostWatch:
         self._watched.remove(node_id)
 
     def _find_answering(self, node_id: NodeID) -> Node | None:
-        """The node, if its record says that its host is up."""
+        """Return the node, if its record says that its host is up."""
         node = self._find_node(node_id)
         return node if node and node.status.is_host_up else None
 
     async def _is_reachable(self, node: Node) -> bool:
-        """Whether the host is up.  Gossip vouches for one that is cut off only from this leader."""
+        """Return whether the node's host is up.
+
+        Gossip vouches for a host that is cut off only from this leader.
+        """
         if self._has_session(node.id) or self._witness.is_alive(node.id):
             return True
         async with self._probe_limit:

@@ -28,10 +28,11 @@ from swarmd.store.entry import Change, PutService, level_of
 from swarmd.store.stacks import list_revised_specs
 from swarmd.store.view import View
 
-#: Nodes that keep each image that no registry has.
+#: The number of nodes that keep a copy of an image that no registry has.
 COPIES = 3
-#: Of a pre-pull that no label has asked for.
+#: The timeout of a pre-pull that no label has asked for.
 DEFAULT_PRE_PULL_TIMEOUT = 1800 * SECOND
+#: The states in which a task may still be waiting for its image.
 _BEFORE_IMAGE = (TaskState.ASSIGNED, TaskState.ACCEPTED, TaskState.PREPARING)
 
 
@@ -42,20 +43,22 @@ class ImageNeeds(msgspec.Struct, frozen=True, kw_only=True):
     spared: Sequence[str] = ()
     #: the built images that only older revisions name, oldest first
     old: Sequence[str] = ()
-    #: percent of the disk, by `_family`; the highest of the services that share one
+    #: the disk usage in percent above which images are pruned, by `_family`; if several services
+    #: share a family, the highest of their thresholds counts
     thresholds: Mapping[str, int] = {}
     #: those of `spared` that only stacks with a TTL need, unless their pruning is off
     expiring: Sequence[str] = ()
 
     def is_pruned(self, reference: str) -> bool:
-        """Whether it is a version of some service's image, whose pruning is not off."""
+        """Return whether the reference is a version of a service's image that may be pruned."""
         return self.thresholds.get(_family(reference), NEVER_PRUNE) < NEVER_PRUNE
 
     def list_disposable(self, held: Mapping[str, tuple[str, int]], percent: float) -> list[str]:
-        """The keys of the images that a disk this full gives up, the least useful first.
+        """Return the keys of the images to remove from a disk that is `percent` full.
 
         `held` has the images that are not spared, oldest first, each with its reference and the
-        threshold that it came with.  Builds that nothing names go first, then what a registry has.
+        threshold that it came with.  The result has the least useful first: builds that nothing
+        names, then images that a registry has, then the builds of older revisions.
         """
         ranks = {image: rank for rank, image in enumerate(self.old, 2)}
         due = {
@@ -67,7 +70,10 @@ class ImageNeeds(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def needs_pre_pull(view: View, service: Service) -> bool:
-    """Whether an update first has its image pulled: if asked to, or if a new one may not fit."""
+    """Return whether an update of the service begins by pulling its image.
+
+    It does if a label asks for that, or if the image is new and a node's disk is filling up.
+    """
     spec = view.spec(service)
     if PRE_PULL in spec.labels or level_of(view.cluster) < DISK_LEVEL:
         return pre_pull_timeout(spec.labels) > 0
@@ -81,7 +87,7 @@ def needs_pre_pull(view: View, service: Service) -> bool:
 
 
 def is_pre_pulling(service: Service) -> bool:
-    """Whether the service's update waits for its image."""
+    """Return whether the service's update waits for its image."""
     status = service.update_status
     return status is not None and status.state.is_under_way and status.is_pulling
 
@@ -99,26 +105,28 @@ def pre_pull_ended(view: View, pulled: Service, error: str = "") -> Sequence[Cha
 
 
 def nodes_of(view: View, stored: StoredSpec) -> set[NodeID]:
-    """The nodes that should run a task of this version of a spec."""
+    """Return the nodes that should run a task of this version of a spec."""
     tasks = view.tasks_of(stored.service_id).values()
-    return {t.node_id for t in tasks if t.is_wanted and t.spec_version == stored.version}
+    return {
+        task.node_id for task in tasks if task.is_wanted and task.spec_version == stored.version
+    }
 
 
 def list_moving_versions(view: View, operation: Operation) -> list[StoredSpec]:
-    """The versions of the tasks that a move will start on its node."""
+    """Return the versions of the tasks that a move will start on its node."""
     if operation.action is not Action.MOVE:
         return []
     return _list_home_versions(view, operation)
 
 
 def list_mirrored_versions(view: View, mirror: Mirror, node_id: str) -> list[StoredSpec]:
-    """The versions of the tasks that a fail-over to the mirror would start on this node."""
+    """Return the versions of the tasks that a fail-over to the mirror would start on this node."""
     has_copy = mirror.copy is not None and mirror.copy.node_id == node_id
     return _list_home_versions(view, mirror) if mirror.target == node_id or has_copy else []
 
 
 def _list_home_versions(view: View, work: Mirror | Operation) -> list[StoredSpec]:
-    """The versions of the active tasks that use the home which is moved or mirrored."""
+    """Return the versions of the active tasks that use the home which is moved or mirrored."""
     names = (work.service, *work.sharers)
     keys = {
         (service.id, task.spec_version)
@@ -130,12 +138,12 @@ def _list_home_versions(view: View, work: Mirror | Operation) -> list[StoredSpec
 
 
 def credentials(view: View, service: Service) -> str:
-    """The service's credentials, if they were given for its image's registry."""
+    """Return the service's credentials, if they were given for its image's registry."""
     return login_for(view, service, registry_of(view.spec(service).image))
 
 
 def references(stored: StoredSpec) -> Iterator[str]:
-    """The references by which tasks of a spec may name their image, the preferred one first."""
+    """Yield the references by which tasks of a spec may name their image, the preferred one first."""
     image = stored.spec.image
     if stored.digest and is_mutable(image):
         yield f"{image}@{stored.digest}"
@@ -143,14 +151,15 @@ def references(stored: StoredSpec) -> Iterator[str]:
 
 
 def short_name(reference: str) -> str:
-    """The last part of the repository, which all spellings of a reference share."""
+    """Return the last part of the repository, which all spellings of a reference share."""
     return short_image(reference).partition(":")[0]
 
 
 def keepers(view: View) -> list[Node]:
-    """The nodes that can keep images.  The first `COPIES` do: managers, since they get uploads.
+    """Return the nodes that can keep images, in order of preference.
 
-    Witnesses come last.  They get no copy, but may have an upload.
+    The first `COPIES` of them keep a copy.  Managers come first, since they receive the uploads.
+    Witnesses come last: they get no copy, but may hold an upload.
     """
     ready = (node for node in view.nodes().values() if node.status.state is NodeState.READY)
     capable = (node for node in ready if node.feature_level >= BUILT_IMAGES_LEVEL)
@@ -158,13 +167,13 @@ def keepers(view: View) -> list[Node]:
 
 
 def needed_builds(view: View) -> list[str]:
-    """The built images that a stored spec or a revision of a stack names."""
+    """Return the built images that a stored spec or a revision of a stack names."""
     specs = (*view.all_specs(), *list_revised_specs(view))
     return sorted(filter(built_parts, {stored.spec.image for stored in specs}))
 
 
 def is_fetching(view: View, images: Container[str]) -> bool:
-    """Whether an update or a task waits for a node that may be fetching one of these images."""
+    """Return whether an update or a task waits for a node that may be fetching one of these images."""
     return any(
         is_pre_pulling(service) or any(map(_is_preparing, view.tasks_of(service.id).values()))
         for service in view.services().values()
@@ -177,13 +186,13 @@ def _is_preparing(task: Task) -> bool:
 
 
 def needed(view: View, short_names: Container[str]) -> list[str]:
-    """The references with one of these names that a spec or revision needs, and the ids of images."""
+    """Return the needed references that have one of these names, and the needed image ids."""
     needs = rank_images(view, short_names)
     return sorted((*needs.spared, *needs.old))
 
 
 def rank_images(view: View, short_names: Container[str]) -> ImageNeeds:
-    """How much the swarm needs the images that have one of these names."""
+    """Return how much the swarm needs the images that have one of these names."""
 
     def is_asked(stored: StoredSpec) -> bool:
         return short_name(stored.spec.image) in short_names
@@ -214,12 +223,16 @@ def rank_images(view: View, short_names: Container[str]) -> ImageNeeds:
 
 
 def list_spared_builds(view: View) -> list[str]:
-    """The built images that no node gives up for room, and of which the leader makes copies."""
+    """Return the built images that no node may prune, and of which the leader makes copies."""
     return sorted(filter(built_parts, {stored.spec.image for stored in _list_spared_specs(view)}))
 
 
 def _list_spared_specs(view: View) -> list[StoredSpec]:
-    """The specs in use, and of a stack's services the release before, and the last good one before."""
+    """Return the specs whose images must not be pruned.
+
+    These are the specs in use.  For a service of a stack, they also include the latest release with
+    another image, and the latest such release that converged.
+    """
     former = {(stored.service_id, stored.version) for stored in _list_former_specs(view)}
     specs = [spec for spec in view.all_specs() if (spec.service_id, spec.version) not in former]
     for stack, revisions in view.stacks().items():
@@ -230,6 +243,7 @@ def _list_spared_specs(view: View) -> list[StoredSpec]:
             for revision in revisions.values()
             if revision.outcome == CONVERGED and not revision.is_undecided
         }
+        # The key is a service's name, and whether only converged revisions count.
         earlier: dict[tuple[str, bool], StoredSpec] = {}
         for item in sorted(objects, key=lambda item: item.number):
             if item.service and item.service.spec.image != running.get(item.name):
@@ -241,7 +255,7 @@ def _list_spared_specs(view: View) -> list[StoredSpec]:
 
 
 def _list_former_specs(view: View) -> Iterator[StoredSpec]:
-    """The specs that only the task history has, and that are older than the last good release."""
+    """Yield the specs that only the task history has, and that are older than the last good release."""
     for service in view.services().values():
         specs = view.specs_of(service.id).values()
         image = view.spec(service).image
@@ -253,16 +267,18 @@ def _list_former_specs(view: View) -> Iterator[StoredSpec]:
             used = {task.spec_version for task in tasks if task.is_wanted or not task.is_terminal}
             kept = {*used, *list_needed_versions(view, service)}
             for stored in older:
-                # Its kept name would go on any disk, and nothing can fetch it again.
+                # The name that keeps a local image would be pruned however empty the disk is, and
+                # nothing could fetch the image again.
                 is_local = bool(stored.local_images) and is_mutable(stored.spec.image)
                 if stored.version not in kept and not is_local:
                     yield stored
 
 
 def _get_threshold(stored: StoredSpec) -> int:
+    """Return the disk usage, in percent, above which the spec's old images are pruned."""
     return prune_threshold(stored.spec.labels) or DEFAULT_PRUNE_AT
 
 
 def _family(reference: str) -> str:
-    """What the versions of an image have in common."""
+    """Return the part of a reference that all versions of the image have in common."""
     return reference.rpartition(":")[0] if built_parts(reference) else short_name(reference)

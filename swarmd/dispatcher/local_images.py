@@ -1,4 +1,4 @@
-"""The images that no registry has: which may be copied, and what the death of a node would cost.
+"""Tracks the images that no registry has: which may be copied, and which nodes hold them.
 
 Such an image is a build of `up`, an id, or a tag that a task has run without a registry's digest.
 """
@@ -23,7 +23,7 @@ from swarmd.store.view import View
 
 
 def _is_local(stored: StoredSpec) -> bool:
-    """Whether no registry is known to have the version's image."""
+    """Return whether no registry is known to have the version's image."""
     image = stored.spec.image
     if is_mutable(image):
         return bool(stored.local_images) and not stored.digest
@@ -35,14 +35,18 @@ def _is_id(image: str) -> bool:
 
 
 def list_local_specs(view: View) -> list[StoredSpec]:
-    """The versions from which a task could start next, if no registry has their image."""
+    """Return the versions from which a task could start next, if no registry has their image."""
     if level_of(view.cluster) < HELD_IMAGES_LEVEL:
         return []
-    return [stored for service in view.services().values() for stored in _list_own(view, service)]
+    return [
+        stored
+        for service in view.services().values()
+        for stored in _list_local_versions(view, service)
+    ]
 
 
 def list_saved_specs(view: View) -> list[StoredSpec]:
-    """The versions to which an undo could return, unless a registry is known to have their image."""
+    """Return the versions that an undo could restore, unless a registry has their image."""
     if level_of(view.cluster) < HELD_IMAGES_LEVEL:
         return []
     specs = {}
@@ -61,7 +65,8 @@ def list_saved_specs(view: View) -> list[StoredSpec]:
     ]
 
 
-def _list_own(view: View, service: Service) -> list[StoredSpec]:
+def _list_local_versions(view: View, service: Service) -> list[StoredSpec]:
+    """Return the service's current and active versions whose image no registry has."""
     specs = list(filter(_is_local, view.specs_of(service.id).values()))
     if not specs or is_one_off(view.spec(service).labels):
         return []
@@ -70,16 +75,19 @@ def _list_own(view: View, service: Service) -> list[StoredSpec]:
 
 
 def may_share(spec: ServiceSpec) -> bool:
-    """Whether a copy may stand for the spec's image.  A job's run takes the newest one of its tag."""
+    """Return whether a copy from another node may be used for the spec's image.
+
+    A job whose image is a tag gets no copy, because each run takes the newest image of that tag.
+    """
     follows_tag = spec.mode.kind.is_job and is_mutable(spec.image)
     return spec.labels.get(SHARE_IMAGE) != "no" and not follows_tag
 
 
 def _choose_shared_image(view: View, stored: StoredSpec) -> str:
-    """The value of `StoredSpec.shared_image`.
+    """Return the value for `StoredSpec.shared_image`.
 
-    Without `--share-image`, a service gets only copies of what it has run.  A worker's word on a tag
-    does not count, since it could name any code.
+    Without `--share-image`, a service gets copies only of an image that it has run.  What a worker
+    reports about a tag is not trusted, since the worker could name any image.
     """
     spec = stored.spec
     if not (may_share(spec) and may_share(view.spec(view.services()[stored.service_id]))):
@@ -95,7 +103,7 @@ def _choose_shared_image(view: View, stored: StoredSpec) -> str:
 
 
 def _has_run(view: View, stored: StoredSpec) -> bool:
-    """Whether any version of the service has run this image id."""
+    """Return whether any version of the service has run this image id."""
     same = {other.version: other for other in _list_same_image(view, stored)}
     tasks = view.tasks_of(stored.service_id).values()
     return any(other.shared_image for other in same.values()) or any(
@@ -104,7 +112,7 @@ def _has_run(view: View, stored: StoredSpec) -> bool:
 
 
 def _list_same_image(view: View, stored: StoredSpec) -> list[StoredSpec]:
-    """The version itself, and then the service's others that are known to have the same image."""
+    """Return the version, followed by the service's versions known to have the same image."""
     image = stored.spec.image
     if is_mutable(image):
         return [stored]
@@ -115,7 +123,7 @@ def _list_same_image(view: View, stored: StoredSpec) -> list[StoredSpec]:
 def plan_records(
     view: View, found: Mapping[tuple[ServiceID, Version], tuple[NodeID, ...]]
 ) -> list[Change]:
-    """The changes that say which images may be copied, and where they were found."""
+    """Return the changes that say which images may be copied, and where they were found."""
     changes: list[Change] = []
     for stored in list_local_specs(view):
         changed = replace(
@@ -129,12 +137,12 @@ def plan_records(
 
 
 def is_copied(stored: StoredSpec) -> bool:
-    """Whether a node that lacks the version's image can get it from another."""
+    """Return whether a node that lacks the version's image can get it from another."""
     return bool(stored.shared_image or built_parts(stored.spec.image))
 
 
 def may_keep(stored: StoredSpec, node: Node) -> bool:
-    """Whether the node may get a copy of a `shared_image` that it has no task for.
+    """Return whether the node may get a copy of a `shared_image` that it has no task for.
 
     Constraints keep a limited deployer off the managers.  Only `--share-image` reaches beyond them.
     """
@@ -142,25 +150,27 @@ def may_keep(stored: StoredSpec, node: Node) -> bool:
 
 
 def is_useful_on(stored: StoredSpec, node: Node) -> bool:
-    """Whether a task could start because this node has the image."""
+    """Return whether a task could start because this node has the image."""
     is_source = node.role is Role.MANAGER and shares_image(stored.spec.labels)
     return is_source or is_copied(stored) or matches(stored.spec.constraints, node)
 
 
 def _list_running_nodes(view: View, stored: StoredSpec) -> set[NodeID]:
-    """The nodes that have the version's image because they run it."""
+    """Return the nodes that have the version's image because they run it."""
     tasks = view.tasks_of(stored.service_id).values()
-    return {t.node_id for t in tasks if t.is_running and t.spec_version == stored.version}
+    return {
+        task.node_id for task in tasks if task.is_running and task.spec_version == stored.version
+    }
 
 
 def locate_images(view: View, service: Service) -> Iterator[tuple[StoredSpec, list[Node] | None]]:
     """Yield each version whose image no registry has, with the living nodes that have it.
 
-    That is None until the leader has looked.
+    The list is None until the leader has looked for the image.
     """
     if level_of(view.cluster) < HELD_IMAGES_LEVEL:
         return
-    for stored in _list_own(view, service):
+    for stored in _list_local_versions(view, service):
         records = (other.image_nodes for other in _list_same_image(view, stored))
         recorded = next((nodes for nodes in records if nodes is not None), None)
         if recorded is None:
@@ -176,7 +186,7 @@ def _is_alive(node: Node) -> bool:
 
 
 def list_other_nodes(view: View, stored: StoredSpec, node_id: str) -> Iterator[Node]:
-    """The nodes to which a task of this version might go from that one."""
+    """Yield the nodes other than `node_id` to which a task of this version might move."""
     if stored.spec.mode.kind.is_per_node:
         return
     for node in view.nodes().values():
@@ -185,7 +195,10 @@ def list_other_nodes(view: View, stored: StoredSpec, node_id: str) -> Iterator[N
 
 
 def describe_missing_image(view: View, service: Service, node_id: str) -> str:
-    """Why the service's task would find no image elsewhere if this node died; empty if it would."""
+    """Explain why the service would find no image elsewhere if this node died.
+
+    Return an empty string if it would find one.
+    """
     for stored, nodes in locate_images(view, service):
         image = stored.spec.image
         if nodes is None:
@@ -199,7 +212,7 @@ def describe_missing_image(view: View, service: Service, node_id: str) -> str:
 
 
 def describe_lost_image(view: View, service: Service) -> str:
-    """Why the service's next task would find its image nowhere; empty if some node has it."""
+    """Explain why the service's next task would find no image, or return "" if a node has it."""
     for stored, nodes in locate_images(view, service):
         if nodes == [] and stored.version == service.spec_version:
             return f"no registry and no node that is up has the image {name_image(stored)}"
@@ -207,7 +220,10 @@ def describe_lost_image(view: View, service: Service) -> str:
 
 
 def name_image(stored: StoredSpec) -> str:
-    """The version's image for a message.  An id is called as the stack's file calls it."""
+    """Return the name of the version's image for use in a message.
+
+    An image id is replaced by the name in the stack's file.
+    """
     image = stored.spec.image
     written = stored.spec.labels.get(STACK_IMAGE_LABEL, "") if _is_id(image) else ""
     return short_image(written or image)

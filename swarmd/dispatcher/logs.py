@@ -1,8 +1,8 @@
-"""The log broker: readers at the managers, lines from the agents.
+"""The log broker, which passes log lines from the agents to readers at the managers.
 
-A reader selects tasks; each agent that runs one of them is told by its stream of subscriptions, and
-publishes batches until the reader leaves.  Lines that a slow reader does not take make the agent's
-call wait.  All readers share one budget of bytes; past it, the one that is furthest behind is dropped.
+A reader selects tasks.  Each agent that runs one of them gets a subscription, and publishes batches
+until the reader leaves.  If a reader is slow, the agents' calls wait.  All readers share one budget
+of bytes, and when that is exceeded, the reader that is furthest behind is dropped.
 """
 
 import asyncio
@@ -23,10 +23,10 @@ TOTAL_BYTES = 64 << 20
 MAX_READERS = 512
 #: The memory of a line or a batch, apart from its text.
 _OVERHEAD_BYTES = 256
-#: Longest time without a batch.
+#: A reader gets an empty batch after this long without one.
 SILENCE_S = 1.0
 
-#: Which tasks a reader wants to see, as of a view.
+#: Selects from a view the tasks whose logs a reader wants.
 Select = Callable[[View], Iterable[Task]]
 
 
@@ -82,7 +82,7 @@ class _Reader:
             self.waiting.add(node_id)
 
     def drop(self) -> None:
-        """Free its batches, and release the agents that wait."""
+        """Free the reader's batches, and release the agents that wait."""
         self.batches.clear()
         self.held_bytes = 0
         self.is_dropped = True
@@ -124,7 +124,7 @@ class LogBroker:
             self._on_change()
 
     async def publish(self, batch: LogBatch, node_id: NodeID) -> bool:
-        """Hand a node's batch to its reader; False if there is none any more.
+        """Hand a node's batch to its reader, and return whether the reader is still there.
 
         Raises NotPermittedError if the batch is about tasks that the node was not asked for.
         """
@@ -135,7 +135,8 @@ class LogBroker:
         for task_id in task_ids:
             if reader.asked.get(task_id) != node_id:
                 raise NotPermittedError(f"node {node_id} was not asked for logs of task {task_id}")
-        while node_id in reader.waiting:  # it has cancelled its last call, or did not wait for it
+        # The node is still listed if it cancelled its last call, or did not wait for the reply.
+        while node_id in reader.waiting:
             await reader.has_room.wait()
         if reader.is_dropped:
             return False
@@ -152,7 +153,8 @@ class LogBroker:
     def _drop_slowest(self) -> None:
         """Drop the readers that lag most, until the buffers fit the budget.
 
-        The last one stays: a single reader of many nodes gets a batch from each at once.
+        The last such reader stays, because a single reader of many nodes gets a batch from each of
+        them at once.
         """
         while self.held_bytes > TOTAL_BYTES:
             lagging = [reader for reader in self._readers.values() if reader.batches]
@@ -162,7 +164,7 @@ class LogBroker:
             self._on_change()
 
     def wanted(self, view: View, node_id: NodeID) -> dict[str, LogSubscription]:
-        """The subscriptions that concern a node's tasks."""
+        """Return the subscriptions that concern a node's tasks."""
         wanted = {}
         for reader in self._readers.values():
             tasks = tuple(task.id for task in reader.select(view) if task.node_id == node_id)
@@ -181,12 +183,16 @@ class SubscriptionFeed:
         self._sent: dict[str, LogSubscription] = {}
 
     def next(self, wanted: dict[str, LogSubscription]) -> list[LogSubscription]:
-        """The subscriptions to send: new and changed ones, then those that ended."""
+        """Return the subscriptions to send: new and changed ones, then those that ended."""
         updates = [
             subscription
             for subscription in wanted.values()
             if self._sent.get(subscription.id) != subscription
         ]
-        updates += [LogSubscription(id=i, close=True) for i in self._sent if i not in wanted]
+        updates += [
+            LogSubscription(id=subscription_id, close=True)
+            for subscription_id in self._sent
+            if subscription_id not in wanted
+        ]
         self._sent = dict(wanted)
         return updates

@@ -31,15 +31,16 @@ from swarmd.store.marks import ENGINELESS, with_tunnel_key
 from swarmd.store.old_rules import forgotten_changes
 from swarmd.store.view import View
 
-#: Why a node gets no tasks, and after a grace is DOWN, though its daemon lives.
+#: The status message of a node whose daemon lives but whose engine does not answer.  The node gets
+#: no tasks, and is marked DOWN after `ENGINE_GRACE`.
 ENGINE_AWAY = "engine not reachable"
 #: The length limit of a fully qualified domain name.
 MOST_HOSTNAME_CHARS = 255
 _MAX_VERSION_CHARS = 64
 #: Enough for hundreds of labels, plugins and host networks.
 MOST_DESCRIPTION_BYTES = 256 * 1024
-#: WireGuard's public keys: 32 bytes in base64.  `wg` reads no other spelling of the last bits, and no
-#: peer at all where one key cannot be read.
+#: A WireGuard public key, which is 32 bytes in base64.  `wg` accepts no other spelling of the last
+#: bits, and rejects all peers if it cannot read one key.
 _WIREGUARD_KEY = re.compile(r"[A-Za-z0-9+/]{42}[AEIMQUYcgkosw048]=")
 _BASE64 = re.compile(r"(?:[A-Za-z0-9+/]{4})*(?:[A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?")
 _PORTS = range(1 << 16)
@@ -48,13 +49,13 @@ ENGINE_GRACE = 30 * SECOND
 
 
 def without_engine(view: View, now: Timestamp) -> Sequence[NodeID]:
-    """Nodes whose engine has been unreachable for `ENGINE_GRACE` and that are not DOWN yet."""
+    """Return the nodes that are not DOWN yet, but whose engine has been away for `ENGINE_GRACE`."""
     nodes = view.nodes_marked(ENGINELESS)
     return [node.id for node in nodes if now - node.status.since >= ENGINE_GRACE]
 
 
 def check_description(size_bytes: int) -> None:
-    """Raise InvalidArgumentError if a node's description is too large: every manager stores it."""
+    """Raise InvalidArgumentError if a node's description is too large for every manager to store."""
     if size_bytes > MOST_DESCRIPTION_BYTES:
         raise InvalidArgumentError(
             f"the node's description has {size_bytes} bytes, the limit is "
@@ -65,7 +66,7 @@ def check_description(size_bytes: int) -> None:
 def registered(
     view: View, node_id: NodeID, request: SessionRequest, host: str, now: Timestamp
 ) -> Sequence[Change]:
-    """The changes that record what a node says of itself and its tasks when its session begins."""
+    """Return the changes that record what a node reports when its session begins."""
     node = view.node(node_id)
     if node is None:
         return ()
@@ -80,7 +81,7 @@ def registered(
         message="",
         addr=host or before.addr,
         engine_reachable=request.engine_reachable,
-        engine_lost_at=0 if request.engine_reachable else _date_engine_loss(view, node, now),
+        engine_lost_at=0 if request.engine_reachable else _get_engine_loss_time(view, node, now),
         since=before.since if is_unchanged else now,
         is_host_up=False,
     )
@@ -91,7 +92,7 @@ def registered(
 
 
 def described(view: View, node_id: NodeID, description: NodeDescription) -> Sequence[Change]:
-    """The changes that record a node's new description."""
+    """Return the changes that record a node's new description."""
     node = view.node(node_id)
     if node is None:
         return ()
@@ -105,14 +106,14 @@ def _check_data_path(view: View, node: Node, description: NodeDescription, host:
     """Raise InvalidArgumentError for a new data path address inside an overlay network.
 
     All other nodes would refuse to set up that network.  `host` is the address that the node's
-    connection comes from, which is more than a claim.
+    connection comes from.  The node evidently has that address, so it is always accepted.
     """
     text = _normalize(ipaddress.ip_address, description.data_path_address)
     if text in ("", host, node.description and node.description.data_path_address):
         return
     for network in view.networks().values():
         configs = network.used or network.spec.ipam_configs  # it may not be allocated yet
-        subnets = (*network.bridge_subnets, *(c.subnet for c in configs if c.subnet))
+        subnets = (*network.bridge_subnets, *(config.subnet for config in configs if config.subnet))
         if network.spec.is_node_local:
             continue
         for subnet in subnets:
@@ -129,8 +130,9 @@ def _sanitize_description(
 ) -> NodeDescription:
     """Normalize a node's addresses, drop invalid values, and limit its name to one line.
 
-    A wrong address would end the allocation; the data path and the tunnel's key become part of commands
-    on other nodes.  Docker's clients refuse the whole list of nodes for one value that they cannot decode.
+    An invalid address would make the allocation fail.  The data path address and the tunnel's key
+    become part of commands on other nodes.  Docker's clients refuse the whole list of nodes if they
+    cannot decode one value.
     """
     others = description.other_addresses[:MOST_OTHER_ADDRESSES]
     return msgspec.structs.replace(
@@ -141,12 +143,16 @@ def _sanitize_description(
         tls_info=_sanitize_tls_info(description.tls_info),
         data_path_address=_normalize(ipaddress.ip_address, description.data_path_address),
         subnets=tuple(
-            filter(None, (_normalize(ipaddress.ip_network, s) for s in description.subnets))
+            filter(
+                None, (_normalize(ipaddress.ip_network, subnet) for subnet in description.subnets)
+            )
         ),
         tunnel_key=_sanitize_tunnel_key(view, node, description.tunnel_key, host),
         tunnel_port=description.tunnel_port if description.tunnel_port in _PORTS else 0,
         port=description.port if description.port in _PORTS else 0,
-        other_addresses=tuple(filter(None, (_normalize(ipaddress.ip_address, a) for a in others))),
+        other_addresses=tuple(
+            filter(None, (_normalize(ipaddress.ip_address, address) for address in others))
+        ),
         homes=forgotten_changes(view, node, description.homes),
     )
 
@@ -172,9 +178,10 @@ def _sanitize_tls_info(reported: TLSInfo | None) -> TLSInfo | None:
 
 
 def _sanitize_tunnel_key(view: View, node: Node, text: str, host: str) -> str:
-    """Return the key; empty if invalid or another node's, since one would get the traffic of both.
+    """Return the key, or an empty string if it is invalid or belongs to another node.
 
-    A host that lost its state and joined again may still have the key of its former node.
+    If two nodes shared a key, one would get the traffic of both.  However, a host that lost its
+    state and joined again may keep the key of its former node.
     """
     if not _WIREGUARD_KEY.fullmatch(text):
         return ""
@@ -188,7 +195,7 @@ def _sanitize_tunnel_key(view: View, node: Node, text: str, host: str) -> str:
 
 
 def _normalize(parse: Callable[[str], object], text: str) -> str:
-    """The canonical form of an address or subnet; empty if it is invalid or has a zone.
+    """Return the canonical form of an address or subnet, or "" if it is invalid or has a zone.
 
     A zone can be any text, and has a meaning on one host only.
     """
@@ -203,14 +210,17 @@ def _normalize(parse: Callable[[str], object], text: str) -> str:
 def engine_health(
     view: View, node_id: NodeID, is_reachable: bool, now: Timestamp
 ) -> Sequence[Change]:
-    """The changes that record whether a node's engine answers; if not, it gets no new tasks."""
+    """Return the changes that record whether a node's engine answers.
+
+    A node whose engine does not answer gets no new tasks.
+    """
     node = view.node(node_id)
     if node is None:
         return ()
     status = msgspec.structs.replace(
         node.status,
         engine_reachable=is_reachable,
-        engine_lost_at=0 if is_reachable else _date_engine_loss(view, node, now),
+        engine_lost_at=0 if is_reachable else _get_engine_loss_time(view, node, now),
         state=NodeState.READY if is_reachable else node.status.state,
         message="" if is_reachable else ENGINE_AWAY,
         since=now,
@@ -219,8 +229,8 @@ def engine_health(
     return _update_node(node, status=status)
 
 
-def _date_engine_loss(view: View, node: Node, now: Timestamp) -> Timestamp:
-    """When an engine that is away now was lost.  A reboot in between does not change that."""
+def _get_engine_loss_time(view: View, node: Node, now: Timestamp) -> Timestamp:
+    """Return when an unreachable engine was first lost.  A reboot does not change that time."""
     if level_of(view.cluster) < SLOT_VOLUMES_LEVEL:
         return 0
     return node.status.engine_lost_at or now
@@ -229,7 +239,7 @@ def _date_engine_loss(view: View, node: Node, now: Timestamp) -> Timestamp:
 def down(
     view: View, node_id: NodeID, message: str, now: Timestamp, *, is_host_up: bool = False
 ) -> Sequence[Change]:
-    """The changes that mark a node DOWN, so that its tasks are replaced elsewhere."""
+    """Return the changes that mark a node DOWN, so that its tasks are replaced elsewhere."""
     node = view.node(node_id)
     if node is None or node.status.state is NodeState.DOWN:
         return ()
@@ -244,7 +254,10 @@ def down(
 
 
 def record_silent_host(view: View, checked: Node) -> Sequence[Change]:
-    """The changes for a node that is down and whose host fell silent, unless it was back since."""
+    """Return the changes which record that the host of a down node has fallen silent.
+
+    There are none if the node's status has changed since the check.
+    """
     node = view.node(checked.id)
     if node is None or node.status != checked.status:
         return ()
@@ -253,7 +266,10 @@ def record_silent_host(view: View, checked: Node) -> Sequence[Change]:
 
 
 def left(view: View, node_id: NodeID, now: Timestamp) -> Sequence[Change]:
-    """The changes for a node that left: it is DOWN, a worker and out of Raft until `node rm`."""
+    """Return the changes for a node that has left the swarm.
+
+    Until `node rm`, it stays in the list as a worker that is DOWN and no member of Raft.
+    """
     node = view.node(node_id)
     if node is None:
         return ()

@@ -17,7 +17,7 @@ from swarmd.store.view import View
 def payload_for(
     view: View, crypto: Crypto, node_id: NodeID, request: PayloadRequest
 ) -> PayloadData:
-    """The data of the secret or config that a node requests for one of its tasks.
+    """Return the data of the secret or config that a node requests for one of its tasks.
 
     Raises NotPermittedError if the node has no such task that needs it, NotFoundError if it was
     removed, WireError if its key was destroyed.
@@ -31,7 +31,8 @@ def payload_for(
         )
     if request.id not in _referenced_ids(view, task, request.kind):
         raise NotPermittedError(f"task {task.id} does not use {request.kind} {request.id}")
-    payload = (view.secret if request.kind == "secret" else view.config)(request.id)
+    find_payload = view.secret if request.kind == "secret" else view.config
+    payload = find_payload(request.id)
     if payload is None:
         raise NotFoundError(request.kind, request.id)
     templating = payload.spec.templating
@@ -42,7 +43,7 @@ def payload_for(
 
 
 def _referenced_ids(view: View, task: Task, kind: str) -> set[str]:
-    """Ids of the secrets, or of the configs, in a task's spec."""
+    """Return the ids of the secrets, or of the configs, in a task's spec."""
     stored = view.stored_spec(task.service_id, task.spec_version)
     container = stored.spec.task_template.container_spec if stored else None
     return {reference.id for reference in payload_references(container) if reference.kind == kind}

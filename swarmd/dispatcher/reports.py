@@ -16,10 +16,10 @@ _MAX_NUMBER = 10**8
 
 
 class NodeReport(msgspec.Struct, frozen=True, kw_only=True):
-    """A node's claims.  They are short and printable, but need not be true."""
+    """What a node reports about itself.  The texts are short and printable, but may be untrue."""
 
     faults: tuple[Fault, ...] = ()
-    #: cluster time
+    #: when the report arrived, in cluster time
     received_at: Timestamp = 0
     #: nanoseconds by which its wall clock is ahead of cluster time
     clock_offset: int = 0
@@ -41,7 +41,8 @@ class NodeReports:
         self.by_node[node_id] = NodeReport(
             faults=tuple(_sanitize(health.faults)) if health.faults else (),
             received_at=now,
-            # A heartbeat that was held up looks like a slow clock, so it takes two in a row.
+            # A delayed heartbeat looks like a slow clock, so take the smaller of the last two
+            # offsets.
             clock_offset=min(offset, self._last_offsets.get(node_id, 0), key=abs),
         )
         self._last_offsets[node_id] = offset
@@ -53,6 +54,7 @@ class NodeReports:
 
 
 def _sanitize(faults: Sequence[Fault]) -> Iterator[Fault]:
+    """Yield a limited number of faults of each kind, with bounded texts and numbers."""
     faults = faults[: MAX_FAULTS_PER_KIND * len(FaultKind)]
     for kind in FaultKind:
         for fault in [fault for fault in faults if fault.kind == kind][:MAX_FAULTS_PER_KIND]:

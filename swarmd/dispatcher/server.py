@@ -113,13 +113,15 @@ class Dispatcher:
         self.reports = NodeReports()
         #: called when a node is no longer silent
         self.on_heard: Callable[[], None] = lambda: None
-        #: the streams of the data plane, which tasks anywhere may change, and all others
+        #: the streams of the data plane, which a change of any task may concern
         self._plane_streams = Wakeups()
+        #: all other streams
         self._streams = Wakeups()
         self.logs = LogBroker(self._streams.wake_all)
         self._planes = PlaneLog()
-        #: as last announced to all sessions
+        #: the managers, as last announced to all sessions
         self._managers: tuple[ManagerAddress, ...] = ()
+        #: the plan of the floating address, as last announced to all sessions
         self._floating: FloatingPlan | None = None
         self._managers_in = Memo(managers_of)
         self._digests = DigestLoop(self._planes, store, ports.clock)
@@ -159,10 +161,12 @@ class Dispatcher:
 
     def _take_over(self, view: View) -> None:
         """Start the term: give live nodes a grace period, and check those that may have died."""
-        alive = [n.id for n in view.nodes().values() if n.status.state is not NodeState.DOWN]
+        alive = [
+            node.id for node in view.nodes().values() if node.status.state is not NodeState.DOWN
+        ]
         self._sessions.takeover(alive, self._clock.monotonic())
         self._sessions.expected = held_lost(view.cluster, self._store.now())
-        # The former leader failed before this term began, so gossip's news of that may have passed.
+        # The former leader failed before this term began, so gossip may already have reported that.
         for manager in managers_of(view):
             self.forewarn(manager.node_id)
         for node_id in self._witness.dead():
@@ -195,7 +199,7 @@ class Dispatcher:
         was_in_doubt = False
         while True:
             await self._checks.found.wait(TICK_S)
-            # Handle the heartbeats that wait in the sockets before any counts as missing.
+            # Let the heartbeats that wait in the sockets be handled before any counts as missing.
             await asyncio.sleep(0)
             await asyncio.sleep(0)
             expired = self._sessions.expire(self._clock.monotonic())
@@ -231,6 +235,7 @@ class Dispatcher:
         await self._write_with_retry(lambda view, _: record_silent_host(view, node))
 
     def _period_s(self, view: View) -> float:
+        """Return the heartbeat period for deadlines.  The slowdown never decreases within a term."""
         self._slowdown = max(self._slowdown, slowdown(view))
         return heartbeat_period_s(view) * self._slowdown
 
@@ -254,16 +259,17 @@ class Dispatcher:
         await self._store.write(write)
 
     def has_session(self, node_id: NodeID) -> bool:
-        """Whether the node's agent has found this leader."""
+        """Return whether the node's agent has found this leader."""
         return self._sessions.has(node_id)
 
     def is_silent(self, node_id: NodeID) -> bool:
-        """Whether the stored statuses of the node's tasks may be out of date."""
+        """Return whether the stored statuses of the node's tasks may be out of date."""
         return self._sessions.is_silent(node_id)
 
     # ---- waking streams
 
     def _on_change(self, touched: Sequence[Touched] | None) -> None:
+        """Wake the streams that a commit may concern.  None means that anything may have changed."""
         if touched is None:
             self._managers = ()
             self._floating = None
@@ -272,7 +278,8 @@ class Dispatcher:
             return
         before = self._planes.end
         if self._planes.changed(self._store.glance(), touched):
-            # A backend cannot wait: the task that it replaces is told to stop at once.
+            # A new backend must be sent at once, because the task that it replaces is told to stop
+            # at once.
             self._plane_streams.wake_all(can_wait=self._planes.is_only_nodes_since(before))
         kinds = {change.kind for change in touched}
         if kinds & {Kind.NODE, Kind.CLUSTER}:
@@ -315,7 +322,7 @@ class Dispatcher:
         old = self._sessions.register(node_id, session_id, self._clock.monotonic())
         self.reports.record(node_id, request.health, self._store.now())
         if old:
-            # Its streams find that they are not current any more, and end.
+            # Wake the old session's streams, so that they notice that they are replaced, and end.
             self._streams.wake(node_id)
             self._plane_streams.wake(node_id)
         await self._write(lambda view, now: registered(view, node_id, request, peer.host, now))
@@ -323,7 +330,8 @@ class Dispatcher:
         self._checks.hear(self._store.view().node(node_id), Report.CAME)
         self.on_heard()
         log.info("a node opened a session", extra={"node": node_id, "session": session_id})
-        if other_host := self._clones.came(node_id, peer.host, self._clock.monotonic()):
+        other_host = self._clones.came(node_id, peer.host, self._clock.monotonic())
+        if other_host:
             log.warning(
                 "two hosts use the same node identity: on the clone, stop swarmd, move its "
                 "state directory away, start swarmd and join again",
@@ -338,12 +346,18 @@ class Dispatcher:
                 yield pack(message)
 
     def _session_message(self, peer: Peer, session_id: str) -> SessionMessage | None:
-        """Build a session's message.  Inside `session`, each waiting stream would retain a view."""
+        """Build a session's message.
+
+        This is not inlined in `session`, where each waiting stream would retain a view.
+        """
         view = self._store.view()
         return session_message(view, peer, session_id, self._term, self._managers_in(view))
 
     async def heartbeat(self, peer: Peer, payload: bytes) -> bytes:
-        """Extend a session: Heartbeat → `STAYS_UP` or empty.  After NotPermittedError, register again."""
+        """Extend a session: Heartbeat → `STAYS_UP` or empty.
+
+        Raises NotPermittedError if the session is not current.  The agent must then register again.
+        """
         beat = unpack(payload, Heartbeat)
         node_id = NodeID(peer.node_id)
         was_silent = self.is_silent(node_id)

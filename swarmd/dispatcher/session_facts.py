@@ -1,4 +1,4 @@
-"""What the dispatcher reads from the records for its sessions, and tells each node."""
+"""Reads from the store what the dispatcher needs for its sessions, and what it tells each node."""
 
 from collections.abc import Iterable
 
@@ -26,7 +26,7 @@ from swarmd.store.saves import NO_DATA, find_data, list_snapshots
 from swarmd.store.view import View
 from swarmd.store.volume_records import can_stamp
 
-#: The heartbeat interval grows by one period for each this many nodes.
+#: The heartbeat interval grows by one period for every this many nodes.
 NODES_PER_PERIOD = 5_000
 #: The longest heartbeat interval, in periods.  A node may get a lease that long after its last
 #: heartbeat, and the shortest lease lasts four periods.
@@ -36,7 +36,7 @@ MOST_PERIODS = 3
 def session_message(
     view: View, peer: Peer, session_id: str, term: int, managers: tuple[ManagerAddress, ...]
 ) -> SessionMessage | None:
-    """Build the message of a node's session; None if the node is not in the swarm."""
+    """Build the message of a node's session, or return None if the node is not in the swarm."""
     node = view.node(peer.node_id)
     cluster = view.cluster
     if node is None or cluster is None:
@@ -76,7 +76,10 @@ def session_message(
 
 
 def _list_copies(view: View, node: Node) -> tuple[ExpectedCopy, ...]:
-    """What the node should have.  If two records name one of its volumes, the current one counts."""
+    """Return the copies of volumes that the node should have.
+
+    If two records name the same volume, the one whose current copy is on this node counts.
+    """
     records = sorted(view.volumes_on(node.id), key=lambda record: record.node_id == node.id)
     return tuple(
         msgspec.structs.replace(record.expect(node.id), revision=record.revision)
@@ -85,6 +88,7 @@ def _list_copies(view: View, node: Node) -> tuple[ExpectedCopy, ...]:
 
 
 def _without_progress(mirror: Mirror) -> Mirror:
+    """Clear the fields in which a mirror reports its progress and problems."""
     copy = mirror.copy and msgspec.structs.replace(mirror.copy, at=0, image_problem="")
     return msgspec.structs.replace(
         mirror, copy=copy, problem="", image_problem="", needs_move=False, is_refused=False
@@ -92,7 +96,7 @@ def _without_progress(mirror: Mirror) -> Mirror:
 
 
 def told_of(view: View, one: Touched) -> Iterable[NodeID]:
-    """The nodes whose session or assignments a change can concern."""
+    """Return the nodes whose session or assignments a change can concern."""
     if one.kind is Kind.OPERATION and (operation := view.operations().get(one.id)):
         return operation.node_id, operation.source
     if one.kind is Kind.VOLUME:
@@ -102,9 +106,8 @@ def told_of(view: View, one: Touched) -> Iterable[NodeID]:
     has_saves = one.kind is Kind.STACK and (
         one.is_deleted or find_data(view, stack_in(one.id)) is not NO_DATA
     )
-    if (
-        has_saves or one.kind is Kind.MIRROR
-    ):  # the record does not name the nodes that it had before
+    if has_saves or one.kind is Kind.MIRROR:
+        # The record does not name the nodes that it had before, so wake all that have a pool.
         return [node.id for node in view.nodes().values() if node.pool]
     service = view.service(one.id) if one.kind is Kind.SERVICE else None
     if service and is_sticky(view.spec(service).labels):  # a label sets its lease
@@ -113,10 +116,12 @@ def told_of(view: View, one: Touched) -> Iterable[NodeID]:
 
 
 def announced_role(node: Node, peer: Peer, cluster: Cluster) -> Role:
-    """The role to tell a node: its recorded one, unless it missed a demotion and a promotion.
+    """Return the role to announce to a node, which is normally the recorded one.
 
-    Its manager's certificate then counts as a worker's.  Told that it is a worker, it renews that.
-    A node that missed both promotions shows a worker's certificate, and gets its recorded role.
+    The exception is a node that missed a demotion and the promotion after it.  Its manager's
+    certificate counts as a worker's, so it is told that it is a worker, which makes it renew the
+    certificate.  A node that missed both promotions presents a worker's certificate, and gets its
+    recorded role.
     """
     is_newest = node.certificate_serial in ("", peer.serial)
     says_manager = peer.role == Role.MANAGER
@@ -126,7 +131,7 @@ def announced_role(node: Node, peer: Peer, cluster: Cluster) -> Role:
 
 
 def held_lost(cluster: Cluster | None, now: Timestamp) -> frozenset[NodeID]:
-    """The managers demoted by a recovery or restore within the last `BEGINNING`."""
+    """Return the managers demoted by a recovery or restore within the last `BEGINNING`."""
     if cluster is None or not cluster.begun_at or now > cluster.restored_at + BEGINNING:
         return frozenset()
     return frozenset(
@@ -135,20 +140,20 @@ def held_lost(cluster: Cluster | None, now: Timestamp) -> frozenset[NodeID]:
 
 
 def floating_plan(view: View) -> FloatingPlan | None:
-    """The floating address and its candidates; None if the swarm has none."""
+    """Return the floating address and its candidates, or None if the swarm has none."""
     return plan_floating(view.cluster.spec.labels, view.nodes().values()) if view.cluster else None
 
 
-#: All sessions ask about the same view.
+#: The plan is cached, because all sessions ask about the same view.
 _floating_plan_in = Memo(floating_plan)
 
 
 def heartbeat_period_s(view: View) -> float:
-    """The configured heartbeat period, but at least the interval at which deadlines are checked."""
+    """Return the configured heartbeat period, but at least the interval between deadline checks."""
     period_s = view.cluster.spec.dispatcher.heartbeat_period / 1e9 if view.cluster else 5.0
     return max(period_s, TICK_S)
 
 
 def slowdown(view: View) -> int:
-    """The heartbeat interval of a node without leases, in periods.  Gossip is not slowed."""
+    """Return the heartbeat interval of a node without leases, in periods.  Gossip is not slowed."""
     return min(1 + len(view.nodes()) // NODES_PER_PERIOD, MOST_PERIODS)

@@ -1,14 +1,14 @@
-"""Sessions: which nodes are alive, as far as the leader can tell.
+"""Tracks the sessions, and so which nodes are alive as far as the leader can tell.
 
 A node that sends no heartbeat for three periods is DOWN.  Gossip speeds this up: a node that it
 reports dead is DOWN if neither its session nor its host answers for `CONFIRM_S` (see `down_checks`).
 
-What must not look like a death:
-- a leader that stalled: `expire` runs after pending input was read, and a call that comes late
-  moves every deadline by its lateness;
-- a network that broke at the leader's end: if more than a third of the nodes (two at least) would
-  expire within one window, none does for a long grace period;
-- a stop that announced itself: DISCONNECTED, with a grace of its own.
+Three situations must not be mistaken for a node's death:
+- The leader stalls.  `expire` runs after pending input was read, and a call that comes late
+  moves every deadline by its lateness.
+- The network breaks at the leader's end.  If more than a third of the nodes (two at least) would
+  expire within one window, none does for a long grace period.
+- A node announces its stop.  It then has `DISCONNECTED_S` to return.
 
 Source: swarmkit manager/dispatcher/nodes.go (grace = 3 periods; 6 after a change of leader).
 """
@@ -31,9 +31,11 @@ DISCONNECTED_S: Seconds = 30.0
 WINDOW_S: Seconds = 5.0
 #: If more than this share of the nodes fails together, the leader doubts it for a time.
 DOUBTED_SHARE = 1 / 3
+#: How long the leader waits in that case before it marks the nodes down.
 DOUBT_S: Seconds = 30.0
-#: Interval of calls to `expire`; a late call extends every deadline by its delay.
+#: The interval between calls to `expire`.
 TICK_S: Seconds = 0.25
+#: A call that is later than this extends every deadline by its delay.
 LATE_S: Seconds = 0.5
 
 
@@ -74,7 +76,7 @@ class Sessions:
         #: the heartbeat period; a change takes effect at each agent's next heartbeat
         self.period_s = period_s
         self._sessions: dict[NodeID, Session] = {}
-        #: no deadline is earlier, so `expire` need not look before
+        #: a lower bound of all deadlines; `expire` need not scan the sessions before this time
         self._earliest_deadline: Seconds = math.inf
         self._last_tick: Seconds | None = None
         #: recent deaths: (when, node)
@@ -82,7 +84,8 @@ class Sessions:
         self._doubt_until: Seconds = float("-inf")
         #: nodes that are expected to be silent, because an operator declared them lost
         self.expected: frozenset[NodeID] = frozenset()
-        #: when gossip reported the nodes whose check had to wait for others, until it ends
+        #: the nodes whose check is queued behind others, each with the time of gossip's report; a
+        #: node is removed when its check ends
         self.unchecked: dict[NodeID, Seconds] = {}
 
     # ---- input
@@ -104,7 +107,10 @@ class Sessions:
         return old.id if old else ""
 
     def beat(self, node_id: NodeID, session_id: str, now: Seconds) -> bool:
-        """Record a heartbeat.  False if the session is not current: the node must register again."""
+        """Record a heartbeat, and return whether the session is current.
+
+        If it is not, the node must register again.
+        """
         session = self._sessions.get(node_id)
         if session is None or session.id != session_id:
             return False
@@ -115,12 +121,12 @@ class Sessions:
         return True
 
     def is_current(self, node_id: NodeID, session_id: str) -> bool:
-        """Whether this is the node's session."""
+        """Return whether this is the node's session."""
         session = self._sessions.get(node_id)
         return session is not None and session.id == session_id
 
     def has(self, node_id: NodeID) -> bool:
-        """Whether the node has registered with this leader and is not down."""
+        """Return whether the node has registered with this leader and is not down."""
         session = self._sessions.get(node_id)
         return session is not None and session.id != ""
 
@@ -130,14 +136,14 @@ class Sessions:
             self._sessions[node_id].is_recorded = True
 
     def is_silent(self, node_id: NodeID) -> bool:
-        """Whether the node has not reported to this leader, seems dead, or said that it stops."""
+        """Return whether the node has not reported to this leader, seems dead, or is stopping."""
         session = self._sessions.get(node_id)
         if session is None or not session.is_recorded or session.cause is not Cause.SILENT:
             return True
         return self._last_tick is not None and session.deadline <= self._last_tick
 
     def is_awaited(self, node_id: NodeID, since: Seconds) -> bool:
-        """Whether the node is not down yet, and has not been heard from since then."""
+        """Return whether the node is not down yet, and has not been heard from since then."""
         session = self._sessions.get(node_id)
         return session is not None and session.last_beat <= since
 
@@ -168,17 +174,21 @@ class Sessions:
     def expire(self, now: Seconds) -> Sequence[Expired]:
         """Forget and return the nodes whose deadline has passed, earliest first.
 
-        To be called every TICK_S, after pending input was handled.  A node returned once is not
-        returned again unless it registers again.
+        Call this every TICK_S, after handling pending input.  A node returned once is not returned
+        again unless it registers again.
         """
         self._extend_deadlines_after_stall(now)
         if now < self._earliest_deadline:
             return ()
         self._earliest_deadline = min(
-            (s.deadline for s in self._sessions.values()), default=math.inf
+            (session.deadline for session in self._sessions.values()), default=math.inf
         )
         due = sorted(
-            ((s.deadline, node_id) for node_id, s in self._sessions.items() if s.deadline <= now),
+            (
+                (session.deadline, node_id)
+                for node_id, session in self._sessions.items()
+                if session.deadline <= now
+            ),
         )
         if not due or self._should_defer_expiry(due, now):
             return ()
@@ -201,10 +211,12 @@ class Sessions:
                 session.deadline += lateness
 
     def _should_defer_expiry(self, due: Sequence[tuple[Seconds, NodeID]], now: Seconds) -> bool:
-        """Whether to wait, because so many nodes fail at once that the leader may be at fault."""
+        """Return whether so many nodes fail at once that the leader itself may be at fault."""
         self._deaths = [death for death in self._deaths if death[0] > now - WINDOW_S]
         failing = {node_id for _, node_id in due}
-        failing.update(i for i, since in self.unchecked.items() if self.is_awaited(i, since))
+        failing.update(
+            node_id for node_id, since in self.unchecked.items() if self.is_awaited(node_id, since)
+        )
         failures = len(failing - self.expected) + len(self._deaths)
         total = len(self._sessions) + len(self._deaths)
         if failures < 2 or failures <= total * DOUBTED_SHARE:
@@ -219,8 +231,14 @@ class Sessions:
         return self._last_tick is not None and self._last_tick < self._doubt_until
 
     def check(self) -> None:
-        """Invariants: `expire` misses no deadline; only a dead node's is before its last heartbeat."""
-        assert all(s.deadline >= self._earliest_deadline for s in self._sessions.values())
+        """Assert the invariants.
+
+        `expire` misses no deadline, and only a dead node has a deadline before its last heartbeat.
+        """
         assert all(
-            s.deadline >= s.last_beat or s.cause is Cause.DEAD for s in self._sessions.values()
+            session.deadline >= self._earliest_deadline for session in self._sessions.values()
+        )
+        assert all(
+            session.deadline >= session.last_beat or session.cause is Cause.DEAD
+            for session in self._sessions.values()
         )

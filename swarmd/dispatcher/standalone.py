@@ -1,10 +1,12 @@
 """Allocates and frees the addresses of standalone containers in cluster networks.
 
-Pure.  A node requests an address before its engine creates an endpoint, and reports all its
-containers whenever one is added or removed.  The records follow the reports, so an address is freed
-no matter who removed the container.  A reported address is accepted unless something else holds it.
+This module does no I/O.  A node requests an address before its engine creates an endpoint, and
+reports all its containers whenever one is added or removed.  The records follow the reports, so an
+address is freed no matter who removed the container.  A reported address is accepted unless
+something else holds it.
 
-Source: swarmkit manager/resourceapi/allocator.go, which makes a task without a service of each.
+Source: swarmkit manager/resourceapi/allocator.go, which represents each such container as a task
+without a service.
 """
 
 import ipaddress
@@ -74,9 +76,9 @@ def attached(
         raise NotPermittedError(f"{container.id} is not a standalone container of node {node_id}")
     if container.in_network(network.id) is not None:
         return ()
-    address = _validate_address(draft.after, network, request.address) or next(
-        free_addresses(network, draft.after.holders(network.id)), None
-    )
+    address: str | None = _validate_address(draft.after, network, request.address)
+    if not address:
+        address = next(free_addresses(network, draft.after.holders(network.id)), None)
     if address is None:
         raise PreconditionError(no_address(view, network))
     attachment = Attachment(network_id=network.id, addresses=(address,))
@@ -93,24 +95,26 @@ def attached(
 
 
 def holder_here(view: View, node_id: NodeID, request: AttachRequest) -> TaskID:
-    """The node's own container that has the address which a new one asks for; empty if none has.
+    """Return the id of the node's own container that holds the requested address, or "".
 
-    Compose creates a container's successor before it removes that.  The engine allows it, and
-    refuses to start the second while the first runs.
+    Compose creates a container's successor before it removes the container.  The engine allows
+    that, and refuses to start the second while the first runs.
     """
     node = view.node(node_id)
     network = find_network(view, request.network)
     is_supported = node is not None and node.feature_level >= SHARED_ADDRESSES_LEVEL
     if request.container_id or not (request.address and is_supported):
         return TaskID("")
-    holder = view.container(
-        view.holders(network.id).get(str(_parse_address(network, request.address)), "")
-    )
+    address = str(_parse_address(network, request.address))
+    holder = view.container(view.holders(network.id).get(address, ""))
     return holder.id if holder and holder.node_id == node_id and holder.container_id else TaskID("")
 
 
 def _is_id_available(view: View, record_id: str) -> bool:
-    """Whether a node may choose this id: tasks, services and nodes share the data plane's ids."""
+    """Return whether a node may choose this id for a container.
+
+    In the data plane, containers share one space of ids with tasks, services and nodes.
+    """
     is_taken = view.task(record_id) or view.service(record_id) or view.node(record_id)
     return bool(_ID.fullmatch(record_id)) and not is_taken
 
@@ -142,7 +146,10 @@ def check_attachable(network: Network, request: AttachRequest) -> None:
 
 
 def _check_encryption(view: View, node_id: NodeID, network: Network) -> None:
-    """Raises PreconditionError where frames would leave in clear text, as an older swarmd sends them."""
+    """Raise PreconditionError if the node would send an encrypted network's frames in clear text.
+
+    An older swarmd does that.
+    """
     node = view.node(node_id)
     if node is None or not network.spec.is_encrypted:
         return
@@ -168,21 +175,17 @@ def _check_segments(view: View, node_id: NodeID, network: Network) -> None:
 
 
 def record_of(view: View, node_id: NodeID, request: AttachRequest) -> StandaloneContainer | None:
-    """The record of the container that a request is about."""
+    """Return the record of the container that a request is about."""
     if not request.container_id:
         return view.container(request.id)
-    return next(
-        (
-            c
-            for c in _containers_on(view, node_id).values()
-            if c.container_id == request.container_id
-        ),
-        view.container(request.id),
-    )
+    for container in _containers_on(view, node_id).values():
+        if container.container_id == request.container_id:
+            return container
+    return view.container(request.id)
 
 
 def _validate_address(view: View, network: Network, address: str) -> str:
-    """The address that a user requested, if any.  Raises if it is invalid or unavailable."""
+    """Return the address that a user requested, or "".  Raise if it is invalid or unavailable."""
     if not address:
         return ""
     requested = _parse_address(network, address)
@@ -192,8 +195,10 @@ def _validate_address(view: View, network: Network, address: str) -> str:
         raise InvalidArgumentError(
             f"address {address} is not in network {network.spec.name}: choose one of {subnet_list}"
         )
-    ends = {end for s in subnets for end in (s.network_address, s.broadcast_address)}
-    reserved = {a for c in network.subnets for a in (c.gateway, *c.auxiliary.values())}
+    ends = {end for subnet in subnets for end in (subnet.network_address, subnet.broadcast_address)}
+    reserved = {
+        ip for config in network.subnets for ip in (config.gateway, *config.auxiliary.values())
+    }
     if (
         str(requested) in view.holders(network.id)
         or str(requested) in reserved
@@ -207,6 +212,7 @@ def _validate_address(view: View, network: Network, address: str) -> str:
 
 
 def _parse_address(network: Network, address: str) -> ipaddress.IPv4Address:
+    """Parse an address.  An IPv6 address is converted to the IPv4 address that it stands for."""
     try:
         requested = ipaddress.ip_address(address)
     except ValueError:
@@ -238,10 +244,15 @@ class _Reconciler:
         self._node_id = node_id
         self._report = report
         self._known = _containers_on(view, node_id)
-        self._ids = {c.container_id: c.id for c in self._known.values() if c.container_id}
+        self._ids = {
+            container.container_id: container.id
+            for container in self._known.values()
+            if container.container_id
+        }
         self._reserved = {(entry.id, entry.network_id) for entry in report.reserved}
 
     def changes(self) -> Iterator[Change]:
+        """Yield the changes that make the records match the report, keeping reserved addresses."""
         after = {container.id: container for container in self._build_records()}
         for container in self._known.values():
             wanted = after.get(container.id, msgspec.structs.replace(container, attachments=()))
@@ -263,6 +274,7 @@ class _Reconciler:
                 yield Delete(kind=Kind.CONTAINER, id=record_id)
 
     def misplaced(self) -> Iterator[tuple[str, NetworkID]]:
+        """Yield the container and the network of each reported address that may not be used."""
         for record_id, reported in self._iter_reported():
             for attachment in reported.attachments:
                 network = self._view.network(attachment.network_id)
@@ -292,8 +304,8 @@ class _Reconciler:
     def _build_records(self) -> Iterator[StandaloneContainer]:
         """Yield the record of each reported container, with the addresses that it may keep.
 
-        A contested address goes to a running claimant, else to its holder, else to the first.
-        A container has one address in each network.
+        If several containers claim an address, a running one gets it, else its present holder, else
+        the first in the report.  A container has one address in each network.
         """
         granted: set[Attachment] = set()
         claims = sorted(
@@ -310,7 +322,10 @@ class _Reconciler:
             )
 
     def _may_use_address(self, record_id: TaskID, attachment: Attachment) -> bool:
-        """Whether the network is attachable, and the address is free or this node's to reassign."""
+        """Return whether the container may use the address of the attachment.
+
+        The network must be attachable, and the address must be free or this node's to reassign.
+        """
         network = self._view.network(attachment.network_id)
         if (
             network is None
@@ -323,35 +338,44 @@ class _Reconciler:
         return holder in ("", record_id) or is_ours
 
     def _holder(self, attachment: Attachment) -> TaskID:
+        """Return the id of whatever holds the attachment's address, or "" if it is free."""
         holders = self._view.holders(attachment.network_id)
-        return TaskID(next((holders[a] for a in attachment.addresses if a in holders), ""))
+        return TaskID(
+            next((holders[address] for address in attachment.addresses if address in holders), "")
+        )
 
 
 def followed(view: View, node_id: NodeID, told: StandaloneContainers) -> Iterator[Change]:
-    """The changes that make the records of a node's containers match its report."""
+    """Yield the changes that make the records of a node's containers match its report."""
     if level_of(view.cluster) >= STANDALONE_CONTAINERS_LEVEL:
         yield from _Reconciler(view, node_id, told).changes()
 
 
 def misplaced(view: View, node_id: NodeID, told: StandaloneContainers) -> Misplaced:
-    """The reported containers that use an address allocated to something else."""
+    """Return the reported containers that use an address allocated to something else."""
     return Misplaced(places=tuple(_Reconciler(view, node_id, told).misplaced()))
 
 
 def forgotten(view: View, now: Timestamp) -> Iterator[Change]:
-    """Deletions of containers whose node was removed, has left or has been down for a day."""
+    """Yield deletions of the containers whose node was removed, has left or was down for a day."""
     for container in view.containers().values():
         node_id = container.node_id
-        if is_away(view, node_id) and given_up(view.node(node_id), now)[0] <= now:
-            yield Delete(kind=Kind.CONTAINER, id=container.id)
+        if is_away(view, node_id):
+            given_up_at, _ = given_up(view.node(node_id), now)
+            if given_up_at <= now:
+                yield Delete(kind=Kind.CONTAINER, id=container.id)
 
 
 def _containers_on(view: View, node_id: NodeID) -> Mapping[TaskID, StandaloneContainer]:
-    return {c.id: c for c in view.containers().values() if c.node_id == node_id}
+    return {
+        container.id: container
+        for container in view.containers().values()
+        if container.node_id == node_id
+    }
 
 
 def _is_valid_attachment(network: Network, attachment: Attachment) -> bool:
-    """Whether the attachment has exactly one address, in canonical form and inside the network."""
+    """Return whether the attachment has exactly one address, canonical and inside the network."""
     try:
         (address,) = map(ipaddress.IPv4Address, attachment.addresses)
     except ValueError:

@@ -1,10 +1,12 @@
 """Filters an agent's reports of statuses and images down to the new ones.
 
-Ignored are deleted tasks, states that go backwards (a stale report), duplicates, and an end
-other than the stored one (an agent that lost its records guesses).  A report about another
-node's task is refused.  Texts are truncated, since every manager stores them while the task is in
-the history.  Numbers that Docker's clients cannot decode are dropped, or they would refuse the whole
-list of tasks.
+These reports are ignored: those about deleted tasks, states that go backwards (a stale report),
+duplicates, and a final state other than the stored one (an agent that lost its records has to
+guess).  A report about another node's task is refused.
+
+Texts are truncated, since every manager stores them while the task is in the history.  Numbers that
+Docker's clients cannot decode are dropped, because the clients would refuse the whole list of
+tasks.
 """
 
 import re
@@ -42,15 +44,17 @@ from swarmd.store.volume_records import store_record
 
 #: Maximum length of an error or message; the engine's longest ones fit.
 MOST_TEXT_CHARS = 4096
-#: Nodes whose local image a version remembers: each one writes the spec again.
+#: The most nodes whose local image id a version records.  Each of them rewrites the spec.
 MOST_LOCAL_IMAGES = 32
 #: The length of a container id.
 _MAX_ID_CHARS = 64
-#: How many volumes a status may name, and how long a name may be.
+#: How many volumes a status may name.
 _MAX_VOLUMES = 64
+#: How long the name of a volume may be.
 _MAX_VOLUME_CHARS = 255
-#: Likewise for the engine's warnings.
+#: How many of the engine's warnings a status keeps.
 _MAX_WARNINGS = 16
+#: How long each warning may be.
 _MAX_WARNING_CHARS = 300
 _STARTED = (TaskState.STARTING, TaskState.RUNNING, TaskState.COMPLETE)
 _PORTS = range(1 << 16)
@@ -90,7 +94,7 @@ def _confirm_stamps(view: View, task: Task) -> Iterator[Change]:
 
 
 def _must_answer(view: View, task: Task) -> bool:
-    """Whether the task's version is untried, and replaces one whose port answered."""
+    """Return whether the task's version is untried, and replaces one whose port answered."""
     service = view.service(task.service_id)
     good = last_good(view, service) if service else None
     if good is None or not good.has_answered:
@@ -99,13 +103,16 @@ def _must_answer(view: View, task: Task) -> bool:
 
 
 def first_images(view: View, node_id: NodeID, images: Iterable[FoundImage]) -> Iterator[Change]:
-    """Pin the images that a node reports: the first digest for all nodes, else its own image's id."""
+    """Yield the changes that pin the images which a node reports.
+
+    The first digest reported applies to all nodes.  An image without a digest is pinned by its id,
+    for this node only.
+    """
     if not images or level_of(view.cluster) < DIGESTS_LEVEL:
         return
     assigned = {(task.service_id, task.spec_version) for task in view.tasks_on(node_id).values()}
-    for image in {
-        (reported.service_id, reported.version): reported for reported in images
-    }.values():
+    images_by_version = {(image.service_id, image.version): image for image in images}
+    for image in images_by_version.values():
         stored = view.stored_spec(image.service_id, image.version)
         is_assigned = (image.service_id, image.version) in assigned
         if stored is None or stored.digest or not is_assigned:
@@ -160,6 +167,7 @@ def _sanitize_status(status: TaskStatus, level: int) -> TaskStatus:
     container = status.container
     if container is not None:
         output = container.health_output[:MOST_TEXT_CHARS] if level >= HISTORY_LEVEL else ""
+        remote_volumes = container.remote_volumes if level >= SLOT_VOLUMES_LEVEL else None
         container = msgspec.structs.replace(
             container,
             container_id=container.container_id[:_MAX_ID_CHARS],
@@ -167,10 +175,10 @@ def _sanitize_status(status: TaskStatus, level: int) -> TaskStatus:
             exit_code=int64_or_zero(container.exit_code),
             health_output=output,
             has_volumes=container.has_volumes if level >= SCALING_LEVEL else None,
-            remote_volumes=_limit_volumes(container.remote_volumes)
-            if level >= SLOT_VOLUMES_LEVEL
-            else None,
+            remote_volumes=_limit_volumes(remote_volumes),
         )
+    has_failed = status.state is TaskState.FAILED
+    is_running = status.state is TaskState.RUNNING
     warnings = status.warnings[:_MAX_WARNINGS] if level >= ENGINE_WARNINGS_LEVEL else ()
     return msgspec.structs.replace(
         status,
@@ -179,13 +187,7 @@ def _sanitize_status(status: TaskStatus, level: int) -> TaskStatus:
         message=status.message[:MOST_TEXT_CHARS],
         container=container,
         ran_for=max(0, int64_or_zero(status.ran_for)) if level >= RUN_TIMES_LEVEL else 0,
-        is_interrupted=status.is_interrupted
-        and status.state is TaskState.FAILED
-        and level >= INTERRUPTIONS_LEVEL,
-        is_unready=status.is_unready
-        and status.state is TaskState.RUNNING
-        and level >= PROBES_LEVEL,
-        port_state=status.port_state
-        if status.state is TaskState.RUNNING and level >= ROLLOUT_LEVEL
-        else None,
+        is_interrupted=status.is_interrupted and has_failed and level >= INTERRUPTIONS_LEVEL,
+        is_unready=status.is_unready and is_running and level >= PROBES_LEVEL,
+        port_state=status.port_state if is_running and level >= ROLLOUT_LEVEL else None,
     )

@@ -1,7 +1,8 @@
-"""The swarm's registry logins: which one applies to an image, and the header for the engine.
+"""Chooses the swarm's registry login for an image, and builds the header for the engine.
 
-An engine gets one header for a pull.  If the service has a login of its own too, that travels
-inside the swarm's, in a field that engines ignore.  So an older node uses the swarm's alone.
+An engine gets one header for a pull.  If the service also has a login of its own, that login
+travels inside the swarm's, in a field that engines ignore.  An older node therefore uses only the
+swarm's login.
 """
 
 import base64
@@ -26,7 +27,7 @@ _FALLBACK = "swarmdfallback"
 
 
 def repository_of(image: str) -> str:
-    """The image with its registry, and without tag and digest: `docker.io/library/busybox`."""
+    """Return the image with its registry, and without tag and digest: `docker.io/library/busybox`."""
     registry = registry_of(image)
     short = familiar_image(image)
     name = re.sub(r"(:[^/:@]*)?(@.*)?$", "", short, count=1)
@@ -36,7 +37,7 @@ def repository_of(image: str) -> str:
 
 
 def parse_scope(text: str) -> str:
-    """`REGISTRY[/PATH]` in normal form.  Raises BadRequestError."""
+    """Return `REGISTRY[/PATH]` in its normal form.  Raises BadRequestError if it is invalid."""
     bare = re.sub("^https?://", "", text).rstrip("/")
     host, slash, path = re.sub("/v[12]$", "", bare).partition("/")
     host = host.lower()
@@ -51,30 +52,30 @@ def parse_scope(text: str) -> str:
 
 
 def server_of(scope: str) -> str:
-    """The registry, as engines and credential programs name it."""
+    """Return the registry, as engines and credential programs name it."""
     host = scope.partition("/")[0]
     return _HUB_SERVER if host == _HUB else host
 
 
 def is_in_scope(image: str, scope: str) -> bool:
-    """Whether a login for `scope` is meant for the image."""
+    """Return whether a login for `scope` is meant for the image."""
     return not image.startswith("sha256:") and f"{repository_of(image)}/".startswith(f"{scope}/")
 
 
 def login_of(view: View, image: str) -> Login | None:
-    """The login with the longest scope that covers the image."""
+    """Return the login with the longest scope that covers the image."""
     matching = (login for login in view.logins().values() if is_in_scope(image, login.scope))
     return max(matching, key=lambda login: len(login.scope), default=None)
 
 
 def sealed(crypto: Crypto, login: Login, account: Account) -> Login:
-    """The login with this account encrypted in it.  Its `key` must be new."""
+    """Return the login with this account encrypted in it.  Its `key` must be new."""
     data = crypto.seal(login.key, NONCE, msgspec.json.encode(account))
     return msgspec.structs.replace(login, username=account.username, sealed=data)
 
 
 def account_of(crypto: Crypto, login: Login) -> Account | None:
-    """Decrypt a login's account; None if its key was destroyed.
+    """Decrypt a login's account, or return None if its key was destroyed.
 
     A manager that replays its log can still hold such a record.
     """
@@ -84,7 +85,7 @@ def account_of(crypto: Crypto, login: Login) -> Account | None:
 
 
 def header(crypto: Crypto, login: Login | None, own: str = "") -> str:
-    """The value of X-Registry-Auth: the swarm's login, with the service's `own` as a fallback."""
+    """Build X-Registry-Auth from the swarm's login, with the service's `own` as a fallback."""
     account = account_of(crypto, login) if login else None
     if account is None:
         return own
@@ -93,7 +94,7 @@ def header(crypto: Crypto, login: Login | None, own: str = "") -> str:
 
 
 def fallback_in(auth: str) -> str:
-    """The service's own login in a `header`; empty if it has none."""
+    """Return the service's own login from a value built by `header`, or "" if it has none."""
     try:
         fields = msgspec.json.decode(base64.urlsafe_b64decode(auth), type=dict[str, str])
     except (*UNREADABLE, ValueError):

@@ -13,8 +13,8 @@ from swarmd.ports import Seconds
 TOGETHER = 200
 #: The pause per node for updates that can wait.  Sending a message takes about half of it.
 PAUSE_S: Seconds = 0.0002
-#: The limit per node: an unread stream retains a message and a view.
-#: An agent has up to three streams in a connection.
+#: The most streams of one node, since an unread stream retains a message and a view.  An agent has
+#: up to three streams in a connection.
 MOST_STREAMS = 64
 
 
@@ -22,14 +22,17 @@ class Wakeups:
     """The waiting streams of one kind, by node."""
 
     def __init__(self) -> None:
-        #: in order of arrival: a set would be woken in arbitrary order
+        #: each node's events in order of arrival; a set would be woken in arbitrary order
         self._events: dict[NodeID, dict[asyncio.Event, None]] = {}
         self._urgent = Bell()
         self._deferred = Bell()
 
     @contextmanager
     def event(self, node_id: NodeID) -> Iterator[asyncio.Event]:
-        """An event that is set whenever the node's streams are woken.  Raises UnavailableError."""
+        """Provide an event that is set whenever the node's streams are woken.
+
+        Raises UnavailableError if the node has too many streams.
+        """
         if len(self._events.get(node_id, ())) >= MOST_STREAMS:
             raise UnavailableError(f"node {node_id} has {MOST_STREAMS} open streams: end one first")
         event = asyncio.Event()
@@ -47,9 +50,13 @@ class Wakeups:
             event.set()
 
     def wake_all(self, *, can_wait: bool = False) -> None:
-        """Wake all streams.  If there are many, `run` does it; the calls until then count as one."""
+        """Wake all streams.
+
+        If there are many, `run` wakes them in batches, and all calls until it begins count as one.
+        """
         if len(self._events) > TOGETHER:
-            (self._deferred if can_wait else self._urgent).ring()
+            bell = self._deferred if can_wait else self._urgent
+            bell.ring()
         else:
             self.wake_all_at_once()
 

@@ -1,5 +1,14 @@
 """The leader's decisions: passes over a view, run by one loop.
 
+Invariant: a round's decisions depend only on its inputs, which are the view, the time, and what
+the leader has heard from the nodes.  They are committed together or not at all.
+
+A pass is a pure function that compares what a service should have with what it has.  It returns
+changes, and the time at which it wants to look again.  Delays and attempt counts are kept in the
+records, so a new leader continues where the old one stopped.  `draft` lets each pass see the
+changes of those before it, and `loop` commits the result as one write.  `work_queue` only saves
+work: running the passes on a service that is not due changes nothing.
+
 loop             waits, plans, commits (the only I/O)
 passes           the sequence of passes
 work_queue       which services are due, and when
@@ -33,7 +42,7 @@ migrations       finds the data that a new image may have migrated
 logins           the newest credentials for each registry
 revisions        updates services when their secrets and configs change
 allocate         assigns VNIs, subnets, addresses and ports
-addresses        finds free ones
+addresses        finds free addresses, subnets, VNIs and ports
 pools            chooses subnets that the hosts do not use
 ipv6_pools       chooses IPv6 subnets from the address pools
 published        detects conflicts between published ports

@@ -1,7 +1,7 @@
 """Finds free addresses, subnets, VNIs and published ports.
 
 They are allocated in sequence, so a freed one is reused last.  The records store the positions
-(`Network.last_address`, `last_subnet`, `last_vni`).  Pure arithmetic.
+(`Network.last_address`, `last_subnet`, `last_vni`).  This module only does arithmetic.
 """
 
 import hashlib
@@ -32,10 +32,10 @@ def free_addresses(network: Network, taken: Mapping[str, str]) -> Iterator[str]:
         address for config in used for address in (config.gateway, *config.auxiliary.values())
     }
     cursor = int(ipaddress.ip_address(network.last_address or 0))
-    for i, span in enumerate(spans):
+    for index, span in enumerate(spans):
         if cursor in span:
             cut = cursor + 1 - span.start
-            spans = [span[cut:], *spans[i + 1 :], *spans[:i], span[:cut]]
+            spans = [span[cut:], *spans[index + 1 :], *spans[:index], span[:cut]]
             break
     for number in itertools.chain(*spans):
         address = str(ipaddress.ip_address(number))
@@ -44,7 +44,7 @@ def free_addresses(network: Network, taken: Mapping[str, str]) -> Iterator[str]:
 
 
 def count_addresses(network: Network, config: IPAMConfig, taken: Iterable[str]) -> tuple[int, int]:
-    """How many addresses of an IPv4 subnet are in use or reserved, and how many are left to give."""
+    """Return how many addresses of an IPv4 subnet are used or reserved, and how many are free."""
     subnet = ipaddress.IPv4Network(config.subnet)
     named = filter(None, (*taken, config.gateway, *config.auxiliary.values()))
     in_use = {int(address) for address in map(ipaddress.ip_address, named) if address in subnet}
@@ -57,7 +57,10 @@ def count_addresses(network: Network, config: IPAMConfig, taken: Iterable[str]) 
 
 
 def _allocatable_range(config: IPAMConfig) -> tuple[int, int]:
-    """The first and last allocatable address: of the user's range, or from the second host on."""
+    """Return the first and the last allocatable address.
+
+    They are those of the user's range.  Without one, allocation begins at the second host address.
+    """
     subnet = ipaddress.ip_network(config.subnet)
     first = int(subnet.network_address) + 2
     last = int(subnet.broadcast_address) - 1
@@ -73,7 +76,7 @@ def _allocatable_range(config: IPAMConfig) -> tuple[int, int]:
 def free_subnet(
     pools: Iterable[str], length: int, taken: Iterable[str], after: str = ""
 ) -> IPAMConfig | None:
-    """The next subnet of the pools that overlaps none of `taken`, preferably after `after`."""
+    """Return the next subnet of the pools that overlaps none of `taken`, preferably after `after`."""
     used = [ipaddress.ip_network(subnet, strict=False) for subnet in set(taken)]
     cursor = int(ipaddress.ip_network(after).broadcast_address) + 1 if after else 0
     for pool in map(ipaddress.ip_network, pools):
@@ -110,7 +113,10 @@ def _align_up(number: int, size: int) -> int:
 
 
 def subnet_config(config: IPAMConfig) -> IPAMConfig:
-    """A user's subnet, with Docker's default gateway: the first address, of the range if given."""
+    """Return a user's subnet with Docker's default gateway filled in.
+
+    That is the first address of the user's range, or of the subnet if there is no range.
+    """
     subnet = ipaddress.ip_network(config.subnet, strict=False)
     if not config.ip_range:
         base = _make_config(subnet, config.gateway)
@@ -134,23 +140,23 @@ def _make_config(
 
 
 def own_subnet6(network: Network) -> IPAMConfig:
-    """A unique local /64 (RFC 4193), for a network whose spec has no IPv6 subnet."""
+    """Return a unique local /64 (RFC 4193), for a network whose spec has no IPv6 subnet."""
     digits = hashlib.sha256(network.id.encode()).digest()[:7]
     return _make_config(ipaddress.IPv6Network((b"\xfd" + digits + bytes(8), 64)))
 
 
 def next_vni(networks: Iterable[Network], after: int = 0) -> int:
-    """The first free VNI after `after`, wrapping around at the end of the range."""
+    """Return the first free VNI after `after`, wrapping around at the end of the range."""
     taken = {vni for network in networks for vni in network.vnis}
     following = _OWN_VNIS[vni_position(after) + 1 :] if after else ()
     return next(vni for vni in itertools.chain(following, _OWN_VNIS) if vni not in taken)
 
 
 def vni_position(vni: int) -> int:
-    """How many VNIs were allocated before this one, also by a version that counted from 4096."""
+    """Return how many VNIs precede this one.  A VNI of an older version counts from 4096."""
     return max(0, vni - (_OWN_VNIS if vni in _OWN_VNIS else VNIS).start)
 
 
 def free_port(taken: Container[int]) -> int | None:
-    """The first free dynamic port."""
+    """Return the first free dynamic port."""
     return next((port for port in DYNAMIC_PORTS if port not in taken), None)

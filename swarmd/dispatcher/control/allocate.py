@@ -1,12 +1,14 @@
-"""Allocate: networks get VNIs and subnets, services VIPs and ports, tasks and nodes addresses.
+"""Allocates VNIs and subnets to networks, VIPs and ports to services, and addresses.
 
 `View.holders` indexes the addresses in use, so nothing is searched.  A failed allocation is
 reported in the task's `err` and retried when its service is next processed.
 
-A node gets its address in a network with its first task there.  So tasks that have no node yet
-leave addresses for the nodes that they may go to, and the scheduler avoids nodes that can get none.
+A node gets its address in a network together with its first task there.  So the allocation of tasks
+that have no node yet leaves addresses free for the nodes that they may go to, and the scheduler
+avoids nodes that can get none.
 
-Source: swarmkit manager/allocator; there failures are only logged and tasks stay NEW without a word.
+Source: swarmkit manager/allocator, which only logs failures, so that tasks stay NEW without an
+explanation.
 """
 
 import itertools
@@ -59,7 +61,8 @@ def allocate_networks(view: View) -> list[Change]:
             continue  # the pool is exhausted: the tasks that use the network report it
         vnis = list(network.vnis[: 1 + len(network.more_vnis)])
         while len(vnis) <= len(network.more_vnis):
-            vnis.append(vni := next_vni(networks.values(), vni))
+            vni = next_vni(networks.values(), vni)
+            vnis.append(vni)
         if not _requested_subnets(network, ipv6=False):
             subnet = subnets[0].subnet
         networks[network.id] = msgspec.structs.replace(
@@ -85,10 +88,13 @@ def _requested_subnets(network: Network, *, ipv6: bool) -> list[IPAMConfig]:
 def _choose_subnets(
     view: View, network: Network, others: Collection[Network], after: str, last_vni: int
 ) -> tuple[IPAMConfig, ...]:
-    """The requested subnets, or free ones from the pools; empty if a pool is exhausted."""
+    """Return the requested subnets, or free ones from the pools, or () if a pool is exhausted."""
     assert view.cluster is not None
     taken = [
-        c.subnet for other in others for c in other.subnets or other.spec.ipam_configs if c.subnet
+        config.subnet
+        for other in others
+        for config in other.subnets or other.spec.ipam_configs
+        if config.subnet
     ]
     hosts = [node.host_subnets() for node in view.nodes().values()]
     pools, pools6 = by_family(view.cluster.default_addr_pool)
@@ -108,13 +114,13 @@ def _choose_subnets(
 def allocate_service(view: View, service: Service, now: Timestamp) -> list[Change]:
     """Allocate the service's VIPs and published ports, and addresses for its NEW tasks.
 
-    With CHANGE_TASKS changes or more there may be more to do.
+    If this returns CHANGE_TASKS changes or more, there may be more to do.
     """
     return _Allocation(view, service, now).changes()
 
 
 def _overlay_ids(view: View, spec: ServiceSpec) -> list[NetworkID]:
-    """Overlays that a task of this spec is attached to: ingress first, then as listed."""
+    """Return the overlays that a task of this spec is attached to: ingress first, then as listed."""
     ids = []
     if is_in_mesh(spec):
         ids = [network.id for network in view.networks().values() if network.is_ingress]
@@ -125,7 +131,10 @@ def _overlay_ids(view: View, spec: ServiceSpec) -> list[NetworkID]:
 
 
 def _shared_subnet_ids(view: View, spec: ServiceSpec) -> list[NetworkID]:
-    """Node-local networks whose subnet all nodes share, so engines must not choose addresses."""
+    """Return the node-local networks with one subnet for all nodes.
+
+    The engines must not choose addresses there.
+    """
     return [
         NetworkID(config.target)
         for config in spec.task_template.networks
@@ -154,7 +163,7 @@ class _AddressAllocator:
         self._last: dict[NetworkID, str] = {}
 
     def has_free(self, network_id: NetworkID, count: int) -> bool:
-        """Whether a network has this many free addresses.  Without a subnet it has none."""
+        """Return whether a network has this many free addresses.  Without a subnet it has none."""
         if network_id not in self._free:
             network = self._view.network(network_id)
             holders = self._view.holders(network_id)
@@ -173,11 +182,11 @@ class _AddressAllocator:
         return self._last[network_id]
 
     def next(self, network_id: NetworkID) -> str | None:
-        """Allocate an address; None if there is none."""
+        """Allocate an address, or return None if there is none."""
         return self.take(network_id) if self.has_free(network_id, 1) else None
 
     def cursor_changes(self) -> list[Change]:
-        """The changes that store each network's last allocated address."""
+        """Return the changes that store each network's last allocated address."""
         changes: list[Change] = []
         for network_id, address in self._last.items():
             network = self._view.network(network_id)
@@ -188,7 +197,7 @@ class _AddressAllocator:
 
 
 class _Allocation:
-    """One service's allocation; lives for one call."""
+    """Allocates for one service.  An instance lives for one call of `allocate_service`."""
 
     def __init__(self, view: View, service: Service, now: Timestamp) -> None:
         self._view = view
@@ -243,16 +252,18 @@ class _Allocation:
                 unplaced += 1
                 has_allocated = True
             elif not has_allocated:
-                # Otherwise the next round knows how many addresses the nodes have needed.
+                # If this round has allocated a task, wait with the report: the next round knows how
+                # many addresses the nodes really needed.
                 yield from self._report_full(task, full)
 
     def _find_full_network(
         self, overlays: Sequence[NetworkID], shared: Sequence[NetworkID], unplaced: int
     ) -> NetworkID | None:
-        """The first network without room for one more task, beside `unplaced` that await a node.
+        """Return the first network that has no address for one more task, or None.
 
-        Each of them may go to a node that needs an address too.  A single task may take the last
-        address, because it can run on a node that has one already.
+        `unplaced` tasks are already waiting for a node, and each may go to a node that needs an
+        address too.  A single task may take the last address, because it can run on a node that has
+        one already.
         """
         for network_id in overlays:
             outside = self._view.count_nodes_outside(network_id) if unplaced else 0
@@ -289,7 +300,7 @@ class _Allocation:
 
 
 def no_address(view: View, network: Network) -> str:
-    """The error text for a network without a free address, with the remedy."""
+    """Return the error text for a network without a free address, with the remedy."""
     if network.subnets:
         return f"network {network.spec.name} has no address left: give it a larger subnet"
     assert view.cluster is not None
@@ -302,12 +313,14 @@ def no_address(view: View, network: Network) -> str:
 
 
 def allocate_ports(view: View, service: Service, spec: ServiceSpec) -> tuple[PortConfig, ...]:
-    """The spec's ports with published ports filled in; earlier allocations are kept."""
+    """Return the spec's ports with published ports filled in; earlier allocations are kept."""
     if all(port.published_port for port in spec.ports):
         return spec.ports
     numbers = _retained_port_numbers(service, spec)
     taken: dict[str, set[int]] = {}
-    if any(port.is_ingress and not n for port, n in zip(spec.ports, numbers, strict=True)):
+    if any(
+        port.is_ingress and not number for port, number in zip(spec.ports, numbers, strict=True)
+    ):
         taken = _taken_ports(view, service)
         for port, number in zip(spec.ports, numbers, strict=True):
             taken.setdefault(port.protocol, set()).add(number)
@@ -323,15 +336,22 @@ def allocate_ports(view: View, service: Service, spec: ServiceSpec) -> tuple[Por
 
 
 def _retained_port_numbers(service: Service, spec: ServiceSpec) -> list[int]:
-    """Each port's requested number, else a previous one that no other port uses, else 0."""
+    """Return a number for each port of the spec.
+
+    That is the requested number, else a previous one that no other port uses, else 0.
+    """
     requested = {(port.protocol, port.published_port) for port in spec.ports}
     reusable: dict[tuple[str, str, int, str], list[int]] = {}
     for port in sorted(service.ports, key=lambda port: port.published_port not in DYNAMIC_PORTS):
         if (port.protocol, port.published_port) not in requested:
             reusable.setdefault(_port_key(port), []).append(port.published_port)
-    return [
-        port.published_port or (reusable.get(_port_key(port)) or [0]).pop(0) for port in spec.ports
-    ]
+    numbers = []
+    for port in spec.ports:
+        number = port.published_port
+        if not number and (previous := reusable.get(_port_key(port))):
+            number = previous.pop(0)
+        numbers.append(number)
+    return numbers
 
 
 def _port_key(port: PortConfig) -> tuple[str, str, int, str]:
@@ -339,7 +359,7 @@ def _port_key(port: PortConfig) -> tuple[str, str, int, str]:
 
 
 def _taken_ports(view: View, service: Service) -> dict[str, set[int]]:
-    """The port numbers that swarmd or other services use, by protocol."""
+    """Return the port numbers that swarmd or other services use, by protocol."""
     taken: dict[str, set[int]] = {}
     for protocol, number in own_ports(view):
         taken.setdefault(protocol, set()).add(number)
@@ -352,7 +372,7 @@ def _taken_ports(view: View, service: Service) -> dict[str, set[int]]:
 def allocate_nodes(view: View) -> list[Change]:
     """Give nodes their ingress addresses, and drop their addresses in removed networks.
 
-    A round takes a portion of the nodes; its changes make the next round due.
+    One round handles a limited number of nodes, and its changes make the next round due.
     """
     addresses = _AddressAllocator(view)
     ingress = [network.id for network in view.networks().values() if network.is_ingress]
@@ -369,7 +389,7 @@ def allocate_nodes(view: View) -> list[Change]:
 def allocate_bridge_nodes(view: View) -> list[Change]:
     """Give a node its address in an overlay that extends its bridge, even without a task there.
 
-    A round takes one such overlay; its changes make the next round due.
+    One round handles one such overlay, and its changes make the next round due.
     """
     for network in view.networks().values():
         bridge = read_extended(network.spec.labels)
@@ -399,11 +419,12 @@ def _allocate_node_addresses(
     """Add the node's missing addresses in `needed`, and drop those in removed networks."""
     kept = [entry for entry in node.addresses if view.network(entry.network_id) is not None]
     attached = {entry.network_id for entry in kept}
-    kept.extend(
-        NodeAddress(network_id=network_id, address=address)
-        for network_id in dict.fromkeys(needed)
-        if network_id not in attached and (address := addresses.next(network_id)) is not None
-    )
+    for network_id in dict.fromkeys(needed):
+        if network_id in attached:
+            continue
+        address = addresses.next(network_id)
+        if address is not None:
+            kept.append(NodeAddress(network_id=network_id, address=address))
     if tuple(kept) != node.addresses:
         yield PutNode(
             record=msgspec.structs.replace(node, addresses=tuple(kept)), reason=_ALLOCATION

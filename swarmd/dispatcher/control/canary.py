@@ -1,4 +1,4 @@
-"""Canaries: tasks of a new version that run beside the old ones until somebody promotes it.
+"""Starts and stops canaries: tasks of a new version that run beside the old ones until promoted.
 
 A canary is a start-first task whose predecessor is not stopped.  So promoting lets the update go
 on, and aborting is a rollback that finds the old tasks still running.  `versions.canary_share`
@@ -49,7 +49,7 @@ def start_canaries(view: View, service: Service, share: int, work: Work, now: Ti
 
 
 def awaiting(view: View, service: Service, status: UpdateStatus, share: int) -> UpdateStatus:
-    """The status of an update whose canaries work: it awaits a verdict or a promotion.
+    """Return the status of an update whose canaries work: it awaits a verdict or a promotion.
 
     If the verdict is overdue, the status asks a user to decide.
     """
@@ -86,7 +86,11 @@ def _find_canaries_to_stop(view: View, service: Service) -> Iterator[tuple[Task,
     status = service.update_status
     for slot in roster(view, service).slots.values():
         old = [task for task in slot.wanted if task.spec_version not in shares]
-        for task in (task for task in slot.wanted if old and task.spec_version in shares):
+        if not old:
+            continue
+        for task in slot.wanted:
+            if task.spec_version not in shares:
+                continue
             if not cleanliness.is_clean(task):
                 yield task, "another version took its place"
             elif status and status.state.is_paused:

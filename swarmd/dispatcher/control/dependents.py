@@ -15,7 +15,10 @@ class Dependents:
         self._by_name: dict[str, dict[ServiceID, None]] = {}
 
     def subscribe(self, view: View, service_id: ServiceID) -> None:
-        """Watch the services that any of its specs names: tasks of an old one may still run."""
+        """Subscribe to the services named in any of this service's specs.
+
+        Old specs count too, because their tasks may still run.
+        """
         for stored in view.specs_of(service_id).values():
             for name in (*list_watched_names(view, stored.spec), *neighbour_names(stored.spec)):
                 self._by_name.setdefault(name, {})[service_id] = None

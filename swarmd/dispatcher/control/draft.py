@@ -27,10 +27,11 @@ class Draft:
     def __init__(self, state: View, now: Timestamp) -> None:
         self.after: Tables = Tables.of(state)
         self._now = now
-        #: kind → ids of objects whose whole record goes into the log
+        #: the ids of the objects whose whole record goes into the log, by kind
         self._written: dict[Kind, dict[str, None]] = {row.kind: {} for row in ROWS}
-        #: the patched fields of tasks
+        #: the patched desired states of tasks
         self._desired: dict[TaskID, TaskState] = {}
+        #: the patched statuses of tasks
         self._status: dict[TaskID, TaskStatus] = {}
         self._deletes: dict[Delete, None] = {}
         self._created: set[TaskID] = set()
@@ -78,18 +79,19 @@ class Draft:
             self._reasons[kind, object_id] = reason_of(change)
 
     def changes(self) -> list[Change]:
-        """The net changes of the draft; an object comes before those that refer to it."""
-        changes: list[Change] = [
-            _with_reason(row.put(record=record), self._reasons[row.kind, object_id])
-            for row in ROWS
-            for object_id in self._written[row.kind]
-            if (record := row.find(self.after, object_id)) is not None
-        ]
+        """Return the net changes of the draft; an object comes before those that refer to it."""
+        changes: list[Change] = []
+        for row in ROWS:
+            for object_id in self._written[row.kind]:
+                record = row.find(self.after, object_id)
+                if record is not None:
+                    reason = self._reasons[row.kind, object_id]
+                    changes.append(_with_reason(row.put(record=record), reason))
         changes.extend(self._patches())
-        changes.extend(d for d in self._deletes if not self._was_never_committed(d))
-        return (
-            changes if self._stores_reasons else [_with_reason(change, None) for change in changes]
-        )
+        changes.extend(delete for delete in self._deletes if not self._was_never_committed(delete))
+        if not self._stores_reasons:
+            return [_with_reason(change, None) for change in changes]
+        return changes
 
     def _patches(self) -> Iterator[Change]:
         for task_id in dict.fromkeys((*self._desired, *self._status)):
@@ -102,7 +104,7 @@ class Draft:
                 )
 
     def _was_never_committed(self, delete: Delete) -> bool:
-        """Whether the deletion is of a task that this draft created."""
+        """Return whether the deletion is of a task that this draft created."""
         return delete.kind is Kind.TASK and TaskID(delete.id) in self._created
 
 

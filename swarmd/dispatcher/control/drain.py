@@ -1,8 +1,8 @@
-"""Drain: the tasks of a replicated service leave a node without a gap, as far as the service allows.
+"""Moves a replicated service's tasks off a draining node, without a gap if the service allows.
 
-With start-first, the replacement runs elsewhere before the old task is stopped.  Otherwise
-`swarmd.min-running` tasks keep running; without that label, one of several does.  So two replicas
-on one node do not stop together.
+With start-first, the replacement runs elsewhere before the old task is stopped.  Otherwise at least
+`swarmd.min-running` tasks keep running.  Without that label, a service with several replicas keeps
+one running, so two replicas on one node do not stop together.
 
 A task that fits on no other node is still stopped, as in Docker, unless the label forbids it.  Then
 the task stays, and its pending replacement shows the reason.
@@ -71,15 +71,22 @@ def drain(view: View, service: Service, now: Timestamp) -> Step:
             new = replacement(view, service, slot.wanted[0], now, is_first=starts_first)
             if new and not starts_first and running <= minimum.count:
                 continue
-            running -= not (new and starts_first)
-            changes = new if new and starts_first else [*_stop(slot), *new]
+            if new and starts_first:
+                changes = new
+            else:
+                running -= 1
+                changes = [*_stop(slot), *new]
         if not portion.takes(changes, reason):
             break
     return portion.step()
 
 
 def _get_min_running(spec: ServiceSpec, service_roster: Roster) -> _MinRunning:
-    """The label's minimum.  The default is 1, or 0 for one replica or an unschedulable task."""
+    """Return how many slots must keep running.
+
+    The service's label decides.  Without it the minimum is 1, or 0 if the service has a single
+    replica or an unschedulable task.
+    """
     configured = min_running(spec.labels, spec.replicas)
     if configured is not None:
         return _MinRunning(configured, is_explicit=True)
@@ -89,7 +96,7 @@ def _get_min_running(spec: ServiceSpec, service_roster: Roster) -> _MinRunning:
 
 
 def _is_moving(view: View, service: Service, slot: Slot) -> bool:
-    """Whether the slot already has a replacement, or its only task must leave its node."""
+    """Return whether the slot already has a replacement, or its only task must leave its node."""
     if not (slot.wanted and have_one_spec(view, service, slot.wanted)):
         return False
     if any(find_successor(slot.wanted, task) for task in slot.wanted):
@@ -98,7 +105,7 @@ def _is_moving(view: View, service: Service, slot: Slot) -> bool:
 
 
 def _finish_optional_move(view: View, slot: Slot) -> tuple[list[Change], Reason]:
-    """Stop the old task once the new one is ready.  If that cannot run, keep the old one."""
+    """Stop the old task once the new one is ready.  If the new one cannot run, keep the old one."""
     new = slot.wanted[0]
     if new.is_terminal or is_lost(view, new) or _is_unschedulable(new):
         return _stop(slot, excluding=slot.wanted[-1]), Reason(Cause.MOVE_FAILED)
@@ -107,7 +114,10 @@ def _finish_optional_move(view: View, slot: Slot) -> tuple[list[Change], Reason]
 
 
 def _finish_forced_move(slot: Slot, minimum: _MinRunning) -> list[Change]:
-    """Stop the old tasks once the new one is ready, or is unschedulable and no label forbids it."""
+    """Stop the old tasks once the new one is ready.
+
+    They are also stopped if the new one is unschedulable, unless the service's label forbids that.
+    """
     new = slot.wanted[0]
     if new.is_ready or (_is_unschedulable(new) and not minimum.is_explicit):
         return _stop(slot, excluding=new)
@@ -123,5 +133,5 @@ def _stop(slot: Slot, excluding: Task | None = None) -> list[Change]:
 
 
 def _is_unschedulable(task: Task) -> bool:
-    """Whether the task has no node, and an error that says why."""
+    """Return whether the task has no node, and an error that says why."""
     return task.status.state in UNPLACED_STATES and bool(task.status.err)

@@ -1,13 +1,14 @@
-"""Enforce: stops tasks that may no longer stay on their nodes.
+"""Stops the tasks that may no longer stay on their nodes.
 
 If an operator changes a label or a node loses resources, the task is stopped with a reason and
-replaced elsewhere.  If a node is deleted or down for a day, its tasks become ORPHANED.  Paused
-nodes are left alone.  When a service gets new constraints, so are tasks whose node still meets
-their old ones: the update moves those, at its configured pace.
+replaced elsewhere.  If a node is deleted or down for a day, its tasks become ORPHANED.
+
+Tasks on paused nodes are left alone.  So are the tasks of a service with new constraints, as long
+as their node meets the old ones: the update moves those, at its configured pace.
 
 Source: swarmkit orchestrator/constraintenforcer; dispatcher.go moveTasksToOrphaned.  There the
-manager writes REJECTED over what the agent observed, and gives the task's address to another while
-its container still runs; here only the agent says that a container has ended.
+manager writes REJECTED over what the agent observed, and gives the task's address to another task
+while its container still runs.  Here only the agent says that a container has ended.
 """
 
 from collections.abc import Collection, Iterator
@@ -36,7 +37,7 @@ from swarmd.store.usage import NodeUsage, reservations
 from swarmd.store.view import View
 
 ORPHAN_AFTER = 24 * 3600 * SECOND
-#: Time that a node gets to remove its containers after it announced that it leaves.
+#: The time that a node gets to remove its containers after it announced that it leaves.
 LEAVING = 60 * SECOND
 
 
@@ -49,16 +50,14 @@ def enforce(view: View, service: Service, now: Timestamp) -> Step:
     if not (placement.constraints or has_reservations):
         return NOTHING
     tasks = view.tasks_of(service.id).values()
+    nodes = filter(None, map(view.node, dict.fromkeys(task.node_id for task in tasks)))
+    active_nodes = (node for node in nodes if node.spec.availability is Availability.ACTIVE)
     suspects = {
         node.id: node
-        for node_id in dict.fromkeys(task.node_id for task in tasks)
-        if (node := view.node(node_id)) is not None
-        and node.spec.availability is Availability.ACTIVE
-        and (
-            not matches(placement.constraints, node)
-            or _is_overcommitted(node, view.usage(node.id), reserved)
-            or _find_invalid_claims(view, node, reserved)
-        )
+        for node in active_nodes
+        if not matches(placement.constraints, node)
+        or _is_overcommitted(node, view.usage(node.id), reserved)
+        or _find_invalid_claims(view, node, reserved)
     }
     if not suspects:
         return NOTHING
@@ -112,7 +111,7 @@ def enforce_options(view: View, service: Service, now: Timestamp) -> Step:
 
 
 def _meets_original_constraints(view: View, task: Task, node: Node) -> bool:
-    """Whether the node meets the constraints that the task itself was made with."""
+    """Return whether the node meets the constraints that the task itself was made with."""
     placement = view.spec_of(task).task_template.placement or Placement()
     return matches(placement.constraints, node)
 
@@ -128,14 +127,14 @@ def _reject(view: View, service: Service, task: Task, err: str, now: Timestamp) 
 
 
 def _find_invalid_claims(view: View, node: Node, reserved: Reservations) -> Collection[TaskID]:
-    """The tasks that claim generic resources which the node does not have."""
+    """Return the tasks that claim generic resources which the node does not have."""
     if not reserved.generic_resources or node.description is None:
         return ()
     return unfounded(node, view.tasks_on(node.id).values())
 
 
 def _has_newer_task(view: View, service: Service, task: Task) -> bool:
-    """Whether the task's slot already has a newer wanted task."""
+    """Return whether the task's slot already has a newer wanted task."""
     slot = roster(view, service).slots.get(key_of(task))
     return slot is not None and any(other.created_at > task.created_at for other in slot.wanted)
 
@@ -145,7 +144,7 @@ def _is_enforceable(task: Task) -> bool:
 
 
 def _is_overcommitted(node: Node, usage: NodeUsage, reserved: Reservations) -> bool:
-    """Whether the node is overcommitted in a resource that `reserved` asks for."""
+    """Return whether the node is overcommitted in a resource that `reserved` asks for."""
     if node.description is None:
         return False
     capacity = node.description.resources
@@ -157,7 +156,7 @@ def _is_overcommitted(node: Node, usage: NodeUsage, reserved: Reservations) -> b
 def orphan(view: View, tasks: Collection[Task], now: Timestamp) -> Step:
     """Mark tasks ORPHANED whose node was deleted, has left, or has been down for a day.
 
-    Their resources are free then.
+    That frees their resources.
     """
     portion = Portion()
     wake: Wake = None
@@ -185,7 +184,7 @@ def orphan(view: View, tasks: Collection[Task], now: Timestamp) -> Step:
 
 
 def given_up(node: Node | None, now: Timestamp) -> tuple[Timestamp, str]:
-    """When the tasks of a down or deleted node become ORPHANED, and the message for them."""
+    """Return when the tasks of a down or deleted node become ORPHANED, and the message for them."""
     if node is None:
         return now, "Task belonged to a node that has been deleted"
     if node.status.has_left:
@@ -194,7 +193,7 @@ def given_up(node: Node | None, now: Timestamp) -> tuple[Timestamp, str]:
 
 
 def is_away(view: View, node_id: NodeID) -> bool:
-    """Whether a node that something was placed on is down or gone."""
+    """Return whether a node that something was placed on is down or gone."""
     if not node_id:
         return False
     node = view.node(node_id)

@@ -1,4 +1,4 @@
-"""Global services: one task on every node that fits.
+"""Keeps one task of a global service on every node that fits.
 
 A node fits if it satisfies the constraints and is neither down nor draining; one whose session is
 UNKNOWN or DISCONNECTED still counts.  A paused node keeps its task and gets no new one.
@@ -62,18 +62,21 @@ def on_each_node(
 
 
 def fits(spec: ServiceSpec, node: Node) -> bool:
-    """Whether a global service of this spec has a task on the node."""
+    """Return whether a global service of this spec has a task on the node."""
     placement = spec.task_template.placement or Placement()
     return not node.is_invalid and matches(placement.constraints, node)
 
 
 def takes_updates(spec: ServiceSpec, node: Node) -> bool:
-    """Whether an update may replace the service's task on this node; not on a paused one."""
+    """Return whether an update may replace the service's task here.  A paused node is skipped."""
     return _accepts_new_tasks(spec, node) and fits(spec, node)
 
 
 def _accepts_new_tasks(spec: ServiceSpec, node: Node) -> bool:
-    """Whether the node is active.  A taint that the service does not tolerate acts as a pause."""
+    """Return whether the node is active.
+
+    A taint that the service does not tolerate acts as a pause.
+    """
     is_active = node.spec.availability is Availability.ACTIVE
     return is_active and not untolerated(node.spec.labels, spec.labels)
 

@@ -40,7 +40,7 @@ LEASE_MARGIN = 5 * SECOND
 def bind_homes(view: View, service: Service, now: Timestamp = 0) -> Iterator[Change]:
     """Make the node of each placed task its slot's home, unless the slot has one.
 
-    Apply each change to `view` before reading on.
+    The caller must apply each change to `view` before it asks for the next.
     """
     now = now or view.time
     if any(view.nodes_marked(WITH_OLD_COPIES)):
@@ -48,7 +48,8 @@ def bind_homes(view: View, service: Service, now: Timestamp = 0) -> Iterator[Cha
     if not is_sticky(view.spec(service).labels):
         return
     yield from _correct_homes(view, service, now)
-    for task in sorted(view.tasks_of(service.id).values(), key=lambda t: (t.created_at, t.id)):
+    tasks = view.tasks_of(service.id).values()
+    for task in sorted(tasks, key=lambda task: (task.created_at, task.id)):
         label = label_of(view, service, task.slot)
         if homes_of(view, label) or not may_run(view, task):
             continue
@@ -62,7 +63,8 @@ def _bind(view: View, node: Node, label: str, reason: Reason, now: Timestamp) ->
     """Make the node the home of the slot with this label."""
     for change in record_new_home(view, node, label):
         yield msgspec.structs.replace(change, reason=reason)
-    # A slot that is found on a node has returned there since its copy was marked.
+    # If a slot is found on a node, it has returned there since its copy was marked as old, so the
+    # mark goes.
     if reason.cause is Cause.HOME_FOUND and (slot := find_sticky_slot(view, label)):
         node = unmark_old(node, list_old_volumes(view, *slot, node))
     yield PutNode(record=add_homes(view, node, [label], now), reason=reason)
@@ -77,9 +79,9 @@ def move_home(view: View, label: str, node: Node, now: Timestamp) -> Iterator[Ch
 
 
 def _unmark_written_copies(view: View, service: Service) -> Iterator[Change]:
-    """Unmark each old copy that a task writes to: no other copy has those writes.
+    """Remove the mark from each old copy that a task writes to: no other copy has those writes.
 
-    No task is assigned to such a copy, so the task was there before the mark.
+    No task is assigned to a marked copy, so the task was there before the mark.
     """
     reason = Reason(Cause.HOME_BOUND, service.name)
     tasks = view.tasks_of(service.id).values()
@@ -105,7 +107,7 @@ def _correct_homes(view: View, service: Service, now: Timestamp) -> Iterator[Cha
 
 
 def placed_again(view: View, now: Timestamp) -> Iterator[Change]:
-    """After a restore: replace the sticky tasks that were about to start when the backup was taken.
+    """Replace the sticky tasks that were about to start when the restored backup was taken.
 
     Their nodes would start them at once, though the slot may have moved since.
     """
@@ -122,7 +124,7 @@ def placed_again(view: View, now: Timestamp) -> Iterator[Change]:
 def evict_slots(
     view: View, node: Node, labels: Collection[str], now: Timestamp
 ) -> Iterator[Change]:
-    """Replace the node's tasks of the slots with these home labels, which a user gave another node."""
+    """Replace the node's tasks in the slots with these home labels, which now belong elsewhere."""
     if not labels:
         return
     for service in view.services().values():
@@ -134,7 +136,7 @@ def evict_slots(
 
 
 def replace_task(view: View, service: Service, task: Task, now: Timestamp) -> Iterator[Change]:
-    """Stop a task to protect its slot's data, and create one that is held until it has stopped."""
+    """Stop a task to protect its slot's data, and create a successor that waits for that stop."""
     wanted = [other for other in view.tasks_of(service.id).values() if other.is_wanted]
     yield PatchTask(id=task.id, desired_state=TaskState.SHUTDOWN)
     if not (is_one_off(view.spec(service).labels) or find_successor(wanted, task)):
@@ -144,7 +146,7 @@ def replace_task(view: View, service: Service, task: Task, now: Timestamp) -> It
 
 
 def successor(view: View, service: Service, old: Task, now: Timestamp) -> Task:
-    """Replace a task that was stopped to protect its data, whatever the restart policy says."""
+    """Return the successor of a task stopped to protect its data, whatever the restart policy."""
     new = in_version(view, new_task(view, service, now, slot=old.slot), old.spec_version)
     return msgspec.structs.replace(new, not_before=now, restarts=old.restarts)
 
@@ -155,7 +157,7 @@ def dismiss_claims(view: View, now: Timestamp) -> list[Change]:
 
 
 def lease_of(view: View, service: Service) -> Lease | None:
-    """The lease that ends a slot's task before `release_homes` can start another.
+    """Return the lease that ends a slot's task before `release_homes` can start another.
 
     Returns None if the service's slots never move.
     """
@@ -167,30 +169,34 @@ def lease_of(view: View, service: Service) -> Lease | None:
 
 
 def make_lease(view: View, patience: int, grace: int) -> Lease:
-    """The lease of a slot that may move after `patience`.  No `pre_stop` hook runs when it ends."""
+    """Return the lease of a slot that may move after `patience`.
+
+    The lease leaves time for the `grace` period only: no `pre_stop` hook runs when it ends.
+    """
     period = view.cluster.spec.dispatcher.heartbeat_period if view.cluster else 0
     stop_after = max(patience - LEASE_MARGIN - grace, _MIN_LEASE_PERIODS * max(period, 5 * SECOND))
     return Lease(stop_after=stop_after, kill_after=stop_after + grace)
 
 
 def leases_on(view: View, node: Node) -> Leases:
-    """The leases of the slots whose home the node is."""
-    services = ((label, view.service_named(home_service(label))) for label in node.homes)
-    leases = {
-        label: lease
-        for label, service in services
-        if service and (lease := lease_of(view, service))
-    }
+    """Return the leases of the slots whose home the node is."""
+    leases: dict[str, Lease] = {}
+    for label in node.homes:
+        service = view.service_named(home_service(label))
+        if service and (lease := lease_of(view, service)):
+            leases[label] = lease
     for record in filter(None, map(view.failovers().get, node.homes)):
         if record.lease and record.node_id == node.id:
             leases[record.id] = record.lease
-    return dict(_list_aliases(view, node, leases)) | leases if leases else leases
+    if not leases:
+        return leases
+    return dict(_list_aliases(view, node, leases)) | leases
 
 
 def _list_aliases(view: View, node: Node, leases: Leases) -> Iterator[tuple[str, Lease]]:
     """Yield each lease under the label that a task's own spec gives its home.
 
-    A node knows only that spec, and a new `swarmd.shared-home` replaces no task.
+    A node knows only the task's own spec, and a new `swarmd.shared-home` replaces no task.
     """
     for task in view.tasks_on(node.id).values():
         service = None if task.is_terminal else view.service(task.service_id)
@@ -201,7 +207,7 @@ def _list_aliases(view: View, node: Node, leases: Leases) -> Iterator[tuple[str,
 def release_homes(view: View, service: Service, now: Timestamp) -> Step:
     """Release the slots that wait for a node which has been down for `swarmd.move-after`.
 
-    That takes longer if the lease does.
+    If the lease lasts longer than that, the slot waits for the end of the lease.
     """
     lease = lease_of(view, service)
     if lease is None:
@@ -215,17 +221,18 @@ def release_homes(view: View, service: Service, now: Timestamp) -> Step:
         if not (task.is_wanted and not task.node_id):
             continue
         for node in homes(view, task):
-            if node.status.state is not NodeState.DOWN or _awaits_restore(
-                view, service, task, node
-            ):
+            if node.status.state is not NodeState.DOWN:
                 continue
-            # A backup does not know whether the node has returned since.
-            if (release_at := max(node.status.leased_at, restored_at) + move_delay) > now:
+            if _awaits_restore(view, service, task, node):
+                continue
+            # After a restore, count from the restore: the node may have returned since the backup.
+            release_at = max(node.status.leased_at, restored_at) + move_delay
+            if release_at > now:
                 wake = earliest(wake, release_at)
             else:
                 label = home_label(service.name, task.slot)
                 changed[node.id] = remove_homes(view, changed.get(node.id, node), [label], now)
-                if not any(label in changed.get(n.id, n).homes for n in homes(view, task)):
+                if not any(label in changed.get(home.id, home).homes for home in homes(view, task)):
                     losses += record_loss(view, node, (service.name, task.slot), now)
     reason = Reason(Cause.HOME_LOST, service.name)
     nodes = (PutNode(record=node) for node in changed.values())
@@ -234,14 +241,15 @@ def release_homes(view: View, service: Service, now: Timestamp) -> Step:
 
 
 def _awaits_restore(view: View, service: Service, task: Task, home: Node) -> bool:
-    """Whether the slot or the swarm is being restored, or the slot was to fail over: it must not start empty."""
+    """Return whether the slot must wait for its data instead of starting empty.
+
+    It must if the slot or the swarm is being restored, or if the slot was meant to fail over.
+    """
     failover = view.failovers().get(home_label(service.name, task.slot))
     if failover and failover.node_id == home.id:
         return True
-    restore, backup = (
-        view.operations().get(operation_id(service.name, task.slot, action))
-        for action in (Action.RESTORE, Action.BACKUP)
-    )
+    restore = view.operations().get(operation_id(service.name, task.slot, Action.RESTORE))
+    backup = view.operations().get(operation_id(service.name, task.slot, Action.BACKUP))
     if restore and (not restore.has_ended or restore.queued_at > home.status.since):
         return True
     return bool(backup and backup.backup and is_down_since_restore(view, home))

@@ -1,4 +1,4 @@
-"""Chooses the IPv6 subnet of a dual-stack network whose spec has none.  Pure arithmetic."""
+"""Chooses the IPv6 subnet of a dual-stack network whose spec has none."""
 
 import ipaddress
 from collections.abc import Collection, Iterable
@@ -7,8 +7,9 @@ from swarmd.dispatcher.control.addresses import free_subnet
 from swarmd.dispatcher.control.pools import avoiding_claims
 from swarmd.model.network import IPAMConfig
 
-#: Prefix lengths of subnets: the usual one, and that in a pool of one /64 or less.
+#: The usual prefix length of a subnet.
 _DEFAULT_LENGTH = 64
+#: The prefix length of a subnet in a pool that is a /64 or smaller.
 SMALL_LENGTH = 80
 
 
@@ -20,17 +21,15 @@ def by_family(pools: Collection[str]) -> tuple[list[str], list[str]]:
 def ipv6_subnet(
     nodes: Iterable[Collection[str]], pools: Iterable[str], taken: Collection[str], serial: int
 ) -> IPAMConfig | None:
-    """A free subnet of the first pool that has one; None if all are exhausted.
+    """Return a free subnet of the first pool that has one, or None if all are exhausted.
 
     The search starts after subnet number `serial`, so a removed network's subnet is reused last.
     It avoids each node's ranges as far as the pools allow.
     """
-    lengths = {
-        pool: _DEFAULT_LENGTH
-        if ipaddress.IPv6Network(pool).prefixlen < _DEFAULT_LENGTH
-        else SMALL_LENGTH
-        for pool in pools
-    }
+    lengths = {}
+    for pool in pools:
+        is_large = ipaddress.IPv6Network(pool).prefixlen < _DEFAULT_LENGTH
+        lengths[pool] = _DEFAULT_LENGTH if is_large else SMALL_LENGTH
 
     def find(avoided: Collection[str]) -> IPAMConfig | None:
         for pool, length in lengths.items():

@@ -1,9 +1,10 @@
-"""Jobs: tasks that run to completion, each slot's work once per run.
+"""The passes of jobs, whose tasks run to completion and do each slot's work once per run.
 
-A run is what Docker calls an iteration.  Only a client's change of what the tasks are made from
-begins another, as when a deployment brings a new script.  New labels and another number of
-completions do not.  Nor does new data of a secret or config by itself: the next run gets it.
-A slot's work is done when one of its tasks of this run has completed; the tasks themselves are the
+A run is what Docker calls an iteration.  A new run begins when a client changes what the tasks are
+made from, as when a deployment brings a new script.  New labels or another number of completions
+begin no run.  Nor does new data in a secret or config, which the next run gets.
+
+A slot's work is done when one of its tasks of this run has completed.  The tasks themselves are the
 record of that, so a new leader counts as the old one did.
 
 A scheduled job starts at run 0, which does no work: nothing runs before the first due time.  The
@@ -12,7 +13,8 @@ start time of the current run shows which due times have passed.
 A container that was asked to stop counts towards the concurrency limit until it has ended.
 If runs may overlap, the placed tasks of earlier runs continue, and count towards no limit.
 
-Source: swarmkit orchestrator/jobs, whose runs begin with any update and forget the limit on restarts.
+Source: swarmkit orchestrator/jobs, where any update begins a run, and the limit on restarts is
+forgotten.
 """
 
 import itertools
@@ -55,7 +57,8 @@ from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, PatchTask, PutService, PutSpec, PutTask, level_of
 from swarmd.store.view import View
 
-#: A run that was missed (no leader, or the previous run was active) may start this much later.
+#: A run that was missed, for lack of a leader or because the previous run was active, may start
+#: this much later.
 LATE = 300 * SECOND
 
 
@@ -71,7 +74,7 @@ def schedule(view: View, service: Service, now: Timestamp) -> Step:
     if due is None or due > now:
         return Step(wake_at=due)
     tasks = view.tasks_of(service.id).values()
-    if skips_runs(labels) and any(t.is_wanted or may_run(view, t) for t in tasks):
+    if skips_runs(labels) and any(task.is_wanted or may_run(view, task) for task in tasks):
         return Step(wake_at=job_schedule.next_after(now))
     changes = because(Reason(Cause.RUN_DUE), started_run(view, service, now))
     return Step(changes=changes, wake_at=job_schedule.next_after(now))
@@ -80,7 +83,7 @@ def schedule(view: View, service: Service, now: Timestamp) -> Step:
 def started_run(
     view: View, service: Service, now: Timestamp, args: tuple[str, ...] = ()
 ) -> list[Change]:
-    """The changes that start the next run.  `args` go into a spec that only this run uses."""
+    """Return the changes that start the next run.  `args` go into a spec that only this run uses."""
     replace = msgspec.structs.replace
     spec = view.spec(service)
     newer = outdated(view, spec)
@@ -100,7 +103,7 @@ def started_run(
 
 
 def is_before_its_first_run(view: View, service: Service) -> bool:
-    """Whether the job has not run yet, and waits for its schedule or for `service run`."""
+    """Return whether the job has not run yet, and waits for its schedule or for `service run`."""
     job = service.job
     assert job is not None, service.id
     return job.awaits_run or (job.iteration == 0 and is_scheduled(view.spec(service).labels))
@@ -127,7 +130,8 @@ def retire(view: View, service: Service, _now: Timestamp) -> Step:
 def expire(view: View, service: Service, now: Timestamp) -> Step:
     """Stop the tasks of slots that have not completed within `swarmd.time-limit`.
 
-    A slot's time counts from the start of its first attempt, and anew after its host's troubles.
+    A slot's time counts from the start of its first attempt.  It starts again after a failure of
+    its host.
     """
     limit = time_limit(view.spec(service).labels)
     if not limit or level_of(view.cluster) < ATTEMPTS_LEVEL:
@@ -168,11 +172,10 @@ def replicated_job(view: View, service: Service, now: Timestamp) -> Step:
             continue
         # A task that has not ended may still complete, and that must stay on record.
         has_ended = all(task.is_terminal for task in slot.tasks)
-        if not portion.takes(
-            removal(slot) if has_ended else _stop(slot), Reason(Cause.WORK_OBSOLETE)
-        ):
+        changes = removal(slot) if has_ended else _stop(slot)
+        if not portion.takes(changes, Reason(Cause.WORK_OBSOLETE)):
             return portion.step()
-    settled = {s.number for s in slots if _has_given_up(view, service, s)} | done | busy
+    settled = {slot.number for slot in slots if _has_given_up(view, service, slot)} | done | busy
     remaining = (number for number in range(1, total + 1) if number not in settled)
     for number in itertools.islice(remaining, max(0, max_concurrent - len(busy))):
         task = new_task(view, service, now, slot=number)
@@ -194,15 +197,17 @@ def global_job(view: View, service: Service, now: Timestamp) -> Step:
     is_open = _is_run_open(view, service, now)
 
     def is_filled(slot: Slot | None) -> bool:
-        if slot is None or not is_open:
-            return not is_open
+        if not is_open:
+            return True
+        if slot is None:
+            return False
         return key_of(slot.newest) in settled or _has_given_up(view, service, slot)
 
     return on_each_node(view, service, now, is_filled)
 
 
 def _is_run_open(view: View, service: Service, now: Timestamp) -> bool:
-    """Whether a node may still begin a global job's run.
+    """Return whether a node may still begin a global job's run.
 
     A scheduled run is time-bound: it closes when its tasks have ended, and at the latest after
     `LATE`.  With catch-up, or without a schedule, a run stays open.
@@ -212,12 +217,14 @@ def _is_run_open(view: View, service: Service, now: Timestamp) -> bool:
     assert job is not None, service.id
     if catches_up(labels) or not is_scheduled(labels):
         return True
-    tasks = [t for t in view.tasks_of(service.id).values() if t.job_iteration == job.iteration]
+    tasks = [
+        task for task in view.tasks_of(service.id).values() if task.job_iteration == job.iteration
+    ]
     return now < job.started_at + LATE and (not tasks or any(task.is_wanted for task in tasks))
 
 
 def _busy_slots(view: View, service: Service) -> frozenset[SlotKey]:
-    """Slots with a task that is to run, or whose container may not have ended yet."""
+    """Return the slots with a task that is to run, or whose container may not have ended yet."""
     tasks = list(view.tasks_of(service.id).values())
     if service.job and overlaps_runs(view.spec(service).labels):
         tasks = [task for task in tasks if task.job_iteration == service.job.iteration]
@@ -225,7 +232,7 @@ def _busy_slots(view: View, service: Service) -> frozenset[SlotKey]:
 
 
 def _has_given_up(view: View, service: Service, slot: Slot) -> bool:
-    """Whether the slot's last task failed in this run, and the restart policy forbids another."""
+    """Return whether the slot's last task failed in this run, and must not be restarted."""
     assert service.job is not None, service.id
     newest = slot.newest
     is_current_run = newest.job_iteration == service.job.iteration
@@ -238,16 +245,18 @@ def _has_given_up(view: View, service: Service, slot: Slot) -> bool:
 def updated_job(
     view: View, service: Service, new: ServiceSpec, now: Timestamp, *, is_rollback: bool = False
 ) -> JobStatus | None:
-    """The job's status once it has the new spec.  A new schedule has missed no run."""
+    """Return the job's status once it has the new spec.
+
+    Under a new schedule, the due times before `now` do not count as missed.
+    """
     old = view.spec(service)
     job = service.job
     if job is None:
         return None
     if _starts_new_run(old, new, is_rollback=is_rollback):
         return next_run(job, now)
-    old_schedule, new_schedule = (
-        (is_scheduled(spec.labels), schedule_of(spec.labels)) for spec in (old, new)
-    )
+    old_schedule = (is_scheduled(old.labels), schedule_of(old.labels))
+    new_schedule = (is_scheduled(new.labels), schedule_of(new.labels))
     if old_schedule != new_schedule and level_of(view.cluster) >= RESCHEDULED_LEVEL:
         has_not_run = is_before_its_first_run(view, service) and not view.tasks_of(service.id)
         awaits_run = has_not_run and not is_scheduled(new.labels)
@@ -256,7 +265,7 @@ def updated_job(
 
 
 def _starts_new_run(old: ServiceSpec, new: ServiceSpec, *, is_rollback: bool) -> bool:
-    """Whether a change of a job's spec starts a run at once.
+    """Return whether a change of a job's spec starts a run at once.
 
     For a scheduled job only `--force` does; other changes take effect at the next scheduled run.
     A rollback also changes the counter of `--force`, but nobody asked for a run then.
@@ -269,11 +278,11 @@ def _starts_new_run(old: ServiceSpec, new: ServiceSpec, *, is_rollback: bool) ->
 
 
 def first_run(spec: ServiceSpec, now: Timestamp) -> JobStatus | None:
-    """The initial job status of a new service; None if it is not a job."""
+    """Return the initial job status of a new service, or None if it is not a job."""
     return JobStatus(started_at=now) if spec.mode.kind.is_job else None
 
 
 def next_run(job: JobStatus | None, now: Timestamp) -> JobStatus:
-    """The job's status at the start of its next run."""
+    """Return the job's status at the start of its next run."""
     assert job is not None, "only a job has runs"
     return JobStatus(iteration=job.iteration + 1, started_at=now)

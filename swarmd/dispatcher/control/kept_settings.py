@@ -1,8 +1,8 @@
 """Decides what a rollback keeps: a service's home, its named volumes, and its stack's protection.
 
-They describe the data, which does not go back with the spec.  So every rollback, of a service or of
-a stack, by hand or automatic, passes the former specs through `keep_data_settings`.
-`stacks.kept_protection` applies the same to the specs that clients send.
+These settings describe the data, which does not go back with the spec.  So every rollback, of a
+service or of a stack, manual or automatic, passes the former specs through `keep_data_settings`.
+`stacks.kept_protection` applies the same rules to the specs that clients send.
 """
 
 import posixpath
@@ -45,22 +45,24 @@ def keep_data_settings(
     replaced: Sequence[ServiceSpec],
     protection: Protection | None,
 ) -> dict[str, ServiceSpec]:
-    """The specs that a rollback gives a stack's services, by their names.
+    """Return the specs that a rollback gives a stack's services, by their names.
 
-    `replaced` are the specs that have had the data last, the newest first.  If `protection` is
-    None, the former specs keep the one that they have.
+    `former` has the specs to go back to.  `replaced` has the specs that used the data last, newest
+    first.  If `protection` is None, the former specs keep the protection that they have.
     """
     specs = dict(former)
     for spec in replaced:
         if spec.name in specs and not is_compose(spec):
             specs[spec.name] = keep_named_volumes(spec, specs[spec.name])
+    # This maps each protected service that the rollback removes to the one that takes its home.
     heirs: dict[str, str] = {}
     for name, spec in specs.items():
         if keeper := _find_keeper(spec, former, replaced):
             specs[name] = _at_home_of(keeper, spec)
             if keeper.name not in former and is_protected(keeper.labels):
                 heirs.setdefault(keeper.name, name)
-    # A home whose owner the rollback removes would get no more copies.
+    # A home whose owner the rollback removes would get no more copies, so its heir becomes the
+    # owner.
     for name, spec in specs.items():
         if heir := heirs.get(spec.labels.get(SHARED_HOME, "")):
             specs[name] = add_labels(spec, {SHARED_HOME: heir})
@@ -74,9 +76,10 @@ def keep_data_settings(
 
 
 def restore_version(view: View, service: Service, to: StoredSpec, *, is_manual: bool) -> StoredSpec:
-    """The version that one service gets when it goes back to `to`.
+    """Return the version that one service gets when it goes back to `to`.
 
-    That is a new one if anything is kept, because the nodes know `to` as it is.
+    If any setting is kept, the result is a new version, because the nodes already know `to` as it
+    is.
     """
     current = view.spec(service)
     if _describe_data_settings(current) == _describe_data_settings(to.spec):
@@ -88,7 +91,8 @@ def restore_version(view: View, service: Service, to: StoredSpec, *, is_manual: 
     specs[service.name] = _stay_in_home(view, current, to.spec)
     if stack and service.name in protection and NAMESPACE_LABEL not in to.spec.labels:
         specs[service.name] = add_labels(specs[service.name], {NAMESPACE_LABEL: stack})
-    # Beside an older manager, a stack's deployment ends the protection, but only if it succeeds.
+    # While an older manager is in the swarm, a stack's deployment ends the protection, but only if
+    # it succeeds.
     may_have_ended = level_of(view.cluster) < STACK_PROTECTION_LEVEL and not is_compose(current)
     is_failed_stack = may_have_ended and not is_manual
     restored = keep_data_settings(specs, [current], None if is_failed_stack else protection)
@@ -98,9 +102,10 @@ def restore_version(view: View, service: Service, to: StoredSpec, *, is_manual: 
 
 
 def keep_project_home(current: ServiceSpec, spec: ServiceSpec) -> ServiceSpec:
-    """The spec that a service of `swarmd up` gets when a stack file takes it back.
+    """Return the spec that a service of `swarmd up` gets when a stack file takes it back.
 
-    That replaces its tasks, and without their home they might start on empty volumes.
+    That change replaces the service's tasks, and without their home they might start on empty
+    volumes.
     """
     if is_compose(spec) or not is_compose(current):
         return spec
@@ -108,7 +113,10 @@ def keep_project_home(current: ServiceSpec, spec: ServiceSpec) -> ServiceSpec:
 
 
 def keep_named_volumes(current: ServiceSpec, spec: ServiceSpec) -> ServiceSpec:
-    """The spec with the volumes that swarmd has named for `current`, unless it mounts others there."""
+    """Return `spec` with the volumes that swarmd has named for `current`.
+
+    A path at which `spec` mounts something else is left alone.
+    """
     if is_compose(spec):
         return spec
     covered = {_get_path(mount) for mount in spec.mounts if mount.source or mount.type != "volume"}
@@ -121,7 +129,10 @@ def keep_named_volumes(current: ServiceSpec, spec: ServiceSpec) -> ServiceSpec:
 
 
 def add_named_volumes(spec: ServiceSpec, named: Sequence[Mount]) -> ServiceSpec:
-    """The spec with these mounts in place of its anonymous volumes, and with a record of that."""
+    """Return the spec with these mounts in place of its anonymous volumes.
+
+    Their paths are recorded in the label `ADOPTED_LABEL`.
+    """
     container = spec.task_template.container_spec
     if not named or container is None:
         return spec
@@ -138,12 +149,12 @@ def _get_path(mount: Mount) -> str:
 
 
 def add_labels(spec: ServiceSpec, labels: Mapping[str, str]) -> ServiceSpec:
-    """The spec with these labels too."""
+    """Return the spec with these labels added."""
     return replace(spec, labels={**spec.labels, **labels})
 
 
 def describe_kept_data_settings(former: ServiceSpec, restored: ServiceSpec) -> Iterator[str]:
-    """Say how a rollback departs from the former spec, and how to get that after all."""
+    """Yield how a rollback departs from the former spec, and how to undo that if it is unwanted."""
     name = restored.name
     stack = restored.labels.get(NAMESPACE_LABEL, name)
     if is_protected(restored.labels):
@@ -157,25 +168,32 @@ def describe_kept_data_settings(former: ServiceSpec, restored: ServiceSpec) -> I
 
 
 def describe_kept_protection(spec: ServiceSpec) -> str:
-    """Say that a service keeps a protection which the spec that was asked for did not have."""
+    """Return the notice that a service stays protected, although the requested spec was not."""
     stack = spec.labels.get(NAMESPACE_LABEL)
     return f"{spec.name} stays protected. To end that, run `swarmd protect --off {stack}`"
 
 
 def describe_kept_home(restored: ServiceSpec) -> str:
-    """Say that a service keeps a home which its former spec did not have."""
+    """Return the notice that a service keeps a home which its former spec did not have."""
     return f"{restored.name} keeps the label {STICKY}, so that it stays on the node with its data"
 
 
 def _describe_data_settings(spec: ServiceSpec) -> tuple[object, ...]:
-    """What has to differ for anything to be kept.  A mere interval or schedule goes back."""
+    """Return the settings that must differ between two specs for a rollback to keep anything.
+
+    A change of an interval or a schedule alone is rolled back as usual.
+    """
     values = (spec.labels.get(label) for label in (STICKY, SHARED_HOME, PROTECTED, ADOPTED_LABEL))
     copies = (bool(spec.labels.get(label)) for label in (BACKUP, MIRROR, FAILOVER_MAX_LOSS))
     return (*values, *copies)
 
 
 def _stay_in_home(view: View, current: ServiceSpec, former: ServiceSpec) -> ServiceSpec:
-    """A service that goes back alone neither leaves a protected home, nor joins an abandoned one."""
+    """Return the former spec with the shared home that it must use.
+
+    A service that is rolled back alone neither leaves a protected home, nor joins a home whose
+    owner is gone.
+    """
     owner = current.labels.get(SHARED_HOME)
     former_owner = former.labels.get(SHARED_HOME)
     if not (owner and former_owner) or (owner != former.name and has_own_settings(former.labels)):
@@ -192,9 +210,10 @@ def _lacks_home(spec: ServiceSpec) -> bool:
 def _find_keeper(
     spec: ServiceSpec, former: Mapping[str, ServiceSpec], replaced: Sequence[ServiceSpec]
 ) -> ServiceSpec | None:
-    """The replaced spec whose home has the data of this former one, unless that has a home itself.
+    """Return the replaced spec whose home holds the data that the former `spec` uses.
 
-    It has the same name, or else one that the rollback removes, as after a rename.
+    Such a spec has the same name, or else a name that the rollback removes, as after a rename.
+    Return None if there is none, or if `spec` has a home of its own to return to.
     """
     if spec.mode.kind is not ModeKind.REPLICATED or spec.labels.get(SHARED_HOME):
         return None
@@ -205,14 +224,15 @@ def _find_keeper(
     keeper = next((other for other in candidates if data & list_local_data(other)), None)
     if keeper is None or not is_sticky(keeper.labels):
         return None
-    if is_sticky(spec.labels):  # only a protection has made its own home a shared one
+    if is_sticky(spec.labels):
+        # The spec has a home of its own.  It stays in a shared one only if a protection set that up.
         return keeper if is_protected(keeper.labels) and not move_after(spec.labels) else None
     has_opted_out = spec.labels.get(STICKY) == "no" and not keeper.labels.get(PROTECTED)
     return None if has_opted_out else keeper
 
 
 def list_local_data(spec: ServiceSpec) -> set[str]:
-    """The mounted volumes and directories that have other content on another node."""
+    """Return the mounted volumes and directories whose content differs from node to node."""
     volumes = (volume.name for volume in volumes_of(spec) if volume.is_local and volume.name)
     paths = (mount.source for mount in spec.mounts if mount.type == "bind")
     return {
@@ -222,13 +242,14 @@ def list_local_data(spec: ServiceSpec) -> set[str]:
 
 
 def _at_home_of(keeper: ServiceSpec, spec: ServiceSpec) -> ServiceSpec:
+    """Return `spec` with the home of `keeper`."""
     if KEPT_HOME in keeper.labels:
         spec = add_labels(spec, {KEPT_HOME: keeper.labels[KEPT_HOME]})
     return put_at_home(spec, keeper.labels.get(SHARED_HOME, ""))
 
 
 def put_at_home(spec: ServiceSpec, owner: str) -> ServiceSpec:
-    """The spec with a home, and without what would start a second task on its data.
+    """Return the spec with a home, and without settings that start a second task on its data.
 
     Without an `owner`, each replica has a home of its own.
     """

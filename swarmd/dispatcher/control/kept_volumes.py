@@ -1,12 +1,14 @@
-"""Makes the homes of slots agree with the records of their volumes, and tells tasks what to expect.
+"""Makes the slots' homes agree with their volumes' records, and tells tasks what to expect.
 
-    the home has a volume without a record     it gets one; no task restarts for that
-    a person has asked for the home's copy     that begins a generation
-    all the slot's data is on another node     that node becomes the home
-    some of it is                              the slot waits (`scheduler.misplaced_data`)
+`follow_data` handles four cases.  If the home has a volume without a record, the volume gets one,
+and no task restarts for that.  If a user has asked for the home's copy, that copy begins a new
+generation.  If all of the slot's data is on another node, that node becomes the home.  If only some
+of it is, the slot waits (`scheduler.misplaced_data`).
 
-Both passes are for sticky services, in a swarm that keeps records.  Apply each change to `view`
-before reading on.
+`expect_copies` gives each newly placed task the stamps that its node must find.
+
+Both passes apply to sticky services, in a swarm that keeps volume records.  The caller must apply
+each change to `view` before it asks for the next.
 """
 
 from collections.abc import Iterator, Sequence
@@ -54,22 +56,24 @@ def follow_data(view: View, service: Service, now: Timestamp) -> Iterator[Change
             by_slot.setdefault(task.slot, []).append(task)
     reason = Reason(Cause.DATA_FOLLOWED, service.name)
     for slot, tasks in sorted(by_slot.items()):
-        # One version decides where the home is, or two could pull it back and forth.
+        # Only the newest task's version decides where the home is.  Two versions could pull it back
+        # and forth.
         newest = max(tasks, key=lambda task: (task.created_at, task.id), default=None)
         version = with_labels(view.spec_of(newest), spec.labels) if newest else spec
-        yield from _add_reason(_settle(view, version, slot, tasks, now), reason)
+        yield from _add_reason(_settle_home(view, version, slot, tasks, now), reason)
     for task in [task for task in view.tasks_of(service.id).values() if _is_obsolete(view, task)]:
         yield from _add_reason(replace_task(view, service, task, now), Reason(Cause.STAMP_DIFFERS))
 
 
 def _add_reason(changes: Iterator[Change], reason: Reason) -> Iterator[Change]:
-    """As `reasons.because`, but lazily: each change is applied before the next one is decided."""
+    """Attach a reason like `reasons.because`, but lazily, so each change is applied in turn."""
     return (replace(change, reason=reason) for change in changes)
 
 
-def _settle(
+def _settle_home(
     view: View, spec: ServiceSpec, slot: int, tasks: Sequence[Task], now: Timestamp
 ) -> Iterator[Change]:
+    """Yield the changes that make one slot's home and its volumes' records agree."""
     label = make_home_label(spec, slot)
     homes = homes_of(view, label)
     if not homes:
@@ -77,7 +81,10 @@ def _settle(
             yield from _bind_to_data(view, locate_data(view, spec, slot), label, now)
         return
     home = homes[0]
-    if len(homes) > 1 or not (volumes := list_own_volumes(view, spec, slot, home)):
+    if len(homes) > 1:
+        return
+    volumes = list_own_volumes(view, spec, slot, home)
+    if not volumes:
         return
     for volume in volumes:
         yield from _take_home_copy(view, volume, label, home, tasks, now)
@@ -94,25 +101,29 @@ def _settle(
 def _bind_to_data(
     view: View, location: DataLocation, label: str, now: Timestamp
 ) -> Iterator[Change]:
-    """Give a slot without a home the node that has its data, unless it awaits a restore of more."""
+    """Bind a slot without a home to the node that has its data, unless it awaits a restore."""
     if location.target is None:
         return
     if not location.rest:
-        # A home that it has lost had only an old copy: the data went on under another name.
+        # The home that the slot lost had only an old copy, because the data lived on under another
+        # name.
         yield from end_loss(view, label)
-    if not ((loss := view.losses().get(label)) and loss.awaits_restore):
+    loss = view.losses().get(label)
+    if not (loss and loss.awaits_restore):
         yield from move_home(view, label, location.target, now)
 
 
 def _take_home_copy(
     view: View, volume: KeptVolume, label: str, home: Node, tasks: Sequence[Task], now: Timestamp
 ) -> Iterator[Change]:
-    """Make the home's copy the current one, if a person has asked for it or a task writes to it."""
-    if (record := volume.record) is None:
+    """Make the home's copy the current one, if a user has asked for it or a task writes to it."""
+    record = volume.record
+    if record is None:
         return
     former = view.node(record.node_id) if record.node_id != home.id else None
     if record.requested_node == home.id:
-        # A label alone stops no task.  But the slot's next one must not run beside the others.
+        # A request by label alone stops no task.  But the slot's next task must not run beside
+        # those that write to the former copy.
         if former and _has_writer(view, record, former):
             if all(task.node_id for task in tasks):
                 return
@@ -125,6 +136,7 @@ def _take_home_copy(
 
 
 def _has_writer(view: View, record: VolumeRecord, node: Node) -> bool:
+    """Return whether an active task on the node mounts the record's volume."""
     return any(
         task.is_active and record.name in list_kept_names(view, view.spec_of(task), task.slot, node)
         for task in view.tasks_on(node.id).values()
@@ -132,7 +144,10 @@ def _has_writer(view: View, record: VolumeRecord, node: Node) -> bool:
 
 
 def _writes_unchecked(view: View, task: Task, record: VolumeRecord, home: Node) -> bool:
-    """Whether the task was placed with the home's copy before its service was sticky, or had records."""
+    """Return whether the task uses the home's copy without stamps to check.
+
+    Such a task was placed before its service was sticky, or before the volumes had records.
+    """
     names = list_kept_names(view, view.spec_of(task), task.slot, home)
     is_unchecked = task.node_id == home.id and not task.copies
     return is_unchecked and may_run(view, task) and record.name in names
@@ -147,13 +162,17 @@ def _begin_generation(
     *,
     is_contested: bool = False,
 ) -> Iterator[Change]:
-    """Go on with the node's copy, which a slot that is there already may have."""
+    """Make the node's copy the current one for the slot.
+
+    If another record already has that copy as its current one, the slot moves to that record.
+    """
     for other in view.volumes_named(record.name):
         if other.node_id == node.id and other.id != record.id:
             yield from store_record(view, volume_record.remove_home(record, label))
             yield from store_record(view, volume_record.add_home(other, label, ""))
             return
     if record.node_id != node.id and _serves_other_slot(view, record, label):
+        # Another slot still uses the current copy, so split the record.
         own = _make_record(view, KeptVolume(record.name, record.stack, None), label, node, now)
         for part in volume_record.split(record, label, own):
             yield from store_record(view, part)
@@ -164,28 +183,35 @@ def _begin_generation(
 
 
 def _serves_other_slot(view: View, record: VolumeRecord, label: str) -> bool:
-    """Whether a slot with another home label is meant to run on the current copy."""
-    if (node := view.node(record.node_id)) is None:
+    """Return whether a slot with another home label is meant to run on the current copy."""
+    node = view.node(record.node_id)
+    if node is None:
         return False
     for other in record.homes:
-        if other != label and other in node.homes and (slot := find_sticky_slot(view, other)):
-            spec, number = slot
-            service = view.service_named(spec.name)
-            is_wanted = service is not None and number <= view.scaled_spec(service).replicas
-            if is_wanted and any(
-                v.name == record.name for v in list_home_volumes(view, *slot, node)
-            ):
-                return True
+        if other == label or other not in node.homes:
+            continue
+        slot = find_sticky_slot(view, other)
+        if slot is None:
+            continue
+        spec, number = slot
+        service = view.service_named(spec.name)
+        if service is None or number > view.scaled_spec(service).replicas:
+            continue
+        if any(
+            volume.name == record.name for volume in list_home_volumes(view, spec, number, node)
+        ):
+            return True
     return False
 
 
 def _adopt(
     view: View, volume: KeptVolume, label: str, home: Node, now: Timestamp
 ) -> Iterator[Change]:
-    """Note that the slot uses the home's volume, and give that a record if it has none."""
+    """Record that the slot uses the home's volume, and create the volume's record if it has none."""
     record = volume.record
     if record and record.node_id == home.id:
-        if not record.is_full:  # or its slots would push one another out in each round
+        # The slots of a full record would push one another out in each round.
+        if not record.is_full:
             yield from store_record(view, volume_record.add_home(record, label, volume.stack))
     elif not (record or volume.name in home.old_copies) and can_stamp(view, home):
         record = _make_record(view, volume, label, home, now)
@@ -203,7 +229,7 @@ def _make_record(
 
 
 def _is_obsolete(view: View, task: Task) -> bool:
-    """Whether the task has yet to start, and its node would refuse that."""
+    """Return whether the task has yet to start, and its node would refuse it for its stamps."""
     if not (task.copies and task.is_active) or task.has_process:
         return False
     for expected in task.copies:
@@ -222,7 +248,9 @@ def expect_copies(view: View, service: Service, now: Timestamp) -> Iterator[Chan
     labels = view.spec(service).labels
     tasks = view.tasks_of(service.id).values()
     reason = Reason(Cause.HOME_BOUND, service.name)
-    for task in [t for t in tasks if t.state is TaskState.ASSIGNED and t.observed_at == now]:
+    for task in [
+        task for task in tasks if task.state is TaskState.ASSIGNED and task.observed_at == now
+    ]:
         spec = with_labels(view.spec_of(task), labels)
         node = view.nodes()[task.node_id]
         label = make_home_label(spec, task.slot)
@@ -230,7 +258,9 @@ def expect_copies(view: View, service: Service, now: Timestamp) -> Iterator[Chan
         for volume in list_volumes(view, spec, task.slot, node):
             yield from _add_reason(_claim(view, volume, label, node, now), reason)
         records = (volume.record for volume in list_own_volumes(view, spec, task.slot, node))
-        copies = tuple(r.expect(node.id) for r in records if r and r.node_id == node.id)
+        copies = tuple(
+            record.expect(node.id) for record in records if record and record.node_id == node.id
+        )
         if copies and can_stamp(view, node):
             yield PutTask(record=replace(task, copies=copies), reason=reason)
 
@@ -238,7 +268,10 @@ def expect_copies(view: View, service: Service, now: Timestamp) -> Iterator[Chan
 def _claim(
     view: View, volume: KeptVolume, label: str, node: Node, now: Timestamp
 ) -> Iterator[Change]:
-    """Make the copy on a task's node the current one.  Whatever could forbid that has held the task."""
+    """Make the copy on a task's node the current one.
+
+    No check is needed here: anything that forbids this would have kept the task from being placed.
+    """
     record = volume.record
     if record and record.node_id != node.id and label in record.homes:
         yield from _begin_generation(view, record, label, node, now)

@@ -1,4 +1,4 @@
-"""The registry credentials of a service: for each registry, the newest that a client sent."""
+"""Keeps a service's registry credentials: for each registry, the newest that a client sent."""
 
 from collections.abc import Iterable
 
@@ -13,12 +13,12 @@ from swarmd.store.view import View
 
 
 def registry_for(view: View, service: Service) -> str:
-    """The host that may see `Service.registry_auth`."""
+    """Return the host that may see `Service.registry_auth`."""
     return service.registry or registry_of(view.spec(service).image)
 
 
 def login_for(view: View, service: Service, registry: str) -> str:
-    """The service's newest credentials for a registry; empty if it has none."""
+    """Return the service's newest credentials for a registry, or "" if it has none."""
     if service.registry_auth and registry_for(view, service) == registry:
         return service.registry_auth
     prior = previous(view, service)
@@ -28,7 +28,7 @@ def login_for(view: View, service: Service, registry: str) -> str:
 
 
 def with_other_logins(view: View, changed: Service, registry: str) -> Service:
-    """The changed service, with the credentials that a rollback needs for other registries."""
+    """Return the changed service, with the credentials that a rollback needs for other registries."""
     service = view.services()[changed.id]
     logins = dict(_list_needed_logins(view, service))
     if changed.registry_auth:

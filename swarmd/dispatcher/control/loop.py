@@ -24,12 +24,15 @@ log = logging.getLogger(__name__)
 
 #: The delay before a failed commit is retried.
 RETRY_S = 0.2
-#: How long collected usage figures serve for placement.
+#: How long collected usage figures stay valid for placement.
 USAGE_LIFETIME = 5 * SECOND
 PRINCIPAL = "control"
-#: Once this many rounds in a row have changed nothing within the window, the loop pauses after each.
+#: Once this many rounds in a row have changed nothing within `_IDLE_WINDOW`, the loop pauses after
+#: each.
 _MAX_IDLE_ROUNDS = 16
+#: The time within which those idle rounds must fall.
 _IDLE_WINDOW = 2 * SECOND
+#: The length of that pause.
 _DEBOUNCE_S = 0.05
 
 
@@ -44,7 +47,7 @@ class ControlLoop:
         self._needs_usage = asyncio.Event()
         self._usage: Usage = {}
         self._usage_until: Timestamp = 0
-        #: when the latest rounds ended, as far back as they changed nothing
+        #: the end times of the latest consecutive rounds that changed nothing
         self._idle_rounds = deque[Timestamp](maxlen=_MAX_IDLE_ROUNDS)
 
     async def run(self) -> None:
@@ -65,7 +68,10 @@ class ControlLoop:
         self._changed.set()
 
     async def measure(self, collect: Callable[[View], Awaitable[Usage]]) -> None:
-        """Collect usage when a round needs it.  Runs beside `run`, so no round waits for a node."""
+        """Collect usage whenever a round needs it.
+
+        This runs beside `run`, so that no round waits for a node.
+        """
         while True:
             await self._needs_usage.wait()
             self._usage = await collect(self._store.view())
@@ -126,7 +132,7 @@ class ControlLoop:
             await self._debounce()
 
     async def _debounce(self) -> None:
-        """Let one round cover many writes, while a stream of them needs no decision."""
+        """Pause if many recent rounds changed nothing, so that the next one covers many writes."""
         rounds = self._idle_rounds
         rounds.append(self._store.now())
         if len(rounds) == _MAX_IDLE_ROUNDS and rounds[-1] - rounds[0] < _IDLE_WINDOW:

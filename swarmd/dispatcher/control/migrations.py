@@ -20,7 +20,7 @@ from swarmd.store.view import View
 
 
 def list_data_warnings(view: View, service: Service | None, to: StoredSpec | None) -> list[str]:
-    """What a user has to know of a service's data when it goes back to this version."""
+    """Return the warnings about a service's data for a rollback to the version `to`."""
     if not (service and to):
         return []
     risk = describe_service_risk(view, service, to) or _describe_awaited_job(view, service, to)
@@ -30,7 +30,11 @@ def list_data_warnings(view: View, service: Service | None, to: StoredSpec | Non
 
 
 def _describe_awaited_job(view: View, service: Service, target: StoredSpec) -> str:
-    """A migration over the network leaves no other trace than its completion, so this only warns."""
+    """Describe the risk from the service, or a job that it awaits, having run a migration.
+
+    A migration over the network leaves no trace except that the job completed, so this risk only
+    gives a warning.  Return "" if there is none.
+    """
     if is_same_image(view.current(service), target):
         return ""
     needed = dependencies(view.spec(service))
@@ -44,10 +48,12 @@ def _describe_awaited_job(view: View, service: Service, target: StoredSpec) -> s
 
 
 def describe_completed_job(view: View, job: Service, former: StoredSpec) -> str:
-    """How a job that services wait for may have migrated a database since `former`; else empty."""
+    """Describe how an awaited job may have migrated a database since `former`, or return ""."""
     current = view.current(job)
     tasks = (task for task in view.tasks_of(job.id).values() if task.state is TaskState.COMPLETE)
-    if is_same_image(current, former) or all(t.spec_version != current.version for t in tasks):
+    if is_same_image(current, former) or all(
+        task.spec_version != current.version for task in tasks
+    ):
         return ""
     specs = map(view.spec, view.services_in(current.spec.labels.get(NAMESPACE_LABEL, "")))
     if all(dependencies(spec).get(job.name) is not Condition.COMPLETED for spec in specs):
@@ -59,7 +65,7 @@ def describe_completed_job(view: View, job: Service, former: StoredSpec) -> str:
 
 
 def describe_database_client(view: View, service: Service, former: StoredSpec) -> str:
-    """How a project's service may have migrated a database that it names; else empty.
+    """Describe how a project's service may have migrated a database that it names, or return "".
 
     Many applications migrate as they start.  Nothing shows whether one has, so this only warns.
     """
@@ -83,13 +89,15 @@ def describe_database_client(view: View, service: Service, former: StoredSpec) -
 
 
 def to_warning(risk: str, advice: str = "") -> str:
-    """The warning of a rollback that goes on despite this risk."""
+    """Return the warning of a rollback that goes on despite this risk."""
     usual = ". If the former version cannot use it, deploy the new one or restore a backup"
-    return f"{risk}. The data stays as it is{advice}" if advice else risk + usual
+    if advice:
+        return f"{risk}. The data stays as it is{advice}"
+    return risk + usual
 
 
 def describe_service_risk(view: View, service: Service, target: StoredSpec) -> str:
-    """Why one service must not go back to `target`; empty if that is safe for its data."""
+    """Explain why a service must not go back to `target`, or return "" if its data is safe."""
     stack = view.spec(service).labels.get(NAMESPACE_LABEL)
     is_other_image = not is_same_image(view.current(service), target)
     others = view.services_in(stack) if stack and is_other_image else ()
@@ -99,7 +107,10 @@ def describe_service_risk(view: View, service: Service, target: StoredSpec) -> s
 
 
 def _may_write_new_format(view: View, writer: Service, target: StoredSpec) -> bool:
-    """Another program that has always written beside `target`, in one image, does not."""
+    """Return whether `writer` may have written data in a format that `target` cannot read.
+
+    That is ruled out for another program that has always run beside `target`, with one image.
+    """
     current = view.current(writer)
     is_familiar = (
         writer.meta.created_at <= (target.proven_at or 0)
@@ -110,7 +121,7 @@ def _may_write_new_format(view: View, writer: Service, target: StoredSpec) -> bo
 
 
 def describe_stack_risk(view: View, service: Service, restored: Sequence[StoredSpec]) -> str:
-    """Why a service's data forbids that its stack gets these versions; empty if it does not."""
+    """Explain why a service's data forbids restoring these versions of its stack, or return ""."""
     current = view.current(service)
     former = way_back(view, service)
     own = next((stored for stored in restored if stored.service_id == service.id), None)
@@ -132,7 +143,7 @@ def describe_stack_risk(view: View, service: Service, restored: Sequence[StoredS
 
 
 def describe_migration(started: StoredSpec, old: StoredSpec) -> str:
-    """How a version that has run may have changed the data of an older one; empty if it has not."""
+    """Describe how a version that has run may have changed an older one's data, or return ""."""
     source = find_written_data(started.spec, old.spec)
     if not source or is_same_image(started, old):
         return ""
@@ -143,7 +154,10 @@ def describe_migration(started: StoredSpec, old: StoredSpec) -> str:
 
 
 def shares_format(writer: StoredSpec, other: StoredSpec) -> bool:
-    """Another program that only reads the files, such as a web server, has no schema in them."""
+    """Return whether `other` depends on the format of data that `writer` writes.
+
+    Another program that only reads the files, such as a web server, has no schema in them.
+    """
     if not find_written_data(writer.spec, other.spec):
         return False
     is_same_program = repository_of(writer.spec.image) == repository_of(other.spec.image)
@@ -151,10 +165,12 @@ def shares_format(writer: StoredSpec, other: StoredSpec) -> bool:
 
 
 def list_started_versions(view: View, service: Service) -> Iterator[StoredSpec]:
-    """The last good version, and the later ones that may have had a process."""
+    """Yield the last good version, and the later ones that may have had a process."""
     good = last_good(view, service)
     status = service.update_status
-    versions = {t.spec_version for t in view.tasks_of(service.id).values() if _may_have_run(t)}
+    versions = {
+        task.spec_version for task in view.tasks_of(service.id).values() if _may_have_run(task)
+    }
     if status and any(view.task(task_id) is None for task_id in status.failed_tasks):
         versions.add(service.spec_version)  # the history of tasks is too short to tell
     versions.update(stored.version for stored in list_failed_releases(view, service))
@@ -166,7 +182,7 @@ def list_started_versions(view: View, service: Service) -> Iterator[StoredSpec]:
 
 
 def _may_have_run(task: Task) -> bool:
-    """A node may have started a task without having reported it yet."""
+    """Return whether the task may have started, even if its node has not reported that yet."""
     if task.state is TaskState.SHUTDOWN:
         return bool(task.running_at or task.status.container)
     is_placed = task.state.rank >= TaskState.ASSIGNED.rank

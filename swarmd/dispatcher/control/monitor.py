@@ -2,12 +2,12 @@
 
 An update watches the tasks that it made: those created since it began, other than restarts.  If
 their version is untried, it also watches those that an interrupted update left half-way.  A
-server's task has worked once it has run for the monitor period.  Work that ends has once it exits
-with 0, however long that takes.
+server's task has worked once it has run for the monitor period.  A task that runs to completion has
+worked once it exits with 0, however long that takes.
 
-A task of an untried version that crashes after its monitor period fails no update by itself.  The
-update then waits until its restart has outlived it, and fails if that crashes too.  The crash
-of a canary counts however late it comes.
+If a task of an untried version crashes after its monitor period, that alone does not fail the
+update.  The update waits until the restarted task has run longer than the first, and fails if that
+crashes too.  The crash of a canary counts however late it comes.
 """
 
 from collections.abc import Iterator, Sequence
@@ -34,7 +34,7 @@ _LATE_CRASH_WINDOW = 60 * SECOND
 
 
 class Monitor:
-    """Evaluates the tasks of one update; lives for one call."""
+    """Evaluates the tasks of one update.  An instance lives for one call of a pass."""
 
     def __init__(
         self, view: View, service: Service, status: UpdateStatus, config: UpdateConfig
@@ -45,13 +45,15 @@ class Monitor:
         self._is_one_shot = view.spec(service).runs_to_completion
         self._is_canary = canary_share(view, service) is not None
         period = UPDATE_MONITOR if config.monitor is None else config.monitor
-        #: a task that ends within these nanoseconds has failed; they cover the update delay
+        #: a task that ends within this many nanoseconds has failed; longer than the update's delay
         self._period = period if config.delay < period else config.delay + SECOND
-        #: the watched tasks; one that a quota blocks must not hold up the others
+        #: the watched tasks, except those that a quota blocks, which must not hold up the others
         self.tasks = [
-            t for t in self._created_tasks() + self._inherited_tasks() if not is_shut_out(t)
+            task
+            for task in self._created_tasks() + self._inherited_tasks()
+            if not is_shut_out(task)
         ]
-        #: the restarts of those that crashed late, each with its own monitor period
+        #: the restarts of watched tasks that crashed late, each with its own monitor period
         self._retries = list(self._find_retries())
 
     def _created_tasks(self) -> list[Task]:
@@ -64,26 +66,27 @@ class Monitor:
         ]
 
     def _inherited_tasks(self) -> list[Task]:
-        """The tasks of an untried version that an interrupted update had not finished watching."""
+        """Return the tasks of an untried version that an interrupted update was still watching."""
         view = self._view
         started_at = self._status.started_at
         is_rolling_back = self._status.state.is_rollback and not self._is_canary
         if is_rolling_back or not view.current(self._service).is_untried:
             return []
         cleanliness = Cleanliness(view, self._service)
-        return [
-            task
-            for task in view.tasks_of(self._service.id).values()
-            if task.created_at < started_at
-            and (task.observed_at >= started_at if task.is_terminal else task.is_wanted)
-            and (
+        inherited = []
+        for task in view.tasks_of(self._service.id).values():
+            if task.created_at >= started_at:
+                continue
+            is_recent = task.observed_at >= started_at if task.is_terminal else task.is_wanted
+            is_unproven = (
                 self._is_one_shot
                 or self._is_canary
                 or not task.running_at
                 or task.running_at + self._period > started_at
             )
-            and cleanliness.is_clean(task)
-        ]
+            if is_recent and is_unproven and cleanliness.is_clean(task):
+                inherited.append(task)
+        return inherited
 
     def _find_retries(self) -> Iterator[tuple[Task, int]]:
         """Yield the restarts of tasks that crashed late, each with how long it must run."""
@@ -104,11 +107,11 @@ class Monitor:
                 yield task, first.observed_at - first.running_at + self._period
 
     def failures(self) -> list[TaskID]:
-        """The watched tasks that have failed and are not yet in the update's status."""
+        """Return the watched tasks that have failed and are not yet in the update's status."""
         view = self._view
         service = self._service
         known = self._status.failed_tasks
-        ended = [t for t in self.tasks if t.is_terminal and t.id not in known]
+        ended = [task for task in self.tasks if task.is_terminal and task.id not in known]
         failed = [task for task in ended if task.has_failed]
         exited = [task for task in ended if task.state is TaskState.COMPLETE]
         if exited and not is_exit_success(view, service):
@@ -116,7 +119,9 @@ class Monitor:
         early = [
             task.id for task in _exclude_lost(failed, self.tasks) if self._counts_as_failure(task)
         ]
-        early += [t.id for t in self.tasks if t.status.has_lost_port and t.id not in known]
+        early += [
+            task.id for task in self.tasks if task.status.has_lost_port and task.id not in known
+        ]
         counted = {task.slot_key for task, _ in self._retries if task.id in known}
         repeated = {
             task.slot_key: task.id
@@ -135,29 +140,33 @@ class Monitor:
         return Failure(cause=f"{subject} {ending(last) if last else 'failed'}", task_id=failed[-1])
 
     def _counts_as_failure(self, task: Task) -> bool:
+        """Return whether the end of this task counts against the update."""
         if not self._is_one_shot:
             return self._is_canary or task.ended_within(self._period)
         is_limited = restart_policy(self._view.spec(self._service)).max_attempts
         return not is_limited or is_last(self._view, self._service, task, task.observed_at)
 
     def done_at(self) -> Wake:
-        """When the last task has shown that it works; None while one has not run yet."""
+        """Return when all tasks will have shown that they work, or None if one has not run yet."""
         if self._is_one_shot:
             # With the failure action `continue`, a task that is retried holds nothing up.
-            failed = {t.slot_key for t in self.tasks if t.id in self._status.failed_tasks}
-            return None if any(t.is_active and t.slot_key not in failed for t in self.tasks) else 0
-        failed = {t.slot_key for t, _ in self._retries if t.id in self._status.failed_tasks}
-        periods = [
-            *((task, self._period) for task in self.tasks),
-            *(
-                retry
-                for retry in self._retries
-                if retry[0].is_wanted and retry[0].slot_key not in failed
-            ),
+            failed = {task.slot_key for task in self.tasks if task.id in self._status.failed_tasks}
+            is_running = any(task.is_active and task.slot_key not in failed for task in self.tasks)
+            return None if is_running else 0
+        failed = {
+            task.slot_key for task, _ in self._retries if task.id in self._status.failed_tasks
+        }
+        periods = [(task, self._period) for task in self.tasks]
+        periods += [
+            (task, period)
+            for task, period in self._retries
+            if task.is_wanted and task.slot_key not in failed
         ]
         if not all(has_run(task) for task, _ in periods):
             return None
-        return max(((t.running_at or t.observed_at) + period for t, period in periods), default=0)
+        return max(
+            ((task.running_at or task.observed_at) + period for task, period in periods), default=0
+        )
 
     @property
     def is_in_doubt(self) -> bool:
@@ -169,7 +178,7 @@ class Monitor:
 
 
 def find_pending_check(view: View, service: Service) -> CheckState | None:
-    """The state of the current version's answers if its update has to wait for them; else None."""
+    """Return the state of the check of the version's answers, or None if the update need not wait."""
     state = view.current(service).check_state
     if state is CheckState.FAILED:
         return state if is_check_enforced(view, service) else None
@@ -180,7 +189,7 @@ def find_pending_check(view: View, service: Service) -> CheckState | None:
 
 
 def is_check_enforced(view: View, service: Service) -> bool:
-    """Whether bad answers pause its update, or take it back.  They never stop a rollback."""
+    """Return whether bad answers pause the update or roll it back.  They never stop a rollback."""
     spec = view.spec(service)
     status = service.update_status
     return (
@@ -191,7 +200,7 @@ def is_check_enforced(view: View, service: Service) -> bool:
 
 
 def find_bad_answers(view: View, service: Service, current: StoredSpec) -> Failure | None:
-    """The failure of the current version's answers, with the task that has served longest."""
+    """Return the failure of the current version's answers, with the task that has served longest."""
     if current.answers is None or current.check_state is not CheckState.FAILED:
         return None
     running = (task for task in current_tasks(view, service) if task.is_running)
@@ -202,7 +211,7 @@ def find_bad_answers(view: View, service: Service, current: StoredSpec) -> Failu
 
 
 def is_exit_success(view: View, service: Service) -> bool:
-    """Whether a task that exits with 0 has done its work, and is no server that ended early."""
+    """Return whether an exit with 0 means that the work is done, and not that a server quit."""
     spec = view.spec(service)
     if spec.runs_to_completion:
         return True
@@ -212,7 +221,7 @@ def is_exit_success(view: View, service: Service) -> bool:
 
 
 def _was_server(view: View, service: Service) -> bool:
-    """Whether the tasks of earlier versions ran until they were stopped."""
+    """Return whether the tasks of earlier versions ran until they were stopped."""
     cleanliness = Cleanliness(view, service)
     specs = view.specs_of(service.id)
     states = {
@@ -228,12 +237,12 @@ def _was_server(view: View, service: Service) -> bool:
 
 
 def has_run(task: Task) -> bool:
-    """Whether the task has run, or never will, as when its node died and it was replaced."""
+    """Return whether the task has run, or never will, as when its node died and it was replaced."""
     return bool(task.running_at) or task.is_terminal or not task.is_wanted
 
 
 def _exclude_lost(ended: Sequence[Task], watched: Sequence[Task]) -> list[Task]:
-    """The ended tasks, except those replaced before their end because their node was down."""
+    """Return the ended tasks, except those replaced before their end because their node was down."""
     created: dict[str, list[Timestamp]] = {task.slot_key: [] for task in ended}
     if ended:
         for task in watched:

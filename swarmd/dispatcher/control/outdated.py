@@ -24,9 +24,11 @@ from swarmd.store.view import View
 class Work(msgspec.Struct, frozen=True, kw_only=True):
     """The slots that an update covers: those with a wanted task, or with no restarts left."""
 
+    #: the number of these slots
     count: int
-    #: the outdated slots, in order; a quiet slot is represented by its task
+    #: the outdated quiet slots (see `slots.Roster`) in order, each represented by its task
     quiet: Sequence[Task]
+    #: the other outdated slots, in order
     slots: Sequence[Slot]
 
     @property
@@ -36,10 +38,12 @@ class Work(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def work_of(view: View, service: Service, clean: Cleanliness, now: Timestamp) -> Work:
-    """The work that is left for an update of the service."""
+    """Return the work that is left for an update of the service."""
     service_roster = roster(view, service)
     slots = [
-        s for s in service_roster.slots.values() if s.wanted or is_given_up(view, service, s, now)
+        slot
+        for slot in service_roster.slots.values()
+        if slot.wanted or is_given_up(view, service, slot, now)
     ]
     version = service.spec_version
     quiet = [
@@ -76,7 +80,7 @@ def work_of(view: View, service: Service, clean: Cleanliness, now: Timestamp) ->
 
 
 def _find_failed_slots(view: View, service: Service, now: Timestamp) -> Container[SlotKey]:
-    """The slots whose new task failed in this update and will not be restarted.
+    """Return the slots whose new task failed in this update and will not be restarted.
 
     An old task that a start-first update leaves running there serves until the next update.
     """
@@ -87,7 +91,7 @@ def _find_failed_slots(view: View, service: Service, now: Timestamp) -> Containe
     for task in roster(view, service).history:
         if task.spec_version == service.spec_version and task.created_at >= status.started_at:
             last = newest.setdefault(key_of(task), task)
-            newest[key_of(task)] = min(last, task, key=lambda candidate: -candidate.created_at)
+            newest[key_of(task)] = max(last, task, key=lambda candidate: candidate.created_at)
     return {
         key
         for key, task in newest.items()
@@ -96,9 +100,10 @@ def _find_failed_slots(view: View, service: Service, now: Timestamp) -> Containe
 
 
 def _is_node_skipped(view: View, service: Service, node_id: str) -> bool:
-    """Whether an update skips a global service's task on this paused or ineligible node.
+    """Return whether an update skips a global service's task on this paused or ineligible node.
 
-    An update waits for no such node: once it accepts tasks again, another update covers it.
+    An update does not wait for such a node.  Once the node accepts tasks again, another update
+    covers it.
     """
     spec = view.spec(service)
     node = view.node(node_id)
@@ -106,6 +111,7 @@ def _is_node_skipped(view: View, service: Service, node_id: str) -> bool:
 
 
 def _is_dirty(slot: Slot, cleanliness: Cleanliness) -> bool:
+    """Return whether the slot has an outdated task for the update to replace."""
     if len(slot.wanted) > 1:
         # Two up-to-date tasks in a slot are a move in progress (`drain`).
         return not all(map(cleanliness.is_clean, slot.wanted))

@@ -9,7 +9,8 @@
                    → settle_spared → expect_copies → bind_homes → allocate (nodes)
                    → unused revisions; dismiss_claims comes first
 
-A user's order puts `stop_tasks` and `start_tasks` first.  Stopped and one-off services skip most passes.
+After a user's order to stop, start or restart a service, `stop_tasks` and `start_tasks` come first.
+Stopped and one-off services skip most passes.
 
 Each pass sees the cluster as those before it would leave it, so a new service goes from its spec to
 placed tasks in one commit.  Looking at a service that nothing touched changes nothing:
@@ -74,7 +75,7 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
     waiting: frozenset[ServiceID]
     #: services that could not be finished in one round
     unfinished: frozenset[ServiceID]
-    #: some of the waiting services are placed only in a round that has `DirtySet.usage`
+    #: whether some waiting service can be placed only in a round that has `DirtySet.usage`
     needs_usage: bool = False
 
 
@@ -102,8 +103,11 @@ def control(view: View, dirty_set: DirtySet, now: Timestamp) -> Plan:
         draft.add(allocate_networks(draft.after))
         draft.add(dismiss_claims(draft.after, now))
     steps = {service_id: _reconcile(draft, dirty_set, service_id, now) for service_id in dirty}
-    by_priority = sorted(dirty, key=lambda i: -priority_of(draft.after, i))
-    placed = {i: _allocate_and_place(draft, i, now, dirty_set.usage) for i in by_priority}
+    by_priority = sorted(dirty, key=lambda service_id: -priority_of(draft.after, service_id))
+    placed = {
+        service_id: _allocate_and_place(draft, service_id, now, dirty_set.usage)
+        for service_id in by_priority
+    }
     services = filter(None, map(draft.after.service, dirty))
     if dirty_set.has_nodes:
         # Every node takes part in the ingress network: the mesh answers on all of them.
@@ -112,12 +116,25 @@ def control(view: View, dirty_set: DirtySet, now: Timestamp) -> Plan:
     draft.add(unused(view, draft.after, draft.deletes))
     return Plan(
         changes=tuple(draft.changes()),
-        wakes={i: step.wake_at for i, step in steps.items() if step.wake_at is not None},
+        wakes={
+            service_id: step.wake_at
+            for service_id, step in steps.items()
+            if step.wake_at is not None
+        },
         waiting=frozenset(
-            i for i in dirty if steps[i].is_waiting or _has_unplaced_tasks(draft.after, i)
+            service_id
+            for service_id in dirty
+            if steps[service_id].is_waiting or _has_unplaced_tasks(draft.after, service_id)
         ),
-        unfinished=frozenset(i for i in dirty if steps[i].is_unfinished or not placed[i]),
-        needs_usage=dirty_set.usage is None and any(needs_usage(draft.after, s) for s in services),
+        unfinished=frozenset(
+            service_id
+            for service_id in dirty
+            if steps[service_id].is_unfinished or not placed[service_id]
+        ),
+        needs_usage=(
+            dirty_set.usage is None
+            and any(needs_usage(draft.after, service) for service in services)
+        ),
     )
 
 
@@ -180,7 +197,10 @@ def _passes_for_mode(view: View, service: Service) -> tuple[Pass, ...]:
 def _allocate_and_place(
     draft: Draft, service_id: ServiceID, now: Timestamp, usage: Usage | None
 ) -> bool:
-    """Allocate addresses and place the service's tasks; False if the round's limit was reached."""
+    """Allocate addresses and place the service's tasks.
+
+    Return False if the round's limit was reached, so that more may remain.
+    """
     service = draft.after.service(service_id)
     if service is None:
         return True
@@ -207,7 +227,7 @@ def _allocate_and_place(
 
 
 def _find_nodes_without_address(view: View, service_id: ServiceID) -> list[NodeID]:
-    """The nodes with a newly assigned task that lack an address in one of its networks."""
+    """Return the nodes with a newly assigned task that lack an address in one of its networks."""
     needed: dict[NodeID, dict[NetworkID, None]] = {}
     for task in view.tasks_of(service_id).values():
         if task.attachments and task.status.state is TaskState.ASSIGNED:

@@ -1,7 +1,7 @@
 """Chooses subnets from the address pools that avoid the ranges that hosts use.
 
-Pure arithmetic.  A host's range may cover a whole pool: a company's 10.0.0.0/8 behind a gateway, or
-one node's interface.  Such a range cannot be avoided and is ignored; smaller ones still count.
+A host's range may cover a whole pool, as does a company's 10.0.0.0/8 behind a gateway, or one
+node's interface.  Such a range cannot be avoided and is ignored, but smaller ones still count.
 """
 
 import bisect
@@ -14,8 +14,9 @@ from swarmd.model.network import IPAMConfig
 #: The prefix length of the largest ingress network.  Swarm's /24 is exhausted by 250 nodes,
 #: services and tasks together.
 _MIN_INGRESS_LENGTH = 16
-#: Ingress takes at most an eighth of its pool, but a subnet smaller than /29 is useless.
+#: The ingress network takes at most an eighth of its pool, which is a prefix longer by this much.
 _INGRESS_SHARE_BITS = 3
+#: A subnet with a longer prefix than this is too small to be useful.
 _MAX_USEFUL_LENGTH = 29
 
 
@@ -26,7 +27,7 @@ def subnet_beside(
     taken: Collection[str] = (),
     after: str = "",
 ) -> IPAMConfig | None:
-    """Like `free_subnet`, but avoids each node's ranges as far as the pools allow."""
+    """Find a subnet like `free_subnet`, but avoid each node's ranges as far as the pools allow."""
 
     def find(avoided: Collection[str]) -> IPAMConfig | None:
         return free_subnet(pools, length, [*taken, *avoided], after)
@@ -62,17 +63,19 @@ def avoiding_claims(
         return find([*addresses, *(claim for claim, cost in costs if cost <= limit)])
 
     limits = sorted({0, *(cost for _, cost in costs)}, reverse=True)
-    return find_within(limits[bisect.bisect(limits, 0, key=lambda limit: bool(find_within(limit)))])
+    # Search for the highest limit that still leaves a subnet.
+    index = bisect.bisect(limits, 0, key=lambda limit: bool(find_within(limit)))
+    return find_within(limits[index])
 
 
 def _range_costs(ranges: Iterable[str], lengths: Mapping[str, int]) -> Iterator[tuple[str, int]]:
-    """One node's ranges in the pools, each with its cost.
+    """Yield each of one node's ranges that overlaps the pools, with its cost.
 
     The cost is the number of subnets blocked by all of the node's ranges that are no wider.  So
     many small ranges cost as much as a wide one, and a wide route adds nothing to a LAN's cost.
     """
     pools = {ipaddress.ip_network(pool): length for pool, length in lengths.items()}
-    #: subnets in a range → the range → its first subnet
+    # By the number of subnets that a range blocks: each such range, and its first subnet.
     by_size: dict[int, dict[str, int]] = {}
     for claim in ranges:
         network = ipaddress.ip_network(claim, strict=False)
@@ -87,7 +90,7 @@ def _range_costs(ranges: Iterable[str], lengths: Mapping[str, int]) -> Iterator[
 
 
 def ingress_subnet(pools: Sequence[str], hosts: Collection[str]) -> str:
-    """The largest subnet that the ingress network of a new swarm may have."""
+    """Return the largest subnet that the ingress network of a new swarm may have."""
     shares = {pool: _share_length(ipaddress.ip_network(pool).prefixlen) for pool in pools}
     for avoided in _ranges_to_avoid(hosts, pools):
         for length in range(_MIN_INGRESS_LENGTH, 33):
@@ -98,14 +101,14 @@ def ingress_subnet(pools: Sequence[str], hosts: Collection[str]) -> str:
 
 
 def network_length(pools: Sequence[str], wished: int) -> int:
-    """The prefix length of new networks: `wished`, or longer if none fits beside ingress."""
+    """Return the prefix length of new networks: `wished`, or longer if none fits beside ingress."""
     lengths = [ipaddress.ip_network(pool).prefixlen for pool in pools]
     has_room = sum(1 << max(0, wished - length) for length in lengths) > 1
     return wished if has_room else _share_length(max(lengths))
 
 
 def _share_length(length: int) -> int:
-    """The prefix length of an eighth of a pool, kept between /16 and /29 if the pool allows."""
+    """Return the prefix length of an eighth of a pool, between /16 and /29 if the pool allows."""
     return max(
         _MIN_INGRESS_LENGTH, min(length + _INGRESS_SHARE_BITS, max(length, _MAX_USEFUL_LENGTH))
     )
@@ -116,7 +119,8 @@ def _ranges_to_avoid(hosts: Collection[str], pools: Sequence[str]) -> Iterator[C
     yield hosts
     rest = avoidable(hosts, pools)
     yield rest
-    # The widest go first: routes that cover the pool together must not expose the host's LAN.
+    # Drop the widest ranges first.  If several routes cover the pool together, the host's LAN must
+    # still be avoided.
     lengths = {host: ipaddress.ip_network(host, strict=False).prefixlen for host in rest}
     for shortest in (16, 24, 32):
         narrow = [host for host in rest if lengths[host] >= shortest]
@@ -127,7 +131,7 @@ def _ranges_to_avoid(hosts: Collection[str], pools: Sequence[str]) -> Iterator[C
 
 
 def avoidable(hosts: Collection[str], pools: Sequence[str]) -> list[str]:
-    """The hosts' ranges, without those that cover a whole pool."""
+    """Return the hosts' ranges, without those that cover a whole pool."""
     pool_networks = [ipaddress.ip_network(pool) for pool in pools]
     networks = {host: ipaddress.ip_network(host, strict=False) for host in hosts}
     return [

@@ -1,4 +1,4 @@
-"""Preempt: stops tasks of lower priority to make room for tasks that fit on no node.
+"""Stops tasks of lower priority to make room for tasks that fit on no node.
 
 A victim keeps its reservations until it has ended.  Meanwhile the pending task is a *nominee* of the
 node, which holds the room against other services.  Nominees are computed anew in each round, with
@@ -45,7 +45,8 @@ from swarmd.store.view import View
 #: The maximum number of one service's tasks for which room is made at a time.
 MOST_NOMINEES = 64
 
-#: The victims' highest priority, their number, the service's tasks on the node.  The lowest wins.
+#: The cost of a node: its victims' highest priority, their number, and the number of the service's
+#: own tasks there.  The node with the lowest cost wins.
 _Cost = tuple[int, int, int]
 
 
@@ -64,14 +65,14 @@ def preempt(view: View, service: Service, now: Timestamp) -> list[Change]:
 
 
 def _list_unschedulable(view: View, service: Service) -> list[Task]:
-    """The pending tasks that wait for nothing but a node."""
-    pending = [
-        task
-        for slot in roster(view, service).slots.values()
-        for task in slot.wanted
-        if task.state is TaskState.PENDING and task.status.err
-        if Needs.of(spec := view.spec_of(task)) and not options_of(spec).shared
-    ]
+    """Return the pending tasks that wait for nothing but a node."""
+    pending = []
+    for slot in roster(view, service).slots.values():
+        for task in slot.wanted:
+            if task.state is TaskState.PENDING and task.status.err:
+                spec = view.spec_of(task)
+                if Needs.of(spec) and not options_of(spec).shared:
+                    pending.append(task)
     if not pending or unmet(view, service, min(task.created_at for task in pending)):
         return []
     for hold in (held_back, waiting_for_room):
@@ -81,7 +82,7 @@ def _list_unschedulable(view: View, service: Service) -> list[Task]:
 
 
 def _holds_data(view: View, task: Task) -> bool:
-    """Whether the task has a writable bind mount or, by its node's report, a volume."""
+    """Return whether the task has a writable bind mount or, by its node's report, a volume."""
     status = task.status.container
     container = view.spec_of(task).task_template.container_spec
     mounts = container.mounts if container else ()
@@ -101,6 +102,7 @@ class _VictimSearch:
         self._nominees: defaultdict[NodeID, list[Task]] = defaultdict(list)
         self._nominations_left = MOST_NOMINEES
         self._victims: dict[str, Task] = {}
+        #: how many more tasks of each other service may be stopped
         self._budgets: dict[ServiceID, float] = {}
 
     def nominate(self, group: Sequence[Task]) -> None:
@@ -110,6 +112,7 @@ class _VictimSearch:
         filters = pipeline(self._view, sample)
         nodes = self._view.nodes()
         ids = [sample.node_id] if sample.node_id else nodes
+        # Each node starts with the lowest possible cost, which is corrected when it is examined.
         heap = sorted(((-1, 0, 0), node_id) for node_id in ids if node_id in nodes)
         while heap and waiting:
             known_cost, node_id = heapq.heappop(heap)
@@ -128,9 +131,13 @@ class _VictimSearch:
         for task in self._victims.values():
             yield from because(Reason(Cause.PREEMPTED, self._service.name), self._evict(task))
         for node in view.nodes().values():
-            others = (i for i in node.nominees if i not in own and view.task(i))
+            others = (
+                task_id for task_id in node.nominees if task_id not in own and view.task(task_id)
+            )
             nominees = tuple(sorted((*others, *(task.id for task in self._nominees[node.id]))))
-            if [i for i in nominees if i in own] != [i for i in node.nominees if i in own]:
+            if [task_id for task_id in nominees if task_id in own] != [
+                task_id for task_id in node.nominees if task_id in own
+            ]:
                 changed = msgspec.structs.replace(node, nominees=nominees)
                 yield PutNode(record=changed, reason=Reason(Cause.ALLOCATION))
 
@@ -146,7 +153,8 @@ class _VictimSearch:
         self, node: Node, task: Task, victims: list[Task], filters: list[Filter]
     ) -> None:
         self._nominees[node.id].append(task)
-        self._own_counts[node.id] += not task.node_id
+        if not task.node_id:
+            self._own_counts[node.id] += 1
         self._nominations_left -= 1
         for victim in victims:
             self._victims[victim.id] = victim
@@ -160,14 +168,20 @@ class _VictimSearch:
         return highest, len(victims), self._own_counts[node_id]
 
     def _find_victims(self, node: Node, sample: Task, filters: list[Filter]) -> list[Task] | None:
-        """A minimal set of tasks whose eviction makes room on the node; None if there is none."""
+        """Return a minimal set of tasks whose eviction makes room on the node, or None."""
         view = self._view
         tasks = view.tasks_on(node.id).values()
-        staying = [t for t in tasks if t.takes_room and t.is_wanted and t.id not in self._victims]
+        staying = [
+            task
+            for task in tasks
+            if task.takes_room and task.is_wanted and task.id not in self._victims
+        ]
 
         def fits(without: Sequence[Task]) -> bool:
             gone = {task.id for task in without}
-            candidate = candidate_among(view, node, {t.id: t for t in staying if t.id not in gone})
+            candidate = candidate_among(
+                view, node, {task.id: task for task in staying if task.id not in gone}
+            )
             candidate.own = self._own_counts[node.id] - bool(sample.node_id)
             for nominee in self._nominees[node.id]:
                 candidate = with_task(candidate, view.spec_of(nominee))
@@ -181,8 +195,10 @@ class _VictimSearch:
             if (task := next(evictable, None)) is None:
                 return None
             victims.append(task)
+        # Spare each victim that the later ones have made unnecessary.
         for task in reversed(victims[:-1]):
-            if fits(fewer := [victim for victim in victims if victim is not task]):
+            fewer = [victim for victim in victims if victim is not task]
+            if fits(fewer):
                 victims = fewer
         return victims
 
@@ -192,21 +208,26 @@ class _VictimSearch:
         counts = Counter[ServiceID]()
         shared = {partner.task_id for task in tasks for partner in task.partners}
         for task in sorted(
-            tasks, key=lambda t: (priority_of(view, t.service_id), -t.created_at, -t.slot, t.id)
+            tasks,
+            key=lambda task: (
+                priority_of(view, task.service_id),
+                -task.created_at,
+                -task.slot,
+                task.id,
+            ),
         ):
             service = view.service(task.service_id)
             if service is None or task.id in shared:
                 continue
             if service.id not in self._budgets:
                 self._budgets[service.id] = self._eviction_budget(service)
-            if counts[service.id] < self._budgets[service.id] and self._is_replaceable(
-                service, task
-            ):
+            has_budget = counts[service.id] < self._budgets[service.id]
+            if has_budget and self._is_replaceable(service, task):
                 counts[service.id] += 1
                 yield task
 
     def _is_replaceable(self, service: Service, task: Task) -> bool:
-        """Whether the task holds resources, is alone in its slot, and can return with its data."""
+        """Return whether the task holds resources, is alone in its slot, and would keep its data."""
         if _holds_data(self._view, task) and not homes(self._view, task):
             return False
         slot = roster(self._view, service).slots.get(key_of(task))
@@ -218,7 +239,7 @@ class _VictimSearch:
         )
 
     def _eviction_budget(self, other: Service) -> float:
-        """How many tasks of another service may be stopped."""
+        """Return how many tasks of another service may be stopped."""
         view = self._view
         spec = self._view.spec(self._service)
         is_needed = other.name.lower() in (*awaited_names(spec), *neighbour_names(spec))

@@ -1,9 +1,9 @@
-"""Prove: records that a version of a service has worked, which makes it the last good one.
+"""Records that a version of a service has worked, which makes it the last good one.
 
-The current version is proven when no update to it is unfinished, and one of its tasks has run for
-a few seconds or has done its work.  If its answers are checked, they must have passed.  A first
-version may be replaced sooner than that.  It counts if it ran and never failed, because nothing better
-is known.
+The current version is proven when no update to it is unfinished, and one of its tasks has run for a
+few seconds or has done its work.  If its answers are checked, they must have passed.  A service's
+first version may be replaced before it is proven.  It then counts as good if it ran and never
+failed, because nothing better is known.
 """
 
 from collections.abc import Sequence
@@ -29,8 +29,8 @@ from swarmd.ports import Timestamp
 from swarmd.store.entry import PutSpec, level_of
 from swarmd.store.view import View
 
-#: A task that seems to run this long has lasted, even if its engine dropped the event of a crash:
-#: its node inspects all containers every 30 seconds.
+#: A task that seems to have run this long really has, even if its engine dropped the event of a
+#: crash, because its node inspects all containers every 30 seconds.
 _CRASH_DETECTION_DELAY = UPDATE_MONITOR + 30 * SECOND
 
 
@@ -43,9 +43,8 @@ def prove(view: View, service: Service, now: Timestamp) -> Step:
     if good is current or level_of(view.cluster) < GOOD_VERSIONS_LEVEL:
         return NOTHING
     if good is not None and current.proven_at and is_equivalent(good.spec, current.spec):
-        return _mark_proven(
-            current, now
-        )  # a rollback of labels or replicas: no task has to show it
+        # This is a rollback of labels or replicas only, so no task has to prove it.
+        return _mark_proven(current, now)
     status = service.update_status
     is_updating = status and (status.state.is_under_way or status.state.is_paused)
     is_provable = not (is_updating or is_scheduled(current.spec.labels))
@@ -56,17 +55,15 @@ def prove(view: View, service: Service, now: Timestamp) -> Step:
     if good is not None or service.job is not None or len(view.specs_of(service.id)) == 1:
         return step
     earlier = _prove_earlier_version(view, service, now)
-    return (
-        earlier
-        if earlier.changes
-        else replace(step, wake_at=earliest(step.wake_at, earlier.wake_at))
-    )
+    wake_at = earliest(step.wake_at, earlier.wake_at)
+    return earlier if earlier.changes else replace(step, wake_at=wake_at)
 
 
 def prove_before_canary(view: View, service: Service, now: Timestamp) -> Step:
-    """Find the version that a canary runs beside, before its update begins.  Without one, promote it.
+    """Prove the version that a canary will run beside, before the canary's update begins.
 
-    A proof that came later would make a canary of tasks whose predecessors have stopped.
+    If there is no such version, the new one is promoted at once.  A proof that came later would
+    turn tasks whose predecessors have already stopped into canaries.
     """
     current = view.current(service)
     if CANARY not in current.spec.labels or current.is_promoted or last_good(view, service):
@@ -95,7 +92,7 @@ def evidence(view: View, service: Service, now: Timestamp) -> Step | None:
     stable = [task for task in running if task.running_at + period <= now]
     if any(is_confirmed(view, task) for task in stable):
         return None
-    due_times = (at for task in running if (at := task.running_at + period) > now)
+    due_times = (task.running_at + period for task in running if task.running_at + period > now)
     return Step(wake_at=min(due_times, default=None), is_waiting=bool(stable))
 
 
@@ -107,19 +104,22 @@ def _prove_earlier_version(view: View, service: Service, now: Timestamp) -> Step
     for task in view.tasks_of(service.id).values():
         if not cleanliness.is_clean(task):
             by_version.setdefault(task.spec_version, []).append(task)
-    worked = [v for v, tasks in by_version.items() if _have_worked(specs[v], tasks, now)]
+    worked = [
+        version for version, tasks in by_version.items() if _have_worked(specs[version], tasks, now)
+    ]
     if worked:
         return _mark_proven(_record_answer(specs[max(worked)], by_version[max(worked)]), now)
     due_times = (
-        t.running_at + _CRASH_DETECTION_DELAY
+        task.running_at + _CRASH_DETECTION_DELAY
         for tasks in by_version.values()
-        for t in tasks
-        if t.is_running
+        for task in tasks
+        if task.is_running
     )
     return Step(wake_at=min((at for at in due_times if at > now), default=None))
 
 
 def _have_worked(stored: StoredSpec, tasks: Sequence[Task], now: Timestamp) -> bool:
+    """Return whether these tasks of an outdated version show that it worked."""
     if stored.spec.runs_to_completion:
         return any(task.state is TaskState.COMPLETE for task in tasks)
     started = [task for task in tasks if task.running_at]

@@ -1,4 +1,4 @@
-"""Detects conflicts of published ports and routes with other services, and with swarmd's own ports."""
+"""Detects conflicts of published ports and routes with other services and with swarmd itself."""
 
 import re
 from collections.abc import Collection, Iterator
@@ -30,24 +30,28 @@ from swarmd.store.view import PortKey, View
 
 _TRAEFIK = re.compile(r"(^|/)traefik([:@][^/]*)?$")
 _RESET_HINT = "An override file removes a service's ports with `ports: !reset []`"
-#: A node opens these when it needs them.  Only a port in host mode has a socket that conflicts.
+#: The ports that a node opens when it needs them, and their purposes.  Only a port in host mode has
+#: a socket that conflicts with them.
 _LISTENERS = {
     ("tcp", RESOLVER_PORT): "the names of services",
     ("udp", RESOLVER_PORT): "the names of services",
     ("tcp", RELAY_PORT): "IPv6 clients of published ports",
     ("udp", RELAY_PORT): "IPv6 clients of published ports",
 }
+#: The number of nodes that a message names.
 _NAMED_NODES = 3
 
 
 def taken_port(view: View, identity: ServiceID, spec: ServiceSpec) -> str:
-    """Why a service cannot have the ports of `spec`, in Docker's words; empty if it can.
+    """Explain in Docker's words why a service cannot have the ports of `spec`, or return "".
 
-    A port of another service is taken on every node, or on a node that this one may use.
+    A port conflicts with the same port of another service unless both are in host mode.
     """
     if not spec.ports:
         return ""
-    wanted = {(p.protocol, p.published_port): p for p in spec.ports if p.published_port}
+    wanted = {
+        (port.protocol, port.published_port): port for port in spec.ports if port.published_port
+    }
     for other, port in _iter_published_ports(view, wanted, identity):
         requested = wanted.get((port.protocol, port.published_port))
         if requested is not None and (requested.is_ingress or port.is_ingress):
@@ -60,9 +64,10 @@ def taken_port(view: View, identity: ServiceID, spec: ServiceSpec) -> str:
 
 
 def taken_route(view: View, identity: ServiceID, spec: ServiceSpec) -> str:
-    """Why a service cannot have the routes of `spec`; empty if it can.
+    """Explain why a service cannot have the routes of `spec`, or return "" if it can.
 
-    A host belongs to one stack.  The services outside of stacks count as one.  See also `auth_callbacks`.
+    A host belongs to one stack, and the services outside of stacks count as one stack.  The
+    exception is described in `auth_callbacks`.
     """
     if not (routes := routes_of(spec)):
         return ""
@@ -87,11 +92,22 @@ def taken_route(view: View, identity: ServiceID, spec: ServiceSpec) -> str:
 
 
 def _may_share(view: View, spec: ServiceSpec, auth: ServiceSpec, route: Route) -> bool:
-    """After `down`, the guarded service need not be the first to return, so revisions count too."""
+    """Return whether `spec` may share a host with the callback `route` of the service `auth`.
+
+    After `down`, the guarded service need not be the first to return, so the stack's revisions
+    count too.
+    """
     stack = spec.labels.get(NAMESPACE_LABEL, "")
-    own = [s for s in _current_specs(view) if s.labels.get(NAMESPACE_LABEL, "") == stack]
+    own = [
+        own_spec
+        for own_spec in _current_specs(view)
+        if own_spec.labels.get(NAMESPACE_LABEL, "") == stack
+    ]
     claims = (
-        claim for s in own for claim in routes_of(s) if claim not in list_offered_callbacks(s)
+        claim
+        for own_spec in own
+        for claim in routes_of(own_spec)
+        if claim not in list_offered_callbacks(own_spec)
     )
     if any(claim.host == route.host for claim in claims):
         return route in list_offered_callbacks(auth)
@@ -100,15 +116,18 @@ def _may_share(view: View, spec: ServiceSpec, auth: ServiceSpec, route: Route) -
 
 
 def _list_callbacks(view: View, spec: ServiceSpec) -> list[Route]:
+    """Return the spec's routes that are authentication callbacks for other stacks."""
     if not (offered := list_offered_callbacks(spec)):
         return []
     stack = spec.labels.get(NAMESPACE_LABEL, "")
-    others = [o for o in _current_specs(view) if o.labels.get(NAMESPACE_LABEL, "") != stack]
+    others = [
+        other for other in _current_specs(view) if other.labels.get(NAMESPACE_LABEL, "") != stack
+    ]
     return [route for route in offered if is_callback(spec, route, others)]
 
 
 def own_port(view: View, before: Collection[PortConfig], spec: ServiceSpec) -> str:
-    """The error text if `spec` publishes a port that swarmd itself uses; otherwise empty.
+    """Return the error text if `spec` publishes a port that swarmd itself uses, else "".
 
     Ports that the service had `before` are allowed, so that it can still be updated.
     """
@@ -130,14 +149,14 @@ def own_port(view: View, before: Collection[PortConfig], spec: ServiceSpec) -> s
                 f"port {port.published_port}/{port.protocol} cannot be published in host mode: "
                 f"swarmd uses it for {_LISTENERS[wanted]}. Publish another port"
             )
-        is_of_routes = wanted in (("tcp", HTTP_PORT), ("tcp", HTTPS_PORT))
-        if is_of_routes and (problem := _describe_route_port(view, spec, port)):
+        is_route_port = wanted in (("tcp", HTTP_PORT), ("tcp", HTTPS_PORT))
+        if is_route_port and (problem := _describe_route_port(view, spec, port)):
             return problem
     return ""
 
 
 def _describe_route_port(view: View, spec: ServiceSpec, port: PortConfig) -> str:
-    """The error text if the service may not begin to publish a port of the routes; otherwise empty."""
+    """Return the error text if the service may not begin to publish a routes' port, else ""."""
     if reads_traefik(view.cluster) and _TRAEFIK.search(spec.image):
         return (
             f"port {port.published_port}/tcp cannot be published: with --traefik-labels the "
@@ -183,7 +202,7 @@ def _list_displaced_proxies(view: View, spec: ServiceSpec, port: int) -> list[No
 
 
 def _describe_proxies(view: View, spec: ServiceSpec, port: int) -> str:
-    """The error text if a new host port would end the routes on some node; otherwise empty."""
+    """Return the error text if a new host port would end the routes on some node, else ""."""
     nodes = _list_displaced_proxies(view, spec, port)
     if not nodes:
         return ""
@@ -204,13 +223,13 @@ def name_nodes(nodes: Collection[Node]) -> str:
 
 
 def list_route_ports(spec: ServiceSpec) -> list[int]:
-    """The ports of the routes' proxy that the service takes on every node."""
+    """Return the ports of the routes' proxy that the service takes on every node."""
     in_mesh = (port for port in spec.ports if port.is_ingress and port.protocol == "tcp")
     return sorted({port.published_port for port in in_mesh} & {HTTP_PORT, HTTPS_PORT})
 
 
 def find_route_blockers(view: View) -> list[Service]:
-    """The services that keep the routes' proxy from one of its ports."""
+    """Return the services that keep the routes' proxy from one of its ports."""
     ids = {
         service_id
         for port in (HTTP_PORT, HTTPS_PORT)
@@ -221,15 +240,18 @@ def find_route_blockers(view: View) -> list[Service]:
 
 
 def list_nodes_without_port(view: View, port: int) -> list[Node]:
-    """The nodes whose proxy leaves the port to a service in host mode."""
+    """Return the nodes whose proxy leaves the port to a service in host mode."""
     claims = [claim for claim in list_claims(view, ("tcp", port)) if not claim.is_ingress]
     proxies = select_proxies(view.nodes().values()) if claims else ()
     return [node for node in proxies if find_claimant(view, claims, node)]
 
 
 def describe_blocked_route(old: ServiceSpec, new: ServiceSpec) -> str:
-    """The error text if a service gets its first route and keeps the proxy's port; otherwise empty."""
-    if old.labels.get(ROUTE) or not new.labels.get(ROUTE) or not (ports := list_route_ports(new)):
+    """Return the error text if a service gets its first route but keeps the proxy's port, else ""."""
+    if old.labels.get(ROUTE) or not new.labels.get(ROUTE):
+        return ""
+    ports = list_route_ports(new)
+    if not ports:
         return ""
     return (
         f"a route needs port {ports[0]}/tcp, which {new.name} publishes: remove that port, since "
@@ -242,13 +264,14 @@ def _current_specs(view: View) -> Iterator[ServiceSpec]:
 
 
 def own_ports(view: View) -> Collection[tuple[str, int]]:
-    """The (protocol, port) pairs that swarmd uses on every node.
+    """Return the (protocol, port) pairs that swarmd uses on every node.
 
     ("tcp", 2377) is among them unless a manager was given another port.
     """
     members = [node.member for node in view.nodes_marked(MANAGING) if node.member is not None]
     found = {("tcp", split_address(Address(member.address))[1]) for member in members}
-    # If managers' ports differ, swarmd keeps a published port on one node, and the others answer.
+    # If the managers' ports differ, none is reserved.  On a manager swarmd then keeps its own port
+    # from a service that publishes it, and the other nodes answer for the service.
     common = found if len(found) == 1 else set()
     vxlan_port = view.cluster.data_path_port if view.cluster else VXLAN_PORT
     return {*common, ("udp", GOSSIP_PORT), ("udp", vxlan_port)}
@@ -257,7 +280,7 @@ def own_ports(view: View) -> Collection[tuple[str, int]]:
 def _iter_published_ports(
     view: View, wanted: Collection[PortKey], excluding: ServiceID
 ) -> Iterator[tuple[Service, PortConfig]]:
-    """The ports, allocated or asked for, of the other services that have one of `wanted`."""
+    """Yield the allocated and requested ports of the other services that have one of `wanted`."""
     others = {other for port in wanted for other in view.publishers().get(port, ())}
     for other in sorted(others - {excluding}):
         service = view.services()[other]

@@ -1,7 +1,7 @@
-"""Reap: deletes records that are no longer needed from the store, and so from the nodes.
+"""Deletes the records that are no longer needed from the store, and so from the nodes.
 
 A task that is deleted from the store drops out of its node's assignments, and the agent removes its
-container; so a task is deleted only once it has ended or never reached a node.
+container.  So a task is deleted only if it has ended or never reached a node.
 
 Source: swarmkit orchestrator/taskreaper/task_reaper.go.
 """
@@ -27,7 +27,11 @@ from swarmd.store.view import View
 
 def reap(view: View, service: Service, _now: Timestamp) -> Step:
     """Delete tasks marked REMOVE, history beyond the limit, and unused specs."""
-    marked = [t for t in view.tasks_of(service.id).values() if t.desired_state is TaskState.REMOVE]
+    marked = [
+        task
+        for task in view.tasks_of(service.id).values()
+        if task.desired_state is TaskState.REMOVE
+    ]
     deletions = _delete_tasks(
         itertools.chain(filter(_is_deletable, marked), _find_excess_history(view, service))
     )
@@ -46,16 +50,16 @@ def reap_gone(view: View, service_id: ServiceID) -> Step:
     portion = Portion()
     reason = Reason(Cause.SERVICE_REMOVED)
     for task in tasks:
-        if (
-            task.desired_state is not TaskState.REMOVE
-            and task.state is not TaskState.ORPHANED
-            and not portion.takes([PatchTask(id=task.id, desired_state=TaskState.REMOVE)], reason)
-        ):
+        if task.desired_state is TaskState.REMOVE or task.state is TaskState.ORPHANED:
+            continue
+        if not portion.takes([PatchTask(id=task.id, desired_state=TaskState.REMOVE)], reason):
             return portion.step()
-    deletions = _delete_tasks(t for t in tasks if _is_deletable(t) or t.state is TaskState.ORPHANED)
-    specs = (
-        () if deletions.is_unfinished else _delete_specs(_unused_specs(view, service_id, deletions))
+    deletions = _delete_tasks(
+        task for task in tasks if _is_deletable(task) or task.state is TaskState.ORPHANED
     )
+    specs: list[Change] = []
+    if not deletions.is_unfinished:
+        specs = _delete_specs(_unused_specs(view, service_id, deletions))
     return Step(
         changes=(
             *portion.step().changes,
@@ -67,19 +71,21 @@ def reap_gone(view: View, service_id: ServiceID) -> Step:
 
 
 def outlived(view: View, service: Service) -> list[Change]:
-    """Deletions of the specs that writing `service` leaves unused; commit them with it.
+    """Return deletions of the specs that writing `service` leaves unused, to commit with it.
 
-    One that names secrets or configs is left to `reap`: older revisions may go with it.
+    A spec that names secrets or configs is left to `reap`, because their older revisions may have
+    to be deleted with it.
     """
     unused = _unused_specs(view, service.id, kept=list_needed_versions(view, service))
     return _delete_specs(stored for stored in unused if not payload_ids(stored.spec))
 
 
 def list_needed_versions(view: View, service: Service) -> tuple[Version | None, ...]:
-    """The versions that the service runs, or may return to."""
+    """Return the versions that the service runs, or may return to."""
     good = last_good(view, service)
     versions = (service.spec_version, service.previous_spec_version, service.task_version)
-    # Keep one version of each failed release for `find_data_owner`; scaling makes more.
+    # Keep one version of each failed release for `find_data_owner`.  A release has several if it
+    # was scaled.
     releases = reversed(list_failed_releases(view, service))
     failed = {stored.answers_failed_at: stored.version for stored in releases}
     return (*versions, good.version if good else None, *failed.values())
@@ -90,14 +96,14 @@ def _is_deletable(task: Task) -> bool:
 
 
 def _has_no_container(task: Task) -> bool:
-    """Whether the task has ended, or never reached an agent."""
+    """Return whether the task has ended, or never reached an agent."""
     return task.is_terminal or task.state.rank < TaskState.ASSIGNED.rank
 
 
 def _find_excess_history(view: View, service: Service) -> Iterable[Task]:
-    """Ended tasks of a slot beyond the retention limit, which counts the live one too.
+    """Yield each slot's ended tasks beyond the retention limit, which counts the live task too.
 
-    All attempts that a restart policy allows stay visible, and the task that they followed.
+    All attempts that a restart policy allows stay visible, and so does the task before them.
     """
     limit = view.cluster.spec.orchestration.task_history_retention_limit if view.cluster else 5
     if limit < 0:
@@ -118,11 +124,13 @@ def _find_excess_history(view: View, service: Service) -> Iterable[Task]:
 
 
 def _slots_longer_than(count: int, service_roster: Roster) -> Iterator[Slot]:
-    """Yield the slots with more than `count` tasks, in any order: each is trimmed by itself."""
+    """Yield the slots that have more than `count` tasks, in any order."""
     yield from (slot for slot in service_roster.slots.values() if len(slot.tasks) > count)
     lengths = Counter(map(key_of, service_roster.history))
     if lengths and max(lengths.values()) >= count:
-        quiet = [alone(t) for t in service_roster.quiet_tasks() if lengths[key_of(t)] >= count]
+        quiet = [
+            alone(task) for task in service_roster.quiet_tasks() if lengths[key_of(task)] >= count
+        ]
         yield from service_roster.whole(quiet)
 
 
@@ -137,12 +145,12 @@ def _delete_tasks(tasks: Iterable[Task]) -> Step:
 def _unused_specs(
     view: View, service_id: ServiceID, deletions: Step = NOTHING, kept: Container[int | None] = ()
 ) -> list[StoredSpec]:
-    """The versions that neither the service nor a task refers to after `deletions`."""
+    """Return the versions that neither the service nor a task refers to after `deletions`."""
     old = [stored for stored in view.specs_of(service_id).values() if stored.version not in kept]
     if not old:
         return []
     ids = {change.id for change in deletions.changes if isinstance(change, Delete)}
-    used = {t.spec_version for t in view.tasks_of(service_id).values() if t.id not in ids}
+    used = {task.spec_version for task in view.tasks_of(service_id).values() if task.id not in ids}
     return [stored for stored in old if stored.version not in used]
 
 

@@ -1,4 +1,4 @@
-"""Helpers with which passes attach reasons to their changes."""
+"""Attaches reasons to the changes that passes make."""
 
 from collections.abc import Iterable
 
@@ -12,12 +12,15 @@ from swarmd.store.view import View
 
 
 def because(reason: Reason, changes: Iterable[Change]) -> tuple[Change, ...]:
-    """The changes, each with this reason."""
+    """Return the changes, each with this reason."""
     return tuple(msgspec.structs.replace(change, reason=reason) for change in changes)
 
 
 def node_reason(view: View, node_id: NodeID, otherwise: Cause = Cause.NODE_DRAINED) -> Reason:
-    """Why tasks leave a node: it is removed, down or draining, or else for the given cause."""
+    """Return the reason why tasks leave a node.
+
+    That is its removal, failure or drain.  If none of these applies, the cause is `otherwise`.
+    """
     node = view.node(node_id)
     if node is None:
         return Reason(Cause.NODE_REMOVED, node_id)

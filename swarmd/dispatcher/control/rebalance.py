@@ -1,4 +1,4 @@
-"""Rebalance: moves running tasks of a replicated service to nodes that have less than their share.
+"""Moves running tasks of a replicated service to nodes that have less than their share.
 
 Evenness is measured in the scheduler's order: the service's tasks in each group of a placement
 preference, then its tasks on each node, then all tasks on each node.  A move must improve one
@@ -47,6 +47,7 @@ NODE_DELAY = 30 * SECOND
 #: The pause after a failure, and between checks for room that other services have freed.
 PAUSE = 300 * SECOND
 
+#: The `Task.choice` of the tasks that this pass creates, by which it recognizes its moves.
 _CHOICE = Choice(candidates=1, rank=(0, 0, 0), setting=REBALANCE)
 
 #: A node's value for GROUP_BY and for each placement preference, then its ID.
@@ -75,8 +76,8 @@ def rebalance(view: View, service: Service, now: Timestamp) -> Step:
     if service.is_rebalancing:
         done = msgspec.structs.replace(service, is_rebalancing=False)
         return Step(changes=(PutService(record=done, reason=Reason(Cause.UNUSED)),))
-    ready = (node.status.since + NODE_DELAY for node in view.nodes().values())
-    return Step(wake_at=earliest(now + PAUSE, *(at for at in ready if at > now)))
+    settled_times = (node.status.since + NODE_DELAY for node in view.nodes().values())
+    return Step(wake_at=earliest(now + PAUSE, *(at for at in settled_times if at > now)))
 
 
 def _max_moves(view: View, service: Service) -> int:
@@ -84,7 +85,10 @@ def _max_moves(view: View, service: Service) -> int:
 
 
 def _other_move_deadlines(view: View, service: Service, now: Timestamp) -> Iterator[Timestamp]:
-    """When each move of another service stops counting: one that hangs must not block the rest."""
+    """Yield when each move of another service stops counting against the budget.
+
+    A move that hangs must not block the other services for ever.
+    """
     for other in view.services().values():
         if other.id != service.id and _max_moves(view, other):
             for slot in roster(view, other).slots.values():
@@ -94,7 +98,7 @@ def _other_move_deadlines(view: View, service: Service, now: Timestamp) -> Itera
 
 
 def _explain_immovable(spec: ServiceSpec) -> str:
-    """Why tasks of this spec are never moved; empty if they may be."""
+    """Explain why tasks of this spec are never moved, or return "" if they may be."""
     container = spec.task_template.container_spec
     if container:
         for mount in container.mounts:
@@ -118,7 +122,7 @@ def _explain_immovable(spec: ServiceSpec) -> str:
 
 
 def followed_by(view: View) -> dict[str, str]:
-    """Map each service that others are placed NEAR or APART from to the reason why it stays.
+    """Map each service that others are placed NEAR or APART from to the reason why it cannot move.
 
     The keys are lower-case names.
     """
@@ -130,7 +134,7 @@ def followed_by(view: View) -> dict[str, str]:
 
 
 def obstacle(view: View, service: Service, now: Timestamp) -> str:
-    """Why no move of this service may start now; empty if one may."""
+    """Explain why no move of this service may start now, or return "" if one may."""
     if reason := _explain_immovable(view.spec(service)):
         return reason
     status = service.update_status
@@ -141,15 +145,14 @@ def obstacle(view: View, service: Service, now: Timestamp) -> str:
         _failed_early(task) and now - task.observed_at < PAUSE for task in service_roster.history
     ):
         return "one of its new tasks failed in the last five minutes"
-    if not all(task.is_ready for task in service_roster.quiet_tasks()) or not all(
-        slot.is_running for slot in service_roster.slots.values()
-    ):
+    is_quiet_ready = all(task.is_ready for task in service_roster.quiet_tasks())
+    if not (is_quiet_ready and all(slot.is_running for slot in service_roster.slots.values())):
         return "some of its tasks are not running"
     return _explain_image_volumes(service_roster.quiet_tasks()) or unmet(view, service, now)
 
 
 def _explain_image_volumes(tasks: Iterable[Task]) -> str:
-    """Why volumes of the image forbid a move; empty if they do not.
+    """Explain why volumes of the image forbid a move, or return "" if they do not.
 
     Only the nodes know whether the image declares a volume, which a move would delete.
     """
@@ -165,18 +168,19 @@ def _explain_image_volumes(tasks: Iterable[Task]) -> str:
 
 
 def _failed_early(task: Task) -> bool:
-    """Whether the task failed within PAUSE, or got no address or room on a move's target."""
+    """Return whether the task failed within PAUSE, or got no address or room on a move's target."""
     has_error = task.has_failed or (bool(task.status.err) and not task.status.is_interrupted)
     return has_error and bool(task.node_id) and task.ended_within(PAUSE)
 
 
 def _find_best_move(view: View, service: Service, now: Timestamp) -> tuple[Task, Node] | None:
+    """Return the task to move and its target node, or None if no move improves the spread."""
     quiet = roster(view, service).quiet
     spread = _Spread(view, service)
     targets = _list_target_nodes(view, service, now)
-    if spread.find_best_pair(list(quiet), targets) is None or service.name.lower() in followed_by(
-        view
-    ):
+    if spread.find_best_pair(list(quiet), targets) is None:
+        return None
+    if service.name.lower() in followed_by(view):
         return None
     # Only now is it worth reading the other services' tasks on these nodes.
     movable: dict[NodeID, Task] = {}
@@ -187,7 +191,10 @@ def _find_best_move(view: View, service: Service, now: Timestamp) -> tuple[Task,
         if free := [task for task in tasks if task.id not in shared]:
             movable[node_id] = max(free, key=lambda task: task.slot)
     best = spread.find_best_pair(list(movable), targets)
-    return None if best is None else (movable[best[0]], view.nodes()[best[1]])
+    if best is None:
+        return None
+    source_id, target_id = best
+    return movable[source_id], view.nodes()[target_id]
 
 
 def _list_target_nodes(view: View, service: Service, now: Timestamp) -> list[NodeID]:
@@ -216,10 +223,11 @@ class _Spread:
         placement = view.spec(service).task_template.placement or Placement()
         keys = [pref.spread.spread_descriptor for pref in placement.preferences if pref.spread]
         terms = groupings(view.spec(service))
-        self._paths: dict[NodeID, _Path] = {
-            i: (*(domain(term, node) for term in terms), *(label(key, node) for key in keys), i)
-            for i, node in view.nodes().items()
-        }
+        self._paths: dict[NodeID, _Path] = {}
+        for node_id, node in view.nodes().items():
+            domains = [domain(term, node) for term in terms]
+            labels = [label(key, node) for key in keys]
+            self._paths[node_id] = (*domains, *labels, node_id)
         self._depths = range(1, len(terms) + len(keys) + 2)
         service_roster = roster(view, service)
         tasks = (
@@ -234,12 +242,15 @@ class _Spread:
     def find_best_pair(
         self, sources: Sequence[NodeID], targets: Sequence[NodeID]
     ) -> tuple[NodeID, NodeID] | None:
-        """The source and target with the largest gain; None if no move has one."""
+        """Return the source and target with the largest gain, or None if no move has one."""
         emptiest = self._last_of_each_group(sorted(targets, key=self._load, reverse=True))
         fullest = self._last_of_each_group(sorted(sources, key=self._load))
         pairs = ((source, target) for source in fullest for target in emptiest)
         best = max(pairs, key=self._gain, default=None)
-        return best if best and next(filter(None, self._gain(best)), 0) > 0 else None
+        if best is None:
+            return None
+        first_gain = next(filter(None, self._gain(best)), 0)
+        return best if first_gain > 0 else None
 
     def _load(self, node_id: NodeID) -> tuple[int, int, NodeID]:
         return self._counts[self._paths[node_id]], self.totals[node_id], node_id
@@ -248,8 +259,12 @@ class _Spread:
         return list({self._paths[node_id][:-1]: node_id for node_id in node_ids}.values())
 
     def _gain(self, pair: tuple[NodeID, NodeID]) -> list[int]:
-        """For each measure, half of what the move takes off its sum of squares."""
+        """Return, for each measure, half of what the move takes off its sum of squares."""
         source, target = pair
-        groups = ((self._paths[source][:n], self._paths[target][:n]) for n in self._depths)
-        own = [0 if a == b else self._counts[a] - self._counts[b] - 1 for a, b in groups]
+        own = []
+        for depth in self._depths:
+            from_group = self._paths[source][:depth]
+            to_group = self._paths[target][:depth]
+            difference = self._counts[from_group] - self._counts[to_group]
+            own.append(0 if from_group == to_group else difference - 1)
         return [*own, self.totals[source] - self.totals[target] - 1]

@@ -1,7 +1,7 @@
-"""Replicated services: as many filled slots as the spec asks for.
+"""Keeps as many slots of a replicated service filled as its spec asks for.
 
 A slot is filled if it has a wanted task, or no restarts left.  Missing slots get the lowest free
-numbers; surplus ones are chosen so that the rest stays spread (`victims`).
+numbers.  Surplus slots are chosen so that the rest stays spread (`victims`).
 
 Source: swarmkit orchestrator/replicated/services.go.
 """
@@ -36,7 +36,7 @@ from swarmd.ports import Timestamp
 from swarmd.store.entry import PutTask
 from swarmd.store.view import View
 
-#: Names the group, such as a node or a zone, that a placed task is in.
+#: A function that names the group, such as a node or a zone, that a placed task is in.
 _Grouping: TypeAlias = Callable[[Task], str]
 #: A task's groups, the outermost first.
 _Path: TypeAlias = tuple[str, ...]
@@ -48,14 +48,19 @@ def replicated(view: View, service: Service, now: Timestamp) -> Step:
     dead: list[Slot] = []
     service_roster = roster(view, service)
     for slot in service_roster.slots.values():
-        is_filled = slot.wanted or is_given_up(view, service, slot, now)
-        (filled if is_filled else dead).append(slot)
+        if slot.wanted or is_given_up(view, service, slot, now):
+            filled.append(slot)
+        else:
+            dead.append(slot)
     wanted = view.scaled_spec(service).replicas
     missing = wanted - len(filled) - service_roster.quiet_count
     portion = Portion()
     surplus: Iterable[Slot] = ()
     if missing > 0:
-        taken = (*(t.slot for t in service_roster.quiet_tasks()), *(slot.number for slot in filled))
+        taken = (
+            *(task.slot for task in service_roster.quiet_tasks()),
+            *(slot.number for slot in filled),
+        )
         new = list(itertools.islice(_free_numbers(taken), missing))
         version = slot_version(view, service, None)
         is_held = is_one_off(view.spec(service).labels)  # until its client has attached
@@ -83,7 +88,10 @@ def replicated(view: View, service: Service, now: Timestamp) -> Step:
 def _iter_highest_slots(
     view: View, service: Service, slots: list[Slot], count: int
 ) -> Iterator[Slot]:
-    """Yield the highest slots.  In an ordered service, each waits until the one above has stopped."""
+    """Yield the highest slots.
+
+    In an ordered service, each waits until the one above has stopped.
+    """
     is_serial = is_ordered(view.spec(service).labels)
     tasks = view.tasks_of(service.id).values()
     stopping = [task for task in tasks if task.desired_state is TaskState.REMOVE]
@@ -103,9 +111,11 @@ def victims(
 ) -> Iterator[Slot]:
     """Yield the slots that a scale-down removes, in order, from `slots` and the quiet ones.
 
-    Slots in transition or without a node are removed first.  The others are ranked, running ones and
-    lower numbers first, and each is numbered as the n-th copy in its group.  The highest copies go,
-    which keeps the groups balanced.  `outer_groups` count before `group`, as zones do before nodes.
+    Slots in transition or without a node are removed first.  The others are ranked, with running
+    slots and lower numbers first, and are then numbered within their group.  The slots with the
+    highest such numbers go, which keeps the groups balanced.  `outer_groups` count before `group`,
+    as zones do before nodes.
+
     Removing the first few does not change the choice of the rest, so a scale-down may take several
     rounds.
     """
@@ -143,12 +153,12 @@ def _interleave_groups(paths: Mapping[int, _Path], depth: int) -> list[int]:
 
 
 def _find_settled_task(slot: Slot) -> Task | None:
-    """The slot's only wanted task, if that has a node."""
+    """Return the slot's only wanted task, if that has a node."""
     return slot.wanted[0] if len(slot.wanted) == 1 and slot.wanted[0].node_id else None
 
 
 def _list_outer_groups(view: View, service: Service) -> list[_Grouping]:
-    """What the scheduler spreads tasks over before nodes: a GROUP_BY, then each preference."""
+    """Return the groupings that the scheduler spreads over before nodes: GROUP_BY, preferences."""
     spec = view.spec(service)
     readers = [partial(domain, term) for term in groupings(spec)[:1]]
     readers += [partial(label, descriptor) for descriptor in spread_keys(spec)]

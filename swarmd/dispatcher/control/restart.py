@@ -1,9 +1,11 @@
-"""Restart: replaces a task that ended or whose node is lost.
+"""Replaces the tasks that have ended or whose node is lost.
 
-The restart policy (condition, delay, attempts, window) applies to tasks that *end*.  A task lost
-with its node, or stopped by its engine or host, is replaced at once and does not count as an
-attempt; but see `spared`.  The new task records when it may run (after the delay and the old task's end), and
-`release` reads that.  Each task inherits its slot's attempts, so a new leader loses nothing.
+The restart policy (condition, delay, attempts, window) applies to tasks that *end*.  A task that is
+lost with its node, or stopped by its engine or host, is replaced at once and does not count as an
+attempt.  `spared` describes when such a task is kept.
+
+The new task records when it may run, which is after the delay and the old task's end, and `release`
+reads that.  Each task inherits its slot's attempts, so a new leader loses nothing.
 
 A restart keeps the slot's version while the service's current one is untried (`versions`).
 
@@ -55,18 +57,19 @@ from swarmd.ports import Timestamp
 from swarmd.store.entry import Change, PatchTask, PutTask, level_of
 from swarmd.store.view import View
 
-#: Restart times kept in a task where the policy sets no limit: enough to see that it is a restart.
+#: How many restart times a task keeps if the policy sets no limit.  One is enough to show that it
+#: is a restart.
 KEPT_WITHOUT_LIMIT = 1
-#: Longest delay after an interruption.  In it the node reports its other tasks, which the new one
-#: may depend on.
+#: The longest delay after an interruption.  During the delay the node reports its other tasks, on
+#: which the new one may depend.
 _MAX_INTERRUPTION_DELAY = SECOND
 
 
 def restart(view: View, service: Service, now: Timestamp) -> Step:
-    """Replace every wanted task that ended or was lost; one new task per slot.
+    """Replace every wanted task that ended or was lost, with one new task per slot.
 
     A task is prepared during its restart delay.  If it fails then, it is replaced when the delay
-    ends: a node that cannot pull an image tries once per delay.
+    ends, so a node that cannot pull an image tries once per delay.
     """
     portion = Portion()
     wake: Wake = None
@@ -102,7 +105,7 @@ def restart(view: View, service: Service, now: Timestamp) -> Step:
 def _spare_task(
     view: View, service: Service, slot: Slot, task: Task, now: Timestamp
 ) -> list[Change] | None:
-    """Add a spared task's successor if it has none yet; None if the task has to stop."""
+    """Return the changes that give a spared task a successor, or None if the task has to stop."""
     if not is_spared(view, service, slot.wanted, task):
         return None
     if len(slot.wanted) > 1:
@@ -117,9 +120,8 @@ def _spare_task(
 def _restart_reason(view: View, service: Service, task: Task, now: Timestamp) -> Reason:
     if not task.is_terminal or task.state is TaskState.ORPHANED:
         return node_reason(view, task.node_id, Cause.NODE_DOWN)
-    if _permits_restart(
-        _get_spec(view, service, _replacement_version(view, service, task)), task, now
-    ):
+    spec = _get_spec(view, service, _replacement_version(view, service, task))
+    if _permits_restart(spec, task, now):
         return Reason(Cause.TASK_ENDED, task.id)
     return Reason(Cause.RESTART_FORBIDDEN)
 
@@ -135,25 +137,25 @@ def _replace_ended(
     cleanliness = Cleanliness(view, service)
     is_new = cleanliness.is_clean(ended[0])
     same_version = [task for task in slot.wanted if cleanliness.is_clean(task) is is_new]
-    yield from (
-        PatchTask(id=t.id, desired_state=TaskState.SHUTDOWN) for t in ended if t in same_version
-    )
+    for task in ended:
+        if task in same_version:
+            yield PatchTask(id=task.id, desired_state=TaskState.SHUTDOWN)
     if find_successor(slot.wanted, ended[0]):
         return
     is_last_of_old = not is_new and slot_version(view, service, ended[0]) == service.task_version
-    if ended[0] is same_version[0] and not (
-        is_last_of_old and len(same_version) < len(slot.wanted)
-    ):
+    # An old task is not replaced by the new version if the slot already has a task of that.
+    is_superseded = is_last_of_old and len(same_version) < len(slot.wanted)
+    if ended[0] is same_version[0] and not is_superseded:
         yield from replacement(view, service, ended[0], now)
 
 
 def is_lost(view: View, task: Task) -> bool:
-    """Whether the task's node is deleted, down or draining."""
+    """Return whether the task's node is deleted, down or draining."""
     return bool(task.node_id) and _is_lost_node(view, task.node_id)
 
 
 def is_leaving(view: View, service: Service, wanted: Sequence[Task], task: Task) -> bool:
-    """Whether the task is ready on a draining node and `drain` decides when it stops.
+    """Return whether the task is ready on a draining node and `drain` decides when it stops.
 
     `wanted` are the wanted tasks of its slot.  A slot with two different specs is left to `update`.
     """
@@ -166,14 +168,17 @@ def is_leaving(view: View, service: Service, wanted: Sequence[Task], task: Task)
 
 
 def have_one_spec(view: View, service: Service, tasks: Sequence[Task]) -> bool:
-    """Whether the tasks' specs are equivalent.  Scaling or new labels make another version."""
+    """Return whether the tasks' specs are equivalent, even if their versions differ.
+
+    Scaling or new labels make another version of an equivalent spec.
+    """
     if len({task.spec_version for task in tasks}) == 1:
         return True
     return all(map(Cleanliness(view, service).is_clean, tasks))
 
 
 def is_draining(view: View, node_id: NodeID) -> bool:
-    """Whether the node is set to drain and is not down."""
+    """Return whether the node is set to drain and is not down."""
     node = view.node(node_id)
     return node is not None and node.status.state is not NodeState.DOWN and node.is_invalid
 
@@ -184,9 +189,9 @@ def _is_lost_node(view: View, node_id: NodeID) -> bool:
 
 
 def may_run(view: View, task: Task) -> bool:
-    """Whether the task's container may still be running, so that its end is worth waiting for.
+    """Return whether the task's container may still be running, so that its end is worth waiting for.
 
-    A task on a node that is down may run too, but nobody waits for it.
+    A task on a node that is down may be running too, but nothing waits for it.
     """
     if task.status.state not in PLACED:
         return False
@@ -195,7 +200,7 @@ def may_run(view: View, task: Task) -> bool:
 
 
 def is_given_up(view: View, service: Service, slot: Slot, now: Timestamp) -> bool:
-    """Whether the slot has no wanted task and its restart policy forbids another.
+    """Return whether the slot has no wanted task and its restart policy forbids another.
 
     Such a slot still counts as filled.
     """
@@ -203,7 +208,7 @@ def is_given_up(view: View, service: Service, slot: Slot, now: Timestamp) -> boo
 
 
 def given_up_task(view: View, service: Service) -> Task | None:
-    """A failed task of the current version or run that will not be restarted, or None."""
+    """Return a failed task of the current version or run that will not be restarted, or None."""
     cleanliness = Cleanliness(view, service)
     done = completed(view, service)
     for key, slot in roster(view, service).slots.items():
@@ -216,20 +221,20 @@ def given_up_task(view: View, service: Service) -> Task | None:
 
 
 def has_given_up(view: View, service: Service, task: Task) -> bool:
-    """Whether the task failed and its restart policy forbids another."""
+    """Return whether the task failed and its restart policy forbids another."""
     has_failed = task.state in FAILED_STATES or task.is_overdue
     return has_failed and is_last(view, service, task, task.observed_at)
 
 
 def is_last(view: View, service: Service, task: Task, now: Timestamp) -> bool:
-    """Whether the restart policy forbids replacing this ended or lost task."""
+    """Return whether the restart policy forbids replacing this ended or lost task."""
     if _is_retried(view, service, task):
         return False
     return not _permits_restart(view.spec_of(task), task, task.observed_at or now)
 
 
 def _is_retried(view: View, service: Service, task: Task) -> bool:
-    """Whether a client deployed the same work again, after this task had failed at it."""
+    """Return whether a client deployed the same work again, after this task had failed at it."""
     current = view.current(service)
     if task.spec_version >= service.task_version or task.state not in FAILED_STATES:
         return False
@@ -241,9 +246,9 @@ def _is_retried(view: View, service: Service, task: Task) -> bool:
 def replacement(
     view: View, service: Service, old: Task, now: Timestamp, *, is_first: bool = False
 ) -> list[Change]:
-    """The task that takes over from `old`, unless the policy or the node forbids one.
+    """Return the change that creates the successor of `old`, unless its policy or node forbids one.
 
-    It waits until `old` has stopped, unless it `is_first`.
+    The successor waits until `old` has stopped, unless `is_first` lets it start first.
     """
     version = _replacement_version(view, service, old)
     spec = _get_spec(view, service, version)
@@ -284,13 +289,13 @@ def _get_spec(view: View, service: Service, version: Version) -> ServiceSpec:
 
 
 def _is_attempt(task: Task) -> bool:
-    """Whether the task ended by itself, and not with its node or engine."""
+    """Return whether the task ended by itself, and not with its node or engine."""
     was_lost = task.state is TaskState.ORPHANED or task.status.is_interrupted
     return task.is_terminal and not was_lost
 
 
 def _backoff_delay(view: View, service: Service, policy: RestartPolicy, old: Task) -> int:
-    """The policy's delay.  Under `swarmd.restart-max-delay` it doubles with each early end."""
+    """Return the restart delay.  Under `swarmd.restart-max-delay` it doubles with each early end."""
     delay = restart_delay(policy)
     max_delay: int = value(view.spec(service).labels, RESTART_MAX_DELAY) or 0
     if not _is_attempt(old):
@@ -301,11 +306,11 @@ def _backoff_delay(view: View, service: Service, policy: RestartPolicy, old: Tas
 
 
 def _with_attempts(view: View, policy: RestartPolicy, old: Task, task: Task) -> Task:
-    """The new task with the record of its slot's attempts."""
+    """Return the new task with the record of its slot's attempts."""
     if not _is_attempt(old):
         return msgspec.structs.replace(task, restarts=old.restarts)
     restarts = (*old.restarts, task.created_at)[-(policy.max_attempts or KEPT_WITHOUT_LIMIT) :]
-    # A server that ran for a while has worked; a one-shot task has not, however long it ran.
+    # A server that ran for a while has worked.  A one-shot task has not, however long it ran.
     is_consecutive = view.spec_of(old).runs_to_completion or old.ended_within(UPDATE_MONITOR)
     since = old.tried_since or old.running_at or old.observed_at
     should_store = is_consecutive and level_of(view.cluster) >= ATTEMPTS_LEVEL
@@ -315,13 +320,13 @@ def _with_attempts(view: View, policy: RestartPolicy, old: Task, task: Task) -> 
 
 
 def blocker(view: View, old: Task) -> TaskID | None:
-    """The id of the task that must stop before the replacement of `old` starts; None if none may run."""
+    """Return the id of the task that must stop before the successor of `old` starts, or None."""
     task = view.task(awaited(view, old)) or old
     return task.id if may_run(view, old if task.is_wanted else task) else None
 
 
 def awaited(view: View, old: Task) -> TaskID:
-    """The id of `old`, or of its predecessor if that is still stopping and `old` has not started."""
+    """Return the id of `old`, or that of its still stopping predecessor if `old` has not started."""
     predecessor = view.task(old.replaces or "")
     has_started = old.running_at if old.is_terminal else old.state.rank >= TaskState.STARTING.rank
     if not has_started and predecessor is not None and may_run(view, predecessor):
@@ -330,7 +335,7 @@ def awaited(view: View, old: Task) -> TaskID:
 
 
 def _permits_restart(spec: ServiceSpec, task: Task, now: Timestamp) -> bool:
-    """Whether the spec's policy lets another task follow `task`, which ended or was lost at `now`."""
+    """Return whether the restart policy lets a task follow `task`, which ended or was lost `now`."""
     policy = restart_policy(spec)
     if task.is_overdue or is_one_off(spec.labels):
         return False
@@ -348,14 +353,16 @@ def _permits_restart(spec: ServiceSpec, task: Task, now: Timestamp) -> bool:
 
 
 def release(view: View, service: Service, now: Timestamp) -> Step:
-    """Let READY tasks run whose delay has passed and whose predecessor has stopped."""
+    """Let the READY tasks run once their delay has passed and their predecessor has stopped."""
     portion = Portion()
     wake_times: list[Timestamp] = []
     service_roster = roster(view, service)
     wanted = (task for slot in service_roster.slots.values() for task in slot.wanted)
     unquiet = (task for task in wanted if not task.is_terminal)
     ready = TaskState.READY
-    waiting = [t for t in (*service_roster.quiet_tasks(), *unquiet) if t.desired_state is ready]
+    waiting = [
+        task for task in (*service_roster.quiet_tasks(), *unquiet) if task.desired_state is ready
+    ]
     blockers = _find_blockers(view, service.id, waiting)
     timeouts: dict[Version, int] = {}
     for task in waiting:
@@ -367,9 +374,9 @@ def release(view: View, service: Service, now: Timestamp) -> Step:
             release_at = max(release_at, task.created_at + timeouts[old.spec_version])
         if release_at > now:
             wake_times.append(release_at)
-        elif not portion.takes(
-            [PatchTask(id=task.id, desired_state=goal(task.job_iteration))], Reason(Cause.WAIT_OVER)
-        ):
+            continue
+        change = PatchTask(id=task.id, desired_state=goal(task.job_iteration))
+        if not portion.takes([change], Reason(Cause.WAIT_OVER)):
             break
     return portion.step(min(wake_times, default=None))
 
@@ -377,7 +384,7 @@ def release(view: View, service: Service, now: Timestamp) -> Step:
 def _find_blockers(
     view: View, service_id: ServiceID, waiting: Sequence[Task]
 ) -> dict[TaskID | None, Task]:
-    """The predecessors of the waiting tasks that may still run (see `may_run`), by id."""
+    """Return the predecessors of the waiting tasks that may still run (see `may_run`), by id."""
     if not waiting:
         return {}
     tasks = view.tasks_of(service_id)
@@ -388,7 +395,9 @@ def _find_blockers(
 def end_unplaced(view: View, service: Service, now: Timestamp) -> Step:
     """End tasks that were asked to stop before assignment: no agent will report on them."""
     portion = Portion()
-    for task in [t for t in roster(view, service).history if t.status.state in UNPLACED_STATES]:
+    for task in [
+        task for task in roster(view, service).history if task.status.state in UNPLACED_STATES
+    ]:
         status = TaskStatus(
             state=TaskState.SHUTDOWN, timestamp=now, message="shutdown", err=task.status.err
         )
@@ -399,6 +408,6 @@ def end_unplaced(view: View, service: Service, now: Timestamp) -> Step:
 
 
 def _predecessor_timeout(spec: ServiceSpec) -> int:
-    """Nanoseconds that a task waits for its predecessor of this spec to stop."""
+    """Return how many nanoseconds a task waits for a predecessor of this spec to stop."""
     before_signal = request_limit(spec) + pre_stop_limit(spec)
     return max(OLD_TASK_WAIT, before_signal + stop_grace(spec) + STOP_MARGIN)

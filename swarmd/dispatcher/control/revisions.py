@@ -1,13 +1,14 @@
-"""Revisions of secrets and configs: services follow a name to its newest data.
+"""Makes services follow the name of a secret or config to its newest revision.
 
 A spec refers to one revision of a secret or config by id.  When the name gets new data, each
 service with an older revision gets a new spec version that refers to the new one.  That starts a
 normal rolling update, and the old spec becomes the previous one.  If a client's update is running
 or paused, a rollback undoes that update too.
 
-`docker stack deploy` changes configs first and services after, so the leader gives clients some
-time to do it themselves: then there is one update, not two.  What the leader does here never makes
-a client's update fail: `Service.client_version` is the version that a client has to have seen.
+`docker stack deploy` changes configs first and services after.  So the leader gives clients some
+time to update the services themselves, which makes one update instead of two.  What the leader does
+here never makes a client's update fail, because a client only has to have seen
+`Service.client_version`.
 
 A service may keep an older revision on purpose, above all when it is rolled back.  Then it has
 *declined* the newest, and is left alone until a newer one comes.
@@ -31,9 +32,9 @@ from swarmd.store.find import find_newest
 from swarmd.store.rows import spec_key
 from swarmd.store.view import View
 
-#: Time for clients to update the services themselves, counted from the newest revision.
+#: The time that clients get to update the services themselves, counted from the newest revision.
 GRACE = 10 * SECOND
-#: Upper limit if revisions keep coming, counted from the first that no service has yet.
+#: The limit of that time if revisions keep coming, counted from the first that no service has yet.
 LONGEST_GRACE = 60 * SECOND
 
 
@@ -58,7 +59,7 @@ def renew(view: View, service: Service, now: Timestamp) -> Step:
 def renewed(
     view: View, service: Service, newer: Mapping[str, Payload], now: Timestamp = 0
 ) -> tuple[Change, ...]:
-    """The changes that move a service to the `newer` revisions; none if that is empty."""
+    """Return the changes that move a service to the `newer` revisions, if there are any."""
     if not newer:
         return ()
     ids = {old: new.id for old, new in newer.items()}
@@ -80,7 +81,7 @@ def renewed(
 
 
 def _is_updating(service: Service) -> bool:
-    """Whether the update to the current spec is unfinished, so that the previous spec must stay."""
+    """Return whether the update to the current spec is unfinished, so the previous spec must stay."""
     status = service.update_status
     return (
         service.previous_spec_version is not None
@@ -90,15 +91,20 @@ def _is_updating(service: Service) -> bool:
 
 
 def ahead_since(view: View, newest: Payload, now: Timestamp) -> Timestamp:
-    """Since when the name has had data that no service uses, for the revision after `newest`."""
-    return now if view.users(newest.id) else newest.ahead_since or newest.meta.created_at
+    """Return since when the name has had data that no service uses.
+
+    The result is stored in the revision that follows `newest`.
+    """
+    if view.users(newest.id):
+        return now
+    return newest.ahead_since or newest.meta.created_at
 
 
 class Chosen(msgspec.Struct, frozen=True, kw_only=True):
     """A client's spec with its revisions resolved, and the newer ones that it declined."""
 
     spec: ServiceSpec
-    #: for `Service.declined`
+    #: the ids of the declined revisions, for `Service.declined`
     declined: tuple[str, ...]
 
 
@@ -136,31 +142,31 @@ def choose(
 
 def _resolve_deleted(view: View, spec: ServiceSpec) -> dict[str, str]:
     """Map the ids of the spec's deleted secrets and configs to the newest of the same name."""
-    return {
-        reference.id: newest.id
-        for reference in payload_references(spec.task_template.container_spec)
-        if view.secret(reference.id) is None
-        and view.config(reference.id) is None
-        and (newest := find_newest(view, Kind(reference.kind), reference.name)) is not None
-    }
+    new_ids: dict[str, str] = {}
+    for reference in payload_references(spec.task_template.container_spec):
+        if view.secret(reference.id) is None and view.config(reference.id) is None:
+            newest = find_newest(view, Kind(reference.kind), reference.name)
+            if newest is not None:
+                new_ids[reference.id] = newest.id
+    return new_ids
 
 
 def unused(before: View, after: View, deletes: Iterable[Delete]) -> list[Change]:
-    """Deletions of older revisions that only the specs in `deletes` referred to."""
+    """Return deletions of the older revisions that only the specs in `deletes` referred to."""
     referenced: dict[str, None] = {}
     for delete in deletes:
         stored = before.stored_spec(*spec_key(delete.id)) if delete.kind is Kind.SPEC else None
         if stored is not None:
             referenced.update(dict.fromkeys(payload_ids(stored.spec)))
-    return [
-        Delete(kind=kind, id=payload_id, reason=Reason(Cause.UNUSED))
-        for payload_id in referenced
-        for kind, payload in (
-            (Kind.SECRET, after.secret(payload_id)),
-            (Kind.CONFIG, after.config(payload_id)),
-        )
-        if payload is not None and not after.users(payload_id) and after.newest(payload) != payload
-    ]
+    changes: list[Change] = []
+    for payload_id in referenced:
+        secret = after.secret(payload_id)
+        config = after.config(payload_id)
+        for kind, payload in ((Kind.SECRET, secret), (Kind.CONFIG, config)):
+            if payload is None or after.users(payload_id) or after.newest(payload) == payload:
+                continue
+            changes.append(Delete(kind=kind, id=payload_id, reason=Reason(Cause.UNUSED)))
+    return changes
 
 
 def outdated(view: View, spec: ServiceSpec) -> dict[str, Payload]:

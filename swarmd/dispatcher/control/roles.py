@@ -1,12 +1,12 @@
-"""Roles: brings Raft's membership in line with the nodes' records, one operation at a time.
+"""Brings Raft's membership in line with the nodes' records, one operation at a time.
 
 The last step raises the cluster's feature level.  Managers are upgraded one by one, and any of them
 may lead meanwhile, so new records and fields are written only once all understand them.  The level
 never falls, since the log and the snapshots hold data written at it.
 
-An operator changes `spec.role`.  On promotion the record's `role` follows at once; the node then
-renews its certificate and joins Raft.  On demotion it follows only after the member has left Raft.
-A member without a node is removed.
+An operator changes `spec.role`.  On promotion the record's `role` follows at once, and the node
+then renews its certificate and joins Raft.  On demotion `role` follows only after the member has
+left Raft.  A member without a node is removed.
 
 Source: swarmkit manager/role_manager.go.
 """
@@ -72,11 +72,13 @@ RoleChange: TypeAlias = Grant | Promote | NoteVote | AddLearner | Remove | StepD
 def roles(
     view: View, voters: Collection[str], learners: Collection[str], own: str
 ) -> RoleChange | None:
-    """Return the next change of membership, role or feature level; None if none is needed.
+    """Return the next change of membership, role or feature level, or None if none is needed.
 
     `voters` and `learners` are the ids in Raft's configuration, and `own` is the leader's.
     """
-    members = {n.member.raft_id: n for n in view.nodes_marked(MANAGING) if n.member is not None}
+    members = {
+        node.member.raft_id: node for node in view.nodes_marked(MANAGING) if node.member is not None
+    }
     for raft_id in sorted((*voters, *learners)):
         if raft_id not in members and raft_id != own:
             return Remove(raft_id)
@@ -88,8 +90,10 @@ def roles(
 
 
 def raise_level(view: View) -> RaiseLevel | None:
-    """The step to the highest feature level that all managers support; None if already there."""
-    levels = [n.member.feature_level for n in view.nodes_marked(MANAGING) if n.member is not None]
+    """Return the step to the highest feature level that all managers support, or None."""
+    levels = [
+        node.member.feature_level for node in view.nodes_marked(MANAGING) if node.member is not None
+    ]
     if view.cluster is None or not levels or min(levels) <= view.cluster.feature_level:
         return None
     return RaiseLevel(min(levels))

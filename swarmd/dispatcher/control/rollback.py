@@ -1,11 +1,11 @@
-"""Rollback: returns to an earlier version, on a user's request or when an update fails.
+"""Returns a service to an earlier version, on a user's request or when an update fails.
 
 A user's rollback goes to the previous spec, as in Docker, and an automatic one to the last good
 version.  The tasks are then replaced as in any update (`update`), by the rollback config of the
 spec that is in force again.  A rollback is never rolled back itself.
 
-Whatever would go back by itself asks `judge_rollback` first: a failure action, an atomic deployment,
-the verdict on a canary or on answers, and a followed tag.
+Everything that rolls back automatically asks `judge_rollback` first: a failure action, an atomic
+deployment, the verdict on a canary or on answers, and a followed tag.
 
 Source: swarmkit orchestrator/update/updater.go (rollbackUpdate), manager/controlapi/service.go.
 """
@@ -50,22 +50,22 @@ from swarmd.store.saves import advise_undo
 from swarmd.store.view import View
 
 BY_REQUEST = "manually requested rollback"
-#: For the message of a rollback that no failure action has asked for.
+#: The advice in the message of a rollback that no failure action has asked for.
 HOW_TO_KEEP = f"to keep failed versions, add the label {AUTO_ROLLBACK}=no"
 
 
 class Ruling(NamedTuple):
     """Whether an automatic rollback takes place."""
 
-    #: why the service stays, as a clause; empty if it goes back
+    #: why the service is not rolled back, as a clause; empty if it is
     objection: str = ""
-    #: of a service that goes back
+    #: the warning about its data, if the service is rolled back
     warning: str = ""
-    #: of a service that goes back alone
+    #: the target version, if the service is rolled back alone and not with its stack
     to: StoredSpec | None = None
 
     def annotate(self, failure: Failure) -> Failure:
-        """The failure with the objection or the warning, for all who show its cause."""
+        """Return the failure with the objection or the warning added to its cause."""
         note = f"not rolled back, because {self.objection}" if self.objection else self.warning
         return (
             msgspec.structs.replace(failure, cause=f"{failure.cause}; {note}") if note else failure
@@ -77,19 +77,20 @@ def judge_rollback(
 ) -> Ruling:
     """Decide whether a service goes back by itself, goes back with a warning, or stays.
 
-    Data that a new image may have migrated keeps a project's service from going back.  Another
-    service goes back as in Docker, unless the rollback `is_guarded`: its user has not asked for it,
-    or only answers speak for it.
+    Data that a new image may have migrated keeps a project's service from going back.  Any other
+    service goes back as in Docker, unless `is_guarded` is set.  A rollback is guarded if the user
+    has not asked for it, or if bad answers are the only evidence for it.
 
-    `restored` are the versions that its whole stack would get.  Only their data is judged then,
-    because that rollback also restores what they need.
+    If the whole stack is rolled back, `restored` has the versions that it would get.  Only their
+    data is judged then, because that rollback also restores what they need.
     """
     to = None
     if restored is not None:
         risk = describe_stack_risk(view, service, restored)
     else:
         to = way_back(view, service)
-        if why := obstacle(view, service, to) or _describe_untried(view, service, to):
+        why = obstacle(view, service, to) or _describe_untried(view, service, to)
+        if why:
             return Ruling(objection=why)
         assert to is not None, "that is an obstacle"
         risk = describe_service_risk(view, service, to)
@@ -105,13 +106,15 @@ def judge_rollback(
 
 
 def _describe_untried(view: View, service: Service, to: StoredSpec | None) -> str:
-    """Why a rollback to a spec that has never worked would make things worse; else empty."""
+    """Explain why going back to a spec that never worked would make things worse, or return ""."""
     if to is None or not to.is_untried:
         return ""
     if view.current(service).proven_at:
         return "the previous spec has never worked, and this one has"
-    runs = any(task.is_wanted and task.is_running for task in current_tasks(view, service))
-    if runs and not view.spec(service).runs_to_completion:
+    has_running_task = any(
+        task.is_wanted and task.is_running for task in current_tasks(view, service)
+    )
+    if has_running_task and not view.spec(service).runs_to_completion:
         return "the previous spec has never worked, and some tasks of this one do"
     return ""
 
@@ -119,9 +122,9 @@ def _describe_untried(view: View, service: Service, to: StoredSpec | None) -> st
 def go_back(
     view: View, service: Service, to: StoredSpec, now: Timestamp, *, message: str, is_manual: bool
 ) -> tuple[list[PutSpec], Service]:
-    """The service as `rolled_back` makes it, but with the settings that its data keeps.
+    """Return the service as `rolled_back` does, but with the settings that its data keeps.
 
-    The list has the new version that those need, if any.  Commit it before the service.
+    The list has the new version that those settings need, if any.  Commit it before the service.
     """
     changed = rolled_back(view, service, to, now, message=message, is_manual=is_manual)
     restored = restore_version(view, service, to, is_manual=is_manual)
@@ -134,13 +137,15 @@ def go_back(
 def rolled_back(
     view: View, service: Service, to: StoredSpec, now: Timestamp, *, message: str, is_manual: bool
 ) -> Service:
-    """The service rolled back to one of its versions, with the newest login for its registry.
+    """Return the service rolled back to one of its versions, with the newest login for its registry.
 
-    After a user's rollback the spec that it had becomes the previous one, so that a second rollback
-    brings it back; a spec that failed by itself does not.  The message warns of migrated data.
+    After a user's rollback, the spec that the service had becomes the previous one, so that a
+    second rollback brings it back.  After an automatic rollback it does not.  The status message
+    warns of migrated data.
     """
     registry = registry_of(to.spec.image)
-    if not (auth := login_for(view, service, registry)):
+    auth = login_for(view, service, registry)
+    if not auth:
         auth = service.registry_auth
         registry = registry_for(view, service)
     job = updated_job(view, service, to.spec, now, is_rollback=True)
@@ -168,7 +173,7 @@ def rolled_back(
 
 
 def obstacle(view: View, service: Service, to: StoredSpec | None) -> str:
-    """Why a service cannot go back to one of its versions; empty if it can."""
+    """Explain why a service cannot go back to one of its versions, or return "" if it can."""
     if to is None:
         return "no previous spec is available"
     if removed := missing(view, to.spec):

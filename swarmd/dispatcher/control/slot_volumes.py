@@ -64,7 +64,10 @@ def track_volumes(view: View, service: Service, now: Timestamp) -> Step:
 
 
 def record_former_run(view: View, service: Service, task: Task, now: Timestamp) -> list[Change]:
-    """Record that a new task's slot has written to its volumes on that node, in Docker's swarm."""
+    """Return the changes which record that a slot wrote to its volumes in Docker's swarm.
+
+    `task` is the slot's new task, on the node that has those volumes.
+    """
     if not follows_volumes(view.spec(service)):
         return []
     is_single = view.spec(service).replicas == 1
@@ -89,7 +92,7 @@ def _return_to_node(
 def _update_record(
     view: View, service: Service, wanted: Sequence[Task], now: Timestamp, *, is_single: bool
 ) -> Iterator[Change]:
-    """Follow the newest of a slot's wanted tasks that has run."""
+    """Yield the changes that make a slot's record follow its newest wanted task that has run."""
     started = (task for task in wanted if task.running_at)
     task = max(started, key=lambda task: (task.created_at, task.id), default=None)
     node = view.node(task.node_id) if task else None

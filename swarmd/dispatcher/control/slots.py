@@ -1,8 +1,8 @@
-"""Slots: the tasks of a service, grouped by the place they take.
+"""Groups the tasks of a service into slots.
 
-A replicated service's slots are numbered; a global service has one per node ("there, a node is a
-slot", swarmkit orchestrator/slot.go).  A slot has a history; normally one of its tasks is wanted,
-two while a start-first update or a move is under way.
+A replicated service's slots are numbered, and a global service has one per node ("there, a node is
+a slot", swarmkit orchestrator/slot.go).  A slot has a history of tasks.  Normally one of them is
+wanted, and two are while a start-first update or a move is under way.
 
 Most slots are quiet: one task is wanted, and it is placed and has not ended.  A service's `Roster`
 keeps those apart.  So processing a service of 10,000 tasks costs one fast scan, plus the slots that
@@ -34,7 +34,7 @@ class Slot(msgspec.Struct, frozen=True, kw_only=True):
 
     key: str
     number: int
-    #: newest first
+    #: all tasks of the slot, newest first
     tasks: tuple[Task, ...]
     #: those of them that are to run, now or later
     wanted: tuple[Task, ...]
@@ -55,22 +55,26 @@ SlotKey: TypeAlias = int | NodeID
 
 
 def key_of(task: Task) -> SlotKey:
-    """The slot that the task belongs to."""
+    """Return the slot that the task belongs to."""
     return task.slot or task.node_id
 
 
 class Roster(msgspec.Struct, frozen=True, kw_only=True):
-    """A service's tasks as quiet slots, other slots and history; without those marked REMOVE."""
+    """A service's tasks, divided into quiet slots, other slots and history.
 
-    #: node → its tasks that are the only ones wanted in their slots, placed and not ended
+    Tasks that are marked REMOVE are left out.
+    """
+
+    #: the tasks of the quiet slots, by node; each is its slot's only wanted task, is placed and has
+    #: not ended
     quiet: Mapping[NodeID, Sequence[Task]]
-    #: the slots of the other wanted tasks and those without one, in order
+    #: all other slots in order, including those without a wanted task
     slots: Mapping[SlotKey, Slot]
     #: tasks that are not wanted any more: the history of all slots, quiet or not
     history: Sequence[Task]
 
     def quiet_tasks(self) -> Iterator[Task]:
-        """The tasks of all quiet slots, node by node."""
+        """Return the tasks of all quiet slots, node by node."""
         return itertools.chain.from_iterable(self.quiet.values())
 
     @property
@@ -79,23 +83,23 @@ class Roster(msgspec.Struct, frozen=True, kw_only=True):
         return sum(map(len, self.quiet.values()))
 
     def whole(self, slots: Collection[Slot]) -> list[Slot]:
-        """The same slots, each with its history, which `alone` leaves out."""
+        """Return the same slots, each with its history, which `alone` leaves out."""
         history = _group_by_slot(self.history, {key_of(slot.newest) for slot in slots})
         return [_make_slot(slot.wanted, history.get(key_of(slot.newest), ())) for slot in slots]
 
 
 def running_count(listed: Roster) -> int:
-    """How many slots have a wanted task that runs and is ready."""
+    """Return how many slots have a wanted task that runs and is ready."""
     quiet = sum(task.is_ready for task in listed.quiet_tasks())
     return quiet + sum(slot.is_running for slot in listed.slots.values())
 
 
 def alone(task: Task) -> Slot:
-    """The slot of a quiet task, without its history."""
+    """Return the slot of a quiet task, without its history."""
     return Slot(key=task.slot_key, number=task.slot, tasks=(task,), wanted=(task,))
 
 
-#: Observed states of a task that a node has and that has not ended.
+#: The observed states of a task that is assigned to a node and has not ended.
 PLACED = frozenset(
     state for state in TaskState if TaskState.ASSIGNED.rank <= state.rank <= TaskState.RUNNING.rank
 )
@@ -103,7 +107,7 @@ _RUNNABLE = frozenset((TaskState.RUNNING, TaskState.READY))
 
 
 def roster(view: View, service: Service) -> Roster:
-    """The service's roster, cached until one of its tasks is written."""
+    """Return the service's roster, cached until one of its tasks is written."""
     return view.derived(service.id, lambda: _build_roster(view, service))
 
 
@@ -138,7 +142,7 @@ def _build_roster(view: View, service: Service) -> Roster:
         (_make_slot(tasks, slot_history.get(key, ())) for key, tasks in unquiet.items()),
         key=in_order,
     )
-    return Roster(quiet=quiet, slots={key_of(s.newest): s for s in slots}, history=history)
+    return Roster(quiet=quiet, slots={key_of(slot.newest): slot for slot in slots}, history=history)
 
 
 def _group_by_slot(tasks: Iterable[Task], keys: Container[SlotKey]) -> dict[SlotKey, list[Task]]:
@@ -163,12 +167,12 @@ def _newest_first(task: Task) -> tuple[Timestamp, TaskID]:
 
 
 def in_order(slot: Slot) -> tuple[int, str]:
-    """The sort key of slots: by number, or by node id."""
+    """Return the sort key of slots: by number, or by node id."""
     return (slot.number, slot.key)
 
 
 def slots_of(view: View, service: Service) -> dict[SlotKey, Slot]:
-    """All slots, in order."""
+    """Return all slots, in order."""
     service_roster = roster(view, service)
     quiet = service_roster.whole([alone(task) for task in service_roster.quiet_tasks()])
     slots = sorted((*quiet, *service_roster.slots.values()), key=in_order)
@@ -176,13 +180,13 @@ def slots_of(view: View, service: Service) -> dict[SlotKey, Slot]:
 
 
 def completed(view: View, service: Service) -> frozenset[SlotKey]:
-    """The slots of a job whose work was done in its present run, whichever of their tasks did it."""
+    """Return the slots of a job whose work any of their tasks has done in the current run."""
     tasks = view.tasks_of(service.id).values()
     return frozenset(key_of(task) for task in tasks if is_completion(service, task))
 
 
 def is_completion(service: Service, task: Task) -> bool:
-    """Whether the task did work of the job's present run."""
+    """Return whether the task did work of the job's present run."""
     return (
         service.job is not None
         and task.has_completed
@@ -191,7 +195,7 @@ def is_completion(service: Service, task: Task) -> bool:
 
 
 def removal(slot: Slot) -> Iterator[Change]:
-    """Mark all tasks of the slot REMOVE, history included; `reap` deletes them once ended."""
+    """Yield changes that mark all tasks of the slot REMOVE, for `reap` to delete once they end."""
     for task in slot.tasks:
         yield PatchTask(id=task.id, desired_state=TaskState.REMOVE)
 
@@ -205,7 +209,7 @@ def new_task(
     node_id: NodeID = NO_NODE,
     is_held: bool = False,
 ) -> Task:
-    """A fresh task of the service's present spec; its id follows from the view and the slot.
+    """Create a task of the service's current spec.  Its id is derived from the view and the slot.
 
     A held task is prepared, and runs once `release` lets it.
     """
@@ -231,7 +235,7 @@ def new_task(
 
 
 def in_version(view: View, task: Task, version: Version) -> Task:
-    """A fresh task, made from another version of its service."""
+    """Return the new task, changed to use another version of its service's spec."""
     if version == task.spec_version:
         return task
     task = msgspec.structs.replace(task, spec_version=version)
@@ -239,27 +243,27 @@ def in_version(view: View, task: Task, version: Version) -> Task:
 
 
 def _default_log_driver(view: View, spec: ServiceSpec) -> Driver | None:
-    """The cluster's log driver, if the spec names none (swarmkit orchestrator/task.go)."""
+    """Return the cluster's log driver, if the spec names none (swarmkit orchestrator/task.go)."""
     if view.cluster is None or spec.task_template.log_driver is not None:
         return None
     return view.cluster.spec.task_defaults.log_driver
 
 
 class Cleanliness:
-    """Decides which tasks match their service's spec; an update replaces the others.
+    """Decides which tasks match their service's spec, and so are *clean*.  An update replaces others.
 
-    A pure function of view and service, with the comparisons of specs made once each.
+    The result depends only on the view and the service.  Each pair of specs is compared once.
     """
 
     def __init__(self, view: View, service: Service) -> None:
         self._view = view
         self._service = service
         self._spec = view.spec(service)
-        #: spec version → (equal, equal but for placement)
+        #: for each version, the result of `_compare_specs` against the current spec
         self._compared: dict[Version, tuple[bool, bool]] = {}
 
     def is_clean(self, task: Task) -> bool:
-        """Whether the task was made from the current spec or an equivalent one.
+        """Return whether the task was made from the current spec or an equivalent one.
 
         A job's task is clean if it counts towards the current run.
         """
@@ -280,10 +284,10 @@ class Cleanliness:
 
 
 def current_tasks(view: View, service: Service) -> list[Task]:
-    """The tasks of the current version or run, also those that have ended.
+    """Return the tasks of the current version or run, including those that have ended.
 
-    A task that another version followed in its slot is of an earlier release, even if the same spec
-    was deployed again since.
+    A task that was followed in its slot by another version belongs to an earlier release, even if
+    the same spec was deployed again since.
     """
     cleanliness = Cleanliness(view, service)
     tasks = view.tasks_of(service.id).values()

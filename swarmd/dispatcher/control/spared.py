@@ -1,12 +1,13 @@
 """Spares a running task whose node is down, until its successor has a node.
 
     the node goes down         `restart` adds a successor to the slot, and the task stays wanted
-    the successor is placed    the task is stopped in the same commit; usually that is the first one
+    the successor is placed    the task is stopped in the same commit, which is usually the first
     the host does not answer   the task is marked unreachable, until its node reports on it again
     the node returns           the successor is removed
 
-So the scheduler decides what cannot be replaced: a sticky slot, a task that is pinned, or one for
-which no node has room.  A task that gets no successor, such as a global one, is spared too.
+So the scheduler decides which tasks cannot be replaced: that of a sticky slot, one that is pinned,
+or one for which no node has room.  A task that gets no successor, such as a global one, is spared
+too.
 """
 
 from collections.abc import Iterator, Sequence
@@ -32,7 +33,10 @@ from swarmd.store.view import View
 
 
 def is_spared(view: View, service: Service, wanted: Sequence[Task], task: Task) -> bool:
-    """Whether the task may stay although its node is down.  `wanted` are those of its slot."""
+    """Return whether the task may stay although its node is down.
+
+    `wanted` are the wanted tasks of its slot.
+    """
     node = view.node(task.node_id)
     spec = view.spec(service)
     if node is None or not _may_return(node) or level_of(view.cluster) < SPARED_LEVEL:
@@ -50,24 +54,27 @@ def is_spared(view: View, service: Service, wanted: Sequence[Task], task: Task) 
 
 
 def _may_return(node: Node) -> bool:
-    """Whether the node is down, but has neither left nor been drained."""
+    """Return whether the node is down, but has neither left nor been drained."""
     is_retired = node.status.has_left or node.spec.availability is Availability.DRAIN
     return node.status.state is NodeState.DOWN and not is_retired
 
 
 def _is_home(view: View, service: Service, task: Task, node: Node) -> bool:
-    """Whether the node is the slot's home.  If the slot has a lease, that ends the task in time."""
+    """Return whether the node is the slot's home.
+
+    If the slot has a lease, the lease ends a spared task in time.
+    """
     labels = view.spec(service).labels
     return home_label(*home_slot(labels, service.name, task.slot)) in node.homes
 
 
 def find_successor(wanted: Sequence[Task], task: Task) -> Task | None:
-    """The task that takes over from a wanted one if it gets a node."""
+    """Return the task that takes over from a wanted one if it gets a node."""
     return next((other for other in wanted if other.replaces == task.id), None)
 
 
 def is_serving_unattended(view: View, task: Task) -> bool:
-    """Whether the task gets traffic although its node is down, and would not report its end."""
+    """Return whether the task gets traffic although its node is down, and would not report its end."""
     node = view.node(task.node_id)
     return task.is_wanted and task.is_ready and node is not None and node.status.is_host_up
 
@@ -85,7 +92,7 @@ def remove_successors(view: View, service: Service, _now: Timestamp) -> Step:
 
 
 def settle_spared(view: View, service: Service) -> list[Change]:
-    """After placement: stop the tasks whose successor has a node, and mark those on silent hosts."""
+    """Stop the tasks whose successor has just been placed, and mark those on silent hosts."""
     wanted = [task for task in view.tasks_of(service.id).values() if task.is_wanted]
     down = {node_id for node_id in {task.node_id for task in wanted} if _is_down(view, node_id)}
     if not down:
@@ -115,7 +122,7 @@ def _is_down(view: View, node_id: NodeID) -> bool:
 
 
 def _list_successors(view: View, service: Service) -> Iterator[tuple[Slot, Task, Task]]:
-    """Each wanted task that has a successor: its slot, itself and the successor."""
+    """Yield the slot, the task and the successor for each wanted task that has a successor."""
     for slot in roster(view, service).slots.values():
         for task in slot.wanted[1:]:
             if successor := find_successor(slot.wanted, task):

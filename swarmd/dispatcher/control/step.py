@@ -1,7 +1,9 @@
-"""What a pass returns, how much of it, and the policies' defaults (swarmkit api/defaults/service.go).
+"""Defines the result of a pass, the limit on its size, and the defaults of the policies.
 
 A pass limits its changes per round and reports whether work remains (`Portion`).  So even a very
 large service cannot block the leader's loop for long.
+
+Source of the defaults: swarmkit api/defaults/service.go.
 """
 
 from collections.abc import Iterable
@@ -16,16 +18,19 @@ from swarmd.model.spec import SECOND, RestartPolicy, ServiceSpec, UpdateConfig
 from swarmd.ports import Timestamp
 from swarmd.store.entry import Change
 
-#: A new task waits this long for the old one to stop, or its stop grace plus the margin if longer.
+#: A new task waits at least this long for the old one to stop.
 OLD_TASK_WAIT = 60 * SECOND
+#: It waits for the old task's stop grace period plus this margin, if that is longer.
 STOP_MARGIN = 10 * SECOND
 
 DEFAULT_RESTART = RestartPolicy()
 DEFAULT_UPDATE = UpdateConfig(parallelism=UPDATE_PARALLELISM, max_failure_ratio=0.0)
 
+#: When a pass wants to run again; None if only a change has to wake it.
 Wake: TypeAlias = Timestamp | None
 
-#: Tasks that one pass may change in one round: about 20 ms, including the store's work.
+#: The most tasks that one pass may change in one round.  That takes about 20 ms, including the
+#: store's work.
 CHANGE_TASKS = 256
 
 
@@ -54,7 +59,10 @@ class Portion:
         self._was_refused = False
 
     def takes(self, slot: Iterable[Change], reason: Reason) -> bool:
-        """Add a slot's changes with their reason; False, and nothing is added, if the round is full."""
+        """Add a slot's changes with their reason.
+
+        If the round is full, add nothing and return False.
+        """
         if len(self._changes) >= CHANGE_TASKS:
             self._was_refused = True
             return False
@@ -62,27 +70,27 @@ class Portion:
         return True
 
     def step(self, wake_at: Wake = None) -> Step:
-        """The collected changes as a `Step`; unfinished if `takes` refused any."""
+        """Return the collected changes as a `Step`, which is unfinished if `takes` refused any."""
         return Step(changes=tuple(self._changes), wake_at=wake_at, is_unfinished=self._was_refused)
 
 
 def earliest(*times: Wake) -> Wake:
-    """The earliest of the times that are not None."""
-    return min((t for t in times if t is not None), default=None)
+    """Return the earliest of the times that are not None."""
+    return min((time for time in times if time is not None), default=None)
 
 
 def restart_policy(spec: ServiceSpec) -> RestartPolicy:
-    """The service's restart policy, or Docker's default: any, after 5 s, for ever."""
+    """Return the service's restart policy, or Docker's default: always, after 5 s, without limit."""
     return spec.task_template.restart_policy or DEFAULT_RESTART
 
 
 def restart_delay(policy: RestartPolicy) -> int:
-    """The policy's delay, or the default, in nanoseconds."""
+    """Return the policy's delay, or the default, in nanoseconds."""
     return RESTART_DELAY if policy.delay is None else policy.delay
 
 
 def stop_grace(spec: ServiceSpec) -> int:
-    """Nanoseconds between the stop signal and the kill."""
+    """Return the nanoseconds between the stop signal and the kill."""
     container = spec.task_template.container_spec
     if container is None or container.stop_grace_period is None:
         return STOP_GRACE
@@ -90,7 +98,7 @@ def stop_grace(spec: ServiceSpec) -> int:
 
 
 def update_config(spec: ServiceSpec, *, is_rollback: bool) -> UpdateConfig:
-    """The service's update or rollback config.
+    """Return the service's update or rollback config.
 
     The default is Docker's: one task at a time, pause at the first failure.
     """

@@ -25,7 +25,7 @@ _STARTED = Reason(Cause.STARTED)
 
 
 def stop_tasks(view: View, service: Service, _now: Timestamp) -> Step:
-    """Shut all tasks down.  After that, a restart goes on as a start."""
+    """Shut down all tasks of the service.  An order to restart then becomes an order to start."""
     if service.order not in (Order.STOP, Order.RESTART):
         return NOTHING
     portion = Portion()
@@ -39,7 +39,10 @@ def stop_tasks(view: View, service: Service, _now: Timestamp) -> Step:
 
 
 def start_tasks(view: View, service: Service, now: Timestamp) -> Step:
-    """Give each idle slot a task, whatever the restart policy says.  A job's own passes do that."""
+    """Give each idle slot a task, whatever the restart policy says.
+
+    A job is left to its own passes.
+    """
     portion = Portion()
     if service.job is None:
         for slot in slots_of(view, service).values():
@@ -62,8 +65,10 @@ def _start_slot(view: View, service: Service, slot: Slot, now: Timestamp) -> lis
     is_update = service.order is Order.RESUME
     if slot.wanted or (is_update and old.state is TaskState.COMPLETE):
         return []
-    if not old.slot and not ((node := view.node(old.node_id)) and takes_updates(spec, node)):
-        return []
+    if not old.slot:
+        node = view.node(old.node_id)
+        if node is None or not takes_updates(spec, node):
+            return []
     predecessor = blocker(view, old)
     node_id = NO_NODE if old.slot else old.node_id
     task = new_task(view, service, now, slot=old.slot, node_id=node_id, is_held=bool(predecessor))

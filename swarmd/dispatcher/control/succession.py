@@ -1,4 +1,4 @@
-"""Succession: maintains the configured number of managers when some are lost.
+"""Maintains the configured number of managers when some are lost.
 
 A standby worker replaces a lost manager in one write; `roles` then changes Raft's voters one at a
 time.  Removing an unreachable voter cannot cost the others their majority.  A new manager votes
@@ -30,7 +30,10 @@ class Succeed(msgspec.Struct, frozen=True, tag=True):
 
 
 def succession(view: View, heard: Collection[str], now: Timestamp) -> Succeed | None:
-    """The next promotion or demotion; `heard` are the Raft ids that the leader can reach."""
+    """Return the next promotion or demotion, or None.
+
+    `heard` are the Raft ids of the members that the leader can reach.
+    """
     labels = view.cluster.spec.labels if view.cluster is not None else {}
     wanted = wanted_managers(labels)
     if not wanted:
@@ -39,14 +42,15 @@ def succession(view: View, heard: Collection[str], now: Timestamp) -> Succeed | 
     cutoff = now - manager_grace(labels)
     lost = [node.id for node in managers if _is_lost(node, heard, cutoff)]
     alive = [node for node in managers if node.id not in lost]
+    first_lost = lost[0] if lost else None
     if len(alive) >= wanted:
-        return Succeed(None, lost[0]) if lost else None
+        return Succeed(None, first_lost) if lost else None
     successor = _pick_standby(standbys(view), alive)
-    return Succeed(successor.id, lost[0] if lost else None) if successor else None
+    return Succeed(successor.id, first_lost) if successor else None
 
 
 def _is_lost(node: Node, reachable: Collection[str], cutoff: Timestamp) -> bool:
-    """Whether a manager is unreachable, and has not been READY since `cutoff`.
+    """Return whether a manager is unreachable, and has not been READY since `cutoff`.
 
     An engine outage alone costs a node its tasks, but not its vote.
     """
@@ -59,7 +63,7 @@ def _is_lost(node: Node, reachable: Collection[str], cutoff: Timestamp) -> bool:
 
 
 def standbys(view: View) -> Sequence[Node]:
-    """The workers labelled as standby that could be promoted now."""
+    """Return the workers labelled as standby that could be promoted now."""
     return [
         node
         for node in view.nodes().values()
@@ -71,7 +75,7 @@ def standbys(view: View) -> Sequence[Node]:
 
 
 def shortage(view: View) -> str:
-    """Advice for the operator if too few managers are up and no standby exists; else empty."""
+    """Return advice for the operator if too few managers are up and no standby exists, else ""."""
     wanted = wanted_managers(view.cluster.spec.labels) if view.cluster is not None else 0
     managers = [node for node in view.nodes_marked(MANAGING) if node.spec.role is Role.MANAGER]
     present = sum(node.status.state is not NodeState.DOWN for node in managers)
@@ -92,7 +96,10 @@ def _pick_standby(nodes: Sequence[Node], managers: Sequence[Node]) -> Node | Non
 
 
 def changes(view: View, step: Succeed) -> Sequence[Change]:
-    """The node changes that carry out the step.  The lost manager's record gets the reason."""
+    """Return the node changes that carry out the step.
+
+    The lost manager's record gets the reason.
+    """
     written: list[Change] = []
     message = "was lost as a manager"
     if step.successor is not None:

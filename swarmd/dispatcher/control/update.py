@@ -1,14 +1,16 @@
-"""Rolling update and rollback: replaces outdated tasks, slot by slot.
+"""Replaces outdated tasks slot by slot, in a rolling update or a rollback.
 
 An update's whole state is in the store: which tasks it made, when each first ran, and which failed
 (`monitor`).  So another leader can continue it.  A slot counts towards `parallelism` from its new
 task's creation until `delay` after that task started running (or ended), and while it is not ready.
 
 An update is *held* while a dependency is not ready.  It stops no task then, and fails if the
-dependency does.  An untried version that had no task to replace gets its update with its first task.
+dependency does.  If an untried version had no task to replace, its update begins with its first
+task.
 
-An update that *awaits* a user, who has paused it or is to promote its `canary`, still watches its tasks.
-So does one whose answers are in doubt.  The verdict on those comes from `api.writes.verdict`.
+An update *awaits* a user who has paused it, or who has to promote its canaries.  It still watches
+its tasks then, and so does an update whose answers are in doubt.  The verdict on the answers comes
+from `api.writes.verdict`.
 
 Source: swarmkit orchestrator/update/updater.go.
 """
@@ -94,12 +96,14 @@ def update(view: View, service: Service, now: Timestamp) -> Step:
         if not (work.dirty_count or _needs_watching(view, service, now)):
             return NOTHING
         may_pull = work.dirty_count > 0 and level_of(view.cluster) >= IMAGES_LEVEL
-        pulls = may_pull and needs_pre_pull(view, service)
+        needs_pull = may_pull and needs_pre_pull(view, service)
         status = UpdateStatus(
             state=UpdateState.UPDATING,
             started_at=now,
-            message="update waits for nodes to pull the image" if pulls else UPDATE_IN_PROGRESS,
-            is_pulling=pulls,
+            message="update waits for nodes to pull the image"
+            if needs_pull
+            else UPDATE_IN_PROGRESS,
+            is_pulling=needs_pull,
             slots=work.dirty_count or work.count,
         )
     elif not status.slots:  # the first round of a rollback
@@ -112,7 +116,7 @@ def _has_failed_dependency(view: View, service: Service, status: UpdateStatus) -
 
 
 def _needs_watching(view: View, service: Service, now: Timestamp) -> bool:
-    """Whether tasks of an untried version start without an update, and a rollback is possible."""
+    """Return whether tasks of an untried version start without an update, and could go back."""
     current = view.current(service)
     status = service.update_status
     if not current.is_untried or (status and (status.failed_tasks or status.state.is_rollback)):
@@ -129,7 +133,7 @@ def _needs_watching(view: View, service: Service, now: Timestamp) -> bool:
 
 
 class _Update:
-    """One round of an update that is in progress; lives for one call."""
+    """Decides one round of an update that is in progress.  An instance lives for one call."""
 
     def __init__(
         self, view: View, service: Service, status: UpdateStatus, clean: Cleanliness
@@ -147,11 +151,13 @@ class _Update:
         self._config = update_config(view.spec(service), is_rollback=self._is_rollback)
         self._monitor = Monitor(view, service, status, self._config)
         self._waits = waits(view, view.current(service), status.started_at)
+        #: the canaries' share of connections in percent; None if this version is no canary
         self._share = canary_share(view, service)
+        #: the state of the check of answers, if the update has to wait for it
         self._check = None if self._is_rollback else find_pending_check(view, service)
         is_doubted = self._check in (CheckState.DOUBTED, CheckState.FAILED)
         self._is_suspended = status.awaits is Awaited.RESUME or is_doubted
-        #: this round has stopped a task to make room
+        #: whether this round has stopped a task to make room
         self._made_room = False
         spec = view.scaled_spec(service)
         #: how many slots must keep running; None if the service sets no minimum
@@ -229,11 +235,12 @@ class _Update:
         )
 
     def _is_held(self, work: Work) -> bool:
-        """Whether a dependency keeps the next task from starting."""
+        """Return whether a dependency keeps the next task from starting."""
         has_more = work.dirty_count or not all(map(has_run, self._monitor.tasks))
         return bool(self._waits and has_more) and not self._is_rollback
 
     def _with_hold(self, status: UpdateStatus, work: Work) -> UpdateStatus:
+        """Return the status with `is_held` and its message brought up to date."""
         if level_of(self._view.cluster) < GOOD_VERSIONS_LEVEL or self._is_rollback or status.awaits:
             return status
         is_held = self._is_held(work)
@@ -249,7 +256,7 @@ class _Update:
     # ---- failures
 
     def _check_failures(self, status: UpdateStatus, work: Work, now: Timestamp) -> Step | None:
-        """Fail the update if its tasks, pull or dependencies have failed; else return None."""
+        """Fail the update if its tasks, pull or dependencies have failed, or else return None."""
         if self._exceeds_failure_ratio(status):
             task = status.failed_tasks[-1]
             why = f"due to failure or early termination of task {task}"
@@ -270,9 +277,9 @@ class _Update:
         return len(status.failed_tasks) / max(1, slots) > self._config.max_failure_ratio
 
     def _stalls_at(self, work: Work) -> Wake:
-        """When the update counts as failed unless a task starts to run before.
+        """Return when the update counts as failed, unless a task starts to run before then.
 
-        The time begins anew with a new leader, and when a host has stopped a task.
+        The deadline starts again with a new leader, and when a host has stopped a task.
         """
         spec = self._view.spec(self._service)
         deadline = progress_deadline(spec.labels)
@@ -295,7 +302,11 @@ class _Update:
         """Explain a missed progress deadline, quoting the status of the oldest waiting task."""
         deadline = progress_deadline(self._view.spec(self._service).labels) or 0
         why = f"because no task started to run for {duration_text(deadline)}"
-        waiting = min((t for t in self._monitor.tasks if _is_awaited(t)), default=None, key=_age)
+        waiting = min(
+            (task for task in self._monitor.tasks if _is_awaited(task)),
+            default=None,
+            key=_oldest_first,
+        )
         if waiting is None:
             return f"{why}: {waiting_for(self._waits)}" if self._waits else why
         return f"{why}: task {waiting.id}: {waiting.status.err or waiting.status.message}"
@@ -343,7 +354,7 @@ class _Update:
         return Step(changes=(*self._put_status(paused, reason), *dropped))
 
     def _build_failure(self, status: UpdateStatus, reason: Reason, why: str) -> Failure | None:
-        """The failure to store.  A failed rollback's cause is appended to the update's."""
+        """Return the failure to store.  A failed rollback's cause is appended to the update's."""
         if level_of(self._view.cluster) < GOOD_VERSIONS_LEVEL:
             return None
         failure = Failure(cause=why.removeprefix("because "))
@@ -360,7 +371,8 @@ class _Update:
             return ()
         tasks = self._monitor.tasks
         return because(
-            reason, _stop(t for t in tasks if t.is_wanted and t.state in UNPLACED_STATES)
+            reason,
+            _stop(task for task in tasks if task.is_wanted and task.state in UNPLACED_STATES),
         )
 
     # ---- progress
@@ -381,14 +393,17 @@ class _Update:
         if self._is_suspended:
             return portion.step()
         capacity = (self._config.parallelism or work.count) - len(busy)
-        stoppable = self._slack()
-        # Slots that an unfinished update has reached go first: the others are known to work.
+        stoppable = self._count_stoppable()
+        # Slots that an unfinished update has reached go first, because the others are known to
+        # work.
         reached = [slot for slot in old if any(map(self._is_untried, slot.wanted))]
         others = [slot for slot in old if not any(map(self._is_untried, slot.wanted))]
-        # A slot that fits on no node must not block every later release in those slots.
+        # Tasks that fit on no node must not block every later release in their slots, so they add
+        # to the capacity for slots of an untried version.
         surplus = len({task.slot_key for task in self._monitor.tasks if self._is_surplus(task)})
         for slot in chain(reached, heapq.merge(others, map(alone, work.quiet), key=in_order)):
-            if capacity + (surplus if any(map(self._is_untried, slot.wanted)) else 0) <= 0:
+            extra_capacity = surplus if any(map(self._is_untried, slot.wanted)) else 0
+            if capacity + extra_capacity <= 0:
                 break
             stops_one = slot.is_running and not self._starts_first
             # The old task stays while a dependency keeps its replacement from starting.
@@ -402,7 +417,10 @@ class _Update:
         return portion.step(wake)
 
     def _advance_slot(self, slot: Slot, now: Timestamp) -> tuple[list[Change] | None, Reason]:
-        """A slot's changes that `parallelism` does not limit; None if it must wait its turn."""
+        """Return the slot's changes that `parallelism` does not limit, and their reason.
+
+        The changes are None if the slot must wait for its turn.
+        """
         new = next((task for task in slot.wanted if self._clean.is_clean(task)), None)
         obsolete = [task for task in slot.wanted if self._is_obsolete(task)]
         if new is None and obsolete and len(obsolete) == len(slot.wanted):
@@ -415,16 +433,15 @@ class _Update:
         was_canary = CANARY in self._view.spec_of(new).labels
         if new.is_ready or not (self._starts_first or was_canary):
             return _stop(others), self._reason
-        return _stop(others) if self._lacks_room(new, others, now) else [], Reason(
-            Cause.NO_ROOM_BESIDE
-        )
+        changes = _stop(others) if self._lacks_room(new, others, now) else []
+        return changes, Reason(Cause.NO_ROOM_BESIDE)
 
     def _is_obsolete(self, task: Task) -> bool:
-        """Whether the task is of a superseded version that never worked, and is not running."""
+        """Return whether the task is of a superseded version that never worked, and is not running."""
         return self._is_untried(task) and not task.is_running and not self._clean.is_clean(task)
 
     def _is_surplus(self, task: Task) -> bool:
-        """Whether this new task fits on no node, and has displaced no running task."""
+        """Return whether this new task fits on no node, and has displaced no running task."""
         if not (task.is_wanted and task.state is TaskState.PENDING and task.status.err):
             return False
         slot = roster(self._view, self._service).slots[key_of(task)]
@@ -434,26 +451,32 @@ class _Update:
         return self._view.specs_of(task.service_id)[task.spec_version].is_untried
 
     def _lacks_room(self, new: Task, others: Sequence[Task], now: Timestamp) -> bool:
-        """Whether a start-first task waits for room that only its predecessor can free."""
+        """Return whether a start-first task waits for room that only its predecessor can free."""
         view = self._view
         is_refused = new.state is TaskState.PENDING and new.status.err and not self._waits
-        if not is_refused or self._slack() <= 0 or level_of(view.cluster) < GOOD_VERSIONS_LEVEL:
+        if (
+            not is_refused
+            or self._count_stoppable() <= 0
+            or level_of(view.cluster) < GOOD_VERSIONS_LEVEL
+        ):
             return False
-        if self._made_room or any(may_run(view, t) for t in roster(view, self._service).history):
+        if self._made_room or any(
+            may_run(view, task) for task in roster(view, self._service).history
+        ):
             return False  # a task that is still stopping may free enough room
         self._made_room = any(
             old.takes_room and needs_room_of(view, self._service, new, old, now) for old in others
         )
         return self._made_room
 
-    def _slack(self) -> float:
-        """How many running slots may be stopped before others run again."""
+    def _count_stoppable(self) -> float:
+        """Return how many running slots may be stopped before others run again."""
         if self._min_running is None:
             return math.inf
         return running_count(roster(self._view, self._service)) - self._min_running
 
     def _busy_slots(self, tasks: Sequence[Task], now: Timestamp) -> tuple[dict[str, None], Wake]:
-        """The slots that count towards `parallelism`, and when the first of them stops counting."""
+        """Return the slots that count towards `parallelism`, and when the first stops counting."""
         busy: dict[str, None] = {}
         wake: Wake = None
         delay = self._config.delay
@@ -483,7 +506,7 @@ class _Update:
 
 
 def _is_awaited(task: Task) -> bool:
-    """Whether a new task has yet to run, or to become ready again."""
+    """Return whether a new task has yet to run, or to become ready again."""
     return not has_run(task) or (task.status.is_unready and task.is_wanted)
 
 
@@ -491,5 +514,5 @@ def _stop(tasks: Iterable[Task]) -> list[Change]:
     return [PatchTask(id=task.id, desired_state=TaskState.SHUTDOWN) for task in tasks]
 
 
-def _age(task: Task) -> tuple[Timestamp, TaskID]:
+def _oldest_first(task: Task) -> tuple[Timestamp, TaskID]:
     return task.created_at, task.id

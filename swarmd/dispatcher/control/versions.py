@@ -1,4 +1,4 @@
-"""Versions of a service: which of them have worked, and what a new one inherits.
+"""Tracks which versions of a service have worked, and decides what a new version inherits.
 
 Every write of a spec makes a version.  A version is *untried* until the pass `prove` has seen it
 work.  The one that was proven last is the *last good version*: a failed update returns to it, and
@@ -35,19 +35,19 @@ from swarmd.store.view import View
 
 
 def last_good(view: View, service: Service) -> StoredSpec | None:
-    """The version that was last seen to work; None if none was."""
+    """Return the version that was last seen to work, or None if none was."""
     proven = (stored for stored in view.specs_of(service.id).values() if stored.proven_at)
     return max(proven, key=lambda stored: (stored.proven_at, stored.version), default=None)
 
 
 def previous(view: View, service: Service) -> StoredSpec | None:
-    """The version before the last write: Docker's `PreviousSpec`."""
+    """Return the version before the last write: Docker's `PreviousSpec`."""
     version = service.previous_spec_version
     return None if version is None else view.stored_spec(service.id, version)
 
 
 def way_back(view: View, service: Service) -> StoredSpec | None:
-    """The rollback target of a failed update: the last good version, or else the previous one.
+    """Return the rollback target of a failed update: the last good version, else the previous one.
 
     A later release that may have migrated the good version's data takes its place.
     """
@@ -58,7 +58,7 @@ def way_back(view: View, service: Service) -> StoredSpec | None:
 
 
 def list_failed_releases(view: View, service: Service) -> list[StoredSpec]:
-    """The versions whose answers have failed since the last good one ran, the latest first."""
+    """Return the versions whose answers have failed since the last good one ran, the latest first."""
     failed = [stored for stored in view.specs_of(service.id).values() if stored.answers_failed_at]
     good = last_good(view, service) if failed else None
     since = (good and good.proven_at) or 0
@@ -69,7 +69,7 @@ def list_failed_releases(view: View, service: Service) -> list[StoredSpec]:
 def find_data_owner(
     view: View, service: Service, good: StoredSpec, *, skips_current: bool = False
 ) -> StoredSpec:
-    """`good`, unless a release with bad answers has since run another image on its data."""
+    """Return `good`, or a release with bad answers that has since run another image on its data."""
     for stored in list_failed_releases(view, service):
         is_skipped = skips_current and is_equivalent(stored.spec, view.spec(service))
         if _may_have_migrated(stored, good) and not is_skipped:
@@ -78,28 +78,33 @@ def find_data_owner(
 
 
 def canary_share(view: View, service: Service) -> int | None:
-    """The percentage of connections for the current version while it is a canary; else None."""
+    """Return the current version's percentage of connections if it is a canary, else None."""
     return _version_canary_share(view, service, view.current(service))
 
 
 def canary_shares(view: View, service: Service) -> dict[Version, int]:
-    """`canary_share` of all versions that are canaries.  Those like the current one follow it."""
+    """Return the share of each version that is a canary.
+
+    A version that is equivalent to the current one gets the current one's share.
+    """
     versions = view.specs_of(service.id).values()
     if not any(CANARY in stored.spec.labels for stored in versions):
         return {}
     current = view.current(service)
-    return {
-        stored.version: share
-        for stored in versions
-        for effective in [current if is_equivalent(stored.spec, current.spec) else stored]
-        if (share := _version_canary_share(view, service, effective)) is not None
-    }
+    shares = {}
+    for stored in versions:
+        effective = current if is_equivalent(stored.spec, current.spec) else stored
+        share = _version_canary_share(view, service, effective)
+        if share is not None:
+            shares[stored.version] = share
+    return shares
 
 
 def _version_canary_share(view: View, service: Service, stored: StoredSpec) -> int | None:
-    """A version's share of connections; None if it is not a canary.
+    """Return a version's share of connections, or None if it is not a canary.
 
-    A first version has nothing to run beside, and a secret's new data must not wait.
+    A first version is no canary, because it has nothing to run beside.  Nor is one that only brings
+    a secret's new data, which must not wait.
     """
     if CANARY not in stored.spec.labels or stored.is_promoted or not stored.is_untried:
         return None
@@ -107,36 +112,41 @@ def _version_canary_share(view: View, service: Service, stored: StoredSpec) -> i
     if good is None or is_same_work(good.spec, stored.spec):
         return None
     if level_of(view.cluster) < CANARY_LEVEL or canary_obstacle(stored.spec):
-        return None  # the label predates its meaning
+        # The label was set before swarmd gave it a meaning.
+        return None
     share: int | None = value(stored.spec.labels, CANARY)
     return share
 
 
 def canary_count(share: int, replicas: int) -> int:
-    """How many canaries a share needs.  At 0% all run, so that they can take over at once."""
-    return -(-share * replicas // 100) if share else replicas
+    """Return how many canaries a share needs.
+
+    At 0% every slot gets one, so that they can take over at once.
+    """
+    return -(-share * replicas // 100) if share else replicas  # the division rounds up
 
 
 def slot_version(view: View, service: Service, old: Task | None) -> Version:
-    """The version for a task created outside an update.  `old` is the outdated task it replaces.
+    """Return the version for a task created outside an update.
 
-    Only the update brings an untried version into a slot, at the pace that its config allows.
-    A new slot gets that version too, unless the update is paused or held, or it is a canary.
+    `old` is the outdated task that it replaces, or None for a new slot.  Only the update brings an
+    untried version into an existing slot, at the pace that its config allows.  A new slot gets that
+    version at once, unless the update is paused or held, or the version is a canary.
     """
     status = service.update_status
     is_canary = canary_share(view, service) is not None
     is_rolling_back = status and status.state.is_rollback and not is_canary
     if service.job or view.current(service).proven_at or is_rolling_back:
         return service.task_version
-    if old is None and not (
-        is_canary or (status and (status.is_held or status.shown_state.is_paused))
-    ):
+    is_halted = status and (status.is_held or status.shown_state.is_paused)
+    if old is None and not (is_canary or is_halted):
         return service.task_version
     old_version = view.stored_spec(service.id, old.spec_version) if old else None
     fallback = (
         last_good(view, service) if old_version is None or old_version.is_untried else old_version
     )
     if fallback and fallback is not old_version:
+        # Do not fall back to a version that may be unable to read the data.
         fallback = find_data_owner(view, service, fallback)
         newer = old_version or view.current(service)
         if _may_have_migrated(newer, fallback) and (
@@ -150,13 +160,13 @@ def slot_version(view: View, service: Service, old: Task | None) -> Version:
         and _is_guarded_upgrade(view.current(service), fallback)
     ):
         return service.task_version
-    return (
-        fallback.version if fallback and not missing(view, fallback.spec) else service.task_version
-    )
+    if fallback and not missing(view, fallback.spec):
+        return fallback.version
+    return service.task_version
 
 
 def _has_reached_data(view: View, service: Service) -> bool:
-    """Whether the current version has failed, or has started other than as a canary."""
+    """Return whether the current version has failed, or has started other than as a canary."""
     if service.update_status and service.update_status.failed_tasks:
         return True
     return canary_share(view, service) is None and any(
@@ -166,30 +176,37 @@ def _has_reached_data(view: View, service: Service) -> bool:
 
 
 def _may_have_migrated(newer: StoredSpec, older: StoredSpec) -> bool:
-    """Whether a guarded service must not fall back from one version to the other."""
+    """Return whether a guarded service must not fall back from one version to the other."""
     return _is_guarded_upgrade(newer, older) and bool(find_written_data(newer.spec, older.spec))
 
 
 def _is_guarded_upgrade(newer: StoredSpec, older: StoredSpec) -> bool:
-    """Whether `newer` changes the image, and is a project's, or has a guarded rollback."""
+    """Return whether `newer` changes the image, and belongs to a project or has a guarded rollback."""
     labels = newer.spec.labels
     is_guarded = value(labels, AUTO_ROLLBACK) or updates_image(labels) or newer.answers_failed_at
     return bool(is_guarded or is_compose(newer.spec)) and not is_same_image(newer, older)
 
 
 def missing(view: View, spec: ServiceSpec) -> list[str]:
-    """The secrets, configs and networks of a spec that were removed."""
+    """Return the secrets, configs and networks of a spec that were removed."""
     payloads = payload_references(spec.task_template.container_spec)
-    # Ids of networks are stored; the engines' own networks are named.
+    # A spec names a cluster network by its id, and an engine's own network by its name.
     targets = [config.target for config in spec.task_template.networks]
-    return [
-        *(f"{p.kind} {p.name}" for p in payloads if ROW_OF[Kind(p.kind)].find(view, p.id) is None),
-        *(f"network {i}" for i in targets if len(i) == ID_LENGTH and view.network(i) is None),
+    removed_payloads = [
+        f"{reference.kind} {reference.name}"
+        for reference in payloads
+        if ROW_OF[Kind(reference.kind)].find(view, reference.id) is None
     ]
+    removed_networks = [
+        f"network {target}"
+        for target in targets
+        if len(target) == ID_LENGTH and view.network(target) is None
+    ]
+    return [*removed_payloads, *removed_networks]
 
 
 def next_version(view: View, service: Service) -> Version:
-    """The version that a service's next spec gets."""
+    """Return the version that a service's next spec gets."""
     return Version(max(view.specs_of(service.id)) + 1)
 
 
@@ -202,7 +219,11 @@ def untried(view: View, service_id: ServiceID, version: Version, spec: ServiceSp
 
 
 def successor(view: View, service: Service, spec: ServiceSpec) -> StoredSpec:
-    """The service's next version.  For the same work it keeps the image, and for the same tasks the proof."""
+    """Return the service's next version, for `spec`.
+
+    If it does the same work as the current version, it keeps that version's image.  If it makes the
+    same tasks as a proven version, it is proven too.
+    """
     new = untried(view, service.id, next_version(view, service), spec)
     for source in (view.current(service), last_good(view, service)):
         if source is not None and is_equivalent(source.spec, spec):
@@ -215,7 +236,7 @@ def successor(view: View, service: Service, spec: ServiceSpec) -> StoredSpec:
 
 
 def _inherit_check(source: StoredSpec, spec: ServiceSpec) -> AnswerCheck | None:
-    """The new version's answer check.  Scaling keeps a verdict; any other write restarts it."""
+    """Return the new version's answer check.  Scaling keeps a verdict; other writes restart it."""
     if (
         not (source.answers and routes_of(spec))
         or value(spec.labels, ANSWER_CHECK) == CheckMode.OFF
@@ -225,14 +246,14 @@ def _inherit_check(source: StoredSpec, spec: ServiceSpec) -> AnswerCheck | None:
 
 
 def _keeps_digest(old: ServiceSpec, new: ServiceSpec) -> bool:
-    """Whether the new spec keeps the pinned digest, so that its tag is not resolved again."""
+    """Return whether the new spec keeps the pinned digest, so that its tag is not resolved again."""
     is_forced = old.task_template.force_update != new.task_template.force_update
     is_pulled = value(new.labels, PULL_POLICY) == PullPolicy.ALWAYS
     return old.image == new.image and not (is_forced or is_pulled)
 
 
 def with_image_of(source: StoredSpec, stored: StoredSpec) -> StoredSpec:
-    """`stored` with the image that the tasks of `source` run."""
+    """Return `stored` with the image that the tasks of `source` run."""
     return replace(
         stored,
         digest=source.digest,

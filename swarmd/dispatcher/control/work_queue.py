@@ -1,8 +1,8 @@
-"""The work queue: which services the leader must process, and when.
+"""Tracks which services the leader must process, and when.
 
-The core between the store's changes and the passes.  A change marks services dirty, and a plan sets
-wake-up times.  A service with unplaced tasks is processed again when any node changes or any task
-ends.  A new leader marks everything dirty and processes it in slices.
+The queue sits between the store's changes and the passes, and does no I/O.  A change marks services
+dirty, and a plan sets wake-up times.  A service with unplaced tasks is processed again when any
+node changes or any task ends.  A new leader marks everything dirty and processes it in slices.
 """
 
 import heapq
@@ -22,9 +22,10 @@ from swarmd.store.entry import Kind
 from swarmd.store.rows import ROW_OF
 from swarmd.store.view import View
 
-#: Tasks examined in one round, so that it does not block the event loop for long.
+#: The most tasks that one round examines, so that it does not block the event loop for long.
 LOOK_TASKS = 400
-#: Limits a round's services times the swarm's nodes: placing a task may examine every node.
+#: The limit on a round's services multiplied by the swarm's nodes, because placing a task may
+#: examine every node.
 LOOK_NODES = 50_000
 
 #: Observed states that no pass distinguishes, so reports of them make nothing dirty.
@@ -35,21 +36,25 @@ class WorkQueue:
     """Tracks which services the leader has to process, and when."""
 
     def __init__(self) -> None:
-        #: in the order in which they became dirty
+        #: the services to process, in the order in which they became dirty
         self._dirty: dict[ServiceID, None] = {}
         #: (when, service); entries that `_wakes` no longer has are stale
         self._wake_heap: list[tuple[Timestamp, ServiceID]] = []
         self._wakes: dict[ServiceID, Timestamp] = {}
+        #: the services that wait for a change elsewhere (see `Plan.waiting`)
         self._waiting: set[ServiceID] = set()
-        #: waiters were released during this round, which may have decided before that change
+        #: whether the waiting services were released during this round, which may have decided
+        #: before that change
         self._was_released = False
         #: services with a priority that are waiting, or in the current round
         self._preemptors: set[ServiceID] = set()
         self._dependents = Dependents()
-        #: the services that any node's change concerns, and those changed since the last one
+        #: the services that a change of any node concerns, and those that changed since the last
+        #: such change
         self._node_watchers: set[ServiceID] = set()
+        #: whether `_node_watchers` has been computed since `everything` was last called
         self._knows_watchers = False
-        #: nodes or networks changed: a round is due even if no service is dirty
+        #: whether nodes or networks changed, so that a round is due even if no service is dirty
         self._is_due = False
 
     def everything(self, view: View) -> None:
@@ -106,12 +111,16 @@ class WorkQueue:
             self.everything(view)
         if Kind.SERVICE in kinds and view.cluster is not None and view.cluster.quotas:
             self.release_waiting()  # a service may have freed quota, though no task ends
-        if Kind.SERVICE in kinds and any(n.spec.is_encrypted for n in view.networks().values()):
+        if Kind.SERVICE in kinds and any(
+            network.spec.is_encrypted for network in view.networks().values()
+        ):
             self.release_waiting()  # likewise, it may have given up the port of encrypted networks
         if Kind.NODE in kinds:
             self._dirty.update(self._dependents.take_all())
             candidates = self._node_watchers if self._knows_watchers else view.services()
-            self._node_watchers = {i for i in candidates if _watches_nodes(view, i)}
+            self._node_watchers = {
+                service_id for service_id in candidates if _watches_nodes(view, service_id)
+            }
             self._knows_watchers = True
             self._dirty.update(dict.fromkeys(sorted(self._node_watchers)))
         if Kind.NODE in kinds or Kind.NETWORK in kinds or Kind.CLUSTER in kinds:
@@ -122,17 +131,24 @@ class WorkQueue:
         if self._preemptors and any(_affects_preemption(view, change) for change in touched):
             self._dirty.update(dict.fromkeys(sorted(self._preemptors)))
             if any(change.kind is Kind.SERVICE for change in touched):
-                self.release_waiting()  # with another priority, room may no longer be held
+                # If a priority has changed, room may no longer be held for that service.
+                self.release_waiting()
 
     def _mark_payload_users(self, view: View, change: Touched) -> None:
         """Mark the services dirty that use any revision of the changed secret or config."""
         payload = ROW_OF[change.kind].find(view, change.id)
         if payload:
             for revision in view.revisions(payload):
-                self._dirty.update(dict.fromkeys(service for service, _ in view.users(revision)))
+                self._dirty.update(
+                    dict.fromkeys(service_id for service_id, _ in view.users(revision))
+                )
 
     def _on_node_change(self, view: View, change: Touched) -> None:
-        """A new home concerns the node's other tasks only through constraints on its label."""
+        """Mark the services dirty that have a task or a home on the changed node.
+
+        If the node only got new homes, its other tasks are concerned only through constraints on
+        node labels.
+        """
         for task in view.tasks_on(change.id).values():
             if not change.new_homes or _has_label_constraints(view.spec_of(task)):
                 self._dirty[task.service_id] = None
@@ -166,7 +182,7 @@ class WorkQueue:
             self.release_waiting()
 
     def release_waiting(self) -> None:
-        """Mark the services with unplaced tasks dirty, also those of the round that is under way."""
+        """Mark the waiting services dirty, including those of the round that is under way."""
         self._was_released = True
         self._dirty.update(dict.fromkeys(sorted(self._waiting)))
         self._waiting.clear()
@@ -174,7 +190,7 @@ class WorkQueue:
     # ---- rounds
 
     def is_due(self, now: Timestamp) -> bool:
-        """Whether there is work for a round now."""
+        """Return whether there is work for a round now."""
         self._mark_due(now)
         return bool(self._dirty) or self._is_due
 
@@ -197,7 +213,7 @@ class WorkQueue:
             self._wakes.pop(service_id, None)
             self._waiting.discard(service_id)
             self._dependents.subscribe(view, service_id)
-        self._preemptors.update(i for i in batch if priority_of(view, i))
+        self._preemptors.update(service_id for service_id in batch if priority_of(view, service_id))
         return DirtySet(services=tuple(batch), has_nodes=has_nodes)
 
     def planned(self, plan: Plan) -> None:
@@ -206,7 +222,11 @@ class WorkQueue:
         self._waiting |= plan.waiting
         if self._was_released:
             self.release_waiting()
-        self._preemptors = {i for i in self._preemptors if i in self._waiting or i in self._dirty}
+        self._preemptors = {
+            service_id
+            for service_id in self._preemptors
+            if service_id in self._waiting or service_id in self._dirty
+        }
         for service_id, at in plan.wakes.items():
             self._wakes[service_id] = at
             heapq.heappush(self._wake_heap, (at, service_id))
@@ -217,10 +237,13 @@ class WorkQueue:
         self._is_due = self._is_due or dirty_set.has_nodes
 
     def next_wake(self) -> Timestamp | None:
-        """When the next round is due if nothing changes."""
-        while self._wake_heap and self._wakes.get(self._wake_heap[0][1]) != self._wake_heap[0][0]:
-            heapq.heappop(self._wake_heap)
-        return self._wake_heap[0][0] if self._wake_heap else None
+        """Return when the next round is due if nothing changes."""
+        while self._wake_heap:
+            at, service_id = self._wake_heap[0]
+            if self._wakes.get(service_id) == at:
+                return at
+            heapq.heappop(self._wake_heap)  # the entry is stale
+        return None
 
     def _mark_due(self, now: Timestamp) -> None:
         while (at := self.next_wake()) is not None and at <= now:
@@ -230,7 +253,10 @@ class WorkQueue:
 
 
 def _may_end_wait(view: View, change: Touched) -> bool:
-    """A task may wait for a container's addresses, for its slot, or for the choice of a copy."""
+    """Return whether the change may end a task's wait.
+
+    A task may wait for a container's addresses, for its slot, or for the choice of a copy.
+    """
     if change.kind is Kind.MIRROR and (mirror := view.mirrors().get(change.id)):
         return mirror.copy is None
     return change.is_deleted or change.kind is not Kind.CONTAINER
@@ -247,7 +273,7 @@ def _has_label_constraints(spec: ServiceSpec) -> bool:
 
 
 def _affects_preemption(view: View, change: Touched) -> bool:
-    """Whether the change may alter a priority, the room on a node, or a budget."""
+    """Return whether the change may alter a priority, the room on a node, or a budget."""
     if not change.is_status or change.kind is not Kind.TASK:
         return change.kind in (Kind.SERVICE, Kind.TASK, Kind.NODE)
     task = view.task(change.id)
@@ -256,7 +282,7 @@ def _affects_preemption(view: View, change: Touched) -> bool:
 
 
 def _estimate_work(view: View, service_id: ServiceID) -> int:
-    """The number of tasks that processing the service involves, including those yet to be made."""
+    """Return how many tasks processing the service involves, including those yet to be made."""
     service = view.service(service_id)
     task_count = len(view.tasks_of(service_id))
     if service is None:

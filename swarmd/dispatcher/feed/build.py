@@ -1,6 +1,6 @@
-"""The parts of the data plane: from the committed state to what nodes must know of each object.
+"""Builds the parts of the data plane, which say what nodes must know of each committed object.
 
-Backends are wanted, ready tasks whose node may serve.  Endpoints are all tasks that may have a
+A backend is a wanted, ready task whose node may serve.  An endpoint is any task that may have a
 container, so forwarding works before a task's name resolves and after it stops resolving.
 """
 
@@ -72,7 +72,7 @@ def node_parts(view: View) -> Iterator[NodePart]:
 
 
 def parts_of(view: View, network_id: NetworkID) -> Iterator[Part]:
-    """All parts of a network but its header."""
+    """Yield all parts of a network except its header."""
     for node in view.nodes().values():
         address = node.address_in(network_id)
         if address is not None:
@@ -91,11 +91,13 @@ def parts_of(view: View, network_id: NetworkID) -> Iterator[Part]:
             early = (part for task in tasks for part in early_parts(view, task))
             yield from (part for part in early if part.network_id == network_id)
     for container in view.containers().values():
-        yield from (p for p in standalone_parts(view, container) if p.network_id == network_id)
+        yield from (
+            part for part in standalone_parts(view, container) if part.network_id == network_id
+        )
 
 
 def all_parts(view: View) -> Iterator[Part]:
-    """The parts of all networks, their headers and the nodes, each once."""
+    """Yield the parts of all networks, their headers and the nodes, each once."""
     yield from node_parts(view)
     for node in view.nodes().values():
         for address in node.addresses:
@@ -113,7 +115,7 @@ def all_parts(view: View) -> Iterator[Part]:
 def _task_parts(view: View, service_id: ServiceID) -> Iterator[Part]:
     """Yield the endpoints, backends and early names of a service's tasks."""
     service = view.service(service_id)
-    parts = {part.network_id for part in service_parts(view, service)} if service else ()
+    service_networks = {part.network_id for part in service_parts(view, service)} if service else ()
     for task in view.tasks_of(service_id).values():
         if task.attachments and has_endpoint(task):
             networks = [attachment.network_id for attachment in task.attachments]
@@ -121,7 +123,7 @@ def _task_parts(view: View, service_id: ServiceID) -> Iterator[Part]:
                 yield endpoint_part(view, task.id, network_id, task)
             if is_serving(view, task):
                 for network_id in networks:
-                    if network_id in parts:
+                    if network_id in service_networks:
                         yield backend_part(view, task, network_id)
             yield from early_parts(view, task)
 
@@ -130,16 +132,17 @@ StandalonePart = EndpointPart | ServicePart | BackendPart
 
 
 def has_early_names(view: View, service_id: ServiceID) -> bool:
-    """Whether the service's tasks have names while they are not ready."""
+    """Return whether the service's tasks have names while they are not ready."""
     service = view.service(service_id)
     return service is not None and view.spec(service).labels.get(EARLY_NAMES) == "yes"
 
 
 def early_parts(view: View, task: Task) -> Iterator[StandalonePart]:
-    """The names of a task, ready or not, if its service asks for that.
+    """Yield the parts that make a task's names resolve before it is ready, if its service asks.
 
-    Like a standalone container, the task is a service of its own without a virtual address or a
-    port.  So it gets no traffic, and its addresses are added to the names that it shares.
+    Like a standalone container, the task appears as a service of its own without a virtual address
+    or a port.  It therefore gets no traffic, and its addresses are added to the names that it
+    shares with other tasks.
     """
     if not (has_early_names(view, task.service_id) and has_endpoint(task) and task.is_wanted):
         return
@@ -154,7 +157,9 @@ def early_parts(view: View, task: Task) -> Iterator[StandalonePart]:
         if _find_attachment(task, network_id) is None or view.network(network_id) is None:
             continue
         names = (service.name, *network.aliases)
-        aliases = (*(f"tasks.{name}" for name in names), *(() if spec.uses_vip else names))
+        aliases = tuple(f"tasks.{name}" for name in names)
+        if not spec.uses_vip:
+            aliases += names
         yield ServicePart(
             id=own_id,
             network_id=network_id,
@@ -211,12 +216,12 @@ def _name_parts(
 
 
 def has_endpoint(task: Task) -> bool:
-    """Whether the task may have a container on some node, and so needs an endpoint."""
+    """Return whether the task may have a container on some node, and so needs an endpoint."""
     return bool(task.node_id) and task.holds_resources and is_assigned(task)
 
 
 def is_serving(view: View, task: Task) -> bool:
-    """Whether new connections may go to the task.
+    """Return whether new connections may go to the task.
 
     The tasks of a removed service stay wanted until the next round of control.
     """
@@ -227,10 +232,11 @@ def is_serving(view: View, task: Task) -> bool:
 
 
 def is_abandoned(view: View, task: Task) -> bool:
-    """Whether the task's peers must reset their connections, although its end is not reported.
+    """Return whether the task's peers must reset their connections, although its end is not reported.
 
-    A task that is spared may return.  One that was replaced while its host answers goes on serving its
-    open connections, unless its slot has moved: then it is fenced, or writes to an old copy.
+    A spared task is not abandoned, because it may return.  A task that was replaced while its host
+    answers goes on serving its open connections, unless its slot has moved.  In that case it is
+    either fenced, or writing to an old copy.
     """
     node = None if task.is_wanted else view.node(task.node_id)
     if node is None or node.status.state is not NodeState.DOWN:
@@ -238,13 +244,16 @@ def is_abandoned(view: View, task: Task) -> bool:
     if not node.status.is_host_up:
         return True
     service = view.service(task.service_id)
-    if service is None or not is_sticky(labels := view.spec(service).labels):
+    if service is None:
+        return False
+    labels = view.spec(service).labels
+    if not is_sticky(labels):
         return False
     return home_label(*home_slot(labels, service.name, task.slot)) not in node.homes
 
 
 def is_confined(view: View, task: Task) -> bool:
-    """Whether the task is in the ingress network, and otherwise only in internal networks."""
+    """Return whether the task is in the ingress network, and otherwise only in internal networks."""
     configs = view.spec_of(task).task_template.networks
     for config in configs:
         network = view.network(config.target)
@@ -262,7 +271,7 @@ def _backend_parts(view: View, service: Service, network_id: NetworkID) -> Itera
 
 
 def backend_part(view: View, task: Task, network_id: NetworkID) -> BackendPart:
-    """The part for a task that new connections may go to, in one network of its service."""
+    """Return the part for a task that new connections may go to, in one network of its service."""
     return BackendPart(
         service_id=task.service_id,
         network_id=network_id,
@@ -272,7 +281,7 @@ def backend_part(view: View, task: Task, network_id: NetworkID) -> BackendPart:
 
 
 def plane_node(node: Node) -> PlaneNode | None:
-    """The node's entry in the data plane; None until its address is known."""
+    """Return the node's entry in the data plane, or None until its address is known."""
     address = node.status.addr
     if not address:
         return None
@@ -289,7 +298,7 @@ def plane_node(node: Node) -> PlaneNode | None:
 
 
 def network_part(network: Network) -> NetworkPart:
-    """A network's header."""
+    """Return a network's header, which is the part that describes the network itself."""
     bridge_node_id, bridge = read_extended(network.spec.labels) or ("", "")
     return NetworkPart(
         id=network.id,
@@ -323,7 +332,7 @@ def _parse_mtu(network: Network) -> int:
 def node_part(
     view: View, node_id: NodeID, network_id: NetworkID, address: str | None
 ) -> EndpointPart:
-    """A node's own endpoint in a network, or its removal if `address` is None."""
+    """Return a node's own endpoint in a network, or its removal if `address` is None."""
     endpoint = None
     if address is not None:
         endpoint = Endpoint(
@@ -335,7 +344,7 @@ def node_part(
 def endpoint_part(
     view: View, task_id: TaskID, network_id: NetworkID, task: Task | None
 ) -> EndpointPart:
-    """A task's endpoint in a network, or its removal if `task` is None."""
+    """Return a task's endpoint in a network, or its removal if `task` is None."""
     endpoint = None
     attachment = _find_attachment(task, network_id) if task else None
     if task is not None and attachment is not None:
@@ -358,13 +367,14 @@ def _dual_stack_addresses(
 
 
 def stack_of(view: View, task: Task) -> str:
-    """The stack of a task's service.  A task of a removed service stays in its stack while it stops."""
+    """Return the stack of a task's service.
+
+    A task of a removed service stays in its stack while it stops.
+    """
     service = view.service(task.service_id)
-    return (
-        _service_stack(view, service)
-        if service
-        else view.spec_of(task).labels.get(NAMESPACE_LABEL, "")
-    )
+    if service is None:
+        return view.spec_of(task).labels.get(NAMESPACE_LABEL, "")
+    return _service_stack(view, service)
 
 
 def _service_stack(view: View, service: Service) -> str:
@@ -372,27 +382,30 @@ def _service_stack(view: View, service: Service) -> str:
 
 
 def _find_attachment(task: Task, network_id: NetworkID) -> Attachment | None:
-    return next((a for a in task.attachments if a.network_id == network_id), None)
+    return next((own for own in task.attachments if own.network_id == network_id), None)
 
 
 def service_parts(view: View, service: Service) -> Iterator[ServicePart]:
     """Yield a service's aliases, VIPs and ports for each of its networks."""
     spec = view.spec(service)
-    aliases = {NetworkID(n.target): n.aliases for n in spec.task_template.networks}
+    aliases = {NetworkID(config.target): config.aliases for config in spec.task_template.networks}
     network_ids = list(aliases)
     if is_in_mesh(spec):
         network_ids += [network.id for network in view.networks().values() if network.is_ingress]
     if not network_ids:
         return
-    if replica_names := _list_only_replicas_names(spec):
-        aliases = {i: tuple(dict.fromkeys((*own, *replica_names))) for i, own in aliases.items()}
+    if replica_names := _list_sole_replica_names(spec):
+        aliases = {
+            network_id: tuple(dict.fromkeys((*own, *replica_names)))
+            for network_id, own in aliases.items()
+        }
     policy = policy_of(spec)
     ports = _list_plane_ports(service, spec, wakes=policy is not None and policy.wakes)
     routed = list_routed_ports(view, service)
     for position, network_id in enumerate(network_ids):
         if (network := view.network(network_id)) is None:
             continue
-        vips = tuple(v.address for v in service.virtual_ips if v.network_id == network_id)
+        vips = tuple(vip.address for vip in service.virtual_ips if vip.network_id == network_id)
         part = ServiceNetwork(
             network_id=network_id,
             aliases=aliases.get(network_id, ()),
@@ -417,11 +430,12 @@ def service_parts(view: View, service: Service) -> Iterator[ServicePart]:
         )
 
 
-def _list_only_replicas_names(spec: ServiceSpec) -> tuple[str, ...]:
-    """The names of a project's single replica that lead to its service's virtual address.
+def _list_sole_replica_names(spec: ServiceSpec) -> tuple[str, ...]:
+    """Return the names of a project's single replica that resolve to its service's VIP.
 
     Under Compose a container keeps its address through a crash, and proxies such as nginx resolve a
-    name only once.  Early names and a map of ports need the task's own address.
+    name only once.  The VIP gives them that stable address.  Early names and a port map need the
+    task's own address instead.
     """
     replicated = spec.mode.replicated
     if not (is_compose(spec) and spec.uses_vip and replicated and replicated.replicas == 1):
@@ -434,27 +448,30 @@ def _list_only_replicas_names(spec: ServiceSpec) -> tuple[str, ...]:
 
 
 def _list_plane_ports(service: Service, spec: ServiceSpec, *, wakes: bool) -> list[PlanePort]:
-    """The ports that a service has in the mesh.  There may be thousands."""
+    """Return the ports that a service has in the mesh.  There may be thousands."""
     is_plain = PUBLISH_ON not in spec.labels and service.ports == spec.ports
     bindings = {} if is_plain else port_addresses(spec, is_ingress=True)
-    return [
-        PlanePort(
-            protocol=port.protocol,
-            published_port=port.published_port,
-            target_port=port.target_port,
-            wakes=wakes,
-            addresses=addresses,
+    ports = []
+    for port in service.ports:
+        if not (port.is_ingress and port.published_port):
+            continue
+        addresses = () if is_plain else addresses_of(bindings, port)
+        if addresses is None:
+            continue  # the spec has dropped this port, but it is listed until the next allocation
+        ports.append(
+            PlanePort(
+                protocol=port.protocol,
+                published_port=port.published_port,
+                target_port=port.target_port,
+                wakes=wakes,
+                addresses=addresses,
+            )
         )
-        for port in service.ports
-        if port.is_ingress
-        and port.published_port
-        # A port that the spec has dropped is listed until the next allocation, without its addresses.
-        and (addresses := () if is_plain else addresses_of(bindings, port)) is not None
-    ]
+    return ports
 
 
 def _list_named_ports(spec: ServiceSpec) -> tuple[tuple[str, str, int], ...]:
-    """Those of the setting, and the published ports that have a name."""
+    """Return the ports of the `NAMED_PORTS` label, and the published ports that have a name."""
     ports = spec.endpoint_spec.ports if spec.endpoint_spec else ()
     published = [
         (port.name.lower(), port.protocol or "tcp", port.target_port) for port in ports if port.name
@@ -463,7 +480,7 @@ def _list_named_ports(spec: ServiceSpec) -> tuple[tuple[str, str, int], ...]:
 
 
 def backend(view: View, task: Task, network_id: NetworkID) -> Backend:
-    """The backend entry of a task that new connections may go to."""
+    """Return the backend entry of a task that new connections may go to."""
     attachment = _find_attachment(task, network_id)
     service = view.service(task.service_id)
     assert attachment is not None
@@ -489,8 +506,9 @@ def _container_names(view: View, task: Task, network_id: NetworkID) -> Iterator[
     node = view.node(task.node_id)
     container = spec.task_template.container_spec
     if container is not None and node is not None:
-        yield (hostname := hostname_of(task, spec, node))
-        # `db-0.db`, as with a StatefulSet.
+        hostname = hostname_of(task, spec, node)
+        yield hostname
+        # A stateful task also has names such as `db-0.db`, as in a Kubernetes StatefulSet.
         if hostname and is_stateful(spec.labels):
             for network in spec.task_template.networks:
                 if network.target == network_id:

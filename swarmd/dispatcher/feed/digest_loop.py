@@ -1,4 +1,4 @@
-"""Sends nodes their expected data plane digest every few seconds: the loop of `digests`."""
+"""The loop around `digests`, which sends each node its expected digest every few seconds."""
 
 import asyncio
 from collections.abc import Callable
@@ -9,7 +9,7 @@ from swarmd.lib.repairs import Pace
 from swarmd.ports import Clock, Seconds
 from swarmd.store.store import Store
 
-#: Interval between digests; longer if they are slow to compute.
+#: The interval between digests.  It grows if they are slow to compute.
 PERIOD_S: Seconds = 5.0
 
 

@@ -1,11 +1,12 @@
-"""Finds nodes whose data plane is not what the committed state says: a core.
+"""Finds the nodes whose data plane differs from the committed state.  This module does no I/O.
 
 A change may be lost between the state and a node, by a fault in the change log, a session or the
 node.  So every few seconds each session gets the expected digest, computed directly from the state.
 A node whose digest differs requests the whole plane again.
 
-The state changes while the digest is computed.  So each node *marks* its plane at the start.  A
-node with a change still pending is checked the next time.
+The state changes while the digest is computed.  So at the start each node is asked to *mark* its
+plane, which means to record the digest of what it has then.  A node that still has a change pending
+is checked in the next round.
 """
 
 from collections.abc import Iterator
@@ -32,7 +33,8 @@ class PlaneDigests:
         self._sums: dict[str, int] = {}
         #: the index of the state that they were computed from
         self._index: Version | None = None
-        #: sessions, oldest first → whether each was sent the digest of that state
+        #: the sessions' feeds, oldest first, each with whether it was given the digest of that
+        #: state
         self._feeds: dict[PlaneFeed, bool] = {}
 
     @contextmanager
@@ -45,11 +47,11 @@ class PlaneDigests:
             del self._feeds[feed]
 
     def is_due(self, view: View) -> bool:
-        """Whether a session has not been given the digest of this state."""
+        """Return whether a session has not been given the digest of this state."""
         return bool(self._feeds) and (view.index != self._index or not all(self._feeds.values()))
 
     def tell(self, view: View) -> Iterator[None]:
-        """Give the feeds their digests, yielding every few hundred parts.
+        """Compute the digests and give them to the feeds, yielding every few hundred parts.
 
         The log must already have recorded `view`.
         """

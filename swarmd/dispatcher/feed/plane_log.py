@@ -57,14 +57,15 @@ from swarmd.wire.plane_shards import Shards
 
 T = TypeVar("T")
 
-#: Changes kept for slow sessions; one that lags further gets the whole plane again.
+#: The number of changes kept for slow sessions.  One that lags further gets the whole plane again.
 KEPT_CHANGES = 20_000
-#: The limit on their encoded size: a node chooses how long the names of its containers are.
+#: The limit on the encoded size of those changes.  It is needed because a node chooses how long the
+#: names of its containers are.
 KEPT_BYTES = 64 << 20
-#: Parts per message: about two milliseconds of work.
+#: The number of parts in a message, which is about two milliseconds of work.
 PORTION_PARTS = 500
 
-#: The `place_of` of the nodes.
+#: The value of `place_of` for the parts of nodes, which belong to no network.
 NODES = NetworkID("")
 
 
@@ -88,7 +89,7 @@ class _Change(msgspec.Struct, frozen=True, gc=False):
     """A changed part, encoded once for all sessions."""
 
     part: Part
-    #: its `place_of`
+    #: the part's network, or `NODES` (see `place_of`)
     place: str
     encoded: msgspec.Raw
 
@@ -104,7 +105,7 @@ class PlaneLog:
         self._nodes: dict[NodeID, PlaneNode] = {}
         #: node → its addresses by network, and whether it and its host are down
         self._node_states: dict[NodeID, tuple[Mapping[NetworkID, str], tuple[bool, bool]]] = {}
-        #: those that are down while their hosts answer; `is_abandoned` reads their labels
+        #: the nodes that are down while their hosts answer; `is_abandoned` reads their homes
         self._unattended: dict[NodeID, None] = {}
         self._networks: dict[NetworkID, NetworkPart] = {}
         self._services: dict[ServiceID, Mapping[NetworkID, ServicePart]] = {}
@@ -132,13 +133,15 @@ class PlaneLog:
         what `changed` has noted.
         """
         self._sync_cluster(view)
-        self._networks = {n.id: network_part(n) for n in view.networks().values()}
+        self._networks = {network.id: network_part(network) for network in view.networks().values()}
         for node_ids in portions(list(view.nodes())):
             for node_id in node_ids:
                 self._sync_node(view, node_id)
             yield
         for service in filter(None, map(view.service, list(view.services()))):
-            self._services[service.id] = {p.network_id: p for p in service_parts(view, service)}
+            self._services[service.id] = {
+                part.network_id: part for part in service_parts(view, service)
+            }
             if has_early_names(view, service.id):
                 self._early.add(service.id)
             self._sync_shares(view, service.id)
@@ -155,14 +158,15 @@ class PlaneLog:
     def changed(self, view: View, touched: Iterable[Touched]) -> bool:
         """Record a batch of writes; return whether the plane or its participants changed."""
         before = self.end
-        objects: dict[Kind, dict[str, str]] = {}
+        # The ids of each kind are the keys of a dict, which keeps their order.
+        objects: dict[Kind, dict[str, None]] = {}
         for change in touched:
             kind = Kind.SERVICE if change.kind is Kind.SPEC else change.kind
-            objects.setdefault(kind, {})[
-                change.service_id if kind is Kind.SERVICE else change.id
-            ] = ""
+            object_id = change.service_id if kind is Kind.SERVICE else change.id
+            objects.setdefault(kind, {})[object_id] = None
         if self.end - self._pruned_at > KEPT_CHANGES // 10:
-            # Sessions that start together share a snapshot; later ones do better with a new one.
+            # Sessions that start together share a snapshot.  For later ones a new snapshot is
+            # cheaper than an old one with all changes since.
             self._pruned_at = self.end
             self._snapshots.clear()
         if Kind.CLUSTER in objects:
@@ -211,7 +215,8 @@ class PlaneLog:
             del self._networks[network_id]
             self._snapshots.pop(network_id, None)
             # A network can be removed while its tasks stop.
-            for task_id in [i for i, entry in self._tasks.items() if entry.is_confined]:
+            confined = [task_id for task_id, entry in self._tasks.items() if entry.is_confined]
+            for task_id in confined:
                 self._sync_task(view, task_id)
         if is_new or network is None:
             for service_id in view.services():
@@ -224,9 +229,9 @@ class PlaneLog:
             self._append(NodePart(id=node_id, node=entry))
         if entry is not None:
             self._nodes[node_id] = entry
-        addresses = {a.network_id: a.address for a in node.addresses} if node else {}
+        addresses = {own.network_id: own.address for own in node.addresses} if node else {}
         is_down = node is None or node.status.state is NodeState.DOWN
-        outage = is_down, node is None or not node.may_serve
+        outage = (is_down, node is None or not node.may_serve)
         old_addresses, last_outage = self._node_states.pop(node_id, ({}, outage))
         if node is not None:
             self._node_states[node_id] = (addresses, outage)
@@ -248,7 +253,7 @@ class PlaneLog:
 
     def _sync_service(self, view: View, service_id: ServiceID) -> None:
         service = view.service(service_id)
-        parts = {p.network_id: p for p in service_parts(view, service)} if service else {}
+        parts = {part.network_id: part for part in service_parts(view, service)} if service else {}
         before = self._services.pop(service_id, {})
         if service is not None:
             self._services[service_id] = parts
@@ -258,8 +263,10 @@ class PlaneLog:
                 self._append(part)
         was_early = service_id in self._early
         is_early = has_early_names(view, service_id)
-        if was_early is not is_early:
-            self._early ^= {service_id}
+        if is_early:
+            self._early.add(service_id)
+        else:
+            self._early.discard(service_id)
         has_new_shares = self._sync_shares(view, service_id)
         if has_new_shares or _stacks(before) != _stacks(parts) or was_early or is_early:
             for task_id in view.tasks_of(service_id):
@@ -273,11 +280,13 @@ class PlaneLog:
         """Record the shares of the service's canaries, and return whether they changed."""
         service = view.service(service_id)
         before = self._shares.pop(service_id, {})
-        if shares := canary_shares(view, service) if service else {}:
+        shares = canary_shares(view, service) if service else {}
+        if shares:
             self._shares[service_id] = shares
         return shares != before
 
     def _sync_task(self, view: View, task_id: TaskID) -> None:
+        """Log the changes to a task's endpoints, backends and early names."""
         task = view.task(task_id)
         if task_id in self._containers or (task and task.service_id in self._early):
             self._sync_standalone_parts(task_id, early_parts(view, task) if task else ())
@@ -291,16 +300,22 @@ class PlaneLog:
         assert known is not None
         old = before or _ABSENT
         new = entry or _ABSENT
-        is_alike = (old.stack, old.is_abandoned) == (new.stack, new.is_abandoned)
-        is_alike = is_alike and old.is_confined == new.is_confined
-        kept = old.endpoints if is_alike or entry is None else ()
+        # If an endpoint's attributes have changed, it is sent again in all its networks.
+        is_same_endpoint = (
+            old.stack == new.stack
+            and old.is_abandoned == new.is_abandoned
+            and old.is_confined == new.is_confined
+        )
+        kept = old.endpoints if is_same_endpoint or entry is None else ()
         for network_id in _symmetric_difference(kept, new.endpoints):
             self._append(endpoint_part(view, task_id, network_id, task if entry else None))
-        is_same = (old.canary_share, old.is_fallback) == (new.canary_share, new.is_fallback)
-        resent = () if is_same else new.backends
-        for network_id in dict.fromkeys(
-            (*_symmetric_difference(old.backends, new.backends), *resent)
-        ):
+        # The same holds for a backend.
+        is_same_backend = (
+            old.canary_share == new.canary_share and old.is_fallback == new.is_fallback
+        )
+        resent = () if is_same_backend else new.backends
+        added_or_removed = _symmetric_difference(old.backends, new.backends)
+        for network_id in dict.fromkeys((*added_or_removed, *resent)):
             is_backend = network_id in new.backends
             self._append(
                 BackendPart(
@@ -335,7 +350,7 @@ class PlaneLog:
             parts = self._services.get(task.service_id, {})
             backends = tuple([network_id for network_id in endpoints if network_id in parts])
         if backends == endpoints:
-            backends = endpoints  # one tuple for both
+            backends = endpoints  # sharing the tuple saves memory
         share = self._shares.get(task.service_id, {}).get(task.spec_version)
         is_fallback = is_serving_unattended(view, task)
         return _TaskEntry(
@@ -352,24 +367,22 @@ class PlaneLog:
     # ---- reading
 
     def since(self, position: int) -> Sequence[Part] | None:
-        """The changes since `position`; None if they are no longer kept."""
-        return (
-            [change.part for change in self._changes_since(position)]
-            if self.reaches(position)
-            else None
-        )
+        """Return the changes since `position`, or None if they are no longer kept."""
+        if not self.reaches(position):
+            return None
+        return [change.part for change in self._changes_since(position)]
 
     def reaches(self, position: int) -> bool:
-        """Whether all changes since `position` are kept."""
+        """Return whether all changes since `position` are kept."""
         return self.end - position <= len(self._changes)
 
     def is_only_nodes_since(self, position: int) -> bool:
-        """Whether only nodes and their endpoints changed since `position`, and no node is gone."""
+        """Return whether only nodes and their endpoints changed since then, and no node is gone."""
         changes = self.since(position)
         return changes is not None and all(map(_is_node_update, changes))
 
     def encoded_since(self, position: int, places: Container[str]) -> list[msgspec.Raw]:
-        """The changes since `position` in some networks, or in the `NODES`."""
+        """Return the encoded changes since `position` in `places`: network ids, or `NODES`."""
         return [
             change.encoded for change in self._changes_since(position) if change.place in places
         ]
@@ -378,7 +391,7 @@ class PlaneLog:
         return reversed(list(itertools.islice(reversed(self._changes), self.end - position)))
 
     def head(self, node_id: NodeID) -> PlaneChange:
-        """The first message of a whole plane."""
+        """Return the first message of a whole plane."""
         return PlaneChange(
             is_complete=True, has_more=True, node_id=node_id, vxlan_port=self._vxlan_port
         )
@@ -388,7 +401,10 @@ class PlaneLog:
         self._snapshots.clear()
 
     def whole(self, view: View, network_id: NetworkID) -> "Whole":
-        """All parts of a network, or the `NODES`; cached while the log has all later changes."""
+        """Return a snapshot of all parts of a network, or of the nodes for `NODES`.
+
+        The snapshot is cached for as long as the log has all later changes.
+        """
         cached = self._snapshots.get(network_id)
         if cached is None or not self.reaches(cached.position):
             parts = parts_of(view, network_id) if network_id else node_parts(view)
@@ -407,7 +423,7 @@ class Whole:
         self._remaining = parts
 
     def fill(self) -> bool:
-        """Add a batch of parts to the shards; False once all are added."""
+        """Add a batch of parts to the shards, and return whether more may remain."""
         portion = [
             msgspec.Raw(pack(part)) for part in itertools.islice(self._remaining, PORTION_PARTS)
         ]
@@ -417,21 +433,26 @@ class Whole:
 
 
 def _is_node_update(part: Part) -> bool:
+    """Return whether the part only adds or changes a node, or changes a node's own endpoint."""
     if isinstance(part, NodePart):
         return part.node is not None  # the others must stop trusting a removed node at once
     return isinstance(part, EndpointPart) and not part.task_id
 
 
 def _stacks(parts: Mapping[NetworkID, ServicePart]) -> dict[NetworkID, str]:
-    """A service's stack by network, which is all that its tasks' parts take from its own."""
+    """Return a service's stack by network.  Its tasks' parts take nothing else from its parts."""
     return {network_id: part.stack for network_id, part in parts.items()}
 
 
 def _symmetric_difference(
     old: tuple[NetworkID, ...], new: tuple[NetworkID, ...]
 ) -> list[NetworkID]:
-    """The ids that are in exactly one of the two tuples, in order."""
-    return [i for i in dict.fromkeys((*old, *new)) if (i in old) is not (i in new)]
+    """Return the ids that are in exactly one of the two tuples, in order."""
+    return [
+        network_id
+        for network_id in dict.fromkeys((*old, *new))
+        if (network_id in old) is not (network_id in new)
+    ]
 
 
 def portions(records: Iterable[T]) -> Iterator[Sequence[T]]:

@@ -1,7 +1,7 @@
 """Builds the data plane messages for one node.
 
-Each session reads the `PlaneLog` on from its position, and takes what concerns its node's networks.
-A new session is sent the shards that its node lacks (`wire.plane_shards`).
+Each session reads the `PlaneLog` from its own position onward, and takes the changes in its node's
+networks. A new session is sent the shards that its node lacks (`wire.plane_shards`).
 """
 
 import itertools
@@ -18,7 +18,8 @@ from swarmd.store.view import View
 from swarmd.wire.packed import pack
 from swarmd.wire.plane_shards import PlaneRequest
 
-#: A larger portion is sent part by part: users choose the size of a part, and a message has a limit.
+#: A batch that is larger than this is sent part by part, because users choose the size of a part,
+#: and a message has a size limit.
 PORTION_BYTES = 1 << 20
 
 _NetworkIDs = frozenset[NetworkID]
@@ -30,19 +31,19 @@ class PlaneFeed:
     def __init__(self, node_id: NodeID, log: PlaneLog, request: PlaneRequest | None = None) -> None:
         self._node_id = node_id
         self._log = log
-        #: what the node had when it subscribed, until it has been answered
+        #: the shards that the node had when it subscribed; None once they have been answered
         self._request = request
         #: the position of the first unsent change; None before the first message
         self._position: int | None = None
         #: networks whose parts the node has
         self._network_ids: _NetworkIDs = frozenset()
-        #: the node must record the digest of what it was sent so far
+        #: whether to tell the node to record the digest of what it was sent so far
         self._is_marked = False
         #: the expected value of that digest; 0 if unknown
         self._digest = 0
 
     def mark(self) -> _NetworkIDs | None:
-        """Start a digest check, and return the networks that it covers; None if the node lags."""
+        """Start a digest check.  Return the networks that it covers, or None if the node lags."""
         if self._position != self._log.end:
             return None
         self._is_marked = True
@@ -132,18 +133,25 @@ def _encode_message(parts: Iterable[msgspec.Raw], *, has_more: bool = False) -> 
 
 
 def _headers(view: View, ids: _NetworkIDs) -> tuple[NetworkPart, ...]:
-    """The header parts of these networks, in the view's order."""
-    return tuple(network_part(n) for n in view.networks().values() if n.id in ids) if ids else ()
+    """Return the header parts of these networks, in the view's order."""
+    if not ids:
+        return ()
+    return tuple(network_part(network) for network in view.networks().values() if network.id in ids)
 
 
 def _changes_after(log: PlaneLog, snapshot: Whole) -> list[Part]:
+    """Return the changes to the snapshot's parts that were logged after it was taken."""
     changes = log.since(snapshot.position)
     assert changes is not None
-    return [p for p in changes if place_of(p) == snapshot.place and not isinstance(p, NetworkPart)]
+    return [
+        part
+        for part in changes
+        if place_of(part) == snapshot.place and not isinstance(part, NetworkPart)
+    ]
 
 
 def _networks_of(view: View, node_id: NodeID) -> _NetworkIDs:
-    """The networks in which the node has an address, except those that have no VNI yet."""
+    """Return the networks in which the node has an address, except those that have no VNI yet."""
     node = view.node(node_id)
     networks = (view.network(address.network_id) for address in node.addresses) if node else ()
     return frozenset(network.id for network in networks if network and network.vni)

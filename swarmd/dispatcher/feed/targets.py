@@ -1,7 +1,7 @@
-"""At which port, and by which protocol, a route reaches the tasks of each version.  Pure.
+"""Finds the port and protocol at which a route reaches the tasks of each version.
 
 Routes follow the newest spec at once, but a task listens where its own version said.  A change of
-labels alone replaces no task, so it corrects the port of those that run.
+labels alone replaces no task, so such a change corrects the port of the running tasks.
 """
 
 from collections.abc import Iterator
@@ -19,7 +19,7 @@ from swarmd.store.view import View
 
 
 def find_other_targets(view: View, service: Service) -> dict[str, dict[int, Target]]:
-    """The targets that differ from the current version's, by route address and version."""
+    """Return the targets that differ from the current version's, by route address and version."""
     spec = view.spec(service)
     found: dict[str, dict[int, Target]] = {}
     for version, other in _list_other_versions(view, service):
@@ -33,7 +33,7 @@ def find_other_targets(view: View, service: Service) -> dict[str, dict[int, Targ
 
 
 def list_routed_ports(view: View, service: Service) -> tuple[int, ...]:
-    """The ports to which the proxies may send the service's requests."""
+    """Return the ports to which the proxies may send the service's requests."""
     ports = {route.port for route in routes_of(view.spec(service))}
     for targets in find_other_targets(view, service).values():
         ports.update(target.port for target in targets.values())
@@ -41,7 +41,7 @@ def list_routed_ports(view: View, service: Service) -> tuple[int, ...]:
 
 
 def _list_other_versions(view: View, service: Service) -> Iterator[tuple[int, ServiceSpec]]:
-    """Each version that runs another container, with the last spec that has described it."""
+    """Yield each version that runs a different container, with the last spec that described it."""
     spec = view.spec(service)
     versions = view.specs_of(service.id).values()
     targets = _list_targets(spec)
@@ -55,7 +55,10 @@ def _list_other_versions(view: View, service: Service) -> Iterator[tuple[int, Se
 
 
 def _is_same_server(first: ServiceSpec, second: ServiceSpec) -> bool:
-    """Whether the specs run the same container.  New constraints may replace no task either."""
+    """Return whether the specs run the same container.
+
+    The placement is ignored, because new constraints need not replace a task.
+    """
     placement = second.task_template.placement
     if first.task_template.placement != placement:
         first = replace(first, task_template=replace(first.task_template, placement=placement))
@@ -65,7 +68,8 @@ def _is_same_server(first: ServiceSpec, second: ServiceSpec) -> bool:
 def _find_counterpart(route: Route, spec: ServiceSpec, other: ServiceSpec) -> Route | None:
     """Find the route of `other` that corresponds to `route`.
 
-    A new host follows a route that shares its port, or else the only port there was.
+    A route with a new host corresponds to a route that shares its port.  Failing that, if each spec
+    uses only one port, any route of `other` corresponds.
     """
     former = {candidate.address: candidate for candidate in routes_of(other)}
     for sibling in (route, *routes_of(spec)):

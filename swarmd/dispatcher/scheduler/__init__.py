@@ -1,4 +1,12 @@
-"""Chooses nodes for tasks; no I/O.
+"""Chooses nodes for tasks.  This package does no I/O.
+
+Invariant: a task is assigned only to a node that passes every filter, counting the tasks that
+were placed before it in the same round.  A task that cannot be placed stays PENDING, and its status
+says why.
+
+`place` first holds back the tasks that must wait, as `readiness`, `stateful` and `quota` decide.
+For the others, `filters` selects the eligible nodes.  `spread`, `ranking` and `load` only choose
+among those.  Each assignment is counted against its node at once, so no room is given out twice.
 
 place        assigns pending tasks to nodes
 filters      which nodes are eligible, with a reason for each refusal

@@ -1,4 +1,4 @@
-"""Whether a node's engine has the plugins and the platform that a spec needs."""
+"""Checks whether a node's engine has the plugins and the platform that a spec needs."""
 
 from swarmd.model.node import Node
 from swarmd.model.spec import Platform, ServiceSpec
@@ -8,7 +8,7 @@ _ARCH_ALIASES = {"x86_64": "amd64", "aarch64": "arm64"}
 
 
 def list_needed_plugins(spec: ServiceSpec) -> set[tuple[str, str]]:
-    """The type and name of each plugin that the spec names."""
+    """Return the type and name of each plugin that the spec names."""
     template = spec.task_template
     needed: set[tuple[str, str]] = set()
     mounts = template.container_spec.mounts if template.container_spec else ()
@@ -16,14 +16,16 @@ def list_needed_plugins(spec: ServiceSpec) -> set[tuple[str, str]]:
         driver = mount.volume_options.driver_config if mount.volume_options else None
         if mount.type == "volume" and driver and driver.name not in ("", "local"):
             needed.add(("Volume", driver.name))
-    needed |= {("Network", n.node_local.driver) for n in template.networks if n.node_local}
+    needed |= {
+        ("Network", config.node_local.driver) for config in template.networks if config.node_local
+    }
     if template.log_driver and template.log_driver.name not in ("", "none"):
         needed.add(("Log", template.log_driver.name))
     return needed
 
 
 def has_plugins(node: Node, needed: set[tuple[str, str]]) -> bool:
-    """Whether the node has these plugins, as far as it has said."""
+    """Return whether the node has these plugins.  What it has not reported is assumed present."""
     if node.description is None:
         return True
     installed = {(plugin.type, plugin.name) for plugin in node.description.engine.plugins}
@@ -37,8 +39,7 @@ def has_plugins(node: Node, needed: set[tuple[str, str]]) -> bool:
 
 
 def matches_platform(wanted: Platform, actual: Platform) -> bool:
-    """Whether a node's platform is one that the spec allows."""
-    architecture = _ARCH_ALIASES.get(wanted.architecture, wanted.architecture)
-    return architecture in ("", _ARCH_ALIASES.get(actual.architecture, actual.architecture)) and (
-        wanted.os in ("", actual.os)
-    )
+    """Return whether a node's platform is one that the spec allows."""
+    wanted_arch = _ARCH_ALIASES.get(wanted.architecture, wanted.architecture)
+    actual_arch = _ARCH_ALIASES.get(actual.architecture, actual.architecture)
+    return wanted_arch in ("", actual_arch) and wanted.os in ("", actual.os)

@@ -18,7 +18,7 @@ from swarmd.model.scheduling.patterns import is_like
 from swarmd.model.settings import TAINTS, TOLERATE
 
 NodeTest: TypeAlias = Callable[[Node], bool]
-#: A node's value for one key; None if it lacks that label.
+#: A function that returns a node's value for one key, or None if the node lacks that label.
 _Getter: TypeAlias = Callable[[Node], str | None]
 
 _COMPARISONS = {">": operator.gt, ">=": operator.ge, "<": operator.lt, "<=": operator.le}
@@ -27,21 +27,28 @@ _FIELDS: dict[str, _Getter] = {
     "node.ip": lambda node: node.status.addr,
     "node.hostname": lambda node: node.hostname,
     "node.role": lambda node: node.role.value,
-    "node.platform.os": lambda n: n.description.platform.os if n.description else "",
-    "node.platform.arch": lambda n: n.description.platform.architecture if n.description else "",
+    "node.platform.os": lambda node: node.description.platform.os if node.description else "",
+    "node.platform.arch": lambda node: (
+        node.description.platform.architecture if node.description else ""
+    ),
 }
-#: A round tests each node many times, so the last result of constraints this long is cached.
+#: A round tests each node many times, so the last result is cached for constraints of at least this
+#: many characters.
 _MIN_CACHED_CHARS = 200
 _last_result: Memo[Node, dict[NodeTest, bool]] = Memo(lambda _: {})
 
 
 def matches(expressions: Sequence[str], node: Node) -> bool:
-    """Whether the node satisfies all the constraints; one on topology only needs its key.
+    """Return whether the node satisfies all the constraints.
 
-    Constraints beyond the limits, which an older version stored, are not evaluated.  They move no
-    running task, and a filter places no new one.
+    For a constraint on topology, the node only has to have its key.
+
+    Constraints beyond the limits, which an older version may have stored, are not evaluated.  They
+    move no running task, and a filter keeps new tasks from being placed.
     """
-    return not 0 < len(expressions) <= MAX_TERMS or _compile_all(tuple(expressions))(node)
+    if not expressions or len(expressions) > MAX_TERMS:
+        return True
+    return _compile_all(tuple(expressions))(node)
 
 
 @lru_cache(maxsize=4096)
@@ -65,13 +72,15 @@ def _compile_all(expressions: tuple[str, ...]) -> NodeTest:
 
 @lru_cache(maxsize=4096)
 def node_test(expression: str) -> NodeTest:
-    """A function that says whether a node satisfies one constraint."""
+    """Return a function that says whether a node satisfies one constraint."""
     tests = [_compile_term(term) for term in parse(expression).terms]
-    return tests[0] if len(tests) == 1 else lambda node: any(test(node) for test in tests)
+    if len(tests) == 1:
+        return tests[0]
+    return lambda node: any(test(node) for test in tests)
 
 
 def value_of(key: str, node: Node) -> str:
-    """The node's value for the key of a constraint; empty if it has none."""
+    """Return the node's value for the key of a constraint, or "" if it has none."""
     read = _find_getter(key)
     return (read(node) or "") if read else ""
 
@@ -95,9 +104,12 @@ def _compile_term(term: Term) -> NodeTest:
         return matches_pattern
     if compare := _COMPARISONS.get(kind):
         bound = float(term.value)
-        return lambda n: bool(
-            NUMBER.fullmatch(text := read(n) or "") and compare(float(text), bound)
-        )
+
+        def compares(node: Node) -> bool:
+            text = read(node) or ""
+            return bool(NUMBER.fullmatch(text) and compare(float(text), bound))
+
+        return compares
     return lambda node: bool(read(node))
 
 
@@ -107,7 +119,12 @@ def _compile_equality(term: Term, read: _Getter) -> NodeTest:
     items = term.value[1:-1].split(",") if is_list else [term.value]
     values = frozenset(item.strip().lower() for item in items)
     if term.key.lower() != "node.ip":
-        return lambda n: ((value := read(n)) is not None and value.lower() in values) is expected
+
+        def has_value(node: Node) -> bool:
+            value = read(node)
+            return (value is not None and value.lower() in values) is expected
+
+        return has_value
     networks = _index_networks(values)
 
     def has_address(node: Node) -> bool:
@@ -124,7 +141,7 @@ def _compile_equality(term: Term, read: _Getter) -> NodeTest:
 
 @lru_cache(maxsize=4096)
 def _parse_address(text: str) -> tuple[int, int]:
-    """The IP version and the address; zeros if it is invalid."""
+    """Return the IP version and the address as a number, or zeros if it is invalid."""
     try:
         address = ipaddress.ip_address(text)
     except ValueError:
@@ -145,18 +162,18 @@ def _index_networks(items: frozenset[str]) -> dict[int, dict[int, set[int]]]:
 
 @lru_cache(maxsize=4096)
 def _find_getter(key: str) -> _Getter | None:
-    """The function that reads this key from a node; None if the key is unknown."""
+    """Return the function that reads this key from a node, or None if the key is unknown."""
     lowered = key.lower()
     label = key.split(".", 2)[-1]
     if lowered.startswith("node.labels."):
         return lambda node: node.spec.labels.get(label)
     if lowered.startswith("engine.labels."):
-        return lambda n: n.description.engine.labels.get(label) if n.description else None
+        return lambda node: node.description.engine.labels.get(label) if node.description else None
     return _FIELDS.get(lowered)
 
 
 def untolerated(node_labels: Mapping[str, str], service_labels: Mapping[str, str]) -> list[str]:
-    """The node's taints that keep the service's new tasks away."""
+    """Return the node's taints that keep the service's new tasks away."""
     if TAINTS not in node_labels:
         return []
     taints = set(node_labels[TAINTS].replace(",", " ").split())

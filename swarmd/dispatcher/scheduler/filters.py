@@ -1,7 +1,8 @@
-"""Filters: which nodes can run a task.  Each gives Swarm's message for a refusal.
+"""The filters that decide which nodes can run a task, with Swarm's message for each refusal.
 
-A filter is made for one spec; it is None where the spec gives it nothing to check.  The order is
-swarmkit's (manager/scheduler/filter.go): the first that fails is the reason counted for a node.
+A filter is made for one spec, and is left out if the spec gives it nothing to check.  The order is
+swarmkit's (manager/scheduler/filter.go), and the first filter that fails is the reason counted for
+a node.
 """
 
 from collections import Counter
@@ -59,21 +60,22 @@ class Candidate(msgspec.Struct, kw_only=True):
 
     node: Node
     usage: NodeUsage
-    #: active tasks of the service on it
+    #: the number of the service's active tasks on the node
     own: int
-    #: host-mode ports taken: (protocol, port)
+    #: the host-mode ports that are taken, as (protocol, port)
     host_ports: frozenset[tuple[str, int]]
-    #: generic resources that nobody claimed
+    #: the generic resources that no task has claimed
     free_generic: Free
 
 
 class Filter(msgspec.Struct, frozen=True, kw_only=True):
     """A condition that a node must meet, with the messages for a refusal."""
 
+    #: returns whether a node meets the condition
     passes: Callable[[Candidate], bool]
-    #: the reason for `n` nodes
+    #: returns the short reason, given the number of refused nodes
     explain: Callable[[int], str]
-    #: the detailed reason for one node
+    #: returns the detailed reason for one node
     tell: Callable[[Candidate], Refusal]
     #: called with each node that gets a task, if that changes the verdict on other nodes
     on_placed: Callable[[Node], None] | None = None
@@ -86,9 +88,11 @@ def _format_nodes(count: int) -> str:
 
 
 def pipeline(view: View, task: Task, *, brings_data: bool = False) -> list[Filter]:
-    """The filters that apply to the task, in order; all but the first apply to its whole spec.
+    """Return the filters that apply to the task, in order.
 
-    A move or a restore `brings_data`, and sets an old copy aside.
+    The filters on its data depend on the task's slot, and the others apply to its whole spec. Set
+    `brings_data` for a move or a restore.  Those set an old copy aside, so the filters that guard
+    against old copies are left out.
     """
     spec = view.spec_of(task)
     service = view.service(task.service_id)
@@ -120,7 +124,7 @@ def pipeline(view: View, task: Task, *, brings_data: bool = False) -> list[Filte
 
 
 def first_no(filters: list[Filter], candidate: Candidate) -> int | None:
-    """Position of the first filter that refuses, or None."""
+    """Return the position of the first filter that refuses the candidate, or None."""
     for position, node_filter in enumerate(filters):
         if not node_filter.passes(candidate):
             return position
@@ -141,11 +145,11 @@ class Needs(msgspec.Struct, frozen=True, kw_only=True):
 
     @classmethod
     def of(cls, spec: ServiceSpec) -> "Needs":
-        """The needs of a spec; computed once for a group of tasks."""
+        """Return the needs of a spec; computed once for a group of tasks."""
         return cls(reserved=reservations(spec), host_ports=host_ports(spec))
 
     def __bool__(self) -> bool:
-        """Whether a task needs anything that other tasks can take."""
+        """Return whether a task needs anything that other tasks can take."""
         wanted = self.reserved
         return any(
             (wanted.nano_cpus, wanted.memory_bytes, wanted.generic_resources, self.host_ports)
@@ -155,7 +159,7 @@ class Needs(msgspec.Struct, frozen=True, kw_only=True):
 def candidate(
     view: View, node: Node, needs: Needs, *, own: int, excluding: Task | None = None
 ) -> Candidate:
-    """The node's load as the view shows it, without the task `excluding` if that is on it already.
+    """Return the node's load as the view shows it, without the task `excluding` that is on it.
 
     Host ports and generic resources are looked up only if the spec asks for some.
     """
@@ -175,7 +179,7 @@ def candidate(
 
 
 def candidate_among(view: View, node: Node, tasks: Mapping[TaskID, Task]) -> Candidate:
-    """The node as if it had only these tasks; `own` is left at 0."""
+    """Return the node as if it had only these tasks.  `own` is left at 0."""
     usage = NodeUsage()
     for task in tasks.values():
         usage = usage.plus(task, reservations(view.spec_of(task)), 1)
@@ -202,14 +206,17 @@ def with_task(one: Candidate, spec: ServiceSpec) -> Candidate:
 
 
 def priority_of(view: View, service_id: ServiceID) -> int:
-    """The service's current priority; 0 if it was removed."""
+    """Return the service's current priority, or 0 if it was removed."""
     service = view.service(service_id)
     return priority(view.spec(service).labels) if service else 0
 
 
 @Memo
 def host_ports(spec: ServiceSpec) -> frozenset[tuple[str, int]]:
-    """(protocol, port) of fixed host-mode ports.  Memoised, because there may be thousands."""
+    """Return the spec's fixed host-mode ports as (protocol, port).
+
+    The result is cached, because there may be thousands.
+    """
     return frozenset(
         (port.protocol, port.published_port)
         for port in spec.ports
@@ -229,19 +236,20 @@ def _union(sets: frozenset[frozenset[tuple[str, int]]]) -> frozenset[tuple[str, 
 
 
 def own_counts(view: View, service_id: ServiceID) -> Counter[NodeID]:
-    """Active tasks of a service by node."""
+    """Count the active tasks of a service on each node."""
     tasks = view.tasks_of(service_id).values()
     return Counter(task.node_id for task in tasks if task.node_id and task.is_active)
 
 
 def _home_filter(view: View, task: Task) -> Filter | None:
+    """Keep the task of a slot that has a home on that node."""
     nodes = {node.id: node.hostname or node.id for node in list_eligible_homes(view, task)}
     if not nodes:
         return None
     host = min(nodes.values())
     label = label_of(view, view.services()[task.service_id], task.slot)
     return Filter(
-        passes=lambda c: c.node.id in nodes,
+        passes=lambda candidate: candidate.node.id in nodes,
         explain=lambda _: f"the data of replica {task.slot} is on {host}",
         tell=lambda _: refusals.not_home(
             label, host, refer_to_node(view, view.nodes()[min(nodes, key=nodes.__getitem__)])
@@ -250,7 +258,10 @@ def _home_filter(view: View, task: Task) -> Filter | None:
 
 
 def _old_mount_filter(view: View, task: Task) -> Filter | None:
-    """Refuse the old copies that `_old_copy_filter` leaves: the task may not be sticky, or outdated."""
+    """Refuse the nodes with an old copy that `_old_copy_filter` does not cover.
+
+    That happens if the task is not sticky, or is outdated.
+    """
     names = find_old_mounts(view, task)
     if names:
         for node in old_copies(view, task):
@@ -258,24 +269,27 @@ def _old_mount_filter(view: View, task: Task) -> Filter | None:
     if not names:
         return None
     return Filter(
-        passes=lambda c: c.node.id not in names,
+        passes=lambda candidate: candidate.node.id not in names,
         explain=lambda count: f"an old copy of its volume is on {_format_nodes(count)}",
-        tell=lambda c: refusals.old_volume(format_unmarking(names[c.node.id], c.node)),
+        tell=lambda candidate: refusals.old_volume(
+            format_unmarking(names[candidate.node.id], candidate.node)
+        ),
     )
 
 
 def _old_copy_filter(view: View, task: Task) -> Filter | None:
+    """Refuse the nodes that have an old copy of the slot's data."""
     node_ids = {node.id for node in old_copies(view, task)}
     if not node_ids:
         return None
     slot = slot_of(view, task)
     restore = advise_restore(view, [slot], None) if is_restorable(view, task) else ""
     return Filter(
-        passes=lambda c: c.node.id not in node_ids,
+        passes=lambda candidate: candidate.node.id not in node_ids,
         explain=lambda count: (
             f"an old copy of the data of replica {task.slot} is on {_format_nodes(count)}"
         ),
-        tell=lambda c: refusals.old_copy(home_label(*slot), c.node, restore),
+        tell=lambda candidate: refusals.old_copy(home_label(*slot), candidate.node, restore),
     )
 
 
@@ -285,9 +299,13 @@ def _server_filter(view: View, task: Task, labels: Mapping[str, str]) -> Filter 
         return None
     placed: set[NodeID] = set()
     return Filter(
-        passes=lambda c: c.node.id not in placed and not find_other_server(view, task, c.node.id),
-        explain=lambda n: f"another server has its database's files on {_format_nodes(n)}",
-        tell=lambda c: refusals.second_server(find_other_server(view, task, c.node.id)),
+        passes=lambda candidate: (
+            candidate.node.id not in placed and not find_other_server(view, task, candidate.node.id)
+        ),
+        explain=lambda count: f"another server has its database's files on {_format_nodes(count)}",
+        tell=lambda candidate: refusals.second_server(
+            find_other_server(view, task, candidate.node.id)
+        ),
         on_placed=lambda node: placed.add(node.id),
     )
 
@@ -306,17 +324,19 @@ def _pool_filter(
     if all(first_no(others, found) is not None for found in candidates):
         return None
     return Filter(
-        passes=lambda c: bool(c.node.pool),
-        explain=lambda n: f"no pool for its mirror on {_format_nodes(n)}",
+        passes=lambda candidate: bool(candidate.node.pool),
+        explain=lambda count: f"no pool for its mirror on {_format_nodes(count)}",
         tell=lambda _: refusals.NO_POOL,
     )
 
 
 def _ready_filter(view: View) -> Filter:
     return Filter(
-        passes=lambda c: c.node.is_ready,
-        explain=lambda n: f"{_format_nodes(n)} not available for new tasks",
-        tell=lambda c: refusals.not_ready(c.node, refer_to_node(view, c.node)),
+        passes=lambda candidate: candidate.node.is_ready,
+        explain=lambda count: f"{_format_nodes(count)} not available for new tasks",
+        tell=lambda candidate: refusals.not_ready(
+            candidate.node, refer_to_node(view, candidate.node)
+        ),
     )
 
 
@@ -332,9 +352,9 @@ def _feature_filter(view: View, spec: ServiceSpec) -> Filter | None:
     if needed == FIRST_LEVEL:
         return None
     return Filter(
-        passes=lambda c: c.node.feature_level >= needed,
-        explain=lambda n: f"swarmd too old on {_format_nodes(n)}",
-        tell=lambda c: refusals.too_old(c.node),
+        passes=lambda candidate: candidate.node.feature_level >= needed,
+        explain=lambda count: f"swarmd too old on {_format_nodes(count)}",
+        tell=lambda candidate: refusals.too_old(candidate.node),
     )
 
 
@@ -343,8 +363,10 @@ def _encryption_filter(spec: ServiceSpec) -> Filter | None:
     if not spec.is_encrypted:
         return None
     return Filter(
-        passes=lambda c: c.node.description is not None and bool(c.node.description.tunnel_key),
-        explain=lambda n: f"no encryption on {_format_nodes(n)}",
+        passes=lambda candidate: (
+            candidate.node.description is not None and bool(candidate.node.description.tunnel_key)
+        ),
+        explain=lambda count: f"no encryption on {_format_nodes(count)}",
         tell=lambda _: refusals.NO_ENCRYPTION,
     )
 
@@ -355,14 +377,16 @@ def _tunnel_port_filter(view: View, spec: ServiceSpec) -> Filter | None:
         return None
     claims_to = cache(lambda port: list_claims(view, ("udp", port)))
 
-    def passes(c: Candidate) -> bool:
-        claims = claims_to(find_tunnel_port(c.node))
-        return not find_claimant(view, claims, c.node) or has_tunnel(view, c.node)
+    def passes(candidate: Candidate) -> bool:
+        claims = claims_to(find_tunnel_port(candidate.node))
+        return not find_claimant(view, claims, candidate.node) or has_tunnel(view, candidate.node)
 
     return Filter(
         passes=passes,
-        explain=lambda n: f"a service publishes the port for encryption on {_format_nodes(n)}",
-        tell=lambda c: refusals.claimed_tunnel_port(find_tunnel_port(c.node)),
+        explain=lambda count: (
+            f"a service publishes the port for encryption on {_format_nodes(count)}"
+        ),
+        tell=lambda candidate: refusals.claimed_tunnel_port(find_tunnel_port(candidate.node)),
     )
 
 
@@ -373,22 +397,22 @@ def _address_filter(view: View, network_id: NetworkID) -> Filter | None:
         return None
     name = network.spec.name
     return Filter(
-        passes=lambda c: c.node.address_in(network_id) is not None,
-        explain=lambda n: f"network {name} has no address left for {_format_nodes(n)}",
+        passes=lambda candidate: candidate.node.address_in(network_id) is not None,
+        explain=lambda count: f"network {name} has no address left for {_format_nodes(count)}",
         tell=lambda _: refusals.no_address(name),
     )
 
 
 def _grants_filter(spec: ServiceSpec) -> Filter | None:
-    """Require the host access that the spec needs.  Swarm's tasks get no devices or privileges."""
+    """Require the host access that the spec needs.  In Swarm, tasks get no devices or privileges."""
     options = options_of(spec)
     needed = missing_grants(options, ())
     if not needed:
         return None
     return Filter(
-        passes=lambda c: not missing_grants(options, c.node.grants),
-        explain=lambda n: f"{', '.join(needed)} not allowed on {_format_nodes(n)}",
-        tell=lambda c: refusals.not_allowed(missing_grants(options, c.node.grants)),
+        passes=lambda candidate: not missing_grants(options, candidate.node.grants),
+        explain=lambda count: f"{', '.join(needed)} not allowed on {_format_nodes(count)}",
+        tell=lambda candidate: refusals.not_allowed(missing_grants(options, candidate.node.grants)),
     )
 
 
@@ -397,20 +421,22 @@ def _resource_filter(spec: ServiceSpec) -> Filter | None:
     if not (wanted.nano_cpus or wanted.memory_bytes or wanted.generic_resources):
         return None
 
-    def passes(c: Candidate) -> bool:
-        if c.node.description is None:
+    def passes(candidate: Candidate) -> bool:
+        if candidate.node.description is None:
             return False
-        capacity = c.node.description.resources
+        capacity = candidate.node.description.resources
         return (
-            can_claim(wanted.generic_resources, c.free_generic)
-            and c.usage.nano_cpus + wanted.nano_cpus <= capacity.nano_cpus
-            and c.usage.memory_bytes + wanted.memory_bytes <= capacity.memory_bytes
+            can_claim(wanted.generic_resources, candidate.free_generic)
+            and candidate.usage.nano_cpus + wanted.nano_cpus <= capacity.nano_cpus
+            and candidate.usage.memory_bytes + wanted.memory_bytes <= capacity.memory_bytes
         )
 
     return Filter(
         passes=passes,
-        explain=lambda n: f"insufficient resources on {_format_nodes(n)}",
-        tell=lambda c: refusals.no_room(wanted, c.node, c.usage, c.free_generic),
+        explain=lambda count: f"insufficient resources on {_format_nodes(count)}",
+        tell=lambda candidate: refusals.no_room(
+            wanted, candidate.node, candidate.usage, candidate.free_generic
+        ),
     )
 
 
@@ -420,8 +446,8 @@ def _plugin_filter(spec: ServiceSpec) -> Filter | None:
         return None
 
     return Filter(
-        passes=lambda c: has_plugins(c.node, needed),
-        explain=lambda n: f"missing plugin on {_format_nodes(n)}",
+        passes=lambda candidate: has_plugins(candidate.node, needed),
+        explain=lambda count: f"missing plugin on {_format_nodes(count)}",
         tell=lambda _: refusals.no_plugin(needed),
     )
 
@@ -435,9 +461,11 @@ def _constraint_filter(view: View, spec: ServiceSpec) -> Filter | None:
     if not expressions:
         return None
     return Filter(
-        passes=lambda c: matches(expressions, c.node),
-        explain=lambda n: f"scheduling constraints not satisfied on {_format_nodes(n)}",
-        tell=lambda c: refusals.constraints(expressions, c.node, refer_to_node(view, c.node)),
+        passes=lambda candidate: matches(expressions, candidate.node),
+        explain=lambda count: f"scheduling constraints not satisfied on {_format_nodes(count)}",
+        tell=lambda candidate: refusals.constraints(
+            expressions, candidate.node, refer_to_node(view, candidate.node)
+        ),
     )
 
 
@@ -447,9 +475,11 @@ def _platform_filter(spec: ServiceSpec) -> Filter | None:
         return None
     fits = cache(lambda actual: any(matches_platform(wanted, actual) for wanted in platforms))
     return Filter(
-        passes=lambda c: c.node.description is not None and fits(c.node.description.platform),
-        explain=lambda n: f"unsupported platform on {_format_nodes(n)}",
-        tell=lambda c: refusals.platform(platforms, c.node),
+        passes=lambda candidate: (
+            candidate.node.description is not None and fits(candidate.node.description.platform)
+        ),
+        explain=lambda count: f"unsupported platform on {_format_nodes(count)}",
+        tell=lambda candidate: refusals.platform(platforms, candidate.node),
     )
 
 
@@ -458,9 +488,9 @@ def _host_port_filter(spec: ServiceSpec) -> Filter | None:
     if not wanted:
         return None
     return Filter(
-        passes=lambda c: wanted.isdisjoint(c.host_ports),
-        explain=lambda n: f"host-mode port already in use on {_format_nodes(n)}",
-        tell=lambda c: refusals.ports(wanted & c.host_ports),
+        passes=lambda candidate: wanted.isdisjoint(candidate.host_ports),
+        explain=lambda count: f"host-mode port already in use on {_format_nodes(count)}",
+        tell=lambda candidate: refusals.ports(wanted & candidate.host_ports),
     )
 
 
@@ -469,28 +499,24 @@ def _max_replicas_filter(spec: ServiceSpec) -> Filter | None:
     if not limit:
         return None
     return Filter(
-        passes=lambda c: c.own < limit,
+        passes=lambda candidate: candidate.own < limit,
         explain=lambda _: "max replicas per node limit exceed",
-        tell=lambda c: refusals.enough(limit, c.own),
+        tell=lambda candidate: refusals.enough(limit, candidate.own),
     )
 
 
 def _taints_filter(labels: Mapping[str, str]) -> Filter:
     return Filter(
-        passes=lambda c: not untolerated(c.node.spec.labels, labels),
-        explain=lambda n: f"untolerated taint on {_format_nodes(n)}",
-        tell=lambda c: refusals.tainted(untolerated(c.node.spec.labels, labels)),
+        passes=lambda candidate: not untolerated(candidate.node.spec.labels, labels),
+        explain=lambda count: f"untolerated taint on {_format_nodes(count)}",
+        tell=lambda candidate: refusals.tainted(untolerated(candidate.node.spec.labels, labels)),
     )
 
 
 def _nominee_filter(view: View, task: Task) -> Filter | None:
     """Keep room for other services' nominees, unless the task's priority is higher."""
     spec = view.spec_of(task)
-    room = [
-        node_filter
-        for node_filter in (_resource_filter(spec), _host_port_filter(spec))
-        if node_filter
-    ]
+    room = list(filter(None, (_resource_filter(spec), _host_port_filter(spec))))
     if not room:
         return None
     min_priority = max(1, priority_of(view, task.service_id))
@@ -504,24 +530,25 @@ def _nominee_filter(view: View, task: Task) -> Filter | None:
             and priority_of(view, other.service_id) >= min_priority
         ]
 
-    def passes(c: Candidate) -> bool:
-        specs = rivals(c.node) if c.node.nominees else ()
-        return not specs or first_no(room, reduce(with_task, specs, c)) is None
+    def passes(candidate: Candidate) -> bool:
+        specs = rivals(candidate.node) if candidate.node.nominees else ()
+        return not specs or first_no(room, reduce(with_task, specs, candidate)) is None
 
     return Filter(
         passes=passes,
-        explain=lambda n: f"room held for a service with priority on {_format_nodes(n)}",
-        tell=lambda c: refusals.held([rival.name for rival in rivals(c.node)]),
+        explain=lambda count: f"room held for a service with priority on {_format_nodes(count)}",
+        tell=lambda candidate: refusals.held([rival.name for rival in rivals(candidate.node)]),
     )
 
 
 def _topology_filter(view: View, task: Task, term: Term, labels: Mapping[str, str]) -> Filter:
     ready = (node for node in view.nodes().values() if node.is_ready)
-    tally = Tally(view, task, term, (n for n in ready if not untolerated(n.spec.labels, labels)))
+    tolerated = (node for node in ready if not untolerated(node.spec.labels, labels))
+    tally = Tally(view, task, term, tolerated)
     return Filter(
-        passes=lambda c: tally.allows(c.node),
-        explain=lambda n: f"{term} not satisfied on {_format_nodes(n)}",
-        tell=lambda c: refusals.topology(term, c.node, tally.count(c.node)),
+        passes=lambda candidate: tally.allows(candidate.node),
+        explain=lambda count: f"{term} not satisfied on {_format_nodes(count)}",
+        tell=lambda candidate: refusals.topology(term, candidate.node, tally.count(candidate.node)),
         on_placed=tally.add,
         grouping=tally if term.operator == "GROUP_BY" else None,
     )

@@ -7,8 +7,10 @@ from swarmd.model.ids import ServiceID
 from swarmd.model.spec import Reservations
 from swarmd.model.usage import Usage
 
-#: A task that is not measured yet counts as at least this, so that one idle node does not get all.
+#: A task that is not measured yet counts as at least this many cores, so that one idle node does
+#: not get all tasks.
 _MIN_CORES = 0.1
+#: Such a task also counts as at least this many bytes of memory.
 _MIN_MEMORY = 128 << 20
 #: Loads are compared in tenths, so that noise does not undo the spreading of tasks.
 _STEPS = 10
@@ -27,7 +29,10 @@ class Loads:
         self._memory = max(memory / count, reserved.memory_bytes, _MIN_MEMORY)
 
     def of(self, one: Candidate) -> float:
-        """The used tenths of the node's CPU or memory, whichever is more; infinite if unknown."""
+        """Return the node's load in tenths of its CPU or memory, whichever is higher.
+
+        The load is infinite if it is unknown.
+        """
         used = self._usage.get(one.node.id)
         if used is None or one.node.description is None:
             return math.inf

@@ -2,9 +2,10 @@
 
 That node is only preferred.  If it cannot take the task, another node does, as in Docker, and
 `control.slot_volumes` records the data that stays behind.  The task waits for the node only
+in two cases:
 
-    while the slot's previous task still stops there
-    while a single replica's node restarts, or has only just fallen silent
+- The slot's previous task is still stopping there.
+- The service has a single replica, and its node is restarting or has only just fallen silent.
 """
 
 from collections.abc import Collection, Sequence
@@ -35,12 +36,13 @@ from swarmd.store.volume_records import list_kept_mounts, list_kept_names
 
 #: How long a single replica waits for a node whose engine, host or swarmd restarts.
 RESTART_WAIT = 300 * SECOND
-#: How long it waits for a host that has fallen silent.  Docker takes this long to notice that.
+#: How long a single replica waits for a host that has fallen silent.  Docker takes this long to
+#: notice the silence.
 SILENCE_WAIT = 15 * SECOND
 
 
 def follows_volumes(spec: ServiceSpec) -> bool:
-    """Whether the service's slots write to local volumes, and it matters which node has them."""
+    """Return whether the service's slots write to local volumes, and it matters which node has them."""
     return (
         spec.mode.kind is ModeKind.REPLICATED
         and bool(list_kept_mounts(spec))
@@ -50,21 +52,21 @@ def follows_volumes(spec: ServiceSpec) -> bool:
 
 
 def is_per_slot(source: str) -> bool:
-    """Whether a mount with this source gives each replica a volume of its own."""
+    """Return whether a mount with this source gives each replica a volume of its own."""
     return ".Task.Slot" in source
 
 
 def has_own_data(view: View, service: Service) -> bool:
-    """Whether each slot has a volume that no other replica mounts."""
+    """Return whether each slot has a volume that no other replica mounts."""
     spec = view.scaled_spec(service)
     return spec.replicas == 1 or any(is_per_slot(mount.source) for mount in list_kept_mounts(spec))
 
 
 def find_record(view: View, service: Service, slot: int) -> SlotVolumes | None:
-    """The record that says where the slot's data is.
+    """Return the record that says where the slot's data is.
 
-    A single replica that has not run yet inherits the data of whoever wrote to its volumes last,
-    as after a rename: a slot that is gone, or one that was sticky.
+    A single replica that has not run yet inherits the data of the slot that wrote to its volumes
+    last, as after a rename.  That must be a slot that is gone, or one that used to be sticky.
     """
     record = view.slot_volumes().get(home_label(service.name, slot))
     spec = view.scaled_spec(service)
@@ -81,7 +83,7 @@ def find_record(view: View, service: Service, slot: int) -> SlotVolumes | None:
 
 
 def _is_gone(view: View, heir: Service, record: SlotVolumes) -> bool:
-    """Whether the record's service was removed, or is the heir and no longer has that slot."""
+    """Return whether the record's service was removed, or is the heir and no longer has that slot."""
     if record.service != heir.name:
         return view.service_named(record.service) is None
     tasks = view.tasks_of(heir.id).values()
@@ -91,7 +93,7 @@ def _is_gone(view: View, heir: Service, record: SlotVolumes) -> bool:
 def _find_former_home(
     view: View, service: Service, slot: int, names: Collection[str]
 ) -> SlotVolumes | None:
-    """A record for the node that has one of these volumes as a kept one, which no slot uses now."""
+    """Build a record for the node with a kept volume of one of these names that no slot uses."""
     for kept in (kept for name in names for kept in view.volumes_named(name)):
         owners = [home_service(label) for label in kept.homes]
         users = [*filter(None, map(view.service_named, owners))]
@@ -109,7 +111,7 @@ def _find_former_home(
 
 
 def find_volume_node(view: View, service: Service, slot: int) -> Node | None:
-    """The node with the slot's volumes; None if it has none that it should return to."""
+    """Return the node with the slot's volumes, or None if the slot need not return to any."""
     spec = view.spec(service)
     record = find_record(view, service, slot) if follows_volumes(spec) else None
     if record is None:
@@ -117,7 +119,8 @@ def find_volume_node(view: View, service: Service, slot: int) -> Node | None:
     home = home_label(*home_slot(spec.labels, service.name, slot))
     if is_sticky(spec.labels) and homes_of(view, home):
         return None
-    # Replicas that mount one name share a node's volume, so one of them is enough to keep it in use.
+    # Replicas that mount the same name share a node's volume, so one of them is enough to keep it
+    # in use.
     is_in_use = not has_own_data(view, service) and any(
         task.service_id == service.id and task.slot != slot and task.is_active
         for task in view.tasks_on(record.node_id).values()
@@ -126,7 +129,7 @@ def find_volume_node(view: View, service: Service, slot: int) -> Node | None:
 
 
 def find_wait_end(view: View, service: Service, slot: int, node: Node) -> Timestamp:
-    """Until when a slot waits for the absent node with its volumes; 0 if it does not wait."""
+    """Return until when a slot waits for the absent node with its volumes, or 0 if it does not."""
     spec = view.scaled_spec(service)
     status = node.status
     may_return = (
@@ -150,7 +153,7 @@ def find_wait_end(view: View, service: Service, slot: int, node: Node) -> Timest
 def explain_volume_waits(
     view: View, service: Service, pending: Sequence[Task], now: Timestamp
 ) -> dict[TaskID, str]:
-    """The pending tasks that wait for the node with their volumes, each with the reason."""
+    """Return the pending tasks that wait for the node with their volumes, each with the reason."""
     if not follows_volumes(view.spec(service)):
         return {}
     return {
@@ -171,7 +174,7 @@ def _explain_wait(view: View, service: Service, task: Task, now: Timestamp) -> s
 
 
 def _has_other_writer(view: View, service: Service, task: Task, node: Node) -> bool:
-    """Whether a task on that node still stops on the slot's volumes, or has to stop first.
+    """Return whether a task on that node is stopping on the slot's volumes, or has to stop first.
 
     A start-first update then stops the old task first, as it does for lack of room.
     """
@@ -193,7 +196,7 @@ def _has_other_writer(view: View, service: Service, task: Task, node: Node) -> b
 
 
 def _cannot_run_twice(spec: ServiceSpec) -> bool:
-    """Whether one node cannot run two such tasks: of a database, or by a port or a limit."""
+    """Return whether two such tasks cannot share a node: for a database, a host port or a limit."""
     placement = spec.task_template.placement or Placement()
     has_host_port = any(port.published_port and not port.is_ingress for port in spec.ports)
     return bool(find_database_volumes(spec)) or has_host_port or placement.max_replicas == 1

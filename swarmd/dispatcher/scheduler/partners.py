@@ -19,20 +19,20 @@ from swarmd.store.view import View
 
 
 class Pairing:
-    """Finds partners for pending tasks of one spec version; lives for one round."""
+    """Finds partners for the pending tasks of one spec version.  An instance lives for one round."""
 
     def __init__(self, view: View, like: Task) -> None:
         spec = view.spec_of(like)
         self._view = view
         self._options = options_of(spec)
         self._constraints = spec.constraints
-        #: service name → slot → its task that can be a partner now
+        #: for each partner service by name: its slots, each with the task that can be a partner now
         self._candidates = {name: self._list_candidates(name) for name in self._options.shared}
         self._by_node = {
             name: {task.node_id: task for task in candidates.values() if task}
             for name, candidates in self._candidates.items()
         }
-        #: own slot → the slot of its first partner
+        #: for each slot of this service, the slot of its first partner
         self._chosen = {
             key_of(task): key_of(partner)
             for task in view.tasks_of(like.service_id).values()
@@ -41,7 +41,7 @@ class Pairing:
         self._load = Counter(self._chosen.values())
 
     def paired(self, task: Task) -> Task | str:
-        """The task with its node and partners, or what it waits for."""
+        """Return the task with its node and partners, or else a message that says what it waits for."""
         first, *others = self._options.shared
         lead = (
             self._by_node[first].get(task.node_id)
@@ -82,7 +82,7 @@ class Pairing:
         return candidates[self._chosen[own_slot]]
 
     def _is_excluded(self, candidate: Task | None) -> bool:
-        """Whether the candidate's node violates this spec's constraints."""
+        """Return whether the candidate's node violates this spec's constraints."""
         node = self._view.node(candidate.node_id) if candidate and self._constraints else None
         return node is not None and not matches(self._constraints, node)
 
@@ -109,13 +109,13 @@ class Pairing:
 
 
 def shared_with(options: ContainerOptions, service: str) -> str:
-    """For messages: the first thing that a container uses of that service."""
+    """Name, for a message, the first thing that a container uses of that service."""
     parts = {options.ipc_of: "IPC namespace", options.pid_of: "processes"}
     return "network" if service == options.network_of else parts.get(service, "volumes")
 
 
 def lost_partner(view: View, task: Task) -> Partner | None:
-    """The task's first partner whose namespaces or volumes are gone."""
+    """Return the task's first partner whose namespaces or volumes are gone."""
     return next((partner for partner in task.partners if _is_lost(view, task, partner)), None)
 
 

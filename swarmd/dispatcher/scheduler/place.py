@@ -1,13 +1,14 @@
-"""Place: pending tasks get their nodes.
+"""Assigns nodes to pending tasks.
 
-Tasks of one service and spec version form a group and are placed together: filters say where they
-may go, preferences divide them, and at a leaf the better node comes first: not one where this
-service keeps failing, then the best by `ranking`, then the one with fewest tasks of the service,
-then with fewest in all.
+Tasks of one service and spec version form a group and are placed together.  Filters say where they
+may go, and the placement preferences divide them among branches of nodes.  Within a branch, nodes
+where this service keeps failing come last.  The others are ordered by `ranking`, then by the number
+of the service's tasks, then by the number of all tasks.
 
-A task that knows its node already (global services) is checked against it, and one whose slot has
-volumes on a node tries that first.  A task that finds no place keeps PENDING and is told why.
-So does one that waits for a dependency, a partner, or room in the quota of its stack.
+A task that already has a node, as in a global service, is checked against that node.  A task whose
+slot has volumes on a node tries that node first.  A task that finds no place stays PENDING, and its
+status says why.  So does one that waits for a dependency, a partner, or room in the quota of its
+stack.
 
 Source: swarmkit manager/scheduler/scheduler.go.
 """
@@ -67,13 +68,17 @@ from swarmd.store.view import View
 #: A node with this many failures of a service in the window ranks last.  swarmkit counts to five in
 #: the leader's memory; here the history is counted, which by default has four failures of a slot.
 FAULTS_MANY = 4
+#: The time within which those failures are counted.
 FAULTS_WINDOW = 300 * SECOND
 
-#: Nodes that one group may check in one round, if topology constraints need several sweeps.
+#: The most nodes that one group may check in one round, if topology constraints need several
+#: sweeps.
 _MAX_SWEPT_NODES = 2000
 
-#: Failures, negated weight, load or negated fullness, own tasks, all tasks.  The lowest wins.
+#: A node's rank: failures, negated weight, load or negated fullness, the service's tasks, and all
+#: tasks.  The lowest rank wins.
 _Rank = tuple[int, int, float, int, int]
+#: A node's rank, its position among the candidates (which breaks ties), and the node.
 _HeapEntry = tuple[_Rank, int, Candidate]
 
 _PLACED = "scheduler assigned task to node"
@@ -88,7 +93,7 @@ class _RoundContext(msgspec.Struct, frozen=True):
 
 
 def needs_usage(view: View, service: Service) -> bool:
-    """Whether `place` would choose nodes by their measured usage."""
+    """Return whether `place` would choose nodes by their measured usage."""
     return view.spec(service).labels.get(STRATEGY) == LEAST_LOAD and any(
         task.is_active and not task.node_id for task in view.tasks_of(service.id).values()
     )
@@ -99,8 +104,9 @@ def place(
 ) -> Iterator[Change]:
     """Assign nodes to the service's pending tasks, or record why none fits.
 
-    Apply each group's changes to `view` before reading on, or two groups get the same resources.
-    Yields at most `most` changes; at that limit there may be more to do.
+    The caller must apply each group's changes to `view` before it asks for more, or two groups get
+    the same resources.  At most `most` changes are yielded, and at that limit there may be more to
+    do.
     """
     pending = TaskState.PENDING
     tasks = view.tasks_of(service.id).values()
@@ -117,7 +123,9 @@ def place(
     holds = ((partial(held_back, now=now), Cause.SLOT_WAITS), (waiting_for_room, Cause.QUOTA))
     for hold, cause in holds:
         held = hold(view, service, waiting)
-        patches = [_keep_pending([t], held[t.id], now, cause)[0] for t in waiting if t.id in held]
+        patches = [
+            _keep_pending(task, held[task.id], now, cause) for task in waiting if task.id in held
+        ]
         changes = _take_new(view, patches, most)
         yield from changes
         most -= len(changes)
@@ -128,7 +136,7 @@ def place(
 def _dependency_errors(
     view: View, service: Service, waiting: Sequence[Task], now: Timestamp
 ) -> dict[TaskID, Change]:
-    """The tasks that their version's dependencies keep waiting, each with its new status."""
+    """Return the tasks that their version's dependencies keep waiting, each with its new status."""
     cleanliness = Cleanliness(view, service)
     since = min(task.created_at for task in waiting)
     messages: dict[Version, str] = {}
@@ -139,12 +147,10 @@ def _dependency_errors(
         if version not in messages:
             messages[version] = waiting_for(waits(view, stored, since))
         if messages[version]:
-            errors[task.id] = _keep_pending([task], messages[version], now, Cause.DEPENDENCY_UNMET)[
-                0
-            ]
+            errors[task.id] = _keep_pending(task, messages[version], now, Cause.DEPENDENCY_UNMET)
         elif task.not_before > now and dependencies(stored.spec):
             # A dependency may fail during the restart delay, so it is checked when that ends.
-            errors[task.id] = _keep_pending([task], "", now, Cause.WAIT_OVER)[0]
+            errors[task.id] = _keep_pending(task, "", now, Cause.WAIT_OVER)
     return errors
 
 
@@ -157,7 +163,8 @@ def _place(
         for version, sample in {task.spec_version: task for task in waiting}.items()
         if options_of(view.spec_of(sample)).shared
     }
-    #: (the slot, if it has a home or old copies; spec version) → tasks with the same filters
+    # The tasks of a group have the same filters.  The key is the slot, or 0 if the slot has no
+    # home or old copies, and the spec version.
     groups: dict[tuple[int, int], list[Task]] = {}
     left = limit
     for task in sorted(waiting, key=lambda task: (task.slot, task.id)):
@@ -170,11 +177,10 @@ def _place(
             bound = task.slot if is_placed_by_slot(view, task) else 0
             groups.setdefault((bound, task.spec_version), []).append(task)
         elif left:
-            change = (
-                _place_with_partners(view, pairing, task, context.now)
-                if pairing
-                else _confirm_node(view, task, context.now)
-            )
+            if pairing:
+                change = _place_with_partners(view, pairing, task, context.now)
+            else:
+                change = _confirm_node(view, task, context.now)
             changes = _take_new(view, [change], 1)
             left -= len(changes)
             yield from changes
@@ -187,7 +193,7 @@ def _place(
 
 
 class _GroupPlacer:
-    """Places one group of tasks that have the same filters; lives for one call."""
+    """Places one group of tasks that have the same filters.  An instance lives for one call."""
 
     def __init__(
         self, view: View, service: Service, tasks: Sequence[Task], context: _RoundContext
@@ -199,7 +205,8 @@ class _GroupPlacer:
         self._filters: list[Filter] = pipeline(view, tasks[0])
         self._listeners = [rule.on_placed for rule in self._filters if rule.on_placed]
         self._groupings = [rule.grouping for rule in self._filters if rule.grouping]
-        #: for GROUP_BY: the first node of a branch → domain → heap of its nodes
+        #: for GROUP_BY, a heap of nodes for each domain of each branch; a branch's key is its first
+        #: node
         self._queues: dict[NodeID, dict[tuple[str, ...], list[_HeapEntry]]] = {}
         self._ranking = Ranking(view.spec(service).labels)
         has_ranking = any(map(view.spec(service).labels.get, (PREFER, STRATEGY)))
@@ -227,15 +234,16 @@ class _GroupPlacer:
             if self._next_index == count:
                 break  # tasks that were not tried yet get no error
             if not (placed and self._listeners):
+                message = self._explain_refusals()
                 left = self._tasks[self._next_index :]
-                return [*self._changes, *_keep_pending(left, self._explain_refusals(), self._now)]
+                return [*self._changes, *(_keep_pending(task, message, self._now) for task in left)]
         return self._changes  # these make the service dirty, so the next round continues
 
     def _candidate(self, node: Node) -> Candidate:
         return candidate(self._view, node, self._needs, own=self._own.get(node.id, 0))
 
     def _shortlist(self, size: int) -> list[Candidate]:
-        """The best `size` nodes, if they can be found without examining all; else none.
+        """Return the best `size` nodes if they can be found without examining all, else [].
 
         Without preferences, these are the eligible nodes with the fewest tasks, among those where
         the service neither runs nor keeps failing.  Each takes at most one task of a smaller group,
@@ -246,7 +254,7 @@ class _GroupPlacer:
             return []
         excluded = {
             *self._own,
-            *(node_id for node_id, n in self._failures.items() if n >= FAULTS_MANY),
+            *(node_id for node_id, failures in self._failures.items() if failures >= FAULTS_MANY),
         }
         free = (node for node in self._view.nodes_by_tasks() if node.id not in excluded)
         eligible = (
@@ -258,7 +266,7 @@ class _GroupPlacer:
         return best if len(best) == size else []
 
     def _sweep(self, candidates: Sequence[Candidate], count: int) -> int:
-        """Place up to `count` tasks on the nodes that are eligible now; returns how many."""
+        """Place up to `count` tasks on the nodes that are eligible now, and return how many."""
         self._refusals.clear()
         eligible = []
         for entry in candidates:
@@ -286,7 +294,10 @@ class _GroupPlacer:
 
     def _fill_eligible(self, candidates: Sequence[Candidate], count: int) -> int:
         """Place tasks one at a time on the best node; nodes that become ineligible drop out."""
-        heap = [(self._rank(c), position, c) for position, c in enumerate(candidates)]
+        heap = [
+            (self._rank(candidate), position, candidate)
+            for position, candidate in enumerate(candidates)
+        ]
         heapq.heapify(heap)
         done = 0
         while heap and done < count:
@@ -305,9 +316,10 @@ class _GroupPlacer:
         return done
 
     def _fill_evenly(self, candidates: Sequence[Candidate], count: int) -> int:
-        """Like `_fill`, for GROUP_BY.  Only each domain's best node is checked for a task."""
+        """Place tasks like `_fill`, but for GROUP_BY, checking only each domain's best node."""
         domains = self._queues_of(candidates) if candidates else {}
         heap = sorted(rows[0] for rows in domains.values() if rows)
+        # These are the best nodes of domains that must wait until the other domains have caught up.
         ahead: list[_HeapEntry] = []
         done = 0
         while heap and done < count:
@@ -331,7 +343,7 @@ class _GroupPlacer:
         return done
 
     def _queues_of(self, branch: Sequence[Candidate]) -> dict[tuple[str, ...], list[_HeapEntry]]:
-        """The branch's candidates as one heap per domain, cached for this sweep."""
+        """Return the branch's candidates as one heap per domain, cached for this sweep."""
         domains = self._queues.setdefault(branch[0].node.id, {})
         if not domains:
             for position, candidate in enumerate(branch):
@@ -358,16 +370,21 @@ class _GroupPlacer:
         )
 
     def _describe_choice(self, heap: Sequence[_HeapEntry]) -> Choice | None:
-        """The ranks of the best node and the runner-up, which are stored with the task."""
+        """Return the ranks of the best node and the runner-up, which are stored with the task."""
         if self._level < CHOICES_LEVEL:
             return None
+        # A stored rank has the failures and the two counts of tasks, without weight and load.
         best = heap[0][0]
         if len(heap) == 1:
             return Choice(candidates=1, rank=(best[0], *best[3:]))
         rank, _, runner_up = min(heap[1:3])
-        strategy = LEAST_LOAD if self._loads else STRATEGY
-        preference = COMPOSE if self._project_homes else PREFER
-        setting = preference if best[1] != rank[1] else strategy if best[2] != rank[2] else ""
+        _, best_weight, best_load, _, _ = best
+        _, weight, load, _, _ = rank
+        setting = ""
+        if best_weight != weight:
+            setting = COMPOSE if self._project_homes else PREFER
+        elif best_load != load:
+            setting = LEAST_LOAD if self._loads else STRATEGY
         return Choice(
             candidates=len(heap),
             rank=(best[0], *best[3:]),
@@ -396,13 +413,14 @@ class _GroupPlacer:
 
 
 def needs_room_of(view: View, service: Service, task: Task, old: Task, now: Timestamp) -> bool:
-    """Whether a pending task finds no node now, and the end of `old` would let one be placed."""
+    """Return whether a pending task finds no node now, and the end of `old` would let one be placed."""
 
     def simulate(state: View) -> list[TaskID]:
         changes = place(state, service, now, most=len(state.tasks_of(service.id)), usage={})
         return [change.record.id for change in changes if isinstance(change, PutTask)]
 
-    if task.id in (before := simulate(view)):
+    before = simulate(view)
+    if task.id in before:
         return False
     after = Tables.of(view)
     after.put_task(old.observed(TaskStatus(state=TaskState.SHUTDOWN), now))
@@ -412,14 +430,15 @@ def needs_room_of(view: View, service: Service, task: Task, old: Task, now: Time
 def _place_with_partners(view: View, pairing: Pairing, task: Task, now: Timestamp) -> Change:
     paired = pairing.paired(task)
     if isinstance(paired, str):
-        return _keep_pending([task], paired, now, Cause.DEPENDENCY_UNMET)[0]
+        return _keep_pending(task, paired, now, Cause.DEPENDENCY_UNMET)
     return _confirm_node(view, paired, now)
 
 
 def _place_with_volumes(view: View, service: Service, task: Task, now: Timestamp) -> Change | None:
-    """Assign the task to the node with its slot's volumes; None if that does not take it.
+    """Assign the task to the node with its slot's volumes, or return None if that refuses it.
 
-    A slot with data of its own stays where it keeps failing: on an empty volume it would seem cured.
+    A slot with data of its own stays even where it keeps failing, because on an empty volume it
+    would only seem to be cured.
     """
     node = find_volume_node(view, service, task.slot)
     if node is None:
@@ -435,13 +454,16 @@ def _place_with_volumes(view: View, service: Service, task: Task, now: Timestamp
 
 
 def _confirm_node(view: View, task: Task, now: Timestamp) -> Change:
-    """Assign the task to its preassigned node if that passes the filters; else record why not."""
+    """Assign the task to its preassigned node if that passes the filters, or record why not."""
     spec = view.spec_of(task)
     node = view.node(task.node_id)
     if node is None:
-        return _keep_pending([task], "no suitable node", now)[0]
+        return _keep_pending(task, "no suitable node", now)
     others = view.tasks_on(node.id).values()
-    own = sum(t.service_id == task.service_id and t.is_active and t.id != task.id for t in others)
+    own = sum(
+        other.service_id == task.service_id and other.is_active and other.id != task.id
+        for other in others
+    )
     needs = Needs.of(spec)
     is_counted = task.id in view.tasks_on(node.id)
     target = candidate(view, node, needs, own=own, excluding=task if is_counted else None)
@@ -449,7 +471,7 @@ def _confirm_node(view: View, task: Task, now: Timestamp) -> Change:
     refusal = first_no(filters, target)
     if refusal is not None:
         where = f": {node.hostname}, where {task.partners[0].service} runs" if task.partners else ""
-        return _keep_pending([task], filters[refusal].explain(1) + where, now)[0]
+        return _keep_pending(task, filters[refusal].explain(1) + where, now)
     wanted = needs.reserved.generic_resources
     claims = claim(wanted, target.free_generic) if wanted else ()
     task = task.assigned_to(node.id, _CONFIRMED, now)
@@ -459,36 +481,22 @@ def _confirm_node(view: View, task: Task, now: Timestamp) -> Change:
     return PutTask(record=task, reason=Reason(Cause.NODE_ELIGIBLE))
 
 
-def _keep_pending(
-    tasks: Iterable[Task], message: str, now: Timestamp, cause: Cause = Cause.NO_NODE
-) -> list[Change]:
-    """Set the error that says why these tasks are not placed."""
-    return [
-        PatchTask(
-            id=task.id,
-            status=msgspec.structs.replace(
-                task.status, err=_format_error(task, message), timestamp=now
-            ),
-            reason=Reason(cause),
-        )
-        for task in tasks
-    ]
-
-
-def _format_error(task: Task, message: str) -> str:
-    return (
-        f"preempted by {task.preempted_by}; {message}" if message and task.preempted_by else message
-    )
+def _keep_pending(task: Task, message: str, now: Timestamp, cause: Cause = Cause.NO_NODE) -> Change:
+    """Return the change that sets the error which says why the task is not placed."""
+    if message and task.preempted_by:
+        message = f"preempted by {task.preempted_by}; {message}"
+    status = msgspec.structs.replace(task.status, err=message, timestamp=now)
+    return PatchTask(id=task.id, status=status, reason=Reason(cause))
 
 
 def _take_new(view: View, changes: Iterable[Change], limit: int) -> list[Change]:
-    """The first `limit` changes that are not redundant."""
+    """Return the first `limit` changes that are not redundant."""
     new = (change for change in changes if not _is_redundant(view, change))
     return list(itertools.islice(new, limit))
 
 
 def _is_redundant(view: View, change: Change) -> bool:
-    """Whether the change repeats the task's stored error, which need not be written each round."""
+    """Return whether the change only repeats the task's stored error, and need not be written."""
     if not isinstance(change, PatchTask) or change.status is None:
         return False
     task = view.task(change.id)
@@ -496,7 +504,7 @@ def _is_redundant(view: View, change: Change) -> bool:
 
 
 def _failures(view: View, service: Service, sample: Task, now: Timestamp) -> Counter[NodeID]:
-    """Recent failures of this spec version by node."""
+    """Count the recent failures of this spec version on each node."""
     return Counter(
         task.node_id
         for task in view.tasks_of(service.id).values()

@@ -36,7 +36,8 @@ def list_claims(view: View, port: PortKey) -> list[Claim]:
     publishers = (view.services()[key] for key in sorted(view.publishers().get(port, ())))
     current = _select_claims([(service, view.spec(service)) for service in publishers], port)
     former = _select_claims(_list_versions_in_reserve(view), port)
-    # A port of the mesh ends with its version, so keeping it would leave it unanswered meanwhile.
+    # An earlier version keeps no claim in the mesh.  Its port there ends with the version, so
+    # nothing would answer on it meanwhile.
     return [*current, *(claim for claim in former if not claim.is_ingress)]
 
 
@@ -60,7 +61,7 @@ def find_claimant(view: View, claims: Iterable[Claim], node: Node) -> Service | 
 def may_run_on(view: View, spec: ServiceSpec, node: Node) -> bool:
     """Return whether a task of the spec may come to the node.
 
-    What passes by itself does not count: that the node is down, drained or full.
+    Temporary conditions do not count, such as that the node is down, drained or full.
     """
     return (
         matches(spec.constraints, node)
@@ -90,7 +91,10 @@ def _has_platform(spec: ServiceSpec, node: Node) -> bool:
 
 
 def _may_be_home(view: View, spec: ServiceSpec, node: Node) -> bool:
-    """A slot with a home runs only there.  Its claim follows a move or a fail-over."""
+    """Return whether the node is, or may become, the home of one of the spec's slots.
+
+    A slot with a home runs only there, so its claim follows a move or a fail-over.
+    """
     if not is_sticky(spec.labels):
         return True
     for slot in range(1, max(spec.replicas, 1) + 1):
@@ -101,7 +105,7 @@ def _may_be_home(view: View, spec: ServiceSpec, node: Node) -> bool:
 
 
 def _list_versions_in_reserve(view: View) -> Iterator[tuple[Service, ServiceSpec]]:
-    """Until an update has completed, tasks of an earlier version may restart or come back."""
+    """Yield the earlier versions whose tasks may restart or return until an update has completed."""
     for service in view.services().values():
         status = service.update_status
         if status and (status.state.is_under_way or status.state.is_paused):

@@ -1,10 +1,11 @@
-"""What the services of a stack take of its quota, and which tasks must wait for room in it.
+"""Computes what a stack's services take of its quota, and which tasks must wait for room in it.
 
 A service *books* room for the tasks that it should have.  Writes and the autoscaler keep the sum of
-the bookings within the quota.  The scheduler guards what they cannot know: a task that no booking
-covers gets only room that nobody has booked, and a task that is stopping keeps its room until it ends.
+the bookings within the quota.  The scheduler guards against what they cannot know.  A task that no
+booking covers gets only room that nobody has booked, and a task that is stopping keeps its room
+until it ends.
 
-A slot counts once while its task is replaced.  So an update needs no spare room.
+A slot counts once while its task is replaced, so an update needs no spare room.
 
 The stacks that match a pattern with a quota count as one stack, whose name is the pattern.
 """
@@ -29,7 +30,7 @@ from swarmd.model.task import UNPLACED_STATES, Task
 from swarmd.store.usage import reservations
 from swarmd.store.view import View
 
-#: A slot and, for a job, its run: overlapping runs do not share room.
+#: A slot and, for a job, its run, because overlapping runs do not share room.
 _SlotKey = tuple[str, int | None]
 _NO_ROOM = "waiting for room"
 
@@ -43,16 +44,16 @@ class Amount(NamedTuple):
 
     @classmethod
     def allowed_by(cls, quota: Quota) -> "Amount":
-        """The bounds of a quota; 0 where it has none."""
+        """Return the bounds of a quota, with 0 where it has none."""
         return cls(quota.nano_cpus, quota.memory_bytes, quota.tasks)
 
     @classmethod
     def default_of(cls, quota: Quota) -> "Amount":
-        """The limits of a task whose service sets none; 0 where the quota has no default."""
+        """Return the limits of a task whose service sets none, with 0 where there is no default."""
         return cls(quota.default_nano_cpus, quota.default_memory_bytes)
 
     def times(self, count: int) -> "Amount":
-        """The amount of `count` such tasks."""
+        """Return the amount of `count` such tasks."""
         return Amount(*(count * part for part in self))
 
     def text(self, resource: int) -> str:
@@ -63,11 +64,12 @@ class Amount(NamedTuple):
         return f"{number:.12g} {unit}{'' if number == 1 else 's'}"
 
 
+#: The positions of the resources in an `Amount`.
 CPUS, MEMORY, TASKS = RESOURCES = range(3)
 
 
 def total(amounts: Iterable[Amount]) -> Amount:
-    """The sum of each resource."""
+    """Return the sum of each resource."""
     return Amount(*map(sum, zip(*amounts, strict=True)))
 
 
@@ -76,7 +78,7 @@ def _max_amount(*amounts: Amount) -> Amount:
 
 
 def exceeded(quota: Quota, growth: Amount, after: Amount) -> list[int]:
-    """The resources that grow, and end above their bound."""
+    """Return the resources that grow and end up above their bound."""
     bounds = Amount.allowed_by(quota)
     return [
         resource
@@ -86,14 +88,16 @@ def exceeded(quota: Quota, growth: Amount, after: Amount) -> list[int]:
 
 
 def stack_of(spec: ServiceSpec) -> str:
-    """The stack that a spec names; empty if none."""
+    """Return the stack that a spec names, or "" if it names none."""
     return spec.labels.get(NAMESPACE_LABEL, "")
 
 
 def find_quota_scope(view: View, stack: str) -> str:
     """Return the pattern whose quota the stack shares, or else the stack."""
     quotas = view.cluster.quotas if view.cluster else {}
-    return stack if stack in quotas else match_stack(quotas, stack) or stack
+    if stack in quotas:
+        return stack
+    return match_stack(quotas, stack) or stack
 
 
 def list_scope_services(view: View, scope: str) -> list[Service]:
@@ -105,18 +109,18 @@ def list_scope_services(view: View, scope: str) -> list[Service]:
 
 
 def quota_of(view: View, stack: str) -> Quota | None:
-    """The stack's quota, if it has or shares one."""
+    """Return the stack's quota, if it has or shares one."""
     return view.cluster.quotas.get(find_quota_scope(view, stack)) if view.cluster else None
 
 
 def limits_of(spec: ServiceSpec) -> Limits:
-    """What the engine lets one task of the spec use."""
+    """Return the limits that the engine sets for one task of the spec."""
     resources = spec.task_template.resources
     return (resources and resources.limits) or Limits()
 
 
 def size_of(spec: ServiceSpec) -> Amount:
-    """What one task counts: its limit, or its reservation if that is higher."""
+    """Return how much one task counts: its limit, or its reservation if that is higher."""
     limits = limits_of(spec)
     reserved = reservations(spec)
     return Amount(
@@ -127,7 +131,7 @@ def size_of(spec: ServiceSpec) -> Amount:
 
 
 def unlimited(quota: Quota, spec: ServiceSpec) -> list[int]:
-    """The resources that the quota bounds, and of which a task of the spec could use any amount."""
+    """Return the resources that the quota bounds, but for which the spec sets no limit."""
     limits = limits_of(spec)
     bounds = Amount.allowed_by(quota)
     by_resource = {CPUS: limits.nano_cpus, MEMORY: limits.memory_bytes}
@@ -138,7 +142,10 @@ def unlimited(quota: Quota, spec: ServiceSpec) -> list[int]:
 
 
 def planned_tasks(view: View, spec: ServiceSpec) -> int:
-    """How many tasks a spec asks for at once.  An autoscaled service keeps room to wake up."""
+    """Return how many tasks a spec asks for at once.
+
+    An autoscaled service asks for at least one, so that it has room to wake up.
+    """
     if spec.slots is None:
         return sum(matches(spec.constraints, node) for node in view.nodes().values())
     if job := spec.mode.replicated_job:
@@ -147,12 +154,12 @@ def planned_tasks(view: View, spec: ServiceSpec) -> int:
 
 
 def booked(view: View, stack: str) -> Amount:
-    """The room that the stack's services have booked."""
+    """Return the room that the stack's services have booked."""
     return total(booking(view, service) for service in list_scope_services(view, stack))
 
 
 def booking(view: View, service: Service) -> Amount:
-    """The room that one service has booked."""
+    """Return the room that one service has booked."""
     return _Booking(view, service, counts_nodes=True).amount
 
 
@@ -164,14 +171,22 @@ class Room(NamedTuple):
 
 
 def room_for(view: View, service: Service) -> Room | None:
-    """The room of an autoscaled service, never less than it has; None if no quota bounds it."""
+    """Return how far an autoscaled service may grow, or None if no quota bounds it.
+
+    The result is never less than the replicas that it has.
+    """
     stack = find_quota_scope(view, stack_of(view.spec(service)))
-    if (quota := quota_of(view, stack)) is None:
+    quota = quota_of(view, stack)
+    if quota is None:
         return None
     size = _max_amount(*map(size_of, _possible_specs(view, service)))
     bounds = Amount.allowed_by(quota)
     taken = booked(view, stack)
-    headroom = [((bounds[r] - taken[r]) // size[r], r) for r in RESOURCES if bounds[r] and size[r]]
+    headroom = [
+        ((bounds[resource] - taken[resource]) // size[resource], resource)
+        for resource in RESOURCES
+        if bounds[resource] and size[resource]
+    ]
     if not headroom:
         return None
     count, resource = min(headroom)
@@ -186,7 +201,7 @@ def _describe_bound(stack: str, quota: Quota, resource: int) -> str:
 
 
 def _possible_specs(view: View, service: Service) -> list[ServiceSpec]:
-    """The current spec, and the one to which the leader may yet roll back."""
+    """Return the current spec, and the one to which the leader may yet roll back."""
     spec = view.spec(service)
     status = service.update_status
     is_unfinished = status is not None and (status.state is UpdateState.UPDATING or status.is_held)
@@ -202,25 +217,28 @@ def _slot_key(task: Task) -> _SlotKey:
 
 
 def _admitted_tasks(view: View, service: Service) -> list[Task]:
-    """The wanted tasks that were admitted under the quota, or that replace one which was."""
+    """Return the wanted tasks that were admitted under the quota, or that replace one which was."""
     tasks = view.tasks_of(service.id).values()
     status = service.update_status
     is_rolling_back = status is not None and status.state is UpdateState.ROLLBACK_STARTED
     failed = {_slot_key(task) for task in tasks if task.has_failed} if is_rolling_back else ()
-    return [
-        task
-        for task in tasks
-        if task.is_wanted
-        if task.state not in UNPLACED_STATES
-        or task.not_before
-        or task.replaces
-        or _slot_key(task) in failed
-    ]
+    admitted = []
+    for task in tasks:
+        if not task.is_wanted:
+            continue
+        is_placed = task.state not in UNPLACED_STATES
+        if is_placed or task.not_before or task.replaces or _slot_key(task) in failed:
+            admitted.append(task)
+    return admitted
 
 
 def _canary_amount(view: View, service: Service) -> Amount:
-    """What canaries book.  Unlike other start-first tasks they may stay for days, so they count."""
-    if (share := canary_share(view, service)) is None:
+    """Return the room that the service's canaries book.
+
+    Unlike other start-first tasks, canaries may stay for days, so they count.
+    """
+    share = canary_share(view, service)
+    if share is None:
         return Amount()
     spec = view.scaled_spec(service)
     shares = canary_shares(view, service)
@@ -232,14 +250,15 @@ def _canary_amount(view: View, service: Service) -> Amount:
 class _Booking:
     """The booking of one service.
 
-    Without `counts_nodes`, a global service books only the slots that it has been given: a node
-    may have joined since the last write, and nobody has checked that its task fits.
+    If `counts_nodes` is false, a global service books only the slots that it has been given.  A
+    node may have joined since the last write, and nothing has checked that its task fits.
     """
 
     def __init__(self, view: View, service: Service, *, counts_nodes: bool) -> None:
         specs = [scaled(service, spec) for spec in _possible_specs(view, service)]
         self._size = size_of(specs[0])
-        #: a slot keeps the room of an old task until that is replaced
+        #: the room that each slot holds; a slot keeps the room of an old task until that is
+        #: replaced
         self._held: dict[_SlotKey, Amount] = {}
         for task in _admitted_tasks(view, service):
             size = size_of(view.spec_of(task))
@@ -251,21 +270,23 @@ class _Booking:
         if overlaps_runs(specs[0].labels) and service.job:
             counts = [max(counts[0], len(self._held))]
         self._vacant = counts[0] - len(self._held)
-        current, rollback = ((size_of(specs[i]), counts[i]) for i in (0, -1))
+        current = (size_of(specs[0]), counts[0])
+        rollback = (size_of(specs[-1]), counts[-1])
         slots = Amount(*(self._peak_usage(resource, current, rollback) for resource in RESOURCES))
         self.amount = total([slots, _canary_amount(view, service)])
 
     def _peak_usage(
         self, resource: int, current: tuple[Amount, int], rollback: tuple[Amount, int]
     ) -> int:
-        """The slots' peak usage of a resource, during an update or its rollback.
+        """Return the slots' peak usage of a resource, during an update or its rollback.
 
         `current` and `rollback` each give a task size and a number of slots.
         """
-        held = sorted((amount[resource] for amount in self._held.values()), reverse=True)
-        (size, count), (old_size, old_count) = (
-            (amount[resource], n) for amount, n in (current, rollback)
-        )
+        held = sorted((room[resource] for room in self._held.values()), reverse=True)
+        amount, count = current
+        old_amount, old_count = rollback
+        size = amount[resource]
+        old_size = old_amount[resource]
         common = min(count, old_count)
         rollback_peak = _sum_slots(held, max(size, old_size), common)
         rollback_peak += _sum_slots(held[common:], old_size, old_count - common)
@@ -276,13 +297,14 @@ class _Booking:
         room = _max_amount(self._size, self._held.get(key, self._size))
         if _max_amount(room, size) != room or (key not in self._held and self._vacant <= 0):
             return False
-        self._vacant -= key not in self._held
-        self._held.setdefault(key, size)
+        if key not in self._held:
+            self._vacant -= 1
+            self._held[key] = size
         return True
 
 
 def _sum_slots(held: Sequence[int], size: int, count: int) -> int:
-    """The total of `count` slots, each at `size` or at what it already holds, if that is more."""
+    """Return the total of `count` slots, each at `size` or at what it holds, if that is more."""
     return size * count + sum(max(0, amount - size) for amount in held[:count])
 
 
@@ -298,7 +320,7 @@ def _sizes_by_slot(view: View, tasks: Iterable[Task]) -> defaultdict[_SlotKey, l
 
 
 def _slot_usage(sizes: Sequence[Amount]) -> Amount:
-    """The usage of one slot's tasks.  If there are several, the smallest does not count."""
+    """Return the usage of one slot's tasks.  If there are several, the smallest does not count."""
     if len(sizes) == 1:
         return sizes[0]
     return Amount(*(sum(part) - min(part) for part in zip(*sizes, strict=True)))
@@ -309,18 +331,21 @@ def _total_usage(view: View, tasks: Iterable[Task]) -> Amount:
 
 
 def _removed_services_usage(view: View, stack: str) -> list[Amount]:
-    """The usage of each removed service of the stack whose tasks are still stopping."""
-    return [
-        _total_usage(
-            view, (t for t in tasks.values() if match_stack([stack], stack_of(view.spec_of(t))))
-        )
-        for service_id, tasks in view.services_with_tasks().items()
-        if view.service(service_id) is None
-    ]
+    """Return the usage of each removed service of the stack whose tasks are still stopping."""
+    usages = []
+    for service_id, tasks in view.services_with_tasks().items():
+        if view.service(service_id) is None:
+            in_stack = (
+                task
+                for task in tasks.values()
+                if match_stack([stack], stack_of(view.spec_of(task)))
+            )
+            usages.append(_total_usage(view, in_stack))
+    return usages
 
 
 def waiting_for_room(view: View, service: Service, pending: Sequence[Task]) -> dict[TaskID, str]:
-    """The pending tasks for which the stack's quota has no room now, each with the reason."""
+    """Return the pending tasks for which the stack's quota has no room now, each with the reason."""
     stack = find_quota_scope(view, stack_of(view.spec(service)))
     if not pending or (quota := quota_of(view, stack)) is None:
         return {}
@@ -347,7 +372,9 @@ def waiting_for_room(view: View, service: Service, pending: Sequence[Task]) -> d
             message = "waiting for other tasks to stop"
             after = total([others_usage, new_usage])
             over_quota = [
-                other for other in exceeded(quota, growth, after) if after[other] > accepted[other]
+                resource
+                for resource in exceeded(quota, growth, after)
+                if after[resource] > accepted[resource]
             ]
         else:
             message = _NO_ROOM
@@ -365,18 +392,25 @@ def waiting_for_room(view: View, service: Service, pending: Sequence[Task]) -> d
 
 
 def is_shut_out(task: Task) -> bool:
-    """Whether the task waits for room that nobody has booked for it, and that may never come."""
+    """Return whether the task waits for room that nobody has booked for it, and that may never come."""
     return task.state in UNPLACED_STATES and task.status.err.startswith(_NO_ROOM)
 
 
 def summary(view: View, stack: str) -> str:
-    """Format a stack's bookings: "stack shop has booked 6 of 8 CPUs"; empty without a bound."""
+    """Format a stack's bookings, as in "stack shop has booked 6 of 8 CPUs".
+
+    Return an empty string if the stack has no bound.
+    """
     stack = find_quota_scope(view, stack)
     bounds = Amount.allowed_by(quota_of(view, stack) or Quota())
     if not any(bounds):
         return ""
     taken = booked(view, stack)
-    parts = (f"{taken.text(r).split()[0]} of {bounds.text(r)}" for r in RESOURCES if bounds[r])
+    parts = (
+        f"{taken.text(resource).split()[0]} of {bounds.text(resource)}"
+        for resource in RESOURCES
+        if bounds[resource]
+    )
     return f"stack {stack} has booked {', '.join(parts)}"
 
 
@@ -385,8 +419,7 @@ def quota_text(quota: Quota) -> str:
     bounds = Amount.allowed_by(quota)
     defaults = Amount.default_of(quota)
     parts = [bounds.text(resource) for resource in RESOURCES if bounds[resource]]
-    if amounts := " and ".join(
-        defaults.text(resource) for resource in RESOURCES if defaults[resource]
-    ):
+    amounts = " and ".join(defaults.text(resource) for resource in RESOURCES if defaults[resource])
+    if amounts:
         parts.append(f"by default {amounts} a task")
     return ", ".join(parts)

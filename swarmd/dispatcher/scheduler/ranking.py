@@ -17,16 +17,18 @@ class Ranking:
         self._is_binpack = labels.get(STRATEGY) == BINPACK
         self._weights: dict[NodeID, int] = {}
         try:
-            self._preferences = [(w, node_test(text)) for w, text in parse_preferences(labels)]
+            self._preferences = [
+                (weight, node_test(text)) for weight, text in parse_preferences(labels)
+            ]
         except InvalidArgumentError:
-            self._preferences = []  # written before the label had a meaning
+            self._preferences = []  # the label was set before swarmd gave it a meaning
 
     def __bool__(self) -> bool:
-        """Whether it can score one node higher than another."""
+        """Return whether it can score one node higher than another."""
         return self._is_binpack or bool(self._preferences)
 
     def weight(self, one: Candidate) -> int:
-        """The sum of the weights of the preferences that the node meets."""
+        """Return the sum of the weights of the preferences that the node meets."""
         if not self._preferences:
             return 0
         node = one.node
@@ -35,11 +37,11 @@ class Ranking:
         return self._weights[node.id]
 
     def fullness(self, one: Candidate) -> float:
-        """With bin-packing, the reserved share of the node's CPU plus that of its memory."""
+        """Return the node's reserved share of CPU plus that of memory, or 0 without bin-packing."""
         if not self._is_binpack or one.node.description is None:
             return 0
         total = one.node.description.resources
         used = one.usage
-        return used.nano_cpus / (total.nano_cpus or 1) + used.memory_bytes / (
-            total.memory_bytes or 1
-        )
+        cpu_share = used.nano_cpus / (total.nano_cpus or 1)
+        memory_share = used.memory_bytes / (total.memory_bytes or 1)
+        return cpu_share + memory_share

@@ -2,11 +2,12 @@
 
 Dependencies only delay starts.  A running task is never stopped because a dependency went away.
 
-An untried version waits for the release that came with it: for the current version of each
-dependency, and not for one that was rolled back.  A version that has worked takes any version of a
-server, and does not wait for a migration again.  So it heals while another release fails.
+An untried version waits for the versions that were deployed with it: the current version of each
+dependency, provided that it was not rolled back.  A version that has worked accepts any version of
+a server, and does not wait for a migration again.  So it can recover while another release fails.
 
-An optional dependency is awaited only while it is on its way, so that its trouble stops no other.
+An optional dependency is awaited only while it is about to be met, so that its problems stop no
+other service.
 """
 
 from collections.abc import Sequence
@@ -34,9 +35,9 @@ from swarmd.ports import Timestamp
 from swarmd.store.saves import find_awaited_save
 from swarmd.store.view import View
 
-#: In place of a service's name.
+#: The `Wait.name` of a wait for the stack's data to be saved.
 _DATA = "the data"
-#: How the error of a task begins that something holds back.
+#: The beginning of the error of a task that is held back.
 _WAITING = "waiting for "
 _GOALS = {
     Condition.STARTED: "start",
@@ -62,7 +63,10 @@ class Wait(NamedTuple):
 
 
 def unmet(view: View, service: Service, since: Timestamp) -> str:
-    """Describe the unmet dependencies of a task waiting `since` then; empty if it may start."""
+    """Describe the unmet dependencies of a task that has waited from the time `since`.
+
+    Return an empty string if the task may start.
+    """
     return waiting_for(waits(view, view.current(service), since))
 
 
@@ -72,7 +76,7 @@ def waiting_for(found: Sequence[Wait]) -> str:
 
 
 def waits(view: View, stored: StoredSpec, since: Timestamp) -> list[Wait]:
-    """The unmet conditions of a task of this version, which has waited `since` then."""
+    """Return the unmet conditions of a task of this version that has waited from time `since`."""
     outlook = _Outlook(view, since)
     return [
         wait
@@ -82,7 +86,10 @@ def waits(view: View, stored: StoredSpec, since: Timestamp) -> list[Wait]:
 
 
 def list_watched_names(view: View, spec: ServiceSpec) -> list[str]:
-    """The services on which `waits` depends.  What an optional one waits for counts too."""
+    """Return the names of the services on which the result of `waits` depends.
+
+    These include the services that an optional dependency waits for.
+    """
     names = awaited_names(spec)
     if DEPENDS_ON_OPTIONAL not in spec.labels:
         return names
@@ -107,23 +114,25 @@ class _Outlook:
         if wait.failure or wait.service is None:
             return wait.name == _DATA and not wait.failure
         if wait.service.id not in self._is_coming:
-            self._is_coming[wait.service.id] = False  # for a cycle, which a rollback can make
-            self._is_coming[wait.service.id] = self._judge_service(wait.service)
+            # Assume "no" meanwhile.  That ends the recursion in a cycle, which a rollback can
+            # create.
+            self._is_coming[wait.service.id] = False
+            self._is_coming[wait.service.id] = self._is_service_coming(wait.service)
         return self._is_coming[wait.service.id]
 
-    def _judge_service(self, service: Service) -> bool:
+    def _is_service_coming(self, service: Service) -> bool:
         is_paused = service.update_status is not None and service.update_status.state.is_paused
         if service.is_stopped or is_paused:
             return False
         tasks = current_tasks(self._view, service)
         if active := [task for task in tasks if task.is_active]:
-            return any(self._judge_task(service, task) for task in active)
+            return any(self._is_task_coming(service, task) for task in active)
         runs_later = is_scheduled(self._view.spec(service).labels) or (
             service.job and service.job.awaits_run
         )
         return not runs_later and (not tasks or bool(service.order))
 
-    def _judge_task(self, service: Service, task: Task) -> bool:
+    def _is_task_coming(self, service: Service, task: Task) -> bool:
         view = self._view
         if task.tried_since:
             return False
@@ -135,7 +144,10 @@ class _Outlook:
         return is_confirmed(view, task) and not is_sick
 
     def _may_be_placed(self, service: Service, task: Task) -> bool:
-        """A wait may have ended since the task's error was written, so each is decided anew."""
+        """Return whether a pending task is about to be placed.
+
+        A wait may have ended since the task's error was written, so each wait is decided anew.
+        """
         view = self._view
         stored = self._view.current(service)
         unmet_waits = _list_unmet(view, stored, self._since)
@@ -176,9 +188,8 @@ def _check_dependency(
     if is_completion and stored.proven_at and not spec.runs_to_completion:
         return None
     is_interrupted = is_completion and dependency.is_stopped  # a stop completes no migration
-    if _wants_no_task(
-        view, view.spec(dependency) if is_interrupted else view.scaled_spec(dependency)
-    ):
+    wanted = view.spec(dependency) if is_interrupted else view.scaled_spec(dependency)
+    if _wants_no_task(view, wanted):
         return None
     stacks = {side.labels.get(NAMESPACE_LABEL) for side in (spec, view.spec(dependency))}
     is_same_release = stored.is_untried and len(stacks) == 1 and not is_scheduled(spec.labels)
@@ -191,25 +202,22 @@ def _check_dependency(
     is_replaced = bool(dependency.update_status and dependency.update_status.state.is_under_way)
     is_work = spec.runs_to_completion and not is_scheduled(spec.labels)
     is_current = is_same_release or (is_work and is_replaced and len(stacks) == 1)
-    if (
-        has_completed(view, dependency)
-        if is_completion
-        else _is_met(view, dependency, condition, since, is_current=is_current)
-        and not _awaits_first_check(view, spec, dependency)
-    ):
+    if is_completion:
+        is_met = has_completed(view, dependency)
+    else:
+        is_met = _is_met(view, dependency, condition, since, is_current=is_current)
+        is_met = is_met and not _awaits_first_check(view, spec, dependency)
+    if is_met:
         return None
-    return (
-        "failed"
-        if (is_paused and is_completion) or _has_given_up(view, dependency, condition)
-        else ""
-    )
+    has_failed = (is_paused and is_completion) or _has_given_up(view, dependency, condition)
+    return "failed" if has_failed else ""
 
 
 def _awaits_first_check(view: View, spec: ServiceSpec, dependency: Service) -> bool:
-    """Whether the dependency may be listening, while its name still refuses connections.
+    """Return whether the dependency may be listening, while its name still refuses connections.
 
-    Under Compose that name would work.  A failed check ends the wait, since it may need the
-    dependent service.  A partner is not reached by its name.
+    Under Compose that name would work.  A failed health check ends the wait, since the check may
+    need the dependent service.  A partner is not awaited, because it is not reached by its name.
     """
     if not is_compose(spec) or dependency.name in options_of(spec).shared or dependency.job:
         return False
@@ -225,12 +233,15 @@ def _has_given_up(view: View, dependency: Service, condition: Condition) -> bool
 
 
 def is_up(view: View, task: Task) -> bool:
-    """Whether the task is wanted and its process runs, though it may not be healthy yet."""
+    """Return whether the task is wanted and its process runs, though it may not be healthy yet."""
     return task.is_active and task.has_process and is_confirmed(view, task)
 
 
 def is_confirmed(view: View, task: Task) -> bool:
-    """Whether the task's node would have reported its end.  After a power cut it has not."""
+    """Return whether the task's status is reliable, because its node would have reported its end.
+
+    After a power cut, for example, the node has not reported it.
+    """
     node = view.node(task.node_id)
     if node is None or node.status.state is NodeState.DOWN:
         return False
@@ -240,14 +251,20 @@ def is_confirmed(view: View, task: Task) -> bool:
 def _is_met(
     view: View, dependency: Service, condition: Condition, since: Timestamp, *, is_current: bool
 ) -> bool:
-    """Whether the dependency has started or is healthy; `is_current` ignores its old versions."""
+    """Return whether the dependency has started or is healthy, as the condition asks.
+
+    If `is_current` is set, tasks of its old versions do not count.
+    """
     tasks = (
         current_tasks(view, dependency)
         if is_current
         else list(view.tasks_of(dependency.id).values())
     )
     # A silent node would not learn the new task's address.
-    if any(is_serving_unattended(view, t) and not view.contact.is_silent(t.node_id) for t in tasks):
+    if any(
+        is_serving_unattended(view, task) and not view.contact.is_silent(task.node_id)
+        for task in tasks
+    ):
         return True
     if condition is Condition.HEALTHY:
         return any(task.is_ready and is_up(view, task) for task in tasks)
@@ -258,7 +275,7 @@ def _is_met(
         return True
     # A short command has started too, even if nobody saw it run.
     if any(task.is_active for task in tasks):
-        return any(t.state is TaskState.COMPLETE and t.observed_at >= since for t in tasks)
+        return any(task.state is TaskState.COMPLETE and task.observed_at >= since for task in tasks)
     return any(task.state in (TaskState.COMPLETE, TaskState.FAILED) for task in tasks)
 
 
@@ -269,7 +286,7 @@ def _wants_no_task(view: View, spec: ServiceSpec) -> bool:
 
 
 def has_completed(view: View, service: Service) -> bool:
-    """Whether a task of the current spec or run exited with 0 in each slot."""
+    """Return whether a task of the current spec or run exited with 0 in each slot."""
     tasks = current_tasks(view, service)
     done = {key_of(task) for task in tasks if task.state is TaskState.COMPLETE}
     slots = view.spec(service).slots
@@ -280,7 +297,7 @@ def has_completed(view: View, service: Service) -> bool:
 
 
 def may_finish(view: View, service: Service) -> bool:
-    """Whether exiting with 0 is a success: another service waits for that, or uses its volumes."""
+    """Return whether an exit with 0 is a success, since a service awaits it or uses the volumes."""
     for spec in map(view.spec, view.services().values()):
         names = [name for name, until in dependencies(spec).items() if until is Condition.COMPLETED]
         names += [source.service for source in options_of(spec).volumes_from]
@@ -290,7 +307,7 @@ def may_finish(view: View, service: Service) -> bool:
 
 
 def cycle_problem(view: View, spec: ServiceSpec) -> str:
-    """Why the spec would make its service wait for itself; empty if it would not."""
+    """Explain how the spec would make its service wait for itself, or return "" if it would not."""
     own_name = spec.name.lower()
     paths = [[own_name, name] for name in awaited_names(spec)]
     seen: set[str] = set()

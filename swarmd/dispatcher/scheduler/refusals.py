@@ -1,8 +1,8 @@
-"""Explains why a node cannot take a service's task, and what would help.  Pure.
+"""Explains why a node cannot take a service's task, and what would help.
 
-`filters` decides; this module gives more detail than Swarm's counts of nodes.  Remedies are
-shell-quoted, since users paste them and nodes choose their own names.  A `reference` is
-the word for a node in such a command.
+`filters` decides, and this module gives more detail than Swarm's counts of nodes.  Remedies are
+shell-quoted, since users paste them and nodes choose their own names.  A `reference` is the name or
+id that identifies a node in such a command.
 """
 
 import shlex
@@ -22,6 +22,10 @@ from swarmd.store.usage import NodeUsage
 
 _LABEL_PREFIX = "node.labels."
 _NANO = 1_000_000_000
+#: The `Gap.cost` of a change that needs work on the host.
+_HOST_WORK_COST = 2
+#: The `Gap.cost` of a change that puts data at risk, which therefore ranks last.
+_DATA_RISK_COST = 10
 
 
 class Gap(msgspec.Struct, frozen=True, rename="pascal"):
@@ -32,7 +36,8 @@ class Gap(msgspec.Struct, frozen=True, rename="pascal"):
     have: str
     #: what would close the gap, as an instruction
     change: str
-    #: the missing share of a resource; 1 for a change of a setting, 2 for work on the host
+    #: the missing share of a resource, or 1 for a change of a setting, or one of the higher costs
+    #: above
     cost: float = 1.0
     #: the resource that is short: memory, CPU or a generic kind
     resource: str = ""
@@ -49,11 +54,12 @@ class Refusal(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
 
 
 def not_ready(node: Node, reference: str = "") -> Refusal:
-    """The refusal of a node that is down or otherwise closed to new tasks."""
+    """Return the refusal of a node that is down or otherwise closed to new tasks."""
     if node.status.state is NodeState.DOWN:
-        return Refusal(text="is down", gaps=(Gap("status", "ready", "down", "start the node", 2),))
+        gap = Gap("status", "ready", "down", "start the node", _HOST_WORK_COST)
+        return Refusal(text="is down", gaps=(gap,))
     if not node.status.engine_reachable:
-        gap = Gap("status", "ready", "no engine", "start its engine", 2)
+        gap = Gap("status", "ready", "no engine", "start its engine", _HOST_WORK_COST)
         return Refusal(text="its engine does not answer", gaps=(gap,))
     if node.spec.availability is Availability.ACTIVE:
         gap = Gap("status", "ready", node.status.state, "wait until it connects")
@@ -67,54 +73,59 @@ def not_ready(node: Node, reference: str = "") -> Refusal:
 
 
 def not_home(label: str, home: str, reference: str = "") -> Refusal:
-    """The refusal of a node that lacks a slot's data.  The change loses data, so it ranks last.
+    """Return the refusal of a node that lacks a slot's data.
 
     `reference` names the home in the command, if its hostname would not.
     """
     release = shlex.join(("swarmd", "node", "update", "--label-rm", label, reference or home))
-    gap = Gap("home", home, "no data", f"start without the data (`{release}`)", 10)
+    gap = Gap("home", home, "no data", f"start without the data (`{release}`)", _DATA_RISK_COST)
     return Refusal(text=f"lacks the replica's data, which is on {home}", gaps=(gap,))
 
 
 def old_copy(label: str, node: Node, restore: str) -> Refusal:
-    """The refusal of a node that a slot has left.  `restore` is the advice if it has a backup."""
+    """Return the refusal of a node that a slot has left.
+
+    `restore` is the advice to give if the slot has a backup.
+    """
     name = shlex.join(("swarmd", "node", "update", "--label-add", f"{label}=yes", node.id))
     change = restore or f"start on its old copy, or empty if you remove that first (`{name}`)"
-    gap = Gap("home", "no old copy", "old copy", change, 10)
+    gap = Gap("home", "no old copy", "old copy", change, _DATA_RISK_COST)
     return Refusal(text="has an old copy of the replica's data", gaps=(gap,))
 
 
 def old_volume(command: str) -> Refusal:
-    """The refusal of a node with an old copy of a volume that the task writes to."""
+    """Return the refusal of a node with an old copy of a volume that the task writes to."""
     change = f"mount it read-only, or write to the old copy, which lacks later data (`{command}`)"
-    gap = Gap("volume", "no old copy", "old copy", change, 10)
+    gap = Gap("volume", "no old copy", "old copy", change, _DATA_RISK_COST)
     return Refusal(text="has an old copy of a volume that the task writes to", gaps=(gap,))
 
 
 def second_server(task: str) -> Refusal:
-    """The refusal of a node on which another task is the server of a database's files."""
+    """Return the refusal of a node on which another task is the server of a database's files."""
     other = task or "another replica"
     change = f"stop {other}, or give each server a volume of its own"
-    gap = Gap("volume", "no server", "a server", change, 10)
+    gap = Gap("volume", "no server", "a server", change, _DATA_RISK_COST)
     return Refusal(text=f"runs {other} on the database's files", gaps=(gap,))
 
 
 def too_old(node: Node) -> Refusal:
-    """The refusal of a node whose swarmd lacks a feature that the service needs."""
-    gap = Gap("swarmd", "newer", f"feature level {node.feature_level}", "upgrade swarmd", 2)
+    """Return the refusal of a node whose swarmd lacks a feature that the service needs."""
+    gap = Gap(
+        "swarmd", "newer", f"feature level {node.feature_level}", "upgrade swarmd", _HOST_WORK_COST
+    )
     return Refusal(
         text="its swarmd is too old for what the service asks for: upgrade it", gaps=(gap,)
     )
 
 
 def excess(problem: str) -> Refusal:
-    """The refusal of every node for a spec that an older version stored beyond the limits."""
+    """Return the refusal of every node for a spec that an older version stored beyond the limits."""
     gap = Gap("constraints", "within the limits", "too many", "shorten the constraints")
     return Refusal(text=problem, gaps=(gap,))
 
 
 def no_room(wanted: Reservations, node: Node, usage: NodeUsage, generic: Free) -> Refusal:
-    """The refusal for reservations that do not fit, each with the amount that is free."""
+    """Return the refusal for reservations that do not fit, each with the amount that is free."""
     total = node.description.resources if node.description else None
     if total is None:
         gap = Gap("resources", "reported", "unknown", "wait until it reports its resources")
@@ -169,46 +180,52 @@ def _generic_gaps(wanted: Reservations, free: Free) -> Iterator[Gap]:
 
 NO_POOL = Refusal(
     text="has no pool for mirrored volumes",
-    gaps=(Gap("pool", "a pool", "none", "run `swarmd volume pool create` there", 2),),
+    gaps=(Gap("pool", "a pool", "none", "run `swarmd volume pool create` there", _HOST_WORK_COST),),
 )
 NO_ENCRYPTION = Refusal(
     text=f"it cannot encrypt: {TUNNEL_REMEDY}",
-    gaps=(Gap("encryption", "WireGuard", "none", TUNNEL_REMEDY, 2),),
+    gaps=(Gap("encryption", "WireGuard", "none", TUNNEL_REMEDY, _HOST_WORK_COST),),
 )
 
 
 def claimed_tunnel_port(port: int) -> Refusal:
-    """The refusal of a node on which a service publishes the port of encrypted networks."""
+    """Return the refusal of a node on which a service publishes the port of encrypted networks."""
     change = "start `swarmd daemon` there with another --encrypted-port"
-    gap = Gap("encryption", f"{port}/udp", "published", change, 2)
+    gap = Gap("encryption", f"{port}/udp", "published", change, _HOST_WORK_COST)
     return Refusal(
         text=f"a service publishes {port}/udp, which it needs to encrypt: {change}", gaps=(gap,)
     )
 
 
 def no_address(network: str) -> Refusal:
-    """The refusal of a node that needs an address of its own in a full network."""
+    """Return the refusal of a node that needs an address of its own in a full network."""
     change = f"give network {network} a larger subnet"
-    gap = Gap("network", "an address", "none", change, 2)
+    gap = Gap("network", "an address", "none", change, _HOST_WORK_COST)
     return Refusal(text=f"it needs an address in a full network: {change}", gaps=(gap,))
 
 
 def not_allowed(grants: Sequence[str]) -> Refusal:
-    """The refusal of a node whose administrator has not allowed the host access."""
+    """Return the refusal of a node whose administrator has not allowed the host access."""
     flags = allow_flags(grants)
-    gap = Gap("host access", ", ".join(grants), "not allowed", f"start swarmd with {flags}", 2)
+    gap = Gap(
+        "host access",
+        ", ".join(grants),
+        "not allowed",
+        f"start swarmd with {flags}",
+        _HOST_WORK_COST,
+    )
     return Refusal(text=f"its swarmd was started without {flags}", gaps=(gap,))
 
 
 def no_plugin(needed: Collection[tuple[str, str]]) -> Refusal:
-    """The refusal of a node whose engine lacks a volume, network or log driver."""
+    """Return the refusal of a node whose engine lacks a volume, network or log driver."""
     names = ", ".join(sorted(name for _, name in needed))
-    gap = Gap("plugins", names, "missing", f"install the plugins {names}", 2)
+    gap = Gap("plugins", names, "missing", f"install the plugins {names}", _HOST_WORK_COST)
     return Refusal(text=f"its engine lacks a plugin that the service needs ({names})", gaps=(gap,))
 
 
 def constraints(expressions: Sequence[str], node: Node, reference: str = "") -> Refusal:
-    """The refusal for all unmet constraints, with the label changes that would meet them."""
+    """Return the refusal for all unmet constraints, with the label changes that would meet them."""
     unmet = [
         _constraint_refusal(expression, node, reference or node.hostname)
         for expression in expressions
@@ -247,7 +264,7 @@ def _constraint_refusal(failing: str, node: Node, reference: str) -> Refusal:
 
 
 def topology(term: Term, node: Node, count: int) -> Refusal:
-    """The refusal of a node whose domain has too many tasks, or too few."""
+    """Return the refusal of a node whose domain has too many tasks, or too few."""
     tasks = "1 task" if count == 1 else f"{count} tasks"
     have = f"{tasks} in {value_of(term.key, node)}"
     need = f"{term.operator} {term.value}".rstrip()
@@ -258,37 +275,37 @@ def topology(term: Term, node: Node, count: int) -> Refusal:
 
 
 def held(services: Sequence[str]) -> Refusal:
-    """The refusal of a node whose free room is held for tasks of other services."""
+    """Return the refusal of a node whose free room is held for tasks of other services."""
     names = ", ".join(sorted(set(services)))
     gap = Gap("priority", "free room", f"held for {names}", f"use a higher priority than {names}")
     return Refusal(text=f"holds its free room for {names}", gaps=(gap,))
 
 
 def tainted(taints: Sequence[str]) -> Refusal:
-    """The refusal of a node with taints that the service does not tolerate."""
+    """Return the refusal of a node with taints that the service does not tolerate."""
     names = ",".join(taints)
     gap = Gap("taints", "tolerated", names, f"tolerate {names}")
     return Refusal(text=f"the service does not tolerate its taints: {names}", gaps=(gap,))
 
 
 def platform(wanted: Sequence[Platform], node: Node) -> Refusal:
-    """The refusal of a node whose platform the image does not support."""
+    """Return the refusal of a node whose platform the image does not support."""
     actual = node.description.platform if node.description else Platform()
     images = ", ".join(f"{image.os}/{image.architecture}" for image in wanted)
     have = f"{actual.os}/{actual.architecture}"
-    gap = Gap("platform", images, have, f"use an image for {have}", 2)
+    gap = Gap("platform", images, have, f"use an image for {have}", _HOST_WORK_COST)
     return Refusal(text=f"is {have}, and the image is for {images}", gaps=(gap,))
 
 
 def ports(taken: Collection[tuple[str, int]]) -> Refusal:
-    """The refusal for host-mode ports that other tasks use."""
+    """Return the refusal for host-mode ports that other tasks use."""
     names = ", ".join(f"{port}/{protocol}" for protocol, port in sorted(taken))
     gap = Gap("host port", names, "in use", f"free port {names}")
     return Refusal(text=f"another task uses port {names}", gaps=(gap,))
 
 
 def enough(most: int, count: int) -> Refusal:
-    """The refusal of a node that already has the maximum number of replicas per node."""
+    """Return the refusal of a node that already has the maximum number of replicas per node."""
     are = "is 1" if most == 1 else f"are {most}"
     change = f"raise --replicas-max-per-node to {count + 1}"
     gap = Gap("replicas", f"under {most}", str(count), change)

@@ -1,4 +1,4 @@
-"""Generic resources: units that an operator declares on a node and tasks claim by kind.
+"""Accounts for generic resources: units that an operator declares on a node, and tasks claim.
 
 A kind is discrete (a count) or named (a set of values).  A task requests a number of any free
 units, or a unit by name.  Its claim records which units it got.
@@ -13,12 +13,12 @@ from swarmd.model.node import Node
 from swarmd.model.spec import GenericResource, generic_resource
 from swarmd.model.task import Task
 
-#: kind → free count, or free values in order
+#: The free units of each kind: a count, or the free values in order.
 Free = dict[str, int | list[str]]
 
 
 def unclaimed(node: Node, tasks: Iterable[Task]) -> Free:
-    """What the node declared, without what tasks that may still run have claimed."""
+    """Return what the node has declared, less the claims of the tasks that may still run."""
     free: Free = {}
     if node.description:
         for declared in node.description.resources.generic_resources:
@@ -31,7 +31,7 @@ def unclaimed(node: Node, tasks: Iterable[Task]) -> Free:
 
 
 def unfounded(node: Node, tasks: Iterable[Task]) -> set[TaskID]:
-    """The tasks whose claims the node cannot satisfy.  Older tasks take precedence."""
+    """Return the tasks whose claims the node cannot satisfy.  Older tasks take precedence."""
     free = unclaimed(node, ())
     invalid: set[TaskID] = set()
     claiming = [task for task in tasks if task.holds_resources and task.generic_resources]
@@ -45,14 +45,14 @@ def unfounded(node: Node, tasks: Iterable[Task]) -> set[TaskID]:
 
 
 def can_claim(wanted: Sequence[GenericResource], free: Free) -> bool:
-    """Whether every requested count and unit is there."""
+    """Return whether every requested count and unit is there."""
     return all(
         request.fits(free.get(kind, 0)) for kind, request in _requests_by_kind(wanted).items()
     )
 
 
 def claim(wanted: Sequence[GenericResource], free: Free) -> tuple[GenericResource, ...]:
-    """Take the units out of `free`; named ones in their declared order."""
+    """Take the requested units out of `free` and return them.  Named units go in declared order."""
     claims: list[GenericResource] = []
     for kind, request in _requests_by_kind(wanted).items():
         available = free[kind]
@@ -79,7 +79,7 @@ class _Request:
     units: set[str] = field(default_factory=set)
 
     def fits(self, available: int | list[str]) -> bool:
-        """Whether enough units are free, including the named ones."""
+        """Return whether enough units are free, including the named ones."""
         if isinstance(available, int):
             return available >= self.count and not self.units
         return len(available) >= self.count + len(self.units) and self.units.issubset(available)

@@ -1,8 +1,9 @@
-"""Spread: how many of a group of tasks each branch of the placement preferences gets.
+"""Decides how many tasks of a group each branch of the placement preferences gets.
 
-Preferences make a tree: one level for each, a branch for each value of its label (a node without
-the label is in the branch of the empty value).  At a vertex, tasks that are there and tasks to come
-are divided evenly among the branches; what a branch cannot take goes to the others.
+The preferences form a tree with one level for each preference, and a branch for each value of its
+label.  A node without the label is in the branch of the empty value.  At each level, the existing
+and the new tasks together are divided evenly among the branches.  What a branch cannot take goes to
+the others.
 
 Source: swarmkit manager/scheduler/scheduler.go scheduleNTasksOnSubtree, decision_tree.go.
 """
@@ -12,14 +13,15 @@ from collections.abc import Callable, Sequence
 from swarmd.dispatcher.scheduler.filters import Candidate
 from swarmd.model.node import Node
 
-#: Place up to `count` tasks on these candidates; returns how many found a place.
+#: A function that places up to a number of tasks on some candidates, and returns how many it
+#: placed.
 Leaf = Callable[[Sequence[Candidate], int], int]
 
 
 def spread(
     candidates: Sequence[Candidate], descriptors: Sequence[str], count: int, place: Leaf
 ) -> int:
-    """Place `count` tasks by `place` on the leaves; returns how many found a place."""
+    """Spread `count` tasks by calling `place` on the leaves, and return how many were placed."""
     if not descriptors:
         return place(candidates, count)
     branches: dict[str, list[Candidate]] = {}
@@ -42,7 +44,10 @@ def spread(
 
 
 def label(descriptor: str, node: Node) -> str:
-    """The value of `node.labels.X` or `engine.labels.X`; missing, or anything else: empty."""
+    """Return the node's value for `node.labels.X` or `engine.labels.X`.
+
+    Return an empty string if the label is missing, or the descriptor has another form.
+    """
     for prefix, labels in (
         ("node.labels.", node.spec.labels),
         ("engine.labels.", node.description.engine.labels if node.description else {}),
@@ -54,7 +59,9 @@ def label(descriptor: str, node: Node) -> str:
 
 def _divide_tasks(branches: dict[str, list[Candidate]], count: int) -> list[tuple[str, int]]:
     """Divide `count` new tasks among the branches; those with the fewest tasks come first."""
-    existing = {value: sum(c.own for c in branch) for value, branch in branches.items()}
+    existing = {
+        value: sum(candidate.own for candidate in branch) for value, branch in branches.items()
+    }
     order = sorted(branches, key=lambda value: (existing[value], value))
     level, extra = divmod(sum(existing.values()) + count, len(order))
     shares = []

@@ -1,4 +1,4 @@
-"""Topology constraints: those that depend on where other tasks are.
+"""Checks topology constraints, which depend on where other tasks are.
 
 The nodes with one value of a constraint's key form a domain, such as a rack.  These constraints are
 checked when a task is placed.  They never stop a running task.
@@ -19,25 +19,25 @@ from swarmd.store.view import View
 
 
 def groupings(spec: ServiceSpec) -> list[Term]:
-    """The spec's GROUP_BY constraints."""
+    """Return the spec's GROUP_BY constraints."""
     return [term for term in topology_terms(spec) if term.operator == "GROUP_BY"]
 
 
 def neighbour_names(spec: ServiceSpec) -> list[str]:
-    """The lower-case names of the services that the spec is NEAR or APART from."""
+    """Return the lower-case names of the services that the spec is NEAR or APART from."""
     terms = (term for term in topology_terms(spec) if term.operator in OF_ANOTHER)
     return [name for term in terms for name in _referenced_names(spec, term)]
 
 
 def _referenced_names(spec: ServiceSpec, term: Term) -> list[str]:
-    """What NEAR or APART may refer to: the service of that name, or else the one in the stack."""
+    """Return the names that NEAR or APART may mean: as written, or else with the stack's prefix."""
     stack = spec.labels.get(NAMESPACE_LABEL)
     names = (term.value, f"{stack}_{term.value}") if stack else (term.value,)
     return [name for name in map(str.lower, names) if name != spec.name.lower()]
 
 
 def domain(term: Term, node: Node) -> str:
-    """The node's domain for a constraint."""
+    """Return the node's domain for a constraint."""
     return value_of(term.key, node).lower()
 
 
@@ -46,7 +46,8 @@ class Tally:
 
     def __init__(self, view: View, like: Task, term: Term, open_nodes: Iterable[Node]) -> None:
         self._term = term
-        #: a slot returns to its data even if that leaves the domains of GROUP_BY uneven
+        #: whether the slot has a home, to which it returns even if that leaves the domains of
+        #: GROUP_BY uneven
         self._has_home = bool(homes(view, like))
         constraints = view.spec_of(like).constraints
         if term.operator in OF_ANOTHER:
@@ -61,7 +62,9 @@ class Tally:
             nodes = _task_nodes(view, own)
             if not self._has_home:
                 # A sticky slot that waits for its node keeps its place in the domain.
-                nodes += [n for task in own if not task.node_id for n in homes(view, task)[:1]]
+                nodes += [
+                    home for task in own if not task.node_id for home in homes(view, task)[:1]
+                ]
             nodes = [node for node in nodes if matches(constraints, node)]
         self._counts = Counter(domain(term, node) for node in nodes)
         #: for GROUP_BY: the domains that can get tasks
@@ -73,15 +76,15 @@ class Tally:
         self._emptiest = self._domains_at_floor()
 
     def domain(self, node: Node) -> str:
-        """The node's domain."""
+        """Return the node's domain."""
         return domain(self._term, node)
 
     def count(self, node: Node) -> int:
-        """The number of counted tasks in the node's domain."""
+        """Return the number of counted tasks in the node's domain."""
         return self._counts[domain(self._term, node)]
 
     def allows(self, node: Node) -> bool:
-        """Whether the node may get one more task."""
+        """Return whether the node may get one more task."""
         count = self.count(node)
         match self._term.operator:
             case "UNIQUE" | "APART":
@@ -108,18 +111,23 @@ class Tally:
         return {name for name in self._open_domains if self._counts[name] == self.floor}
 
     def _min_count(self) -> int:
-        """The task count of the emptiest domain; an expected but missing domain counts as empty."""
-        if self._term.operator != "GROUP_BY" or len(self._open_domains) < int(
-            self._term.value or 1
-        ):
+        """Return the task count of the emptiest domain.
+
+        A missing expected domain counts as empty.
+        """
+        if self._term.operator != "GROUP_BY":
+            return 0
+        expected_domains = int(self._term.value or 1)
+        if len(self._open_domains) < expected_domains:
             return 0
         return min(self._counts.get(name, 0) for name in self._open_domains)
 
 
 def _own_tasks(view: View, service_id: ServiceID, term: Term) -> list[Task]:
-    """The newest task of each slot, so that no task blocks its own replacement.
+    """Return the newest task of each slot, so that no task blocks its own replacement.
 
-    Tasks from before the constraint do not count: an update is about to replace them.
+    Tasks that were made before the constraint do not count, because an update is about to replace
+    them.
     """
     specs = view.specs_of(service_id)
     versions = {version for version in specs if term in topology_terms(specs[version].spec)}
@@ -129,6 +137,6 @@ def _own_tasks(view: View, service_id: ServiceID, term: Term) -> list[Task]:
 
 
 def _task_nodes(view: View, tasks: Iterable[Task]) -> list[Node]:
-    """The node of each placed task, unless the task has to leave it."""
+    """Return the node of each placed task, unless the task has to leave it."""
     nodes = (view.node(task.node_id) for task in tasks if task.is_active and task.takes_room)
     return [node for node in nodes if node is not None and not node.is_invalid]
