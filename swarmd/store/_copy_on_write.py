@@ -1,4 +1,4 @@
-"""The base of `Tables`: it copies what other views share before that is changed."""
+"""The base class of `Tables`, which copies a table that other views share before changing it."""
 
 from collections.abc import MutableMapping
 from typing import TypeVar
@@ -15,8 +15,15 @@ _Key = TypeVar("_Key", bound=str | tuple[str, int] | tuple[str, str])
 #: hold secrets.  And the scheduler reads `_nodes` for every task, which a layer would slow down.
 _COPIED_WHOLE = frozenset(
     (
-        *("_secrets", "_configs", "_revisions", "_plans", "_certificates", "_stack_objects"),
-        *("_logins", "_receivers", "_nodes"),
+        "_secrets",
+        "_configs",
+        "_revisions",
+        "_plans",
+        "_certificates",
+        "_stack_objects",
+        "_logins",
+        "_receivers",
+        "_nodes",
     )
 )
 

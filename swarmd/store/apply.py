@@ -1,9 +1,9 @@
 """Applies log entries, with the same result on every member, whatever its version.
 
-The only thing computed here is what every put has in common: versions and times, and the events of
-the history; the effect of a reset of cluster time; and the fields that an older proposer has left out
-of a node (`old_rules.adopt_labels`).  Everything else was decided by the proposer.
-An entry whose request was answered before changes nothing.
+Only a few things are computed here: the versions and times of records, the events of the history,
+the effect of a reset of cluster time, and the fields that an older proposer has left out of a node
+(`old_rules.adopt_labels`).  Everything else was decided by the proposer.  An entry whose request
+was answered before changes nothing.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -39,7 +39,7 @@ from swarmd.store.stored_times import shift_times
 from swarmd.store.tables import Tables
 from swarmd.store.view import View
 
-#: Records in one slice of a snapshot: about a millisecond of encoding.
+#: The number of records in one slice of a snapshot, which is about a millisecond of encoding.
 SLICE_RECORDS = 500
 _KIND = attrgetter("kind")
 
@@ -53,16 +53,16 @@ class Touched(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     service_id: ServiceID = ServiceID("")
     node_id: NodeID = NodeID("")
     is_deleted: bool = False
-    #: a task of which only the observed status changed
+    #: for a task: whether only its observed status changed
     is_status: bool = False
-    #: of a volume: the nodes that have a copy, or had one before
+    #: for a volume: the nodes that have a copy, or had one before
     copy_nodes: tuple[NodeID, ...] = ()
-    #: of a node: the home labels that it has got, if nothing else has changed
+    #: for a node: the home labels that it has gained, provided that nothing else has changed
     new_homes: tuple[str, ...] = ()
 
 
 def touches(touched: Sequence[Touched] | None, kind: Kind) -> bool:
-    """Whether a batch wrote or deleted an object of this kind; True if `touched` is None."""
+    """Return whether a batch wrote or deleted an object of this kind, or `touched` is None."""
     return touched is None or kind in map(_KIND, touched)
 
 
@@ -92,7 +92,7 @@ def apply(tables: Tables, index: Version, entry: Entry) -> list[Touched]:
 
 
 def change_one(tables: Tables, index: Version, now: Timestamp, change: Change) -> Touched | None:
-    """Apply one change and return what it touched; None if its object no longer exists."""
+    """Apply one change and return what it touched, or None if its object no longer exists."""
     match change:
         case PatchTask():
             return _patch_task(tables, index, now, change)
@@ -125,6 +125,7 @@ def _put(tables: Tables, index: Version, now: Timestamp, change: Put) -> Touched
 
 
 def _list_new_homes(old: Node | None, new: Node) -> tuple[str, ...]:
+    """Return the home labels that the node has gained, if that is its only change."""
     if old is None or len(new.homes) <= len(old.homes):
         return ()
     added = new.homes.keys() - old.homes.keys()
@@ -163,7 +164,7 @@ def _describe_touched(
     is_status: bool = False,
     is_deleted: bool = False,
 ) -> Touched:
-    """Describe a changed object for watchers; of a deleted one, `record` is its last state."""
+    """Describe a changed object for watchers.  For a deleted one, `record` is its last state."""
     service_id = ServiceID("")
     node_id = NodeID("")
     match record:
@@ -229,7 +230,10 @@ def _records_as_puts(view: View) -> Iterator[Put]:
 
 
 def verify_snapshot(slices: Iterable[bytes]) -> Iterator[None]:
-    """Decode a snapshot without keeping its records, and yield after each slice.  Raises WireError."""
+    """Decode a snapshot without keeping its records, and yield after each slice.
+
+    Raises WireError if the snapshot is malformed.
+    """
     tables = Tables()
     parts = iter(slices)
     if decode_head(next(parts, b"")).has_history:

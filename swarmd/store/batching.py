@@ -7,8 +7,9 @@ and neither does the first write after a pause.
 
 from swarmd.ports import Seconds
 
-#: The wait per recent writer, and the maximum wait; both count from the last commit.
+#: The wait for each recent writer, counted from the last commit.
 EACH_S: Seconds = 0.002
+#: The longest wait, also counted from the last commit.
 LONGEST_S: Seconds = 0.02
 
 
@@ -21,12 +22,12 @@ class Batching:
         self._deadline: Seconds = 0.0
 
     def committed(self, writers: int, now: Seconds) -> None:
-        """Record a commit; `writers` were in it or wait for the next."""
+        """Record a commit.  `writers` counts those that were in it or wait for the next."""
         self._expected_writers = min(writers, self._max_writes)
         self._deadline = now + min(EACH_S * writers, LONGEST_S)
 
     def wait_s(self, writers: int, now: Seconds) -> Seconds:
-        """Return how much longer a batch with this many writers should wait; 0 if it is due."""
+        """Return how much longer a batch with this many writers should wait, or 0 if it is due."""
         if self._expected_writers <= max(writers, 1):
             return 0.0
         return max(0.0, self._deadline - now)

@@ -1,8 +1,9 @@
-"""Cluster time: what deadlines in the store are compared with.
+"""Keeps cluster time, with which the deadlines in the store are compared.
 
 Cluster time is the time in the last entry applied plus this process's monotonic time since then.
 Only an operator's reset sets it back.  The leader slews it towards the managers' wall clocks, by at
-most one part in twenty; after a full stop it begins at the later of those clocks and the last entry.
+most one part in twenty.  After all managers have stopped, it begins again at the later of those
+clocks and the last entry.
 """
 
 from collections.abc import Sequence
@@ -56,13 +57,16 @@ class ClusterTime:
 
 
 def find_median_offset(offsets: Sequence[int], managers: int) -> int:
-    """Return the median offset of the managers' clocks from cluster time; silent ones count 0."""
+    """Return the median offset of the managers' clocks from cluster time.
+
+    A manager that has not answered counts as an offset of 0.
+    """
     low, high = _find_medians([*offsets, *[0] * (managers - len(offsets))])
     return max(low, min(high, 0))
 
 
 def find_agreed_offset(offsets: Sequence[int], managers: int) -> int | None:
-    """The offset that the clocks of a majority of the managers have, if there is one."""
+    """Return the offset on which the clocks of a majority of the managers agree, or None."""
     if offsets:
         for median in _find_medians(offsets):
             if 2 * sum(abs(offset - median) <= FAR_OFF_NS for offset in offsets) > managers:
@@ -73,7 +77,8 @@ def find_agreed_offset(offsets: Sequence[int], managers: int) -> int | None:
 def choose_start(times: Sequence[Timestamp], last_entry: Timestamp) -> Timestamp:
     """Return the median of the managers' times, as the cluster time to start from.
 
-    Of two medians the earlier wins, since it expires nothing, unless the last entry contradicts it.
+    Of two medians the earlier wins, since it lets nothing expire, unless the last entry contradicts
+    it.
     """
     low, high = _find_medians(times)
     return low if low >= last_entry - FAR_OFF_NS else high

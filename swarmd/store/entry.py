@@ -1,4 +1,4 @@
-"""The format of log entries.  Nothing is harder to change later.
+"""Defines the format of log entries, which is harder to change later than anything else.
 
 An entry is an envelope with changes.  A change is a *resulting record* (put), a part of one (patch)
 or a deletion.  It never calls logic, so all versions of the code apply it alike.  Fields are only
@@ -37,9 +37,10 @@ from swarmd.model.task import Task, TaskState, TaskStatus
 from swarmd.ports import Timestamp
 from swarmd.raft.keys import NO_KEY, NO_KEYS, Keys, parted, with_keys
 
-#: Layout of the envelope itself.
+#: The version of the envelope's layout.
 FORMAT = 1
-#: The newest records and fields that this code understands.  1: commit 435c6bd.
+#: The feature level of the newest records and fields that this code understands.  Level 1 is that
+#: of commit 435c6bd.
 FEATURE_LEVEL = 11
 #: The maximum size of a msgpack array header.
 ARRAY_HEAD_BYTES = 5
@@ -318,12 +319,12 @@ class SnapshotHead(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
 
 
 def reason_of(change: Change) -> Reason | None:
-    """Why the leader decided on a change; None if somebody asked for it or reported it."""
+    """Return why the leader decided on a change, or None if it was requested or reported."""
     return getattr(change, "reason", None)
 
 
 def level_of(cluster: Cluster | None) -> int:
-    """The feature level to write at: the cluster's, or this version's before a cluster exists."""
+    """Return the feature level to write at: the cluster's, or this version's before one exists."""
     return FEATURE_LEVEL if cluster is None else cluster.feature_level
 
 
@@ -348,7 +349,7 @@ def encode(entry: Entry) -> bytes:
 def joined(encoded: Sequence[bytes], keys: Keys = NO_KEYS) -> bytes:
     """Join encoded entries and their keys into one Raft command, to be applied together.
 
-    At most ARRAY_HEAD_BYTES longer than the entries, and KEY_ROOM for each key.
+    The command is at most ARRAY_HEAD_BYTES longer than the entries, plus KEY_ROOM for each key.
     """
     return with_keys(keys, _encoder.encode([msgspec.Raw(entry) for entry in encoded]))
 
@@ -400,7 +401,7 @@ def decode_slice(data: bytes) -> tuple[Put, ...]:
 
 
 def keys_of(changes: Iterable[Change]) -> Keys:
-    """The keys of sealed records, which raft keeps apart to destroy them later (`raft.keys`)."""
+    """Return the keys of sealed records, which Raft keeps apart to destroy later (`raft.keys`)."""
     return {
         change.record.id: change.record.key
         for change in changes
@@ -409,7 +410,10 @@ def keys_of(changes: Iterable[Change]) -> Keys:
 
 
 def _replace_keys(changes: tuple[C, ...], keys: Keys) -> tuple[C, ...]:
-    """Return the changes with each sealed record's key taken from `keys`; empty if destroyed."""
+    """Return the changes with each sealed record's key taken from `keys`.
+
+    A key that is missing there, as after its destruction, becomes empty.
+    """
     return tuple(
         msgspec.structs.replace(change, record=_replace_key(change.record, keys))
         if isinstance(change, _SEALED)

@@ -44,7 +44,7 @@ def find_payload(view: View, kind: Kind, reference: str) -> Payload:
 
 
 def find_newest(view: View, kind: Kind, name: str) -> Payload | None:
-    """The newest revision of the secret or config with exactly this name, or None."""
+    """Return the newest revision of the secret or config with exactly this name, or None."""
     object_id = view.id_by_name(kind, name) or ""
     found = view.secret(object_id) if kind is Kind.SECRET else view.config(object_id)
     return found if found is not None and found.spec.name == name else None
@@ -60,9 +60,11 @@ def check_new(view: View, kind: Kind, identity: str) -> None:
 
 
 def find_node(view: View, reference: str) -> Node:
-    """Find a node to read from or to give work to.  Among namesakes, the only living one wins.
+    """Find a node to read from or to give work to.
 
-    Whatever removes a node, or takes something from it, uses `find_unique_node`.
+    If several nodes have that name and only one is not down, that one is meant.
+
+    Code that removes a node, or takes something from it, must use `find_unique_node`.
     """
     living = list(filter(_is_living, view.nodes_marked(with_name(reference))))
     if view.node(reference) is None and len(living) == 1:
@@ -82,7 +84,7 @@ def find_unique_node(view: View, reference: str) -> Node:
 
 
 def refer_to_node(view: View, node: Node) -> str:
-    """Return the word for this node in a printed command.  It is not quoted for a shell yet."""
+    """Return the name or id that identifies this node in a printed command, not yet quoted."""
     if view.node(node.hostname):  # a command would take the name for that id
         return node.id
     namesakes = (node, *view.nodes_marked(with_name(node.hostname)))
@@ -142,7 +144,7 @@ def find_named_task(view: View, reference: str) -> Task:
 def find_container(view: View, reference: str) -> Task | None:
     """Find a task by its container's id, id prefix or name, or by a slot such as `web.2`.
 
-    In a slot the running task wins, else the newest.  An id prefix must be unique.
+    In a slot the running task is preferred, then the newest.  An id prefix must be unique.
     """
     prefix, _, suffix = reference.rpartition(".")
     task = view.task(suffix)
@@ -151,10 +153,12 @@ def find_container(view: View, reference: str) -> Task | None:
         return task if (name, place) == (_service_name(view, task), task.place_name) else None
     service = view.service_named(prefix)
     if service is not None and service.name == prefix:
-        in_slot = [t for t in view.tasks_of(service.id).values() if t.is_at(suffix)]
+        in_slot = [task for task in view.tasks_of(service.id).values() if task.is_at(suffix)]
         with_container = [task for task in in_slot if task.status.container is not None]
         return max(
-            with_container, key=lambda t: (t.state is TaskState.RUNNING, t.created_at), default=None
+            with_container,
+            key=lambda task: (task.state is TaskState.RUNNING, task.created_at),
+            default=None,
         )
     if reference.strip("0123456789abcdef"):
         return None  # a worker could report any name as its container's id
@@ -189,7 +193,10 @@ def _find(
 
 
 def _check_short_name(view: View, kind: Kind, reference: str, found: T, items: Iterable[T]) -> None:
-    """Refuse the prefix of an id that a stack uses as a name: `db` begins one id in 1,296."""
+    """Refuse an id prefix that a stack also uses as a short name.
+
+    A name such as `db` is the beginning of one id in 1,296.
+    """
     for item in items:
         name = _name_of(item)
         if name == f"{_stack_of(view, item)}_{reference}" and name != _name_of(found):
@@ -217,9 +224,9 @@ def _find_by_prefix(kind: Kind, reference: str, items: Iterable[T]) -> T:
 
 
 def managers_of(view: View) -> tuple[ManagerAddress, ...]:
-    """The addresses of all managers, which an agent may ask for the leader."""
+    """Return the addresses of all managers, which an agent may ask for the leader."""
     return tuple(
-        ManagerAddress(node_id=n.id, raft_id=n.member.raft_id, address=n.member.address)
-        for n in view.nodes_marked(MANAGING)
-        if n.member is not None
+        ManagerAddress(node_id=node.id, raft_id=node.member.raft_id, address=node.member.address)
+        for node in view.nodes_marked(MANAGING)
+        if node.member is not None
     )

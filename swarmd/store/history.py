@@ -18,16 +18,20 @@ from swarmd.model.spec import SECOND
 from swarmd.model.time_reset import TimeReset
 from swarmd.ports import Timestamp
 
-#: Sizes before compression.  Tasks and schedules have their own log, so they evict no user's change.
+#: The size limit of the log of objects, before compression.
 OBJECT_BYTES = 16 << 20
+#: The size limit of the log of tasks and schedules.  It is separate, so that their events evict no
+#: user's change.
 TASK_BYTES = 32 << 20
 MAX_AGE = 30 * 24 * 3600 * SECOND
-#: A chunk is closed at this size, which takes under a millisecond to compress, or at this age.
+#: A chunk is closed at this size, which takes under a millisecond to compress.
 CHUNK_BYTES = 64 << 10
+#: A chunk is also closed at this age.
 CHUNK_AGE = 24 * 3600 * SECOND
 #: One node's quota in a chunk, for changes of its name and status.
 NODE_STATUS_BYTES = 16 << 10
-#: Once the open chunk has this size, such changes go into the task log, so they close no chunk.
+#: Once the open chunk has this size, changes of nodes' names and statuses go into the task log, so
+#: that they close no chunk.
 ALL_NODES_STATUS_BYTES = 48 << 10
 #: The longest header of a msgpack array.
 _ARRAY_HEADER_BYTES = 5
@@ -48,9 +52,9 @@ class Chunk(msgspec.Struct, frozen=True, array_like=True, gc=False):
     data: bytes
 
     def events(self, containing: Iterable[bytes] = ()) -> list[Event]:
-        """The events, newest first; none if one of the lower-case search terms occurs nowhere.
+        """Return the events, newest first, or none if the chunk lacks one of the search terms.
 
-        Raises WireError if the chunk is damaged.
+        The terms in `containing` must be in lower case.  Raises WireError if the chunk is damaged.
         """
         limit = min(max(self.size, 0), TASK_BYTES) + _ARRAY_HEADER_BYTES
         try:
@@ -87,9 +91,11 @@ class History(msgspec.Struct, frozen=True, gc=False):
     complete_since: Timestamp = 0
     #: the closed chunks, oldest first
     closed: tuple[Chunk, ...] = ()
-    #: the events that are in no chunk yet, their size, and the time of the first
+    #: the events that are in no closed chunk yet
     tail: _Tail = None
+    #: the size of those events in bytes
     tail_size: int = 0
+    #: the time of the first of them
     tail_time: Timestamp = 0
 
     def appended(self, event: Event) -> "History":
@@ -111,7 +117,7 @@ class History(msgspec.Struct, frozen=True, gc=False):
         return self.tail is not None and is_due
 
     def is_over_quota(self, event: Event) -> bool:
-        """Whether this is a status event of a node that has used its share of the open chunk.
+        """Return whether this is a status event of a node that has used its share of the open chunk.
 
         A worker causes these at will, so it must not be able to fill chunks with them.
         """
@@ -127,11 +133,10 @@ class History(msgspec.Struct, frozen=True, gc=False):
         return used >= NODE_STATUS_BYTES
 
     def is_crowded_by(self, event: Event) -> bool:
-        """Whether this is a status event of a node, and the open chunk has no room left for those."""
-        is_full = self.tail_size >= ALL_NODES_STATUS_BYTES and not self._should_close_chunk(
-            event.time
-        )
-        return is_full and _is_node_status(event)
+        """Return whether this is a node's status event, and the open chunk has no room for those."""
+        if self.tail_size < ALL_NODES_STATUS_BYTES or self._should_close_chunk(event.time):
+            return False
+        return _is_node_status(event)
 
     def expired(self, now: Timestamp) -> "History":
         """Return the log without the chunks that are too old, even if no event followed them."""
@@ -139,7 +144,7 @@ class History(msgspec.Struct, frozen=True, gc=False):
         return self._rotate(now) if oldest and now - oldest > MAX_AGE else self
 
     def chunks(self) -> tuple[Chunk, ...]:
-        """All events in chunks, oldest chunk first."""
+        """Return all events in chunks, oldest chunk first."""
         tail = self._tail_events()
         if not tail:
             return self.closed
@@ -174,7 +179,7 @@ class History(msgspec.Struct, frozen=True, gc=False):
         return History(self.max_bytes, self.count, reset.shift(self.complete_since), chunks)
 
     def slices(self) -> Iterator[bytes]:
-        """The log as slices of a snapshot."""
+        """Yield the log as slices of a snapshot."""
         tail = self._tail_events()
         yield _encode(
             _Head(self.count, self.complete_since, len(self.closed), tail, self.tail_time)
@@ -219,7 +224,7 @@ def _shift_chunk(chunk: Chunk, reset: TimeReset) -> Chunk:
 
 
 def _is_node_status(event: Event) -> bool:
-    """Whether a node's name or status changed, and nothing that an operator sets."""
+    """Return whether a node's name or status changed, and nothing that an operator sets."""
     before = event.before
     after = event.after
     return (

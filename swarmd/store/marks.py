@@ -5,7 +5,7 @@ from swarmd.model.settings import home_service
 from swarmd.model.storage.data_labels import OLD_COPY, old_copy_label
 from swarmd.model.storage.homes import NO_CHANGES
 
-#: A node that is a manager, is to become one, or has not quite ceased to be one.
+#: A node that is a manager, is about to become one, or is still being demoted.
 MANAGING = "managing"
 #: A node that remembers getting or losing a home label which it does not have.
 REMEMBERING = "remembering"
@@ -16,27 +16,27 @@ WITH_OLD_COPIES = OLD_COPY
 
 
 def with_tunnel_key(key: str) -> str:
-    """The mark of the nodes that have this public WireGuard key."""
+    """Return the mark of the nodes that have this public WireGuard key."""
     return f"tunnel key {key}"
 
 
 def with_name(name: str) -> str:
-    """The mark of the nodes that have this hostname, or this name in their spec."""
+    """Return the mark of the nodes that have this hostname, or this name in their spec."""
     return f"name {name}"
 
 
 def with_old_copy(volume: str) -> str:
-    """The mark of the nodes whose copy of this volume is marked as old."""
+    """Return the mark of the nodes whose copy of this volume is marked as old."""
     return old_copy_label(volume)
 
 
 def former_home_mark(service: str) -> str:
-    """The mark of the nodes that a slot of this service has left."""
+    """Return the mark of the nodes that a slot of this service has left."""
     return f"former home of {service}"
 
 
 def former_home_labels(node: Node) -> set[str]:
-    """The home labels that the node lacks, and that it or its host once had."""
+    """Return the home labels that the node lacks, and that it or its host once had."""
     remembered = node.description.homes if node.description else NO_CHANGES
     return {*node.home_changes, *remembered} - node.homes.keys()
 

@@ -1,7 +1,8 @@
-"""Changes a node's homes and old copies, and is the only writer of the labels that show them.  Pure.
+"""Changes a node's homes and old copies, and is the only writer of the labels that show them.
 
-Each function returns the changed node.  A change of a home is noted with its time, which the host then
-remembers.  What a user's write of a label asks of the volumes' records is in `volume_requests`.
+Each function returns the changed node.  A change of a home is recorded with its time, which the
+host then remembers.  `volume_requests` decides what a user's write of a label means for the
+volumes' records.
 """
 
 from collections.abc import Collection, Iterable, Mapping
@@ -25,28 +26,28 @@ from swarmd.store.view import View
 
 
 def add_homes(view: View, node: Node, labels: Iterable[str], now: Timestamp) -> Node:
-    """The node is a home of these slots."""
+    """Return the node as a home of the slots with these labels too."""
     return _note_changes(view, node, assume_homes(node, _add(node.homes, labels)), now)
 
 
 def remove_homes(view: View, node: Node, labels: Collection[str], now: Timestamp) -> Node:
-    """The node has ceased to be a home of these slots."""
+    """Return the node without the homes of the slots with these labels."""
     return _note_changes(view, node, assume_homes(node, _remove(node.homes, labels)), now)
 
 
 def assume_homes(node: Node, homes: Labels) -> Node:
-    """For a fork of the view: the node has always had these homes, so no change is noted."""
-    return _show(replace(node, homes=homes))
+    """Return the node as if it had always had these homes, for use in a fork of the view."""
+    return _with_data_labels(replace(node, homes=homes))
 
 
 def mark_old(node: Node, volumes: Iterable[str]) -> Node:
-    """The node's volumes of these names are old copies."""
-    return _show(replace(node, old_copies=_add(node.old_copies, volumes)))
+    """Return the node with its volumes of these names marked as old copies."""
+    return _with_data_labels(replace(node, old_copies=_add(node.old_copies, volumes)))
 
 
 def unmark_old(node: Node, volumes: Collection[str]) -> Node:
-    """Tasks may write to the node's volumes of these names."""
-    return _show(replace(node, old_copies=_remove(node.old_copies, volumes)))
+    """Return the node with these volumes no longer marked as old, so tasks may write to them."""
+    return _with_data_labels(replace(node, old_copies=_remove(node.old_copies, volumes)))
 
 
 def switch_homes(
@@ -57,13 +58,16 @@ def switch_homes(
     volumes: Collection[str],
     now: Timestamp,
 ) -> list[Node]:
-    """These homes go to the target, and leave these volumes on the source as old copies."""
+    """Move the homes to the target, and mark the volumes on the source as old copies.
+
+    Return the changed nodes.
+    """
     left = [mark_old(remove_homes(view, source, homes, now), volumes)] if source else []
     return [*left, unmark_old(add_homes(view, target, homes, now), volumes)]
 
 
 def relabelled(view: View, node: Node, labels: Mapping[str, str], now: Timestamp) -> Node:
-    """A user has given the node these labels, and so asks for the homes and old copies they name."""
+    """Return the node with a user's new labels, and with the homes and old copies that they name."""
     wanted = replace(
         node,
         spec=replace(node.spec, labels=labels),
@@ -73,13 +77,14 @@ def relabelled(view: View, node: Node, labels: Mapping[str, str], now: Timestamp
     return _note_changes(view, node, wanted, now)
 
 
-def _show(node: Node) -> Node:
+def _with_data_labels(node: Node) -> Node:
+    """Return the node with the labels that show its homes and old copies."""
     labels = without_data_labels(node.spec.labels) | make_data_labels(node.homes, node.old_copies)
     return replace(node, spec=replace(node.spec, labels=labels))
 
 
 def _note_changes(view: View, old: Node, new: Node, now: Timestamp) -> Node:
-    """The new node, with the time of each home that differs."""
+    """Return the new node, with the time of the change recorded for each home that differs."""
     if level_of(view.cluster) < HOME_CHANGES_LEVEL:
         return new
     updates = {

@@ -1,4 +1,4 @@
-"""Tells which of the volumes that a spec writes to are marked as old copies on a node.  Pure."""
+"""Tells which of the volumes that a spec writes to are marked as old copies on a node."""
 
 from collections.abc import Iterator
 
@@ -28,13 +28,13 @@ def expand_source(
 
 
 def list_home_members(view: View, spec: ServiceSpec) -> list[ServiceSpec]:
-    """The spec, and those of the other services that share its home."""
+    """Return the spec, and those of the other services that share its home."""
     sharers = map(view.spec, view.sharers(spec.labels.get(SHARED_HOME, "")))
     return [spec, *(other for other in sharers if other.name != spec.name)]
 
 
 def list_old_volumes(view: View, spec: ServiceSpec, slot: int, node: Node) -> list[str]:
-    """The volumes that the slot or its sharers write to, and that the node has only as old copies."""
+    """Return the volumes of the slot and its sharers that are marked as old on the node."""
     if not node.old_copies:
         return []
     names = {
@@ -46,7 +46,7 @@ def list_old_volumes(view: View, spec: ServiceSpec, slot: int, node: Node) -> li
 
 
 def list_old_mounts(view: View, task: Task, node: Node) -> list[str]:
-    """The old copies that the task would write to on the node, by its own version of the spec."""
+    """Return the old copies that the task would write to on the node, going by its own spec."""
     if not node.old_copies:
         return []
     spec = view.spec_of(task)
@@ -56,24 +56,30 @@ def list_old_mounts(view: View, task: Task, node: Node) -> list[str]:
 
 
 def find_old_mounts(view: View, task: Task) -> dict[NodeID, list[str]]:
-    """`list_old_mounts` of each node that has any."""
+    """Return the result of `list_old_mounts` for each node that has any."""
     nodes = view.nodes_marked(WITH_OLD_COPIES)
     return {node.id: names for node in nodes if (names := list_old_mounts(view, task, node))}
 
 
 def find_marked_copies(view: View, spec: ServiceSpec, slot: int) -> list[Node]:
-    """The nodes that are marked as having an old copy of one of the slot's volumes."""
+    """Return the nodes that are marked as having an old copy of one of the slot's volumes."""
     nodes = view.nodes_marked(WITH_OLD_COPIES)
     return [node for node in nodes if list_old_volumes(view, spec, slot, node)]
 
 
 def _list_sources(spec: ServiceSpec) -> list[str]:
-    """Any driver counts, because the engine mounts an existing volume whatever the options say."""
+    """Return the sources of the volumes that the spec writes to.
+
+    Any driver counts, because the engine mounts an existing volume whatever the options say.
+    """
     return [mount.source for mount in list_data_mounts(spec) if mount.type == "volume"]
 
 
 def _expand_sources(view: View, spec: ServiceSpec, slot: int, node: Node) -> Iterator[str]:
-    """Yield the volumes that the service writes to at the slot's home.  A shared one has all replicas."""
+    """Yield the volumes that the service writes to at the slot's home.
+
+    A shared home has the volumes of all replicas.
+    """
     service = view.service_named(spec.name)
     slots = {slot}
     service_id = service.id if service else ServiceID("")

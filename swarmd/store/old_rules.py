@@ -1,7 +1,7 @@
-"""Turns what older versions have left, and what hosts remember, into records.  Pure.
+"""Turns what older versions have left, and what hosts remember, into records.
 
-Everything else decides from those records, in one way at every feature level.  Only these entrances
-may import this module, which `lint-imports` checks:
+All other code decides from those records, in the same way at every feature level.  Only the code
+for the following events may import this module, which `lint-imports` checks:
 
     a node enters the store                         `adopt_labels`
     a host reports, or is told what to remember     `forgotten_changes`, `recorded_changes`
@@ -39,7 +39,7 @@ from swarmd.store.volume_records import (
 
 
 def adopt_labels(node: Node) -> Node:
-    """The node with the homes and old copies that its labels name, unless it has records of any.
+    """Return the node with the homes and old copies that its labels name, unless it records any.
 
     A version before 0.6 writes only the labels, and drops both fields from each node that it reads.
     So fields that are there were written together with the labels, and are never outdated.
@@ -69,8 +69,8 @@ def recorded_changes(view: View, node: Node) -> HomeChanges:
 def forgotten_changes(view: View, node: Node, remembered: HomeChanges) -> HomeChanges:
     """Return those of a node's reported changes that the records may have lost.
 
-    They lose only what came before a restore, or before the node joined.  So a later decision
-    always wins, whatever the node reports.
+    The records can lose only what happened before a restore, or before the node joined.  So a later
+    decision always wins, whatever the node reports.
     """
     if view.cluster is None or level_of(view.cluster) < HOME_CHANGES_LEVEL:
         return NO_CHANGES
@@ -88,17 +88,18 @@ def overruled(view: View, now: Timestamp) -> Iterator[Node]:
     """
     lost = HomeChange(is_home=False, at=to_logical_time(view.cluster, now))
     for node in view.nodes_marked(REMEMBERING):
-        if updates := {
+        updates = {
             label: lost
             for label, at in claims(node).items()
             if at < _latest_binding_time(view, label)
-        }:
+        }
+        if updates:
             changes = merged(NO_CHANGES, {**node.home_changes, **updates})
             yield msgspec.structs.replace(node, home_changes=changes)
 
 
 def _latest_binding_time(view: View, label: str) -> Timestamp:
-    """Return when the slot's newest home got its label; 0 if unknown."""
+    """Return when the slot's newest home got its label, or 0 if that is unknown."""
     return max((find_binding(node, label).at for node in homes_of(view, label)), default=0)
 
 
@@ -106,7 +107,7 @@ def _latest_binding_time(view: View, label: str) -> Timestamp:
 
 
 def add_known_copies(view: View, record: VolumeRecord, home: Node) -> VolumeRecord:
-    """A volume's first record, with the copies that earlier moves and restores have left."""
+    """Return a volume's first record, with the copies that earlier moves and restores have left."""
     for node in view.nodes_marked(with_old_copy(record.name)):
         if find_record_on(view, record.name, node.id) is None:
             record = volume_record.add_old_copy(record, node.id)
@@ -115,9 +116,10 @@ def add_known_copies(view: View, record: VolumeRecord, home: Node) -> VolumeReco
 
 
 def _find_former_target(view: View, name: str, home: Node) -> Node | None:
-    """The node to which the volume last went from this home, if no label has taken that back.
+    """Return the node to which the volume last moved from this home, unless a label undid that.
 
-    Before there were records, a rollback across a rename could return to the copy that had stayed.
+    Before there were records, a rollback across a rename could return to the copy that had stayed
+    behind.
     """
     switches = [
         operation
@@ -136,20 +138,21 @@ def _find_former_target(view: View, name: str, home: Node) -> Node | None:
 
 
 def request_home(view: View, label: str, node: Node) -> Iterator[Change]:
-    """The changes that ask for the copies on a node that claims a slot.
+    """Yield the changes that request the copies on a node that claims a slot.
 
-    Its claim does not count against a copy that went on elsewhere under another name.
+    The node's claim does not count against a copy that has been used elsewhere under another name
+    since.
     """
     for record in list_slot_records(view, label, node):
         copy = record.find_copy(node.id)
-        is_heard = (copy and copy.is_rival) or not _has_moved_on(view, record, label, node)
-        if record.node_id != node.id and is_heard:
+        does_claim_count = (copy and copy.is_rival) or not _has_moved_on(view, record, label, node)
+        if record.node_id != node.id and does_claim_count:
             followed = volume_record.follow_claim(record, node.id, can_stamp=can_stamp(view, node))
             yield from store_record(view, followed)
 
 
 def _has_moved_on(view: View, record: VolumeRecord, label: str, claimant: Node) -> bool:
-    """Whether the current copy is no longer that of the slot which the node claims."""
+    """Return whether the current copy is no longer that of the slot which the node claims."""
     current = find_current_node(view, record)
     loss = view.losses().get(label)
     if current is None or label in current.homes:

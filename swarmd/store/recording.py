@@ -3,7 +3,8 @@
 Every manager derives the events from the entries, so the history adds no entry to the Raft log.  A
 change is an event if it changes the summary of its object.  No decision depends on the history.
 
-What a schedule or the autoscaler does is routine.  It goes into the log of tasks, so that it evicts no other change.
+What a schedule or the autoscaler does is routine.  Such events go into the log of tasks, so that
+they evict no other change.
 """
 
 import hashlib
@@ -51,7 +52,7 @@ from swarmd.store.view import View
 
 #: A task's error is truncated to this length.
 ERROR_CHARS = 500
-#: A worker names itself.  With long names, a few of its events would evict all others.
+#: A worker chooses its own name.  Without this limit, a few of its events would evict all others.
 _MAX_HOSTNAME_CHARS = 253
 
 _ROUTINE_CAUSES = (Cause.RUN_DUE, Cause.AUTOSCALED)
@@ -62,7 +63,7 @@ _STARTING_STATES = frozenset(
 
 
 def start_recording(tables: Tables, entry: Entry) -> bool:
-    """Whether the entry is to be recorded.  The first such entry marks the start of the history."""
+    """Return whether the entry is to be recorded.  The first such entry starts the history."""
     if entry.feature_level < HISTORY_LEVEL or tables.cluster is None:
         return False
     if not tables.object_history.complete_since:
@@ -78,7 +79,7 @@ def start_recording(tables: Tables, entry: Entry) -> bool:
 
 
 def replaced_record(view: View, change: Change) -> Any:
-    """The record that a change is about to replace; None if it is new or its kind has no history."""
+    """Return the record that a change replaces, or None if it is new or its kind has no history."""
     if isinstance(change, PatchTask):
         return view.task(change.id)
     if isinstance(change, Delete):
@@ -177,12 +178,14 @@ def _record_operation(tables: Tables, entry: Entry, operation: Operation) -> Non
     assert tables.cluster is not None
     node = tables.node(operation.node_id)
     service = tables.service_named(operation.service)
-    location = (operation.node_id, node.hostname[:_MAX_HOSTNAME_CHARS] if node else "")
-    subject = Subject(Kind.CLUSTER, tables.cluster.id, tables.cluster.spec.name, "", *location)
+    node_id = operation.node_id
+    hostname = node.hostname[:_MAX_HOSTNAME_CHARS] if node else ""
     if operation.service:
-        subject = Subject(
-            Kind.SERVICE, service.id if service else "", operation.service, "", *location
-        )
+        service_id = service.id if service else ""
+        subject = Subject(Kind.SERVICE, service_id, operation.service, "", node_id, hostname)
+    else:
+        cluster = tables.cluster
+        subject = Subject(Kind.CLUSTER, cluster.id, cluster.spec.name, "", node_id, hostname)
     shows_backup = operation.action is not Action.BACKUP or operation.phase is Phase.DONE
     backup = operation.backup.id if operation.backup and shows_backup else ""
     summary = OperationSummary(operation.title, operation.phase, operation.problem, backup)
@@ -214,7 +217,7 @@ def _next_event_number(tables: Tables) -> int:
 
 
 def subject_of(view: View, kind: Kind, record: Any) -> Subject:
-    """The ids and names by which the events of a record are found."""
+    """Return the ids and names by which the events of a record are found."""
     if isinstance(record, Service):
         return Subject(kind, record.id, record.name)
     if isinstance(record, Task):
@@ -253,17 +256,18 @@ def _summarize_node(_view: View, node: Node) -> Summary:
 
 
 def _summarize_cluster(_view: View, cluster: Cluster) -> Summary:
-    texts = (cluster.join_secrets.worker, cluster.join_secrets.manager, cluster.signing_root[0])
-    worker, manager, root = map(_short_hash, texts)
+    worker = _short_hash(cluster.join_secrets.worker)
+    manager = _short_hash(cluster.join_secrets.manager)
+    root = _short_hash(cluster.signing_root[0])
     users = {
         user.name: (str(user.rights), _short_hash(user.password_hash)) for user in cluster.users
     }
-    tokens = {
-        token.name: f"the role {token.rights}"
-        if token.rights
-        else f"the rights of user {token.user}"
-        for token in cluster.tokens
-    }
+    tokens = {}
+    for token in cluster.tokens:
+        if token.rights:
+            tokens[token.name] = f"the role {token.rights}"
+        else:
+            tokens[token.name] = f"the rights of user {token.user}"
     return ClusterSummary(
         cluster.spec,
         worker,

@@ -67,12 +67,13 @@ class Row(msgspec.Struct, Generic[R], frozen=True, kw_only=True):
     #: None for a kind that is never deleted
     delete: Callable[[Tables, str], None] | None
     id_of: Callable[[R], str] = attrgetter("id")
-    #: returns the part that users set, whose change is a new spec version; None: it has no `meta`
+    #: returns the part that users set, whose change makes a new spec version; None for a kind whose
+    #: records have no `meta`
     spec_of: Callable[[R], object] | None = None
 
 
 def spec_id(stored: StoredSpec) -> str:
-    """The object id of a stored spec: `service id/version`."""
+    """Return the object id of a stored spec: `service id/version`."""
     return f"{stored.service_id}/{stored.version}"
 
 

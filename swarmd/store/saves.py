@@ -1,6 +1,6 @@
 """Looks up what is saved of a stack's data, and decides which copy an undo takes.
 
-The stack's newest revision with such a record counts.
+The record that counts is that of the stack's newest revision which has one.
 """
 
 from enum import StrEnum
@@ -24,37 +24,37 @@ NO_DATA = StackData()
 
 
 def find_data(view: View, stack: str) -> StackData:
-    """The stack's record, or `NO_DATA`."""
+    """Return the record of the stack's saved data, or `NO_DATA`."""
     kept = list(view.stacks().get(stack, {}).values())
     return next((revision.data for revision in reversed(kept) if revision.data), NO_DATA)
 
 
 def put_data(view: View, stack: str, data: StackData) -> list[Change]:
-    """The change that gives the newest revision this record, unless it has it."""
+    """Return the change that stores this record in the newest revision, unless it is there."""
     *_, newest = view.stacks()[stack].values()
     return [] if newest.data == data else [PutStackRevision(record=replace(newest, data=data))]
 
 
 def find_awaited_save(view: View, stored: StoredSpec) -> Save | None:
-    """The save before whose end no task of this version may start."""
+    """Return the save that must end before any task of this version may start, or None."""
     save = find_data(view, stored.spec.labels.get(NAMESPACE_LABEL, "")).pending
     first = save.held.get(stored.service_id) if save else None
     if first is None or stored.version < first:
         return None
-    # The leader's rollback to a good version may have given that a new number.
+    # If the leader has rolled back to a good version, that version may have a new number.
     service = view.service(stored.service_id)
     is_restored = service and service.was_rolled_back and service.spec_version == stored.version
     return None if is_restored and stored.proven_at else save
 
 
 def is_saving(view: View, spec: ServiceSpec) -> bool:
-    """Whether the service's stack is being saved, which may keep any of its tasks waiting."""
+    """Return whether the service's stack is being saved, which may keep any of its tasks waiting."""
     save = find_data(view, spec.labels.get(NAMESPACE_LABEL, "")).pending
     return save is not None and not save.problem
 
 
 def list_snapshots(view: View, node_id: str) -> tuple[str, ...]:
-    """The saves that the node is to keep in its pool, oldest first."""
+    """Return the saves that the node is to keep in its pool, oldest first."""
     records = (find_data(view, stack) for stack in view.stacks())
     saves = (save for data in records for save in (*data.complete, data.pending) if save)
     homes = (home for save in saves for home in save.homes if home.node_id == node_id)
@@ -73,16 +73,18 @@ class CopyKind(StrEnum):
 class CopyChoice(NamedTuple):
     """The copy that an undo would take now."""
 
-    #: None if none is in reach
+    #: the kind of the copy; None if no copy is available
     kind: CopyKind | None
-    #: it has every write from before this time
+    #: the copy has every write from before this time
     at: Timestamp = 0
-    #: why it takes none, or a backup in place of the node's copy
+    #: why the undo can take no copy, or takes a backup instead of the node's copy
     problem: str = ""
 
 
 def choose_copy(view: View, home: SavedHome, refusal: str = "") -> CopyChoice:
-    """Decide from what a home is restored.  The undo, its question and all advice follow this.
+    """Decide from which copy a home is restored.
+
+    The undo, the question that confirms it, and all advice follow this decision.
 
     `refusal` says why the restored services cannot run on the node that has the copy.
     """
@@ -103,7 +105,7 @@ def choose_copy(view: View, home: SavedHome, refusal: str = "") -> CopyChoice:
 
 
 def _find_copy_obstacle(view: View, home: SavedHome) -> str:
-    """Why the home cannot be restored from the copy on its node; empty if it can."""
+    """Explain why the home cannot be restored from the copy on its node, or return "" if it can."""
     node = view.node(home.node_id)
     if node is None or node.status.has_left:
         return "its host has left the swarm"
@@ -113,7 +115,7 @@ def _find_copy_obstacle(view: View, home: SavedHome) -> str:
 
 
 def _find_node_obstacle(view: View, home: SavedHome, node: Node) -> str:
-    """Why a node that is up and has the copy cannot restore it; empty if it can."""
+    """Explain why a node that is up and has the copy cannot restore it, or return "" if it can."""
     name = node.hostname or node.id
     if home.snapshot and node.pool in (PoolState.NONE, PoolState.UNUSABLE):
         return _describe_failed_pool(node)
@@ -126,7 +128,7 @@ def _find_node_obstacle(view: View, home: SavedHome, node: Node) -> str:
 
 
 def has_old_copies(view: View, home: SavedHome) -> bool:
-    """Whether what an undo has set aside is still there, and is not in use again.
+    """Return whether what an undo has set aside is still there, and is not in use again.
 
     An undo that has moved the home has left the volumes under their own names.
     """
@@ -145,7 +147,7 @@ def _describe_absence(node: Node) -> str:
 
 
 def _find_pool_obstacle(view: View, home: SavedHome, node: Node) -> str:
-    """Why the node's pool cannot take the new volumes of a mirrored home; empty if it can."""
+    """Explain why the node's pool cannot take a mirrored home's new volumes, or return ""."""
     service = view.service_named(home.service)
     if service is None or mirror_interval(view.spec(service).labels) is None:
         return ""
@@ -159,7 +161,7 @@ def _describe_failed_pool(node: Node) -> str:
 
 
 def list_restorable(view: View, stack: str) -> list[int]:
-    """The revisions whose data an undo could bring back now, oldest first."""
+    """Return the revisions whose data an undo could bring back now, oldest first."""
     return [
         save.revision
         for save in find_data(view, stack).complete
@@ -168,7 +170,11 @@ def list_restorable(view: View, stack: str) -> list[int]:
 
 
 def advise_undo(view: View, stack: str, revision: int = 0) -> str:
-    """A sentence to append, if that revision's data can come back; by default the last release's."""
+    """Return a sentence that advises an undo, or "" if the revision's data cannot be restored.
+
+    The sentence is meant to be appended to a message.  The default revision is that of the last
+    save.
+    """
     saves = find_data(view, stack).saves
     if saves and not revision:
         revision = saves[-1].revision

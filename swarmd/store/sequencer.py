@@ -1,9 +1,11 @@
-"""The sequencer: on the leader, the one place where a write is decided.
+"""The sequencer, which is the one place on the leader where a write is decided.
 
-A request is a function of the state *as proposed*: committed, plus everything decided before it and
-not yet in the log.  Requests that arrive while a batch is on its way are decided together, one
-after the other, each seeing what those before it did, and go into the log as one batch of entries.
-So entries of one term never conflict when they are applied, no plan is refused because somebody
+A request is a function of the state *as proposed*: the committed state, plus everything that was
+decided before it and is not yet in the log.  Requests that arrive while a batch is being committed
+are decided together.  They run one after the other, each seeing what those before it did, and go
+into the log as one batch of entries.
+
+So the entries of one term never conflict when they are applied, no plan is refused because somebody
 else wrote in between, and a batch costs one disk write whatever its size.
 """
 
@@ -24,18 +26,19 @@ class Write(msgspec.Struct, frozen=True, kw_only=True):
     """A request to change the cluster.
 
     `decide(view, now)` returns the changes, or raises a SwarmError, which is the answer.  It is
-    called once, at once or after other writes; no changes = nothing to write, which succeeds.
+    called either at once or after other writes.  If it returns no changes, the write succeeds
+    without an entry.
     """
 
     request_id: RequestID
     principal: str
     decide: Callable[[View, Timestamp], Sequence[Change]]
-    #: a client gets the result, so even "nothing to do" must be confirmed
+    #: whether a client gets the result, in which case even "nothing to do" must be confirmed
     is_answered: bool = True
 
 
 def nothing(_view: View, _now: Timestamp) -> Sequence[Change]:
-    """The `decide` of a read: an empty write, answered once the view is known to be current."""
+    """Decide an empty write, which serves as a read: it is answered once the view is current."""
     return ()
 
 
@@ -58,12 +61,14 @@ def sequence(
     """
     proposed = Tables.of(committed)
     resets = count_time_resets(committed.cluster)
-    return [
-        _decide(proposed, write, proposer=proposer, now=now)
-        if count_time_resets(proposed.cluster) == resets
-        else Decided(refused=NoLeaderError())  # `now` is obsolete, and the caller tries again
-        for write in writes
-    ]
+    decided = []
+    for write in writes:
+        if count_time_resets(proposed.cluster) == resets:
+            decided.append(_decide(proposed, write, proposer=proposer, now=now))
+        else:
+            # An earlier write has reset cluster time, so `now` is obsolete.  The caller retries.
+            decided.append(Decided(refused=NoLeaderError()))
+    return decided
 
 
 def _decide(proposed: Tables, write: Write, *, proposer: str, now: Timestamp) -> Decided:
@@ -96,8 +101,9 @@ def _decide(proposed: Tables, write: Write, *, proposer: str, now: Timestamp) ->
 def check_version(view: View, last_change: Version, version: int) -> None:
     """Check that a client's `version` exists and that the spec has not changed since.
 
-    Raises SequenceError.  swarmkit compares with the last write of any part, so that a status
-    report between read and write makes a client lose; that race is not part of the contract.
+    Raises SequenceError.  swarmkit compares with the last write of any part, so a status report
+    between a client's read and its write makes the write fail.  That race is not part of the
+    contract.
     """
     if not last_change <= version <= view.index:
         raise SequenceError

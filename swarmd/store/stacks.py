@@ -1,6 +1,6 @@
 """Copies the content of an object into a stack revision when the entry is applied.
 
-So the log carries a spec or a config only once, and both records share it in memory.
+The log therefore carries a spec or a config only once, and both records share it in memory.
 """
 
 from collections.abc import Mapping
@@ -15,7 +15,7 @@ from swarmd.store.view import View
 
 
 def with_content(view: View, version: StackObject) -> StackObject:
-    """`version` with the content of the object that it refers to, unless it already has content."""
+    """Return `version` with the content of the object that it refers to, unless it has content."""
     if version.service or version.network or version.secret or version.config:
         return version
     if service := view.service(version.object_id):
@@ -34,7 +34,7 @@ def with_content(view: View, version: StackObject) -> StackObject:
 
 
 def network_names(view: View, spec: ServiceSpec) -> tuple[str, ...]:
-    """The names of a spec's networks, in its order."""
+    """Return the names of a spec's networks, in its order."""
     targets = [config.target for config in spec.task_template.networks]
     return tuple(
         network.spec.name if (network := view.network(target)) else target for target in targets
@@ -42,7 +42,7 @@ def network_names(view: View, spec: ServiceSpec) -> tuple[str, ...]:
 
 
 def list_revised_specs(view: View) -> list[StoredSpec]:
-    """The specs in the revisions of all stacks that have not expired, oldest first."""
+    """Return the specs in the revisions of all stacks that have not expired, oldest first."""
     dated: list[tuple[int, int, StoredSpec]] = []
     for stack, revisions in view.stacks().items():
         times = {revision.number: revision.created_at for revision in revisions.values()}
@@ -56,7 +56,7 @@ def list_revised_specs(view: View) -> list[StoredSpec]:
 
 
 def content_at(view: View, stack: str, number: int) -> Mapping[tuple[str, str], StackObject]:
-    """The objects of a stack at a revision, by kind and name."""
+    """Return the objects of a stack at a revision, by kind and name."""
     versions = sorted(view.stack_objects(stack).values(), key=attrgetter("number"))
     newest = {
         (version.kind, version.name): version for version in versions if version.number <= number

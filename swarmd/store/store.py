@@ -1,8 +1,9 @@
 """The store: the replicated records of this manager, and the loop through which the leader writes.
 
 It is the state machine under Raft (`apply`, `snapshot`, `install`) and the only caller of the
-sequencer.  Readers take a view; whoever must follow changes subscribes.  One batch is in flight at
-a time: what arrives meanwhile is decided together as the next one (see `batching`).
+sequencer.  Readers take a view, and code that must follow changes subscribes.  One batch is in
+flight at a time.  The writes that arrive meanwhile are decided together as the next one (see
+`batching`).
 """
 
 import asyncio
@@ -48,17 +49,19 @@ log = logging.getLogger(__name__)
 
 T = TypeVar("T")
 
-#: Maximum numbers of writes in a batch, and of waiting writes.
+#: The maximum number of writes in a batch.
 BATCH_WRITES = 256
+#: The maximum number of writes that wait for a batch.
 QUEUE_WRITES = 4096
-#: Maximum size of a proposal, unless a single write is larger.
+#: The maximum size of a proposal, unless a single write is larger.
 PROPOSAL_BYTES = 1 << 20
 #: The size limit of one write: raft.interface.RaftConfig.max_command_bytes, envelope included.
 MOST_BYTES = 3 << 19
-#: A write that got no answer within this is of unknown outcome.
+#: A write that gets no answer within this time has an unknown outcome.
 WRITE_TIMEOUT_S = 20.0
 
-#: Called after each batch with what it changed; None = anything may have changed.
+#: A function that is called after each batch with what it changed.  None means that anything may
+#: have changed.
 Watcher = Callable[[Sequence[Touched] | None], None]
 
 
@@ -85,7 +88,7 @@ class Log(Protocol):
         ...
 
     def leading_term(self) -> int | None:
-        """The term in which this member leads, or None."""
+        """Return the term in which this member leads, or None."""
         ...
 
 
@@ -97,7 +100,7 @@ class TimeSource(Protocol):
         ...
 
     def read_reference(self) -> Timestamp:
-        """The time to slew towards."""
+        """Return the time to slew towards."""
         ...
 
 
@@ -110,7 +113,7 @@ class Store:
         self._tables = Tables()
         self._view: View | None = None
         self.time = ClusterTime(clock.wall(), clock.monotonic())
-        #: None: only this host's clock counts
+        #: the other managers' clocks; if None, only this host's clock counts
         self.time_source: TimeSource | None = None
         #: the batch proposed here, by its command, so that applying it needs no decoded copy
         self._proposed: dict[bytes, tuple[Entry, ...]] = {}
@@ -126,7 +129,7 @@ class Store:
         self._batching = Batching(BATCH_WRITES)
         self._batch_due = Bell()
         self._timeouts = Timeouts(WRITE_TIMEOUT_S)
-        #: clients and nodes that wait for a write; the control loop is not counted
+        #: the number of clients and nodes that wait for a write; the control loop is not counted
         self._writers = 0
         #: the term in which a barrier has passed since the last unknown outcome
         self._ready_term: int | None = None
@@ -144,7 +147,7 @@ class Store:
     def glance(self) -> View:
         """Return a live view of the committed records; keep nothing from it across an await.
 
-        It is free, whereas `view` causes the outer tables to be copied after each entry.
+        This costs nothing, whereas `view` causes the outer tables to be copied after each entry.
         """
         return self._tables
 
@@ -188,7 +191,7 @@ class Store:
     # ---- the state machine
 
     def apply(self, index: int, command: bytes) -> bytes:
-        """Apply a batch of entries.  Deterministic; the result is the index.
+        """Apply a batch of entries deterministically, and return the encoded index.
 
         Raises StateError for a batch that this version cannot read: skipping it would make this
         member diverge from the others.
@@ -208,7 +211,7 @@ class Store:
         return index.to_bytes(8, "big")
 
     def snapshot(self) -> Iterator[bytes]:
-        """The records at this moment, encoded slice by slice when asked for."""
+        """Return the records at this moment, as slices that are encoded on demand."""
         return snapshot(self.view())
 
     def install(self, index: int, chunks: Iterable[bytes]) -> None:
@@ -245,7 +248,8 @@ class Store:
     def _notify(self, touched: Sequence[Touched] | None) -> None:
         """Call watchers and subscribers, and wake the waiters whose index is applied.
 
-        The batch is never applied again, so a watcher's error is raised only after all are told.
+        The batch is never applied again, so a watcher's error is raised only after all have been
+        notified.
         """
         errors = []
         for watcher in self._watchers:
@@ -253,7 +257,8 @@ class Store:
                 watcher(touched)
             except Exception as error:
                 errors.append(error)
-                if touched is not None:  # it has missed changes, and must read everything anew
+                # The watcher has missed changes, and must read everything anew.
+                if touched is not None:
                     _resync_watcher(watcher)
         kinds = set(Kind) if touched is None else {item.kind for item in touched}
         for kind, callback in self._kind_subscribers:
@@ -272,8 +277,9 @@ class Store:
     async def write(self, write: Write) -> Version:
         """Decide a write on the leader and commit it; return an index at which it is visible.
 
-        Raises what `decide` raised, InvalidArgumentError (too large), NoLeaderError (not written),
-        OutcomeUnknownError (retry with the same request id).  A write of `nothing` waits for no other.
+        Raises what `decide` raised, InvalidArgumentError if the write is too large, NoLeaderError
+        if it was not written, and OutcomeUnknownError if the caller should retry with the same
+        request id.  A write whose `decide` is `nothing` waits for no other write.
         """
         if write.decide is nothing:
             return await self._read_barrier()
@@ -490,7 +496,7 @@ def _build_command(part: list[Decided], encoded: list[bytes]) -> bytes:
 
 
 def check_fits(changes: Sequence[Change]) -> None:
-    """For a plan: raise the EntryTooLargeError that a write of these changes would get."""
+    """Raise the EntryTooLargeError that a write of these changes would get, without writing."""
     _encode_checked(
         Entry(
             feature_level=0, time=0, proposer="", request_id=RequestID(""), changes=tuple(changes)

@@ -1,4 +1,4 @@
-"""Every time that the records hold, and what a reset of cluster time does to it.  Pure.
+"""Lists every time that the records hold, and corrects those times for a reset of cluster time.
 
 All records would not fit into one entry, so each manager corrects its own when it applies the
 reset.  The tables below are therefore part of the log's format: only new fields may be added.
@@ -38,7 +38,7 @@ from swarmd.store.rows import ROWS
 from swarmd.store.tables import Tables
 from swarmd.store.view import View
 
-#: When something happened, in cluster time.  A reset keeps their order.
+#: The fields that say when something happened, in cluster time.  A reset keeps their order.
 _EVENTS: Mapping[type, str] = {
     Meta: "created_at updated_at",
     Cluster: "unmarked_at",
@@ -69,7 +69,8 @@ _EVENTS: Mapping[type, str] = {
     Login: "updated_at",
     Token: "created_at used_at",
 }
-#: Computed from cluster time, as deadlines are.  They keep their distance from the present.
+#: The fields that are computed from cluster time, as deadlines are.  They keep their distance from
+#: the present.
 _DERIVED: Mapping[type, str] = {
     Cluster: "gossip_keys_since",
     Node: "readmitted_until",
@@ -83,7 +84,7 @@ _DERIVED: Mapping[type, str] = {
     Incident: "since",
     Token: "expires_at",
 }
-#: These may come from a host's clock, so only one in the future is known to be wrong.
+#: The fields that may come from a host's clock.  Only a time in the future is known to be wrong.
 _REPORTED: Mapping[type, str] = {TaskStatus: "timestamp", Backup: "at twin_at"}
 
 

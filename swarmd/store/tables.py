@@ -53,11 +53,11 @@ class Tables(CopyOnWrite):
 
     @classmethod
     def of(cls, view: View) -> "Tables":
-        """A writable fork of `view`."""
+        """Return a writable fork of `view`."""
         return view.shown_to(cls.__new__(cls))
 
     def view(self) -> View:
-        """An immutable view of the current content; later writes do not show in it."""
+        """Return an immutable view of the current content; later writes do not show in it."""
         return self.shown_to(View.__new__(View))
 
     # ---- writing
@@ -149,7 +149,10 @@ class Tables(CopyOnWrite):
             self._adjust_usage(task, 1)
 
     def delete_node(self, node_id: NodeID, *, is_replaced: bool = False) -> None:
-        """Delete a node but not its tasks.  If it `is_replaced`, that is left to `put_node`."""
+        """Delete a node but not its tasks.
+
+        If `is_replaced` is set, leave the record to `put_node`.
+        """
         if is_replaced:
             return
         self._unshare("_nodes")
@@ -366,8 +369,8 @@ class Tables(CopyOnWrite):
 
     def _index_volume(self, identity: str, new: VolumeRecord | None) -> None:
         self._unshare("_volumes", "_volume_index")
-        keys = _list_volume_keys(self._volumes.get(identity)), _list_volume_keys(new)
-        self._reindex(self._volume_index, identity, *keys)
+        old_keys = _list_volume_keys(self._volumes.get(identity))
+        self._reindex(self._volume_index, identity, old_keys, _list_volume_keys(new))
 
     def put_container(self, container: StandaloneContainer) -> None:
         """Add or replace a standalone container, and hold its addresses."""
@@ -437,24 +440,28 @@ class Tables(CopyOnWrite):
 
     def _index_node(self, node_id: NodeID, old: Node | None, new: Node | None) -> None:
         """Update the indexes of marks and addresses; most writes of a node change neither."""
-        old_marks, new_marks = (marks_of(node) if node else set() for node in (old, new))
+        old_marks = marks_of(old) if old else set()
+        new_marks = marks_of(new) if new else set()
         if old_marks != new_marks:
             self._unshare("_marked")
             self._reindex(self._marked, node_id, old_marks, new_marks)
-        old_ips, new_ips = (node.addresses if node else () for node in (old, new))
+        old_ips = old.addresses if old else ()
+        new_ips = new.addresses if new else ()
         if old_ips != new_ips:
             for entry in old_ips:
                 self._free_ips(entry.network_id, (entry.address,), node_id)
             for entry in new_ips:
                 self._hold_ips(entry.network_id, (entry.address,), node_id)
             self._unshare("_attached")
-            before, after = ({entry.network_id for entry in ips} for ips in (old_ips, new_ips))
+            before = {entry.network_id for entry in old_ips}
+            after = {entry.network_id for entry in new_ips}
             self._reindex(self._attached, node_id, before, after)
 
     def _index_groups(self, service_id: ServiceID, labels: Mapping[str, str]) -> None:
         """Update the indexes of stacks and of shared homes."""
-        groups = labels.get(NAMESPACE_LABEL, ""), labels.get(SHARED_HOME, "")
-        if groups == (former := self._groups_of.get(service_id, ("", ""))):
+        groups = (labels.get(NAMESPACE_LABEL, ""), labels.get(SHARED_HOME, ""))
+        former = self._groups_of.get(service_id, ("", ""))
+        if groups == former:
             return
         self._unshare("_in_stack", "_sharers", "_groups_of")
         self._groups_of[service_id] = groups

@@ -1,6 +1,6 @@
 """An index of the resources that each node's tasks use, updated with every task write.
 
-Only `place` looks across services; with this index it need not look at their tasks.
+Only `place` looks across services, and with this index it need not look at their tasks.
 """
 
 import msgspec
@@ -20,7 +20,7 @@ class NodeUsage(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     memory_bytes: int = 0
 
     def plus(self, task: Task, reserved: Reservations, sign: int) -> "NodeUsage":
-        """The usage with a task added (`sign` 1) or subtracted (-1)."""
+        """Return the usage with a task added (`sign` 1) or subtracted (-1)."""
         held = sign if reserved is not NOTHING and task.takes_room else 0
         return NodeUsage(
             active=self.active + (sign if task.is_active else 0),
@@ -33,7 +33,7 @@ UNUSED = NodeUsage()
 
 
 def reservations(spec: ServiceSpec | None) -> Reservations:
-    """The resources that one task of a service reserves."""
+    """Return the resources that one task of a service reserves."""
     if spec is None or spec.task_template.resources is None:
         return NOTHING
     return spec.task_template.resources.reservations or NOTHING

@@ -59,7 +59,7 @@ NO_TASKS: Mapping[TaskID, Task] = {}
 
 
 def name_of(payload: Payload) -> tuple[str, str]:
-    """The key of a secret or config in the name index: (kind, lower-case name)."""
+    """Return the key of a secret or config in the name index: (kind, lower-case name)."""
     kind = "secret" if isinstance(payload, Secret) else "config"
     return kind, payload.spec.name.lower()
 
@@ -67,7 +67,8 @@ def name_of(payload: Payload) -> tuple[str, str]:
 class Contact(NamedTuple):
     """How far the leader can rely on the stored statuses of tasks."""
 
-    #: cluster time at which it began to lead; before that, the whole swarm may have been off
+    #: the cluster time at which the leader began to lead; before that, the whole swarm may have
+    #: been off
     since: Timestamp = 0
     #: whether a node may have lost its tasks without having reported that yet
     is_silent: Callable[[NodeID], bool] = lambda _: False
@@ -77,12 +78,14 @@ class View:
     """An immutable view of the cluster at one index of the log."""
 
     def __init__(self) -> None:
-        #: index and cluster time of the last entry applied
+        #: the index of the last entry applied
         self.index = Version(0)
+        #: the cluster time of that entry
         self.time: Timestamp = 0
         self.cluster: Cluster | None = None
-        #: the events of tasks, and those of all other objects
+        #: the events of tasks
         self.task_history = NO_TASK_HISTORY
+        #: the events of all other objects
         self.object_history = NO_OBJECT_HISTORY
         #: what only the leader knows, in its control rounds; it is never stored
         self.contact = Contact()
@@ -118,7 +121,7 @@ class View:
         self._specs: MutableMapping[ServiceID, dict[Version, StoredSpec]] = {}
         #: service → id → task: the table of tasks
         self._tasks: MutableMapping[ServiceID, dict[TaskID, Task]] = {}
-        #: node → id → task: its index by node, of tasks that have one
+        #: node → id → task: the index of the tasks that have a node
         self._by_node: MutableMapping[NodeID, dict[TaskID, Task]] = {}
         self._service_of: MutableMapping[TaskID, ServiceID] = {}
         #: the usage of every node, in their order, and of removed nodes that still have tasks
@@ -138,7 +141,7 @@ class View:
         self._in_stack: MutableMapping[str, dict[ServiceID, None]] = {}
         #: the value of `swarmd.shared-home` → services with it
         self._sharers: MutableMapping[str, dict[ServiceID, None]] = {}
-        #: service → its keys in those two
+        #: service → its keys in `_in_stack` and `_sharers`
         self._groups_of: MutableMapping[ServiceID, tuple[str, str]] = {}
         #: answered request → index of its entry, oldest first.  It is never copied, because newer
         #: answers do no harm in an older view
@@ -149,36 +152,36 @@ class View:
     # ---- nodes, services, networks
 
     def node(self, node_id: str) -> Node | None:
-        """The node with this id, or None."""
+        """Return the node with this id, or None."""
         return self._nodes.get(NodeID(node_id))
 
     def nodes(self) -> Mapping[NodeID, Node]:
-        """All nodes, in the order in which they joined."""
+        """Return all nodes, in the order in which they joined."""
         return self._nodes
 
     def nodes_marked(self, mark: str) -> Iterator[Node]:
-        """The nodes with one of `store.marks`, in order."""
+        """Return the nodes with one of `store.marks`, in order."""
         return self._nodes_in_order(self._marked.get(mark, {}))
 
     def nodes_outside(self, network_id: NetworkID) -> Iterator[Node]:
-        """The nodes that have no address in a network, in order."""
+        """Return the nodes that have no address in a network, in order."""
         inside = self._attached.get(network_id, {})
         outside = filterfalse(inside.__contains__, self._nodes)
         return map(self._nodes.__getitem__, islice(outside, len(self._nodes) - len(inside)))
 
     def count_nodes_outside(self, network_id: NetworkID) -> int:
-        """How many nodes have no address in a network."""
+        """Return how many nodes have no address in a network."""
         return len(self._nodes) - len(self._attached.get(network_id, ()))
 
     def nodes_in_removed_networks(self) -> Iterator[Node]:
-        """The nodes that have an address in a removed network; once for each such network."""
+        """Yield the nodes that have an address in a removed network, once for each such network."""
         for network_id in sorted(filterfalse(self._networks.__contains__, self._attached)):
             yield from self._nodes_in_order(self._attached[network_id])
 
     def nodes_by_tasks(self) -> Iterator[Node]:
-        """All nodes, those with the fewest active tasks first, else in order.
+        """Yield all nodes, those with the fewest active tasks first, and otherwise in order.
 
-        They are not sorted: the first few cost only a scan of the counts.
+        The nodes are not sorted, so the first few cost only a scan of the counts.
         """
         counts = list(map(attrgetter("active"), self._usage.values()))
         for count in sorted(set(counts)):
@@ -191,157 +194,160 @@ class View:
         return map(self._nodes.__getitem__, islice(found, len(ids)))
 
     def service(self, service_id: str) -> Service | None:
-        """The service with this id, or None."""
+        """Return the service with this id, or None."""
         return self._services.get(ServiceID(service_id))
 
     def services(self) -> Mapping[ServiceID, Service]:
-        """All services, in the order in which they were created."""
+        """Return all services, in the order in which they were created."""
         return self._services
 
     def network(self, network_id: str) -> Network | None:
-        """The network with this id, or None."""
+        """Return the network with this id, or None."""
         return self._networks.get(NetworkID(network_id))
 
     def networks(self) -> Mapping[NetworkID, Network]:
-        """All cluster networks, in the order in which they were created."""
+        """Return all cluster networks, in the order in which they were created."""
         return self._networks
 
     def id_by_name(self, kind: str, name: str) -> str | None:
-        """The id of the object of this kind and name, ignoring case; or None."""
+        """Return the id of the object of this kind and name, ignoring case, or None."""
         return self._names.get((kind, name.lower()))
 
     def service_named(self, name: str) -> Service | None:
-        """The service with exactly this name, ignoring case."""
+        """Return the service with exactly this name, ignoring case."""
         return self.service(self.id_by_name("service", name) or "")
 
     def publishers(self) -> Mapping[PortKey, Mapping[ServiceID, None]]:
-        """The services by the ports that they were allocated, or that their specs ask for."""
+        """Return the services by the ports that they were allocated, or that their specs ask for."""
         return self._publishers
 
     # ---- secrets and configs
 
     def secret(self, secret_id: str) -> Secret | None:
-        """The secret revision with this id, newest or not; or None."""
+        """Return the secret revision with this id, whether or not it is the newest, or None."""
         return self._secrets.get(SecretID(secret_id))
 
     def secrets(self) -> Mapping[SecretID, Secret]:
-        """All revisions of all secrets."""
+        """Return all revisions of all secrets."""
         return self._secrets
 
     def config(self, config_id: str) -> Config | None:
-        """The config revision with this id, newest or not; or None."""
+        """Return the config revision with this id, whether or not it is the newest, or None."""
         return self._configs.get(ConfigID(config_id))
 
     def configs(self) -> Mapping[ConfigID, Config]:
-        """All revisions of all configs."""
+        """Return all revisions of all configs."""
         return self._configs
 
     def revisions(self, payload: Payload) -> Mapping[str, Payload]:
-        """All revisions under the name of a secret or config, by id."""
+        """Return all revisions under the name of a secret or config, by id."""
         return self._revisions.get(name_of(payload), {})
 
     def newest(self, payload: Payload) -> Payload:
-        """The newest revision with the same name as this secret or config."""
+        """Return the newest revision with the same name as this secret or config."""
         name = name_of(payload)
         return self._revisions[name][self._names[name]]
 
     def users(self, payload_id: str) -> Mapping[SpecKey, None]:
-        """The versions of specs that name a secret or config, in force or not."""
+        """Return the versions of specs that name a secret or config, in force or not."""
         return self._users.get(payload_id, {})
 
     # ---- stacks
 
     def stacks(self) -> Mapping[str, Mapping[str, StackRevision]]:
-        """Stack name → id → revision, oldest first."""
+        """Return each stack's revisions by id, oldest first."""
         return self._stacks
 
     def services_in(self, stack: str) -> list[Service]:
-        """The services that carry a stack's label."""
+        """Return the services that carry a stack's label."""
         return [self._services[service_id] for service_id in self._in_stack.get(stack, ())]
 
     def stacks_with_services(self) -> Iterable[str]:
-        """The stacks whose label a service carries."""
+        """Return the stacks whose label a service carries."""
         return self._in_stack.keys()
 
     def stack_objects(self, stack: str) -> Mapping[str, StackObject]:
-        """The object versions in all revisions of a stack, by id."""
+        """Return the object versions in all revisions of a stack, by id."""
         return self._stack_objects.get(stack, {})
 
     def handovers(self) -> Mapping[str, Handover]:
-        """The latest take-over or hand-back of each stack."""
+        """Return the latest take-over or hand-back of each stack."""
         return self._handovers
 
     def expiries(self) -> Mapping[str, Expiry]:
-        """The TTLs of stacks, by stack."""
+        """Return the TTLs of stacks, by stack."""
         return self._expiries
 
     def plans(self) -> Mapping[str, SavedPlan]:
-        """The saved plans by id, oldest first."""
+        """Return the saved plans by id, oldest first."""
         return self._plans
 
     # ---- routes
 
     def certificates(self) -> Mapping[str, Certificate]:
-        """The certificates from ACME, and the account, by id."""
+        """Return the certificates from ACME, and the account, by id."""
         return self._certificates
 
     # ---- registries
 
     def logins(self) -> Mapping[str, Login]:
-        """The swarm's logins, by id."""
+        """Return the swarm's logins, by id."""
         return self._logins
 
     # ---- notifications
 
     def receivers(self) -> Mapping[str, Receiver]:
-        """The receivers of notifications, by id."""
+        """Return the receivers of notifications, by id."""
         return self._receivers
 
     # ---- operations on volumes
 
     def operations(self) -> Mapping[str, Operation]:
-        """The latest operation of each kind and slot, by id."""
+        """Return the latest operation of each kind and slot, by id."""
         return self._operations
 
     def open_operations(self) -> Mapping[str, Operation]:
-        """The operations that have not ended, by id."""
+        """Return the operations that have not ended, by id."""
         return self._open_operations
 
     def losses(self) -> Mapping[str, Loss]:
-        """The slots that have lost their homes, by home label."""
+        """Return the slots that have lost their homes, by home label."""
         return self._losses
 
     def slot_volumes(self) -> Mapping[str, SlotVolumes]:
-        """Where the slots without a home have their volumes, by the label that a home would have."""
+        """Return where the slots without a home have their volumes, by the label a home would have."""
         return self._slot_volumes
 
     def failovers(self) -> Mapping[str, Failover]:
-        """The slots that ask for a fail-over, or have left writes behind in one, by home label."""
+        """Return the records of fail-overs, by home label.
+
+        A slot has one if it asks for a fail-over, or has left writes behind in one.
+        """
         return self._failovers
 
     def mirrors(self) -> Mapping[str, Mirror]:
-        """The slots that a second node copies, by home label."""
+        """Return the slots that a second node copies, by home label."""
         return self._mirrors
 
     def sharers(self, owner: str) -> list[Service]:
-        """The services whose `swarmd.shared-home` names this one, by name."""
+        """Return the services whose `swarmd.shared-home` names this one, by name."""
         services = (self._services[service_id] for service_id in self._sharers.get(owner, ()))
         return sorted(services, key=attrgetter("name"))
 
     def volumes(self) -> Mapping[str, VolumeRecord]:
-        """The kept volumes, by id."""
+        """Return the kept volumes, by id."""
         return self._volumes
 
     def volumes_named(self, name: str) -> list[VolumeRecord]:
-        """The kept volumes of this name."""
+        """Return the kept volumes of this name."""
         return self._list_volumes("name", name)
 
     def volumes_on(self, node_id: str) -> list[VolumeRecord]:
-        """The kept volumes of which the node has a copy."""
+        """Return the kept volumes of which the node has a copy."""
         return self._list_volumes("node", node_id)
 
     def volumes_of_home(self, label: str) -> list[VolumeRecord]:
-        """The kept volumes that the slot with this home label has used."""
+        """Return the kept volumes that the slot with this home label has used."""
         return self._list_volumes("home", label)
 
     def _list_volumes(self, field: str, value: str) -> list[VolumeRecord]:
@@ -351,63 +357,66 @@ class View:
     # ---- specs
 
     def stored_spec(self, service_id: ServiceID, version: Version) -> StoredSpec | None:
-        """One version of a service's spec."""
+        """Return one version of a service's spec, or None."""
         return self._specs.get(service_id, {}).get(version)
 
     def specs_of(self, service_id: ServiceID) -> Mapping[Version, StoredSpec]:
-        """The versions of a service's spec that something still refers to."""
+        """Return the versions of a service's spec that something still refers to."""
         return self._specs.get(service_id, {})
 
     def all_specs(self) -> Iterator[StoredSpec]:
-        """Every version of every spec."""
+        """Yield every version of every spec."""
         for versions in self._specs.values():
             yield from versions.values()
 
     def current(self, service: Service) -> StoredSpec:
-        """The service's current version."""
+        """Return the service's current version."""
         return self._specs[service.id][service.spec_version]
 
     def spec(self, service: Service) -> ServiceSpec:
-        """The service's current spec."""
+        """Return the service's current spec."""
         return self._specs[service.id][service.spec_version].spec
 
     def scaled_spec(self, service: Service) -> ServiceSpec:
-        """The current spec, with the replicas that should run now: the autoscaler's, or none."""
+        """Return the current spec with the number of replicas that should run now.
+
+        That is the autoscaler's number if the service has one, and 0 if the service is stopped.
+        """
         spec = self.spec(service)
         if service.is_stopped and spec.mode.replicated:
             return replace(spec, mode=ServiceMode(replicated=Replicated(replicas=0)))
         return scaled(service, spec)
 
     def spec_of(self, task: Task) -> ServiceSpec:
-        """The spec that a task was made from."""
+        """Return the spec that a task was made from."""
         return self._specs[task.service_id][task.spec_version].spec
 
     # ---- tasks
 
     def task(self, task_id: str) -> Task | None:
-        """The task with this id, or None."""
+        """Return the task with this id, or None."""
         service_id = self._service_of.get(TaskID(task_id))
         return None if service_id is None else self._tasks[service_id].get(TaskID(task_id))
 
     def tasks_of(self, service_id: str) -> Mapping[TaskID, Task]:
-        """A service's tasks, even if the service was removed."""
+        """Return a service's tasks, even if the service was removed."""
         return self._tasks.get(ServiceID(service_id), NO_TASKS)
 
     def tasks_on(self, node_id: str) -> Mapping[TaskID, Task]:
-        """A node's tasks."""
+        """Return a node's tasks."""
         return self._by_node.get(NodeID(node_id), NO_TASKS)
 
     def tasks(self) -> Iterator[Task]:
-        """All tasks, service by service."""
+        """Yield all tasks, service by service."""
         for tasks in self._tasks.values():
             yield from tasks.values()
 
     def services_with_tasks(self) -> Mapping[ServiceID, Mapping[TaskID, Task]]:
-        """The tasks by service id, removed services included."""
+        """Return the tasks by service id, removed services included."""
         return self._tasks
 
     def derived(self, service_id: ServiceID, make: Callable[[], T]) -> T:
-        """The result of `make`, cached until one of the service's tasks is written.
+        """Return the result of `make`, cached until one of the service's tasks is written.
 
         There is one cached value per service: the first caller's.
         """
@@ -416,35 +425,35 @@ class View:
         return cast("T", self._derived[service_id])
 
     def task_ids(self, prefix: str) -> list[TaskID]:
-        """The task ids that begin with `prefix`."""
+        """Return the task ids that begin with `prefix`."""
         return [task_id for task_id in self._service_of if task_id.startswith(prefix)]
 
     def usage(self, node_id: NodeID) -> NodeUsage:
-        """The number of active tasks on a node, and the resources reserved there."""
+        """Return the number of active tasks on a node, and the resources reserved there."""
         return self._usage.get(node_id, UNUSED)
 
     def holders(self, network_id: NetworkID) -> Mapping[str, str]:
-        """Address → id of the task, service, node or standalone container that holds it."""
+        """Map each address to the id of the task, service, node or container that holds it."""
         return self._holders.get(network_id, {})
 
     # ---- standalone containers
 
     def container(self, container_id: str) -> StandaloneContainer | None:
-        """The standalone container with this swarmd id (not the engine's id), or None."""
+        """Return the standalone container with this swarmd id (not the engine's id), or None."""
         return self._containers.get(TaskID(container_id))
 
     def containers(self) -> Mapping[TaskID, StandaloneContainer]:
-        """All standalone containers that were reported to a manager."""
+        """Return all standalone containers that were reported to a manager."""
         return self._containers
 
     # ---- requests
 
     def answered(self, request_id: RequestID) -> Version | None:
-        """The index at which a request was carried out, if it was, and not too long ago."""
+        """Return the index at which a request was carried out, or None if that is not remembered."""
         return self._results.get(request_id)
 
     def results(self) -> Mapping[RequestID, Version]:
-        """The recently answered requests and the indexes of their entries, oldest first."""
+        """Return the recently answered requests and the indexes of their entries, oldest first."""
         return self._results
 
     def shown_to(self, other: _V) -> _V:
@@ -455,4 +464,4 @@ class View:
         return other
 
     def _mark_shared(self) -> None:
-        """Note that another view has the same tables.  Only a writer cares."""
+        """Note that another view has the same tables.  Only a writable view needs to know."""

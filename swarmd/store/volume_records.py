@@ -1,4 +1,4 @@
-"""Finds the records of a slot's kept volumes, and stores them.  Pure."""
+"""Finds the records of a slot's kept volumes, and stores them."""
 
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
@@ -32,7 +32,8 @@ from swarmd.store.entry import Change, Delete, Kind, PutVolume, level_of
 from swarmd.store.old_copies import expand_source, list_home_members
 from swarmd.store.view import View
 
-#: Stands in for the home of a slot that has none.  No record has a name that is made with it.
+#: A stand-in for the home of a slot that has none.  No record has a volume name that was expanded
+#: with this node.
 _NO_HOME = Node(
     id=NO_NODE, spec=NodeSpec(labels={}, role=Role.WORKER, availability=Availability.ACTIVE)
 )
@@ -42,29 +43,29 @@ class KeptVolume(NamedTuple):
     """A volume that a slot writes to."""
 
     name: str
-    #: see `KeptMount`
+    #: the stack that declares the volume (see `KeptMount`)
     stack: str
     record: VolumeRecord | None
 
 
 def keeps_records(view: View) -> bool:
-    """Whether all managers know the records of volumes."""
+    """Return whether all managers know the records of volumes."""
     return level_of(view.cluster) >= STAMPS_LEVEL
 
 
 def can_stamp(view: View, node: Node) -> bool:
-    """Whether the node's volumes get stamps."""
+    """Return whether the node's volumes get stamps."""
     return keeps_records(view) and node.feature_level >= STAMPS_LEVEL
 
 
 def next_generation(view: View, record: VolumeRecord | None, now: Timestamp) -> int:
-    """A number for the volume's next generation."""
+    """Return a number for the volume's next generation."""
     known = (record.generation, *(copy.generation for copy in record.copies)) if record else (0,)
     return max(to_logical_time(view.cluster, now), max(known) + 1)
 
 
 def store_record(view: View, record: VolumeRecord) -> Iterator[Change]:
-    """Yield the change that writes a record, or deletes it if it no longer tells anything."""
+    """Yield the change that writes a record, or deletes it if it no longer tracks any copy."""
     is_given_up = not record.homes and (
         record.condition is Condition.MISSING or record.condition.awaits_stamp
     )
@@ -78,33 +79,35 @@ def store_record(view: View, record: VolumeRecord) -> Iterator[Change]:
 
 
 def has_open_loss(view: View, record: VolumeRecord) -> bool:
-    """Whether a slot that used the volume has lost its home, and nobody has accepted that."""
+    """Return whether a slot that used the volume has lost its home, and nobody has accepted that."""
     losses = filter(None, map(view.losses().get, record.homes))
     return any(not loss.is_accepted for loss in losses)
 
 
 def find_current_node(view: View, record: VolumeRecord) -> Node | None:
-    """The node with the current copy, unless it was removed or that is marked as old."""
+    """Return the node with the current copy, unless it was removed or the copy is marked as old."""
     node = view.node(record.node_id)
     return None if node is None or record.name in node.old_copies else node
 
 
 def list_rivals(view: View, record: VolumeRecord) -> list[Node]:
-    """The nodes with a rival copy that is not marked as old, the latest generation last."""
-    rivals = sorted((c for c in record.copies if c.is_rival), key=lambda copy: copy.generation)
+    """Return the nodes with a rival copy that is not marked as old, the latest generation last."""
+    rivals = sorted(
+        (copy for copy in record.copies if copy.is_rival), key=lambda copy: copy.generation
+    )
     nodes = filter(None, (view.node(copy.node_id) for copy in rivals))
     return [node for node in nodes if record.name not in node.old_copies]
 
 
 def find_record_on(view: View, name: str, node_id: str) -> VolumeRecord | None:
-    """The record to which the node's volume of this name belongs."""
+    """Return the record to which the node's volume of this name belongs."""
     records = [record for record in view.volumes_named(name) if node_id in record.node_ids]
     return max(records, key=lambda record: record.node_id == node_id, default=None)
 
 
 @Memo
 def list_kept_mounts(spec: ServiceSpec) -> tuple[KeptMount, ...]:
-    """The spec's writable mounts of named volumes on the engine's own disk.
+    """Return the spec's writable mounts of named volumes on the engine's own disk.
 
     A folder's store is left out, because `up` and the backups can bring its content back.
     """
@@ -123,7 +126,7 @@ def list_kept_mounts(spec: ServiceSpec) -> tuple[KeptMount, ...]:
 
 
 def list_written_sources(spec: ServiceSpec) -> list[str]:
-    """The local volumes and the directories that the spec writes to, with their templates."""
+    """Return the local volumes and the directories that the spec writes to, with their templates."""
     container = spec.task_template.container_spec
     mounts = container.mounts if container else ()
     local = (volume for volume in volumes(msgspec.to_builtins(spec)) if volume.is_local)
@@ -135,9 +138,10 @@ def list_written_sources(spec: ServiceSpec) -> list[str]:
 
 
 def list_kept_names(view: View, spec: ServiceSpec, slot: int, node: Node | None) -> dict[str, str]:
-    """The kept volumes of a slot on that node, each with the stack that declares it.
+    """Return the kept volumes of a slot on that node, each with the stack that declares it.
 
-    The volumes of an image are kept only for the first replica: Compose discards the others' too.
+    The volumes of an image are kept only for the first replica, because Compose also discards those
+    of the others.
     """
     service = view.service_named(spec.name)
     service_id = service.id if service else ServiceID("")
@@ -150,19 +154,19 @@ def list_kept_names(view: View, spec: ServiceSpec, slot: int, node: Node | None)
 
 
 def with_labels(spec: ServiceSpec, labels: Mapping[str, str]) -> ServiceSpec:
-    """A task's spec with its service's current labels, whose change replaces no task."""
+    """Return a task's spec with its service's current labels, whose change replaces no task."""
     return spec if spec.labels == labels else replace(spec, labels=labels)
 
 
 def make_home_label(spec: ServiceSpec, slot: int) -> str:
-    """The home label of a slot of a sticky spec."""
+    """Return the home label of a slot of a sticky spec."""
     return home_label(*home_slot(spec.labels, spec.name, slot))
 
 
 def list_own_volumes(
     view: View, spec: ServiceSpec, slot: int, home: Node | None
 ) -> list[KeptVolume]:
-    """The kept volumes that the spec mounts in this slot, with their records."""
+    """Return the kept volumes that the spec mounts in this slot, with their records."""
     label = make_home_label(spec, slot)
     # A project or a protected stack has each volume once, also while its services get one home.
     has_one_copy = is_compose(spec) or PROTECTED in spec.labels
@@ -176,7 +180,7 @@ def list_own_volumes(
 def list_home_volumes(
     view: View, spec: ServiceSpec, slot: int, home: Node | None
 ) -> list[KeptVolume]:
-    """`list_own_volumes` of all services that share the slot's home."""
+    """Return the result of `list_own_volumes` for all services that share the slot's home."""
     number = home_slot(spec.labels, spec.name, slot)[1]
     by_name = {
         volume.name: volume
@@ -187,7 +191,7 @@ def list_home_volumes(
 
 
 def list_slot_records(view: View, label: str, node: Node) -> list[VolumeRecord]:
-    """The records of the slot with this home label, if its home were that node."""
+    """Return the records of the slot with this home label, if its home were that node."""
     if slot := find_sticky_slot(view, label):
         return [volume.record for volume in list_home_volumes(view, *slot, node) if volume.record]
     return view.volumes_of_home(label)
@@ -196,37 +200,37 @@ def list_slot_records(view: View, label: str, node: Node) -> list[VolumeRecord]:
 def _find_record(
     view: View, name: str, stack: str, label: str, home: Node | None, *, is_shared: bool
 ) -> VolumeRecord | None:
-    """The slot's own record, or that of the copy at its home, or one that its stack has left."""
+    """Find the slot's own record, else that of the copy at its home, else one its stack has left."""
     records = view.volumes_named(name)
     if own := next((record for record in records if label in record.homes), None):
         return own
     if home and (at_home := find_record_on(view, name, home.id)):
         return at_home
     number = label.rpartition(".")[2]
-    free = [
-        record
-        for record in records
-        if stack and record.stack == stack and record.condition is not Condition.UNCHECKED
-        if any(former.endswith(f".{number}") for former in record.homes)
-        if is_shared or not _is_in_use(view, record)
-    ]
+    free = []
+    for record in records:
+        if not stack or record.stack != stack or record.condition is Condition.UNCHECKED:
+            continue
+        had_same_slot = any(former.endswith(f".{number}") for former in record.homes)
+        if had_same_slot and (is_shared or not _is_in_use(view, record)):
+            free.append(record)
     return free[0] if len(free) == 1 else None
 
 
 def _is_in_use(view: View, record: VolumeRecord) -> bool:
-    """Whether one of the record's slots still exists, and mounts the volume."""
+    """Return whether one of the record's slots still exists, and mounts the volume."""
     node = view.node(record.node_id)
     for label in record.homes:
         if found := find_sticky_slot(view, label):
             spec, slot = found
             members = list_home_members(view, spec)
-            if any(record.name in list_kept_names(view, m, slot, node) for m in members):
+            if any(record.name in list_kept_names(view, member, slot, node) for member in members):
                 return True
     return False
 
 
 def find_sticky_slot(view: View, label: str) -> tuple[ServiceSpec, int] | None:
-    """The spec and number of the slot that has this home label, if its service exists."""
+    """Return the spec and number of the slot that has this home label, if its service exists."""
     service = view.service_named(home_service(label))
     number = label.rpartition(".")[2]
     if service is None or not (number.isdecimal() and len(number) < 10):

@@ -1,9 +1,11 @@
-"""Turns what users do to nodes into transitions of the volumes' records.  Pure.
+"""Turns what users do to nodes into transitions of the volumes' records.
 
-a node gets a slot's home label       its copy is asked for, once it is the only home
-the value of that label changes       likewise: whatever is there is stamped anew
-a node loses an old-copy label        likewise
-a removed service's last label goes   no slot of that name returns to the volume
+If a node gets a slot's home label, its copy is requested, once the node is the only home.  The copy
+is also requested if the value of that label changes, in which case whatever is there is stamped
+anew, or if the node loses an old-copy label.
+
+If the last home label of a removed service is taken off, no slot of that name returns to the
+volume.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -32,7 +34,7 @@ from swarmd.store.volume_records import (
 
 
 def record_requests(view: View, node: Node, labels: Mapping[str, str]) -> Iterator[Change]:
-    """The changes of records when a user gives the node these labels."""
+    """Yield the changes to the records when a user gives the node these labels."""
     requested = _list_requested(view, node, labels)
     records = {record.id: volume_record.request(record, node.id) for record in requested}
     for label in sorted(node.homes.keys() - labels.keys()):
@@ -51,10 +53,12 @@ def _list_requested(view: View, node: Node, labels: Mapping[str, str]) -> Iterat
     old_copies = read_old_copies(labels)
     for label in _list_chosen_homes(node, labels):
         named = list_slot_records(view, label, node)
-        if not find_sticky_slot(view, label):  # then the label names no labelled old copy
+        # Without such a slot, the label does not request a copy that is marked as old.
+        if not find_sticky_slot(view, label):
             named = [record for record in named if record.name not in old_copies]
         yield from (record for record in named if record.node_id != node.id or label in node.homes)
-    # An older node does not report a removed copy, whose label `volume rm` takes off too.
+    # An older node does not report that a copy was removed, and `volume rm` takes off that copy's
+    # label too.
     if can_stamp(view, node):
         for name in sorted(node.old_copies.keys() - old_copies.keys()):
             record = find_record_on(view, name, node.id)
@@ -63,14 +67,14 @@ def _list_requested(view: View, node: Node, labels: Mapping[str, str]) -> Iterat
 
 
 def _list_chosen_homes(node: Node, labels: Mapping[str, str]) -> list[str]:
-    """The home labels that are new to the node, or have another text."""
+    """Return the home labels that are new to the node, or have another text."""
     return [label for label, text in read_homes(labels).items() if node.homes.get(label) != text]
 
 
 def unmark_named_copies(view: View, node: Node, labels: Mapping[str, str]) -> dict[str, str]:
-    """The node's new labels, without the old-copy labels of each slot whose home label is new.
+    """Return the node's new labels, without the old-copy labels of slots whose home label is new.
 
-    Whoever gives a node the label of an existing slot has chosen the copy there.
+    A user who gives a node the label of an existing slot has chosen the copy on that node.
     """
     marks = {
         old_copy_label(name)
@@ -82,18 +86,21 @@ def unmark_named_copies(view: View, node: Node, labels: Mapping[str, str]) -> di
 
 
 def accept_copies(view: View, records: Iterable[VolumeRecord], now: Timestamp) -> Iterator[Change]:
-    """The changes that let a slot go on with whatever is in place of these volumes."""
+    """Yield the changes that let a slot go on with whatever is in place of these volumes."""
     for record in records:
         generation = next_generation(view, record, now)
         yield from store_record(view, volume_record.accept_loss(record, generation))
 
 
 def forget_node(view: View, node: Node) -> Iterator[Change]:
-    """The changes of records for a node that `view` no longer has.  Its host may have joined again."""
+    """Yield the changes to the records for a node that `view` no longer has.
+
+    The node's host may have joined again as another node.
+    """
     for record in view.volumes_on(node.id):
         kept = volume_record.trim(record, lambda node_id: view.node(node_id) is not None)
         if record.node_id == node.id:
-            # A slot that waits for the volume goes to a rival only by a person's choice.
+            # A slot that waits for the volume goes to a rival copy only if a user chooses that.
             rivals = [] if has_open_loss(view, record) else list_rivals(view, record)
             heir = _find_heir(view, record, node)
             kept = volume_record.lose_node(kept, heir, [rival.id for rival in rivals])
@@ -101,7 +108,7 @@ def forget_node(view: View, node: Node) -> Iterator[Change]:
 
 
 def _find_heir(view: View, record: VolumeRecord, removed: Node) -> NodeID:
-    """The node that claims a removed one's slot, if it can stamp."""
+    """Return the node that claims a removed node's slot, if it can stamp volumes."""
     heirs = (whereabouts(view, home).heir for home in record.homes if home in removed.homes)
     heir = next(filter(None, heirs), None)
     return heir.id if heir and can_stamp(view, heir) else NO_NODE
