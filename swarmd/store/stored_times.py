@@ -146,8 +146,9 @@ def _shift(value: Any, reset: TimeReset) -> Any:
         return {key: _shift(item, reset) for key, item in value.items()}
     kind: type = type(value)
     names = [*_list_time_fields(kind), *_list_nested_fields(kind)]
-    if kind in _REPORTED and (reset.step > 0 or getattr(value, _REPORTED[kind]) <= reset.new_time):
-        names.remove(_REPORTED[kind])
+    for name in _REPORTED.get(kind, "").split():
+        if reset.step > 0 or getattr(value, name) <= reset.new_time:
+            names.remove(name)
     if isinstance(value, Token) and value.created_at <= reset.right_until:
         names.remove("expires_at")  # its owner was told the right date
     return replace(value, **{name: _shift(getattr(value, name), reset) for name in names})

@@ -8,6 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from swarmd import model
+from swarmd.model.storage.operation import Backup, Mode
 from swarmd.model.time_reset import TimeReset
 from swarmd.store import stored_times
 from swarmd.store.clock import choose_start, find_agreed_offset, find_median_offset
@@ -40,6 +41,13 @@ def test_each_time_in_the_model_is_corrected_or_known_to_need_no_correction() ->
     }
     assert corrected <= found
     assert found - corrected == set(" ".join(UNCHANGED.values()).split())
+
+
+@pytest.mark.parametrize(("step", "times"), [(-400, (500, 550)), (400, (900, 550))])
+def test_each_reported_time_of_a_backup_is_corrected_only_if_it_is_in_the_future(step, times):
+    backup = Backup(id="b", at=900, mode=Mode.STOPPED, twin_at=550)
+    shifted = stored_times._shift(backup, TimeReset(at=1000, step=step, right_until=100))
+    assert (shifted.at, shifted.twin_at) == times
 
 
 @given(st.integers(-400, 400), st.integers(0, 2000))
