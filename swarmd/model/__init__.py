@@ -1,6 +1,13 @@
 """The cluster's data model: frozen structs, their methods, and spec validation.
 
-The other packages share these types.
+The other packages share these types.  Their invariant is that a record never changes: a method or
+function returns a new one.  So records can be shared without copies or locks, and compared by
+value.  The code here takes the time and random bytes as arguments, so the client, the leader and
+the simulator derive the same result from the same records.
+
+Records are also the format on disk and between nodes.  A field with a default is left out while it
+has that value (`base`), and a new field is used only from the feature level that introduces it
+(`features`).  That lets nodes of different versions read each other's records.
 
     base               the base class of records
     meta               the metadata of every object

@@ -1,11 +1,12 @@
-"""What passes between the leader's dispatcher and a node's agent.
+"""The messages between the leader's dispatcher and a node's agent.
 
-The agent opens a *session*; its first answer and every later change of what concerns the node
-itself are `SessionMessage`s.  Within the session it follows its *assignments*: a complete set
-first, then differences, each with the leader's term (an agent ignores a lower one) and a sequence
-number (a gap makes it ask for a complete set).  What must not touch a disk is apart from what the
-agent stores: registry credentials come beside the assignments, secrets and configs when they are
-asked for, one by one.
+The agent opens a *session*.  The leader answers with a `SessionMessage`, and sends another whenever
+the node's own settings change.  Within the session, the agent follows its *assignments*: first a
+complete set, then the differences.  Each message has the leader's term and a sequence number.  The
+agent ignores a lower term, and asks for a complete set after a gap.
+
+Data that must not reach a disk travels apart from what the agent stores.  Registry credentials come
+beside the assignments, and the agent requests each secret and config separately.
 """
 
 from collections.abc import Mapping
@@ -27,7 +28,7 @@ from swarmd.ports import Timestamp
 
 
 class ManagerAddress(Record, frozen=True, kw_only=True):
-    """A manager that an agent may turn to; the leader last known comes first."""
+    """A manager that an agent may connect to.  Lists begin with the last known leader."""
 
     node_id: NodeID
     raft_id: str = ""
@@ -43,11 +44,12 @@ class StatusUpdate(Record, frozen=True, kw_only=True):
 
 
 class SessionRequest(Record, frozen=True, kw_only=True):
-    """Opens a session; an older one of the same node ends."""
+    """A request to open a session, which ends any earlier session of the same node."""
 
     description: NodeDescription
     engine_reachable: bool = True
-    #: unreported ends of tasks that the host stopped: the leader must not take them for running
+    #: the tasks that the host stopped and that are not reported yet; the leader must not assume
+    #: that they still run
     interrupted: tuple[StatusUpdate, ...] = ()
     health: NodeHealth | None = None
 
@@ -71,23 +73,23 @@ class SessionMessage(Record, frozen=True, kw_only=True):
     demoted: tuple[Demoted, ...] = ()
     #: `Cluster.begun_at`
     begun_at: Timestamp = 0
-    #: for the host to remember
+    #: the changes of its homes, which the host remembers
     homes: HomeChanges = NO_CHANGES
-    #: of its slots that move elsewhere if it is lost
+    #: the leases of the node's slots that fail over if the node is lost
     leases: Leases = NO_LEASES
-    #: those under way in which it takes part
+    #: the running operations in which the node takes part
     operations: tuple[Operation, ...] = ()
     #: `Cluster.rotates_logs`
     rotates_logs: bool = False
     #: None unless the node may hold the floating address
     floating: FloatingPlan | None = None
-    #: the leader takes a `PlaneRequest`; an older one does not
+    #: whether the leader accepts a `PlaneRequest`; an older one does not
     resumes_planes: bool = False
-    #: those in which it takes part, without what changes with each round
+    #: the mirrors in which the node takes part, without the fields that change with each round
     mirrors: tuple[Mirror, ...] = ()
-    #: its copies of kept volumes; None while the swarm keeps no records of those
+    #: the node's copies of kept volumes; None while the swarm does not record them
     copies: tuple[ExpectedCopy, ...] | None = None
-    #: the saves that it keeps (`SavedHome.snapshot`); None until it has reported a pool
+    #: the saves that the node keeps (`SavedHome.snapshot`); None until it has reported a pool
     saves: tuple[str, ...] | None = None
 
     def __repr__(self) -> str:
@@ -95,12 +97,12 @@ class SessionMessage(Record, frozen=True, kw_only=True):
 
 
 class Heartbeat(Record, frozen=True, kw_only=True):
-    """Sent every period; also says whether the engine answers, and what else is wrong."""
+    """A node's periodic sign of life, with the state of its engine and its faults."""
 
     session_id: str
     engine_reachable: bool
     health: NodeHealth | None = None
-    #: it is vacated, and still stops a task whose slot may fail over
+    #: whether the node is being vacated, and is still stopping a task whose slot may fail over
     is_stopping: bool = False
 
 
@@ -115,14 +117,15 @@ class Assignments(Record, frozen=True, kw_only=True):
     #: 1 for a complete set, then 2, 3, …
     sequence: int
     is_complete: bool
-    #: added or changed, with every spec that one of them is the first to need
+    #: the added or changed tasks
     tasks: tuple[Task, ...] = ()
+    #: the specs that these tasks are the first to need
     specs: tuple[StoredSpec, ...] = ()
     #: deleted tasks, whose containers must be removed
     removed: tuple[TaskID, ...] = ()
     #: service → value of X-Registry-Auth; in memory only
     registry_auth: Mapping[ServiceID, str] = {}
-    #: service → host of the registry that they are for; tasks of an older spec may have another
+    #: service → the registry that its credentials are for; tasks of an older spec may use another
     registries: Mapping[ServiceID, str] = {}
 
     def __repr__(self) -> str:
@@ -143,11 +146,11 @@ class PayloadData(Record, frozen=True, kw_only=True):
     """The bytes of one secret or config."""
 
     data: bytes
-    #: the language that `data` is a template in; empty = it is none
+    #: the template language of `data`; empty if `data` is not a template
     templating: str = ""
 
     def __repr__(self) -> str:
-        """Without the data: answers are logged, and end up in errors."""
+        """Leave out the data, because answers are logged and end up in errors."""
         return f"PayloadData({len(self.data)} bytes)"
 
 
@@ -163,7 +166,7 @@ class FoundImage(Record, frozen=True, kw_only=True):
 
 
 class StatusReport(Record, frozen=True, kw_only=True):
-    """A batch of statuses; each task at most once."""
+    """A batch of task statuses, with at most one for each task."""
 
     session_id: str
     updates: tuple[StatusUpdate, ...]
@@ -178,7 +181,7 @@ class LogOptions(Record, frozen=True, kw_only=True):
     stderr: bool = True
     tail: str = "all"
     since: str = ""
-    #: with what the log driver's options add to each line
+    #: whether to include the attributes that the log driver's options add to each line
     details: bool = False
 
 
@@ -199,12 +202,12 @@ class LogMessage(Record, frozen=True, kw_only=True):
     stream: int
     timestamp: int
     data: bytes
-    #: as `LogChunk` has them
+    #: the log driver's attributes, in the format of `LogChunk`
     details: str = ""
 
 
 class LogBatch(Record, frozen=True, kw_only=True):
-    """Lines on their way to a subscriber.  `ended` names tasks of which there will be no more."""
+    """Log lines for a subscriber.  `ended` lists the tasks that will send no more lines."""
 
     subscription_id: str
     messages: tuple[LogMessage, ...] = ()

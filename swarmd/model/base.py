@@ -1,8 +1,9 @@
 """The base of every record: frozen, compared by value, with Docker's names on the wire.
 
-One model, not two and a converter: a field is `nano_cpus` in Python and `NanoCPUs` in every
-encoding, so msgspec turns Docker's JSON into records and back in C.  What remains (absent against
-empty, API versions, objects assembled from several records) is `wire`'s.
+There is one model, and no converter to a second one.  A field is `nano_cpus` in Python and
+`NanoCPUs` in every encoding, so msgspec converts between Docker's JSON and records in C.  The
+package `wire` handles the rest: absent versus empty values, API versions, and objects that are
+assembled from several records.
 
 A field without a default is always encoded, as Docker does for `Labels` or `ForceUpdate`; a field
 with a default is left out while it has it.
@@ -39,12 +40,12 @@ _SPELLING = {
 
 
 def docker_name(name: str) -> str:
-    """`nano_cpus` → `NanoCPUs`: a Python field's name as Docker's API spells it."""
+    """Return a Python field's name as Docker's API spells it: `nano_cpus` → `NanoCPUs`."""
     return "".join(_SPELLING.get(word, word.capitalize()) for word in name.strip("_").split("_"))
 
 
 class Record(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, rename=docker_name):
-    """A frozen struct.  Replaced, never changed; equal when all fields are."""
+    """A frozen struct.  Two records are equal when all their fields are."""
 
 
 R = TypeVar("R", bound=msgspec.Struct)

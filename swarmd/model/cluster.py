@@ -1,4 +1,4 @@
-"""The cluster itself: its settings, its root of trust, its keys.  One record, named "default"."""
+"""The cluster's one record, named "default", with its settings, root of trust and keys."""
 
 from collections.abc import Mapping
 
@@ -25,13 +25,13 @@ DEFAULT_ADDR_POOL = ("10.0.0.0/8",)
 
 
 class Orchestration(Record, frozen=True, kw_only=True):
-    """How many tasks of a slot are kept, the live one included; negative = all."""
+    """How many tasks of a slot are kept, including the live one.  A negative limit keeps all."""
 
     task_history_retention_limit: int = 5
 
 
 class RaftSettings(Record, frozen=True, kw_only=True):
-    """Docker's settings; ticks are seconds there, and multiples of the heartbeat here."""
+    """Docker's Raft settings.  A tick is a second in Docker, and a heartbeat interval here."""
 
     snapshot_interval: int = 10_000
     keep_old_snapshots: int = 0
@@ -52,7 +52,7 @@ class ExternalCA(Record, frozen=True, kw_only=True):
     protocol: str
     url: str
     options: Labels = NO_LABELS
-    #: the root, PEM; empty = the present one
+    #: the root certificate in PEM; empty for the current root
     ca_cert: str
 
 
@@ -104,7 +104,7 @@ class Lock(Record, frozen=True, kw_only=True):
     """The key that encrypts the keys on managers' disks; if empty, they are unencrypted."""
 
     key: bytes = b""
-    #: counts its changes, so that a manager that lags takes no earlier key for the newest
+    #: counts the key's changes, so that a lagging manager cannot mistake an old key for the newest
     number: int = 0
 
     def __repr__(self) -> str:
@@ -122,7 +122,7 @@ class Demoted(Record, frozen=True, kw_only=True):
     """A manager that became a worker; its earlier certificates no longer grant the manager role."""
 
     node_id: NodeID
-    #: certificates issued until this logical time are a worker's
+    #: certificates issued up to this logical time count as a worker's
     at: Timestamp
     #: when the last of those certificates expires
     until: Timestamp
@@ -141,7 +141,7 @@ class RootRotation(Record, frozen=True, kw_only=True):
 
 
 class Quota(Record, frozen=True, kw_only=True):
-    """What all tasks of a stack may take together.  0 means no bound, or no default."""
+    """The resources that all tasks of a stack may use together.  0 means no limit or default."""
 
     nano_cpus: int = 0
     memory_bytes: int = 0
@@ -152,7 +152,7 @@ class Quota(Record, frozen=True, kw_only=True):
 
 
 class RouteCA(Record, frozen=True, kw_only=True):
-    """Signs the certificates of routes.  Nodes do not trust it, and clients trust nothing else."""
+    """The CA that signs routes' certificates.  Nodes do not trust it; clients trust no other."""
 
     certificate: str
     key: str
@@ -164,9 +164,9 @@ class RouteCA(Record, frozen=True, kw_only=True):
 class RepositoryFailures(Record, frozen=True, kw_only=True):
     """The repositories of backups that the leader cannot open."""
 
-    #: the location and the secret with which it has tried; with others, this record is void
+    #: the location and the secret that the leader tried; the record is void once they change
     access: str
-    #: why, by service; the swarm's state has the empty name
+    #: service → the error; the backup of the swarm's state has the empty name
     problems: Mapping[str, str]
 
 
@@ -185,17 +185,17 @@ class Cluster(Record, frozen=True, kw_only=True):
     subnet_size: int = 24
     data_path_port: int = VXLAN_PORT
     removed: tuple[Removed, ...] = ()
-    #: what every manager understands; gates new fields and tags, and never goes back
+    #: the level that every manager understands; it enables new fields and tags, and never falls
     feature_level: int = 1
-    #: when the last rotation of the gossip keys was due; 0 = when the cluster was founded
+    #: when the last rotation of the gossip keys was due; 0 stands for the cluster's founding
     gossip_keys_since: Timestamp = 0
     #: includes removed managers, since a manager is demoted before it is removed
     demoted: tuple[Demoted, ...] = ()
-    #: logical time of the last recovery or restore; 0 = never.  The later one wins.
+    #: the logical time of the last recovery or restore, or 0; of two epochs, the later one wins
     begun_at: Timestamp = 0
     #: from `model.features.LOCK_LEVEL` on
     lock: Lock = Lock()
-    #: from `model.features.ROTATION_LEVEL` on; None = the root is to stay
+    #: from `model.features.ROTATION_LEVEL` on; None unless the root is being rotated
     rotation: RootRotation | None = None
     #: by name; from `model.features.USERS_LEVEL` on
     users: tuple[User, ...] = ()
@@ -211,11 +211,13 @@ class Cluster(Record, frozen=True, kw_only=True):
     time_resets: tuple[TimeReset, ...] = ()
     #: the earlier values of `begun_at`, oldest first; from `model.features.ANCESTRY_LEVEL` on
     former_epochs: tuple[Timestamp, ...] = ()
-    #: when an older node last made a backup, which names no writer; kept once there are `former_epochs`
+    #: when an older node last made a backup, which does not name its writer; recorded only if there
+    #: are `former_epochs`
     unmarked_at: Timestamp = 0
-    #: a take-over has founded it, and is adding the objects of Docker's swarm; no task has run yet
+    #: whether a take-over founded the cluster and is still adding the objects of Docker's swarm; no
+    #: task has run yet
     is_arriving: bool = False
-    #: while it is arriving, by node id, the digest of the request that has used the node's invitation
+    #: node id → the digest of the request that used the node's invitation, while `is_arriving`
     used_invitations: Mapping[NodeID, str] = {}
     #: from `model.features.REPOSITORY_PROBES_LEVEL` on
     repository_failures: RepositoryFailures | None = None
@@ -224,7 +226,7 @@ class Cluster(Record, frozen=True, kw_only=True):
         return redacted(self, "root_key", "gossip_keys")
 
     def with_expired_gossip_keys(self, now: Timestamp) -> "Cluster":
-        """The record with so many rotations overdue that the leader replaces every gossip key."""
+        """Return a copy whose gossip keys are so overdue that the leader replaces all of them."""
         return msgspec.structs.replace(self, gossip_keys_since=now - GOSSIP_KEY_LIFE)
 
     @property
@@ -234,7 +236,7 @@ class Cluster(Record, frozen=True, kw_only=True):
 
     @property
     def signing_root(self) -> tuple[str, str]:
-        """(certificate, key) of what signs new certificates."""
+        """The certificate and the key of the root that signs new certificates."""
         if self.rotation is not None:
             return self.rotation.certificate, self.rotation.key
         return self.root_certificate, self.root_key
@@ -260,7 +262,7 @@ def to_logical_time(cluster: Cluster | None, time: Timestamp) -> Timestamp:
 
 
 def from_logical_time(cluster: Cluster | None, time: Timestamp) -> Timestamp:
-    """The inverse of `to_logical_time`."""
+    """Convert logical time to cluster time.  This is the inverse of `to_logical_time`."""
     if cluster:
         for reset in cluster.time_resets:
             time = reset.from_logical(time)

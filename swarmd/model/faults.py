@@ -1,4 +1,4 @@
-"""The standing faults that a node reports with each heartbeat.  None of this is stored."""
+"""The current faults that a node reports with each heartbeat.  They are never stored."""
 
 from enum import StrEnum
 
@@ -6,34 +6,36 @@ from swarmd.model.base import Record
 from swarmd.model.ids import NodeID
 from swarmd.ports import Timestamp
 
-#: Limits of one report.  A node keeps them, and the leader enforces them.
+#: The most faults of one kind in a report.  A node respects this, and the leader enforces it.
 MAX_FAULTS_PER_KIND = 16
+#: The longest detail of a fault, which the leader enforces too.
 MAX_DETAIL_CHARS = 300
 
 
 class FaultKind(StrEnum):
-    """What has failed.  Each comment names the fault's subject."""
+    """The kinds of fault.  Each comment says what `Fault.subject` holds for that kind."""
 
-    #: none
+    #: no subject
     PROXY = "proxy"
-    #: none; the proxy works at the moment
+    #: no subject; the proxy works at the moment
     PROXY_HANGS = "proxy-hangs"
-    #: a port of routes that something else has taken
+    #: a port of routes that another program uses
     PROXY_PORT = "proxy-port"
     #: the id of a service whose route the proxy refuses
     REFUSED_ROUTE = "refused-route"
-    #: none; the node takes no part in the election of the floating address's holder
+    #: no subject; the node takes no part in the election of the floating address's holder
     FLOATING_ROUTER = "floating-router"
     #: the floating address, which the node holds; that is wrong only if another node does too
     FLOATING_HOLDER = "floating-holder"
-    #: none; the node holds the address, but the network may lead it elsewhere
+    #: no subject; the node holds the address, but the network may route it elsewhere
     FLOATING_CLAIM = "floating-claim"
     #: the id of a node that answers no probe
     OVERLAY_PATH = "overlay-path"
+    #: the id of a node that answers no encrypted probe
     ENCRYPTED_PATH = "encrypted-path"
-    #: none
+    #: no subject
     NETWORK = "network"
-    #: none
+    #: no subject
     CRASHING_LOOP = "crashing-loop"
     #: the id of a task
     OOM_KILLS = "oom-kills"
@@ -43,16 +45,16 @@ class FaultKind(StrEnum):
     FAILED_REVERT = "failed-revert"
     #: a project that was taken over, and that somebody has started under Compose again
     COMPOSE_RUNS = "compose-runs"
-    #: `TASK/CONTAINER`, by their ids; see `health.writers`
+    #: `TASK/CONTAINER`, with the ids of both; see `health.writers`
     FOREIGN_WRITER = "foreign-writer"
     #: a `pool_growth.Shortage`, if any; the count is how full the pool is, in percent, or 0 if it
     #: cannot be used
     POOL = "pool"
-    #: what takes most of a filling disk: a key of `Engine.disk_usage`, or "other files"
+    #: the largest consumer of a filling disk: a key of `Engine.disk_usage`, or "other files"
     DISK = "disk"
-    #: none; the detail has the ids of the largest former images that swarmd may not remove itself
+    #: no subject; the detail has the ids of the largest former images that swarmd may not remove
     UNRECORDED = "unrecorded-images"
-    #: none; the count is 1 if a scrub has found damage, and 0 if it has failed
+    #: no subject; the count is 1 if a scrub has found damage, and 0 if the scrub has failed
     POOL_SCRUB = "pool-scrub"
     #: the id of a task that lacks swarmd's present socket
     SOCKET = "socket"
@@ -61,19 +63,19 @@ class FaultKind(StrEnum):
 class Fault(Record, frozen=True, kw_only=True):
     """One fault of a node.  Its kind and subject stay the same while it lasts."""
 
-    #: a `FaultKind`; the leader ignores those of a newer node
+    #: a `FaultKind`; the leader ignores a kind that only a newer node knows
     kind: str
     subject: str = ""
     detail: str = ""
     count: int = 0
-    #: of a path: which of its two ends are behind NAT
+    #: for the fault of a network path, those of its two nodes that are behind NAT
     behind_nat: tuple[NodeID, ...] = ()
-    #: for how long the node has had it
+    #: how long the node has had this fault
     age_s: int = 0
 
 
 class NodeHealth(Record, frozen=True, kw_only=True):
-    """What a node reports.  An older node sends none, and an older leader ignores it."""
+    """A node's report of its health.  An older node sends none, and an older leader ignores it."""
 
     #: the host's wall clock
     wall: Timestamp
@@ -81,5 +83,5 @@ class NodeHealth(Record, frozen=True, kw_only=True):
 
 
 def fault_key(kind: str, node_id: str) -> str:
-    """The key under which the list of problems has a node's faults of one kind."""
+    """Return the key of a node's faults of one kind in the list of problems."""
     return f"{kind}/{node_id}"

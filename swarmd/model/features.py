@@ -1,6 +1,7 @@
 """Feature levels: what each version of swarmd has added to records and tasks.
 
-A node says its level when it describes itself.  Imports nothing, because the command line uses it.
+A node reports its level in its description.  This module imports nothing, because the command line
+uses it.
 """
 
 #: The release of each level, without the patch number.  Levels 3 and 4 first came with level 5.
@@ -20,7 +21,7 @@ RELEASES = {
 FIRST_LEVEL = 1
 #: Adds secrets and configs.
 PAYLOADS_LEVEL = 2
-#: Adds to a node's record that it left.
+#: Adds to a node's record that the node has left the swarm.
 NOTED_LEAVES_LEVEL = 2
 #: Adds the image's digest to each version of a spec.
 DIGESTS_LEVEL = 2
@@ -202,11 +203,12 @@ PROJECTS_LEVEL = 10
 DRAINS_LEVEL = 10
 #: Adds overlays that extend a host's bridge.
 EXTENSIONS_LEVEL = 10
-#: Leases that are renewed outside a session, or revoked for a failed pool, and a cold start's delay.
+#: Adds leases that are renewed outside a session or revoked for a failed pool, and the delay after
+#: a cold start.
 RENEWALS_LEVEL = 10
 #: A node lists the slots that have snapshots in its pool, and prunes images by default.
 DISK_LEVEL = 10
-#: The history files what a schedule has done with the events of tasks.
+#: The history files the work of schedules together with the events of tasks.
 ROUTINE_EVENTS_LEVEL = 10
 #: Adds the readmission of a node whose certificate has expired.
 READMISSION_LEVEL = 10
@@ -237,7 +239,8 @@ DOCKER_SOCKET_LEVEL = 11
 POOL_GROWTH_LEVEL = 11
 #: Adds the swap limit and the swappiness of services.
 SWAP_LEVEL = 11
-#: Any stack or service can be protected, and the leader keeps that in a spec which lacks it.
+#: Any stack or service can be protected, and the leader adds those settings to a spec that lacks
+#: them.
 STACK_PROTECTION_LEVEL = 11
 #: Adds to a spec where its image is, if no registry has it.  A node holds images against prunes.
 HELD_IMAGES_LEVEL = 11
@@ -247,7 +250,7 @@ REDO_LEVEL = 11
 BACKUP_KEYS_LEVEL = 11
 #: Adds to the cluster which repositories of backups the leader cannot open.
 REPOSITORY_PROBES_LEVEL = 11
-#: Of several holders of a floating address, one alone runs its program.
+#: If several nodes hold a floating address, only one of them runs its program.
 ONE_CLAIMANT_LEVEL = 11
 #: Adds to a task's status the engine's warnings about its container.
 ENGINE_WARNINGS_LEVEL = 11

@@ -19,16 +19,16 @@ _DEFAULT_LENGTH = 32
 _MAX_LENGTH = 1024
 _MAX_JWT_CHARS = 4096
 _ALPHABETS = {"password": string.digits + string.ascii_lowercase, "hex": "0123456789abcdef"}
-#: With this many bytes more than characters, no character is measurably more likely than another.
+#: Drawing this many more bytes than characters makes the bias of the characters unmeasurable.
 _SPARE_BYTES = 16
 _JWT_HEADER = b'{"alg":"HS256","typ":"JWT"}'
 
 
 class RandomGenerator(NamedTuple):
-    """Makes a random text."""
+    """A generator of random text."""
 
     kind: str
-    #: characters; for base64, bytes before the encoding
+    #: the number of characters; for base64, the number of bytes before the encoding
     length: int
 
     def __str__(self) -> str:
@@ -50,7 +50,7 @@ class RandomGenerator(NamedTuple):
 
 
 class JwtGenerator(NamedTuple):
-    """Makes a JSON Web Token, signed with another secret."""
+    """A generator of a JSON Web Token that is signed with another secret."""
 
     key_name: str
     #: canonical JSON

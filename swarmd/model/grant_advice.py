@@ -1,4 +1,4 @@
-"""The step that gives a limited caller the grants that it lacks."""
+"""The advice on how to give a limited caller the grants that it lacks."""
 
 from collections.abc import Iterable
 
@@ -6,9 +6,10 @@ from swarmd.lib.advice import NextStep
 
 
 def advise_granting(caller: str, grants: Iterable[str]) -> NextStep:
-    """`caller` is a name as the history has it.
+    """Return the command that adds the grants.  `caller` is a name as the history shows it.
 
-    `ci(token)` has rights of its own.  `alice(token=laptop)` and `alice via uid=0` have their user's.
+    The token `ci(token)` has rights of its own.  `alice(token=laptop)` and `alice via uid=0` have
+    the rights of their user.
     """
     own_name = caller.partition(" via ")[0]
     name = own_name.partition("(")[0]

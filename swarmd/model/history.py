@@ -19,7 +19,7 @@ from swarmd.ports import Timestamp
 
 
 class _Stored(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """Encoded as an array."""
+    """A struct that is encoded as an array, so the order of its fields is part of the format."""
 
 
 class TaskSummary(_Stored, frozen=True, tag="t"):
@@ -36,7 +36,7 @@ class ServiceSummary(_Stored, frozen=True, tag="s"):
     spec: ServiceSpec
     update: UpdateState | None = None
     update_message: str = ""
-    #: of a job
+    #: the number of a job's run
     run: int | None = None
     scaling: Scaling | None = None
 
@@ -115,7 +115,7 @@ class Subject(_Stored, frozen=True):
     kind: str
     id: str
     name: str
-    #: of a task
+    #: the service of a task
     service_id: str = ""
     node_id: str = ""
     hostname: str = ""
@@ -124,18 +124,19 @@ class Subject(_Stored, frozen=True):
 class Event(_Stored, frozen=True):
     """One change of one object."""
 
-    #: counts all events of the cluster, from 1
+    #: the event's position among all events of the cluster, from 1
     number: int
     time: Timestamp
     principal: str
     subject: Subject
-    #: None where the object does not exist
+    #: None if the object did not exist before
     before: Summary | None
+    #: None if the object no longer exists
     after: Summary | None
     #: None for a user's change and for a report of a node
     reason: Reason | None = None
 
     @property
     def is_access(self) -> bool:
-        """Whether it records an access, not a change.  Both summaries are then the same."""
+        """Whether the event records an access, not a change.  Both summaries are then the same."""
         return self.reason is not None and self.reason.cause.is_access

@@ -1,4 +1,4 @@
-"""Docker's labels on the container of a task, how filters match labels, and which are new."""
+"""Docker's labels on a task's container, labels that older managers ignore, and label filters."""
 
 from collections.abc import Iterable, Mapping
 
@@ -7,9 +7,9 @@ SERVICE_ID_LABEL = "com.docker.swarm.service.id"
 TASK_ID_LABEL = "com.docker.swarm.task.id"
 SERVICE_NAME_LABEL = "com.docker.swarm.service.name"
 TASK_NAME_LABEL = "com.docker.swarm.task.name"
-#: A spec reads this setting itself, and the table of settings depends on specs.
+#: This is defined here, not in `settings`, because `spec` reads it and `settings` imports `spec`.
 ONE_SHOT_LABEL = "swarmd.one-shot"
-#: In JSON, the labels of routes, probes and canaries begin so.  Older managers would ignore them.
+#: How the labels of routes, probes and canaries begin in JSON.  Older managers would ignore them.
 TRAFFIC_LABELS = (b'"swarmd.route', b'"swarmd.ready"', b'"swarmd.live"', b'"swarmd.canary')
 
 

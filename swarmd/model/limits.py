@@ -5,7 +5,7 @@ PAYLOAD_BYTES = {"secret": 500 * 1024, "config": 1000 * 1024}
 
 
 def payload_problem(kind: str, size: int) -> str:
-    """Docker's error text if a secret or config has an invalid size; otherwise empty."""
+    """Return Docker's error text if a secret or config has an invalid size, or else ""."""
     limit = PAYLOAD_BYTES[kind]
     if 0 < size < limit:
         return ""

@@ -7,18 +7,18 @@ from swarmd.ports import Timestamp
 class Login(Record, frozen=True, kw_only=True):
     """The swarm's login at a registry.  Its account is sealed like a secret's data."""
 
-    #: new with each `key`, which is stored under it
+    #: the id under which `key` is stored; each new key gets a new id
     id: str
-    #: the registry's host, perhaps with the path below which its images are
+    #: the registry's host, optionally followed by the path that the login covers
     scope: str
     username: str = ""
-    #: the name of the credential program that renews it
+    #: the name of the credential program that renews the login
     program: str = ""
     sealed: bytes = b""
     key: bytes = b""
-    #: when it got its password or token
+    #: when the login got its password or token
     updated_at: Timestamp = 0
-    #: why the program has last failed; empty once it has answered again
+    #: the error of the program's last run; empty if that run succeeded
     problem: str = ""
 
     def __repr__(self) -> str:

@@ -12,13 +12,16 @@ class Meta(Record, frozen=True, kw_only=True, gc=False):
 
     #: index of the entry that last wrote any part of the object
     version: Version = PROPOSED
-    #: index of the entry that last wrote its spec; a client's version is good if it is not older
+    #: index of the entry that last wrote its spec; a client's version must be at least this
     spec_version: Version = PROPOSED
     created_at: Timestamp = 0
     updated_at: Timestamp = 0
 
     def written(self, version: Version, now: Timestamp, *, spec: bool) -> "Meta":
-        """The metadata after a write at log index `version`; `spec`: whether the spec changed."""
+        """Return the metadata after a write at index `version`.
+
+        `spec` says whether the write changed the spec.
+        """
         return msgspec.structs.replace(
             self,
             version=version,

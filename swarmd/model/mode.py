@@ -68,7 +68,7 @@ class ServiceMode(Record, frozen=True, kw_only=True):
 
     @property
     def kind(self) -> ModeKind:
-        """Which one is set; replicated, Docker's default, when none is."""
+        """The mode whose field is set.  If none is, this is Docker's default: replicated."""
         if self.replicated_job is not None:
             return ModeKind.REPLICATED_JOB
         if self.global_job is not None:

@@ -1,14 +1,14 @@
-"""Names: of services, secrets, configs, images and stacks, and names for services without one."""
+"""The rules for names of services, secrets, configs, images and stacks, and generated names."""
 
 import re
 from collections.abc import Iterable
 from typing import NamedTuple
 
-#: Names the stack of whatever `stack deploy` makes.
+#: The label that names the stack of each object that `stack deploy` creates.
 NAMESPACE_LABEL = "com.docker.stack.namespace"
 #: The option by which a user chooses a network's VNI.
 VXLAN_IDS = "com.docker.network.driver.overlay.vxlanid_list"
-#: Marks the config with an app's parameters, which outlives its stack as the data does.
+#: The label of the config with an app's parameters.  Like the app's data, it outlives the stack.
 APP_RECORD_LABEL = "io.swarmd.app"
 #: The image as the stack's file names it.
 STACK_IMAGE_LABEL = "com.docker.stack.image"
@@ -22,7 +22,7 @@ PROTOCOLS = ("tcp", "udp", "sctp")
 #: Swarmkit's rule for names that end up in DNS, without its nested repetition.
 _DNS_NAME = re.compile(r"[a-zA-Z0-9](?:[-_a-zA-Z0-9]*[a-zA-Z0-9])?")
 MAX_DNS_NAME = 63
-#: The same for secrets and configs.
+#: Swarmkit's rule for the names of secrets and configs.
 _PAYLOAD_NAME = re.compile(r"[a-zA-Z0-9](?:[-_.a-zA-Z0-9]*[a-zA-Z0-9])?")
 _MAX_PAYLOAD_NAME = 64
 
@@ -34,17 +34,17 @@ _IMAGE = re.compile(
     r"(?:@(?:sha256:[0-9a-f]{64}|sha384:[0-9a-f]{96}|sha512:[0-9a-f]{128}))?"
 )
 _IMAGE_ID = re.compile(r"[a-f0-9]{64}")
-#: Begins the names of images that clients build.  No registry can have this host (RFC 2606).
+#: The prefix of the images that clients build.  No registry can have this host (RFC 2606).
 BUILT = "swarmd.invalid/"
 _BUILT_NAME = re.compile(rf"({re.escape(BUILT)}[^/]+/)[^/:]+:([a-z0-9]+)-([0-9a-f]{{64}})")
-#: Longest image reference that is looked at: a host, a path, a tag and a digest.
+#: The longest image reference that is parsed, including its host, path, tag and digest.
 MAX_IMAGE = 1024
-#: Of the path alone, with `library/` where it goes without saying.
+#: The longest path of an image, including an implied `library/`.
 _MAX_IMAGE_PATH = 255
 
 _DOCKER_HUB = ("docker.io", "index.docker.io")
 
-#: One word beside the other reads better than a hundred quoted lines.
+#: The words are split from a string, which reads better than a hundred quoted lines.
 _ADJECTIVES = (  # noqa: SIM905
     "admiring agitated amazing bold brave busy charming clever compassionate confident cool dazzling "
     "determined dreamy eager ecstatic elegant eloquent epic exciting fervent festive focused friendly "
@@ -69,14 +69,14 @@ _SURNAMES = (  # noqa: SIM905
 
 
 def dns_name_problem(text: str) -> str:
-    """Docker's error text for an invalid service or network name; otherwise empty."""
+    """Return Docker's error text if a service's or network's name is invalid, or else ""."""
     if _DNS_NAME.fullmatch(text) is None:
         return "name must be valid as a DNS name component"
     return "" if len(text) <= MAX_DNS_NAME else "name must be 63 characters or fewer"
 
 
 def payload_name_problem(text: str) -> str:
-    """Docker's error text for an invalid secret or config name; otherwise empty."""
+    """Return Docker's error text if a secret's or config's name is invalid, or else ""."""
     if len(text) <= _MAX_PAYLOAD_NAME and _PAYLOAD_NAME.fullmatch(text):
         return ""
     return (
@@ -100,7 +100,7 @@ def is_image(text: str) -> bool:
 
 
 def familiar_image(text: str) -> str:
-    """The short form of an image reference, without Docker Hub's host and `library/`."""
+    """Return the short form of an image reference, without Docker Hub's host and `library/`."""
     host, slash, path = text.partition("/")
     if slash and host in _DOCKER_HUB:
         text = path
@@ -109,7 +109,7 @@ def familiar_image(text: str) -> str:
 
 
 def tagged_image(text: str) -> str:
-    """The short form, with ":latest" if it has no tag or digest."""
+    """Return the short form of an image reference, with ":latest" if it has no tag or digest."""
     image = familiar_image(text).removesuffix("@")
     is_bare = image and "@" not in image and ":" not in image.rpartition("/")[2]
     return f"{image}:latest" if is_bare else image
@@ -121,7 +121,7 @@ def is_mutable(image: str) -> bool:
 
 
 def tag_of(image: str) -> str:
-    """The reference by tag alone, as `app:1` for `app:1@sha256:…`; empty if it names no tag."""
+    """Return the reference without its digest, such as `app:1`, or "" if it names no tag."""
     name, _, digest = image.partition("@")
     if not is_mutable(name):
         return ""
@@ -136,7 +136,7 @@ def is_stack_pattern(text: str) -> bool:
 
 
 def match_stack(scopes: Iterable[str], stack: str) -> str:
-    """Return the first of these names and patterns that covers the stack; empty if none does."""
+    """Return the first of these names and patterns that covers the stack, or "" if none does."""
     for scope in scopes:
         if scope == stack or (
             is_stack_pattern(scope) and stack.startswith(scope[:-1]) and _is_plain_stack(stack)
@@ -146,12 +146,16 @@ def match_stack(scopes: Iterable[str], stack: str) -> str:
 
 
 def _is_plain_stack(name: str) -> bool:
-    """Patterns cover no underscore: `pr-1` and `pr-1_x` could both have a volume `pr-1_x_data`."""
+    """Whether a pattern can cover the name.
+
+    Underscores are excluded, because the stacks `pr-1` and `pr-1_x` could both have a volume
+    `pr-1_x_data`.
+    """
     return len(name) <= MAX_DNS_NAME and bool(re.fullmatch("[a-zA-Z0-9][-a-zA-Z0-9]*", name))
 
 
 def find_scope_problem(scope: str) -> str:
-    """Return why the text is neither a stack's name nor a pattern; empty if it is one."""
+    """Return why the text is neither a stack's name nor a pattern, or "" if it is valid."""
     if "*" not in scope:
         return dns_name_problem(scope) or ""
     if is_stack_pattern(scope):
@@ -160,44 +164,44 @@ def find_scope_problem(scope: str) -> str:
 
 
 def built_prefix(stack: str) -> str:
-    """How the names of a stack's built images begin.  No other stack's begin so."""
+    """Return the prefix of a stack's built images, which no other stack shares."""
     is_plain = "." not in stack and re.fullmatch(_COMPONENT, stack)
     return f"{BUILT}{stack if is_plain else f'hex.{stack.encode().hex()}'}/"
 
 
-#: In place of the digest of an image that is planned, and not built yet.
+#: The placeholder for the digest of an image that is planned but not built yet.
 NOT_BUILT = "0" * 64
 
 
 def built_name(stack: str, service: str, architecture: str, digest: str) -> str:
-    """The name of a built image whose config has this digest."""
+    """Return the name of a built image whose config has this digest."""
     plain = "-".join(re.findall("[a-z0-9]+", service.lower())) or "image"
     return f"{built_prefix(stack)}{plain}:{architecture}-{digest.removeprefix('sha256:')}"
 
 
 class Built(NamedTuple):
-    """What the name of a built image says."""
+    """The parts of a built image's name."""
 
     prefix: str
     architecture: str
-    #: of the image's config, which lists the digests of the layers
+    #: the digest of the image's config, which lists the digests of the layers
     digest: str
 
 
 def built_parts(image: str) -> Built | None:
-    """None for any other image."""
+    """Split the name of a built image into its parts.  Return None for any other image."""
     found = _BUILT_NAME.fullmatch(image)
     return Built(found[1], found[2], f"sha256:{found[3]}") if found and is_image(image) else None
 
 
 def registry_of(image: str) -> str:
-    """The host that an image comes from."""
+    """Return the host of the registry that an image comes from."""
     host, _, _ = image.partition("/")
     return host if _has_host(image) and host not in _DOCKER_HUB else _DOCKER_HUB[0]
 
 
 def _has_host(image: str) -> bool:
-    """Whether its first part names a registry: `host:port/` or `Host/`, not `user/`."""
+    """Whether the image begins with a registry, as `host:port/` or `Host/` but not `user/`."""
     host, slash, _ = image.partition("/")
     return bool(slash) and (
         "." in host or ":" in host or host == "localhost" or host != host.lower()
@@ -205,8 +209,8 @@ def _has_host(image: str) -> bool:
 
 
 def invented_name(seed: str, attempt: int) -> str:
-    """`adjective_surname` that follows from the seed; another one for each attempt."""
-    import hashlib  # noqa: PLC0415 - OpenSSL takes its time, and commands invent no names
+    """Derive a name `adjective_surname` from the seed.  Each attempt gives another name."""
+    import hashlib  # noqa: PLC0415 - OpenSSL loads slowly, and commands generate no names
 
     digest = hashlib.sha256(f"name\0{seed}\0{attempt}".encode()).digest()
     first = int.from_bytes(digest[:8], "big")
@@ -215,7 +219,10 @@ def invented_name(seed: str, attempt: int) -> str:
 
 
 def short_image(image: str) -> str:
-    """An image without its registry, path and digest: `shop:4`.  A build or id keeps twelve digits."""
+    """Strip an image of its registry, path and digest, which leaves a name such as `shop:4`.
+
+    A built image or an image id keeps twelve digits of its digest.
+    """
     if image.startswith("sha256:") and _IMAGE_ID.fullmatch(digits := image.partition(":")[2]):
         return f"sha256:{digits[:12]}"
     if built := _BUILT_NAME.fullmatch(image):
@@ -224,12 +231,12 @@ def short_image(image: str) -> str:
 
 
 def image_basename(image: str) -> str:
-    """An image without its registry, path, tag and digest: `redis`."""
+    """Strip an image of its registry, path, tag and digest, leaving a name such as `redis`."""
     return image.partition("@")[0].rpartition("/")[2].partition(":")[0]
 
 
 def shorten_built_images(text: str) -> str:
-    """The text with each built image as its service and twelve digits."""
+    """Shorten each built image in the text to its service's name and twelve digits."""
     return _BUILT_NAME.sub(lambda match: short_image(match[0]), text)
 
 
@@ -241,7 +248,10 @@ _REFUSED = re.compile(
 
 
 def is_refused_login(error: str, image: str) -> bool:
-    """Whether another login might get past the error of a pull.  Some registries hide the image."""
+    """Whether a pull that failed with this error might succeed with another login.
+
+    "Not found" counts too, because some registries hide the images that a login may not read.
+    """
     text = error.replace(image.partition("@")[0], "")
     return bool(
         _REFUSED.search(text) or re.search("forbidden|not found|unknown", text, re.IGNORECASE)
@@ -249,10 +259,10 @@ def is_refused_login(error: str, image: str) -> bool:
 
 
 def login_advice(error: str, image: str, *, has_login: bool, of_swarm: str = "") -> str:
-    """A sentence for an error of a pull or a look-up; empty if a login would not help.
+    """Return advice for the error of a pull or a look-up, or "" if a login would not help.
 
-    Many registries answer the same for an image that does not exist.  `of_swarm` is the scope of the
-    swarm's login for the image.
+    Many registries give the same answer for an image that does not exist.  `of_swarm` is the scope
+    of the swarm's login that covers the image.
     """
     if not _REFUSED.search(error.replace(image.partition("@")[0], "")):
         return ""

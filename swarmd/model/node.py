@@ -22,7 +22,7 @@ class Role(StrEnum):
 
 
 class Availability(StrEnum):
-    """What an operator lets a node run."""
+    """Whether the operator allows a node to run tasks, and to get new ones."""
 
     ACTIVE = "active"
     PAUSE = "pause"
@@ -30,12 +30,12 @@ class Availability(StrEnum):
 
 
 def limit_availability(cluster: Cluster, wanted: Availability) -> Availability:
-    """The availability of a new node.  None takes tasks while the swarm is arriving."""
+    """Return the availability of a new node.  No node takes tasks while the swarm is arriving."""
     return Availability.PAUSE if cluster.is_arriving and wanted is Availability.ACTIVE else wanted
 
 
 class NodeState(StrEnum):
-    """What the leader sees of a node's session."""
+    """The state of a node's session, as the leader sees it."""
 
     UNKNOWN = "unknown"
     DOWN = "down"
@@ -92,7 +92,7 @@ class TLSInfo(Record, frozen=True, kw_only=True):
         )
 
 
-#: Of a host's other addresses, so many are told.  Every node has those of all nodes in its rules.
+#: How many of a host's other addresses are reported.  Every node's rules have those of all nodes.
 MOST_OTHER_ADDRESSES = 32
 
 
@@ -102,49 +102,54 @@ class PoolState(StrEnum):
     NONE = ""
     READY = "ready"
     FULL = "full"
-    #: it is not mounted, or lacks its programs
+    #: the pool is not mounted, or the programs that it needs are missing
     UNUSABLE = "unusable"
 
 
 class NodeDescription(Record, frozen=True, kw_only=True):
-    """What a node says of itself; refreshed every 20 s."""
+    """A node's description of itself, which is refreshed every 20 s."""
 
     hostname: str = ""
     platform: Platform = Platform()
     resources: Resources = Resources()
     engine: EngineDescription = EngineDescription()
     tls_info: TLSInfo | None = None
-    #: address for VXLAN between nodes; empty = the node's address
+    #: the address for VXLAN between nodes; if empty, the node's address is used
     data_path_address: str = ""
-    #: ranges that the host uses, "10.0.0.0/16": those of its interfaces, which no swarm network may
-    #: overlap, and those of its routes and name servers
+    #: the ranges that the host uses, such as "10.0.0.0/16": those of its interfaces, which no swarm
+    #: network may overlap, and those of its routes and name servers
     subnets: tuple[str, ...] = ()
-    #: what its swarmd can do for a task; the first version reports none
+    #: the feature level of the node's swarmd; the first version does not report one
     feature_level: int = FIRST_LEVEL
-    #: public WireGuard key and port; empty = it cannot encrypt
+    #: the node's public WireGuard key; empty if the node cannot encrypt
     tunnel_key: str = ""
+    #: the node's WireGuard port
     tunnel_port: int = 0
-    #: TCP port that it advertises to other nodes; 0 = an older swarmd, which does not tell
+    #: the TCP port that the node advertises to others; 0 if its swarmd is too old to report it
     port: int = 0
     #: the values of its daemon's `--allow`; see `grants`
     grants: tuple[str, ...] = ()
-    #: the host's addresses but the advertised one: of a second card, or floating ones
+    #: the host's addresses except the advertised one, such as a second card's or floating ones
     other_addresses: tuple[str, ...] = ()
-    #: only shown, so no level gates it; empty = the node, or a manager that stored it, is older
+    #: only displayed, so no level gates it; empty if the node, or a manager that stored it, is
+    #: older
     swarmd_version: str = ""
-    #: what the host remembers; the leader stores only what the node's record lacks
+    #: the homes that the host remembers; the leader stores only what the node's record lacks
     homes: HomeChanges = NO_CHANGES
-    #: of the leases that it enforces in the kernel; from `FAILOVER_LEVEL` on
+    #: the ids of the leases that the node enforces in the kernel; from `FAILOVER_LEVEL` on
     fence_ids: tuple[str, ...] = ()
     #: from `MIRROR_LEVEL` on
     pool: PoolState = PoolState.NONE
-    #: 0, or the nanoseconds that it took to find that the pool takes no writes; from `RENEWALS_LEVEL` on
+    #: the nanoseconds that the node needed to find that its pool accepts no writes, or 0 if it
+    #: works; from `RENEWALS_LEVEL` on
     pool_failure: int = 0
-    #: a new image may not fit, so updates pull first; from `DISK_LEVEL` on
+    #: whether the disk is so full that a new image may not fit, which makes updates pull first;
+    #: from `DISK_LEVEL` on
     is_disk_filling: bool = False
-    #: systemd holds swarmd's socket, so a task can keep it; from `DOCKER_SOCKET_LEVEL` on
+    #: whether systemd holds swarmd's socket, so that a task can keep it; from `DOCKER_SOCKET_LEVEL`
+    #: on
     holds_socket: bool = False
-    #: swarmd answers on Docker's socket for the whole host; from the same level on
+    #: whether swarmd answers on Docker's socket for the whole host; from `DOCKER_SOCKET_LEVEL` on
     is_front: bool = False
 
 
@@ -161,33 +166,35 @@ class NodeStatus(Record, frozen=True, kw_only=True):
     engine_reachable: bool = True
     #: the node announced that it left the swarm for good
     has_left: bool = False
-    #: it is DOWN, but its host has answered ever since; from `SPARED_LEVEL` on
+    #: whether the host has kept answering since the node went DOWN; from `SPARED_LEVEL` on
     is_host_up: bool = False
-    #: its leases run from this time, if that is after `since`; from `RENEWALS_LEVEL` on
+    #: when the node's leases were renewed, which counts if it is after `since`; from
+    #: `RENEWALS_LEVEL` on
     renewed_at: Timestamp = 0
-    #: since when its engine has been away without a break, or 0; from `SLOT_VOLUMES_LEVEL` on
+    #: since when the engine has been unreachable without a break, or 0; from `SLOT_VOLUMES_LEVEL`
+    #: on
     engine_lost_at: Timestamp = 0
 
     @property
     def leased_at(self) -> Timestamp:
-        """Of a node that is down: the latest time from which its leases may run."""
+        """The latest time at which the leases of a node that is down may have begun."""
         return max(self.since, self.renewed_at)
 
 
 class Member(Record, frozen=True, kw_only=True):
-    """A manager's place among the Raft members."""
+    """A manager's membership in the Raft group."""
 
     raft_id: str
-    #: "ip:port" of its port for managers and agents
+    #: the "ip:port" at which other managers and agents reach it
     address: str
-    #: not yet a voter: catching up
+    #: whether the member is still catching up, and has no vote yet
     is_learner: bool = False
-    #: the newest records and fields that its swarmd understands
+    #: the feature level of its swarmd, which says which records and fields it understands
     feature_level: int = 1
 
 
 class NodeAddress(Record, frozen=True, kw_only=True):
-    """A node's own address in one network: bridge, gateway, resolver."""
+    """A node's own address in one network, where it serves as the gateway and the resolver."""
 
     network_id: NetworkID
     address: str
@@ -205,20 +212,23 @@ class Node(Record, frozen=True, kw_only=True, weakref=True):
     role: Role = Role.WORKER
     member: Member | None = None
     addresses: tuple[NodeAddress, ...] = ()
-    #: of its newest certificate
+    #: the serial number of the node's newest certificate
     certificate_serial: str = ""
     #: when the last of its certificates expires
     certificate_expires_at: Timestamp = 0
-    #: pending tasks that it holds room for during a preemption; from `PLACEMENT_LEVEL` on
+    #: the pending tasks for which the node holds room during a preemption; from `PLACEMENT_LEVEL`
+    #: on
     nominees: tuple[TaskID, ...] = ()
-    #: of its homes, former ones too; from `HOME_CHANGES_LEVEL` on
+    #: when the node's homes changed, including former ones; from `HOME_CHANGES_LEVEL` on
     home_changes: HomeChanges = NO_CHANGES
-    #: it may renew an expired certificate once, until this cluster time; from `READMISSION_LEVEL` on
+    #: the cluster time until which the node may renew an expired certificate once; from
+    #: `READMISSION_LEVEL` on
     readmitted_until: Timestamp = 0
-    #: the slots whose home it is, by `home_label`.  Each has a text: with another, a user chooses anew.
-    #: No level gates this field and the next: if an older manager drops them, the labels bring them back
+    #: `home_label` → the label's text, for each slot whose home is this node.  By writing another
+    #: text, a user chooses the home anew.  No level gates this field and the next: if an older
+    #: manager drops them, they are rebuilt from the labels
     homes: Labels = NO_LABELS
-    #: the volumes of which its copy is marked as old, by name, each with its label's text
+    #: volume name → the label's text, for each volume whose copy on this node is marked as old
     old_copies: Labels = NO_LABELS
 
     @property
@@ -233,7 +243,7 @@ class Node(Record, frozen=True, kw_only=True, weakref=True):
 
     @property
     def pool(self) -> PoolState:
-        """Whether it can hold mirrored data."""
+        """The state of the node's pool, which says whether it can hold mirrored data."""
         return self.description.pool if self.description else PoolState.NONE
 
     @property
@@ -257,12 +267,15 @@ class Node(Record, frozen=True, kw_only=True, weakref=True):
 
     @property
     def is_voter(self) -> bool:
-        """Whether it counts for the quorum.  A promoted node does once it has caught up."""
+        """Whether the node counts for the quorum.  A promoted node does once it has caught up."""
         return self.member is not None and not self.member.is_learner
 
     @property
     def is_witness(self) -> bool:
-        """Whether it is there only to vote.  Its drain keeps tasks off, also under an older leader."""
+        """Whether the node is a manager that only votes.
+
+        A witness is drained, which keeps tasks off it even under an older leader.
+        """
         is_drained = self.spec.availability is Availability.DRAIN
         return is_drained and self.spec.labels.get(WITNESS) == "yes"
 
@@ -272,14 +285,14 @@ class Node(Record, frozen=True, kw_only=True, weakref=True):
         return self.status.state is not NodeState.DOWN or self.status.is_host_up
 
     def host_subnets(self) -> tuple[str, ...]:
-        """The host's own addresses and the subnets it reaches; cluster networks must avoid them."""
+        """Return the host's addresses and the subnets it reaches, which networks must avoid."""
         return (*(self.description.subnets if self.description else ()), *self.host_addresses())
 
     def host_addresses(self) -> tuple[str, ...]:
-        """The addresses at which other nodes reach the host."""
+        """Return the addresses at which other nodes reach the host."""
         data_path = self.description.data_path_address if self.description else ""
         return tuple(filter(None, (self.status.addr, data_path)))
 
     def address_in(self, network_id: NetworkID) -> str | None:
-        """Its own address in a network, if it takes part."""
-        return next((a.address for a in self.addresses if a.network_id == network_id), None)
+        """Return the node's own address in a network, or None if it has none there."""
+        return next((own.address for own in self.addresses if own.network_id == network_id), None)

@@ -8,9 +8,9 @@ from collections.abc import Mapping
 
 
 def choose_reference(node_id: str, names: Mapping[str, str]) -> str:
-    """Return the node's hostname if a command can take it for nothing else, or else its id.
+    """Return the node's hostname if that is unambiguous in a command, or else its id.
 
-    `names` has the hostnames by id, at least those of this node and of its namesakes.
+    `names` maps ids to hostnames.  It must include this node and all nodes with the same name.
     """
     name = names.get(node_id, "")
     is_shared = any(other == name and key != node_id for key, other in names.items())

@@ -1,8 +1,9 @@
 """Secrets and configs: files that the cluster keeps and gives to its tasks.
 
-The data of such an object never changes.  New data under a name makes a new *revision*: an object
-with an id of its own.  The name leads to the newest; a service's spec names one by its id, so it
-says which data its tasks run with.  An older revision lives as long as a spec names it.
+The data of such an object never changes.  New data under a name makes a new *revision*, which is an
+object with an id of its own.  The name refers to the newest revision.  A service's spec refers to a
+revision by its id, so it says exactly which data its tasks get.  An older revision is kept as long
+as a spec refers to it.
 """
 
 import hmac
@@ -18,9 +19,9 @@ from swarmd.model.meta import Meta
 from swarmd.model.spec import ContainerSpec, Driver, FileTarget, ServiceSpec
 from swarmd.ports import Crypto, Timestamp
 
-#: Of a secret's key.
+#: The length of a secret's key.
 KEY_BYTES = 32
-#: Every key seals once, so the nonce need not differ.
+#: Each key encrypts only one message, so a fixed nonce is safe.
 NONCE = bytes(12)
 
 
@@ -30,7 +31,8 @@ class PayloadSpec(Record, frozen=True, kw_only=True):
     name: str
     labels: Labels
     templating: Driver | None = None
-    #: of a secret that outlives its stack; see `generators` and `features.GENERATED_SECRETS_LEVEL`
+    #: the generator of a secret that outlives its stack; see `generators` and
+    #: `features.GENERATED_SECRETS_LEVEL`
     generator: str = ""
 
 
@@ -43,9 +45,9 @@ class Secret(Record, frozen=True, kw_only=True):
     revision: int = 1
     sealed: bytes = b""
     key: bytes = b""
-    #: since when the name has had data that no service has yet; 0: since this revision came
+    #: since when the name has had data that no service uses yet; 0 means since this revision
     ahead_since: Timestamp = 0
-    #: the swarm made this data, and no client has supplied it
+    #: whether the swarm generated this data, instead of a client supplying it
     is_generated: bool = False
 
     def __repr__(self) -> str:
@@ -60,7 +62,7 @@ class Config(Record, frozen=True, kw_only=True):
     spec: PayloadSpec
     revision: int = 1
     data: bytes = b""
-    #: as a secret's
+    #: see `Secret.ahead_since`
     ahead_since: Timestamp = 0
 
     def __repr__(self) -> str:
@@ -81,7 +83,7 @@ class PayloadReference(NamedTuple):
 
 
 def payload_references(container: ContainerSpec | None) -> Iterator[PayloadReference]:
-    """What a container's spec names: its secrets, then its configs, each in the order of the spec."""
+    """Yield a container's secrets and then its configs, each in the order of the spec."""
     if container is None:
         return
     for secret in container.secrets:
@@ -97,7 +99,7 @@ def has_payloads(spec: ServiceSpec) -> bool:
 
 
 def payload_ids(spec: ServiceSpec) -> tuple[str, ...]:
-    """Ids of the secrets and configs that a service's tasks get, in the order of the spec."""
+    """Return the ids of a service's secrets and configs, in the order of the spec."""
     container = spec.task_template.container_spec
     if container is None or not (container.secrets or container.configs):
         return ()
@@ -107,7 +109,7 @@ def payload_ids(spec: ServiceSpec) -> tuple[str, ...]:
 
 
 def with_ids(spec: ServiceSpec, ids: Mapping[str, str]) -> ServiceSpec:
-    """The spec with its secret and config ids replaced according to `ids`."""
+    """Return the spec with its secret and config ids replaced according to `ids`."""
     container = spec.task_template.container_spec
     if container is None or not ids:
         return spec
@@ -125,12 +127,12 @@ def with_ids(spec: ServiceSpec, ids: Mapping[str, str]) -> ServiceSpec:
 
 
 def seal(crypto: Crypto, key: bytes, data: bytes) -> bytes:
-    """A secret's data as it is stored; `key` has KEY_BYTES and is used for nothing else."""
+    """Encrypt a secret's data.  `key` must have KEY_BYTES, and be used for nothing else."""
     return crypto.seal(key, NONCE, data)
 
 
 def unseal(crypto: Crypto, secret: Secret) -> bytes:
-    """A secret's data.  Raises WireError if its key was destroyed."""
+    """Decrypt a secret's data.  Raises WireError if its key was destroyed."""
     if not secret.key:
         raise WireError(f"the key of secret {secret.spec.name} was destroyed")
     return crypto.unseal(secret.key, NONCE, secret.sealed)

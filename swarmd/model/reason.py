@@ -1,7 +1,7 @@
 """Reasons: why the leader made a change.
 
-Passes attach them to their changes, and the history stores them.  They contain no sentences:
-`explain.event_text` makes those when somebody asks.
+The control loop's passes attach reasons to their changes, and the history stores them.  A reason
+contains no sentence; `explain.event_text` words it when somebody asks.
 """
 
 from enum import StrEnum
@@ -76,7 +76,7 @@ class Cause(StrEnum):
     OPERATION = "operation"
     # Deletion of records
     UNUSED = "unused"
-    # Not a change: it is only recorded
+    # Accesses and other events, which are recorded although they change no object
     TERMINAL = "terminal"
     EXEC = "exec"
     BACKUP = "backup"
@@ -94,8 +94,8 @@ class Cause(StrEnum):
 
     @property
     def is_access(self) -> bool:
-        """Whether somebody reached for an object or its data, and changed no record of it."""
-        reached = (
+        """Whether the event is only recorded, such as an access, and changes no object."""
+        accesses = (
             Cause.TERMINAL,
             Cause.EXEC,
             Cause.BACKUP,
@@ -103,7 +103,7 @@ class Cause(StrEnum):
             Cause.VOLUME,
             Cause.REFUSAL,
         )
-        news = (
+        announcements = (
             Cause.CERTIFICATE,
             Cause.LOGIN,
             Cause.IMAGE,
@@ -112,7 +112,7 @@ class Cause(StrEnum):
             Cause.EXPIRY,
             Cause.READMISSION,
         )
-        return self in reached or self in news
+        return self in accesses or self in announcements
 
 
 class Reason(msgspec.Struct, frozen=True, array_like=True, gc=False):

@@ -15,7 +15,7 @@ class Severity(StrEnum):
 
 
 class Incident(Record, frozen=True, kw_only=True):
-    """A problem of which a receiver was told, and which has had no all-clear."""
+    """A problem that was reported to a receiver, and has had no all-clear yet."""
 
     title: str
     since: Timestamp
@@ -28,43 +28,46 @@ class Incident(Record, frozen=True, kw_only=True):
 
 
 class Notice(Record, frozen=True, kw_only=True):
-    """The start or the end of an incident, until a receiver has got it.  It has no log lines."""
+    """A message about the start or end of an incident, kept until it is delivered.
 
-    #: of the problem
+    It does not store log lines.
+    """
+
+    #: the problem's key
     key: str
     #: None for an all-clear
     severity: Severity | None
     title: str
     lines: tuple[str, ...] = ()
-    #: whose last log lines belong to it
+    #: the task whose last log lines are sent with the notice
     task_id: str = ""
 
 
 class Receiver(Record, frozen=True, kw_only=True):
-    """Somebody who is told of problems.  The address is sealed like a secret's data."""
+    """A recipient of notifications about problems.  Its address is sealed like a secret's data."""
 
-    #: new with each `key`, which is stored under it
+    #: the id under which `key` is stored; each new key gets a new id
     id: str
     name: str
-    #: what the address leads to, such as "ntfy"
+    #: the kind of service behind the address, such as "ntfy"
     service: str = ""
     sealed: bytes = b""
     key: bytes = b""
-    #: the least that it is told of
+    #: the lowest severity that is reported to it
     severity: Severity = Severity.WARNING
-    #: empty for the whole swarm
+    #: the stacks whose problems it gets; empty for the whole swarm
     stacks: tuple[str, ...] = ()
     log_lines: int = 0
-    #: of each title; it tells swarms apart
+    #: the prefix of each title, which tells swarms apart
     prefix: str = ""
-    #: nanoseconds between two heartbeats; such a receiver gets nothing else
+    #: nanoseconds between two heartbeats; a receiver of heartbeats gets nothing else
     heartbeat: int = 0
     muted_until: Timestamp = 0
-    #: by the problem's key
+    #: the open incidents, by the problem's key
     incidents: Mapping[str, Incident] = {}
-    #: oldest first
+    #: the notices that are not delivered yet, oldest first
     outbox: tuple[Notice, ...] = ()
-    #: why the last message has not arrived; empty once one has
+    #: why the last message was not delivered; empty if it was
     problem: str = ""
 
     def __repr__(self) -> str:

@@ -1,8 +1,8 @@
-"""When two specs ask for the same container.
+"""Decides whether two specs ask for the same container.
 
 A file, a command line and an API client write the same lists in different orders.  Where the order
-means nothing, a spec is compared in one order; so an unchanged stack file that is deployed after
-`service update` replaces no task.
+has no effect, the lists are sorted before specs are compared.  So deploying an unchanged stack file
+after `service update` replaces no task.
 """
 
 from collections.abc import Callable, Iterable
@@ -51,19 +51,19 @@ def _without_revisions(spec: ServiceSpec) -> ServiceSpec:
 
 @Memo
 def in_one_order(spec: ServiceSpec) -> ServiceSpec:
-    """The spec with all lists sorted whose order does not affect the container.
+    """Return the spec with every list sorted whose order does not affect the container.
 
     Memoised, because each round of an update compares its specs several times.
     """
     endpoint = spec.endpoint_spec
     return msgspec.structs.replace(
         spec,
-        task_template=_template(spec.task_template),
-        endpoint_spec=None if endpoint is None else _endpoint(endpoint),
+        task_template=_sort_template(spec.task_template),
+        endpoint_spec=None if endpoint is None else _sort_endpoint(endpoint),
     )
 
 
-def _template(template: TaskSpec) -> TaskSpec:
+def _sort_template(template: TaskSpec) -> TaskSpec:
     container = template.container_spec
     placement = template.placement
     networks = (
@@ -72,52 +72,52 @@ def _template(template: TaskSpec) -> TaskSpec:
     )
     return msgspec.structs.replace(
         template,
-        container_spec=None if container is None else _container(container),
-        placement=None if placement is None else _placement(placement),
-        networks=_sorted(networks, lambda network: network.target),
+        container_spec=None if container is None else _sort_container(container),
+        placement=None if placement is None else _sort_placement(placement),
+        networks=_sorted_tuple(networks, lambda network: network.target),
     )
 
 
-def _container(container: ContainerSpec) -> ContainerSpec:
+def _sort_container(container: ContainerSpec) -> ContainerSpec:
     return msgspec.structs.replace(
         container,
-        # The last value of a variable counts.  Sorting is stable: two of one keep their order.
-        env=_sorted(container.env, lambda variable: variable.partition("=")[0]),
-        mounts=_sorted(container.mounts, lambda mount: mount.target),
+        # The last value of a variable wins.  The sort is stable, so repeated ones keep their order.
+        env=_sorted_tuple(container.env, lambda variable: variable.partition("=")[0]),
+        mounts=_sorted_tuple(container.mounts, lambda mount: mount.target),
         groups=tuple(sorted(container.groups)),
-        # One of them may appear as several files.
-        secrets=_sorted(
+        # A secret or config may be mounted as several files, so the path is part of the key.
+        secrets=_sorted_tuple(
             container.secrets,
-            lambda secret: f"{secret.secret_name} {secret.secret_id} {_path(secret.file)}",
+            lambda secret: f"{secret.secret_name} {secret.secret_id} {_file_path(secret.file)}",
         ),
-        configs=_sorted(
+        configs=_sorted_tuple(
             container.configs,
-            lambda config: f"{config.config_name} {config.config_id} {_path(config.file)}",
+            lambda config: f"{config.config_name} {config.config_id} {_file_path(config.file)}",
         ),
         capability_add=tuple(sorted(container.capability_add)),
         capability_drop=tuple(sorted(container.capability_drop)),
-        ulimits=_sorted(container.ulimits, lambda ulimit: ulimit.name),
+        ulimits=_sorted_tuple(container.ulimits, lambda ulimit: ulimit.name),
     )
 
 
-def _path(file: FileTarget | None) -> str:
+def _file_path(file: FileTarget | None) -> str:
     return file.name if file else ""
 
 
-def _placement(placement: Placement) -> Placement:
-    """Preferences are asked in their order: they stay in it."""
+def _sort_placement(placement: Placement) -> Placement:
+    """Sort the constraints, but not the preferences, whose order matters."""
     return msgspec.structs.replace(placement, constraints=tuple(sorted(placement.constraints)))
 
 
-def _endpoint(endpoint: EndpointSpec) -> EndpointSpec:
+def _sort_endpoint(endpoint: EndpointSpec) -> EndpointSpec:
     return msgspec.structs.replace(
         endpoint,
-        ports=_sorted(
+        ports=_sorted_tuple(
             endpoint.ports,
             lambda port: f"{port.target_port}/{port.protocol}/{port.published_port}",
         ),
     )
 
 
-def _sorted(items: Iterable[T], key: Callable[[T], str]) -> tuple[T, ...]:
+def _sorted_tuple(items: Iterable[T], key: Callable[[T], str]) -> tuple[T, ...]:
     return tuple(sorted(items, key=key))

@@ -1,4 +1,4 @@
-"""Services: a spec, and what the cluster makes of it."""
+"""Services: the record of each, the versions of its spec, and the status of its updates."""
 
 from collections.abc import Mapping
 from enum import StrEnum
@@ -13,12 +13,12 @@ from swarmd.model.spec import PortConfig, ServiceSpec
 from swarmd.ports import Timestamp
 
 UPDATE_IN_PROGRESS = "update in progress"
-_WARNING = "; warning: "
+_WARNING_SEPARATOR = "; warning: "
 
 
 def with_warning(message: str, warning: str) -> str:
-    """The message of an update, from which `UpdateStatus.warning` reads that warning."""
-    return message + _WARNING + warning if warning else message
+    """Append a warning to an update's message, so that `UpdateStatus.warning` finds it."""
+    return message + _WARNING_SEPARATOR + warning if warning else message
 
 
 class UpdateState(StrEnum):
@@ -48,7 +48,7 @@ class UpdateState(StrEnum):
 
 
 class Awaited(StrEnum):
-    """The word for which an update waits: a user's, or the leader's verdict on its canary."""
+    """What an update waits for: a user's command, or the leader's verdict on its canary."""
 
     RESUME = "resume"
     PROMOTION = "promotion"
@@ -62,7 +62,7 @@ class Failure(Record, frozen=True, kw_only=True):
     cause: str
     #: a task whose log may tell more
     task_id: TaskID | None = None
-    #: its tasks ran, but failed their requests; from `model.features.ANSWER_CHECK_LEVEL` on
+    #: whether the tasks ran but failed their requests; from `model.features.ANSWER_CHECK_LEVEL` on
     has_bad_answers: bool = False
 
 
@@ -77,16 +77,16 @@ class Figures(Record, frozen=True, kw_only=True):
 
     @property
     def is_mostly_4xx(self) -> bool:
-        """Whether nine answers in ten are.  Fewer are put down to the clients."""
+        """Whether at least 90% of the answers are 4xx.  A lower share is blamed on the clients."""
         return 10 * self.client_errors >= 9 * (self.requests - self.errors)
 
 
 class CheckState(StrEnum):
-    """What the answers of a new version have shown."""
+    """The result so far of checking the HTTP answers of a new version."""
 
-    #: too few have come, so its update does not complete yet
+    #: there are too few answers, so the update does not complete yet
     AWAITED = "awaited"
-    #: they look bad, so its update replaces no further task either
+    #: the answers look bad, so the update also stops replacing tasks
     DOUBTED = "doubted"
     PASSED = "passed"
     FAILED = "failed"
@@ -98,13 +98,13 @@ class AnswerCheck(Record, frozen=True, kw_only=True):
     state: CheckState
     #: what the old tasks did in the minute before the update; empty if they had no traffic
     baseline: Figures
-    #: while it is FAILED, the figures as a clause; once it has PASSED, what is only reported
+    #: if FAILED, a clause with the figures; if PASSED, a finding that is only reported
     cause: str = ""
-    #: when it last became FAILED; a retry keeps that
+    #: when the check last became FAILED; a retry keeps this time
     failed_at: Timestamp = 0
 
     def retry(self) -> "AnswerCheck":
-        """The check after a user has asked for the same version again."""
+        """Return the check as it is after a user has asked for the same version again."""
         if self.state is not CheckState.FAILED:
             return self
         return msgspec.structs.replace(self, state=CheckState.DOUBTED, cause="")
@@ -116,66 +116,71 @@ class Trial(Record, frozen=True, kw_only=True):
     began_at: Timestamp
     new: Figures = Figures()
     old: Figures = Figures()
-    #: its time has passed
+    #: whether the time for the trial has passed
     is_overdue: bool = False
-    #: the figures, and what follows from them so far
+    #: a description of the figures, and of what follows from them so far
     text: str = ""
 
 
-#: Of an update that had no fault of its own.
+#: The failure of an update that a user has aborted, and that had no fault of its own.
 ABORTED = Failure(cause="a user aborted the update")
 
 
 class UpdateStatus(Record, frozen=True, kw_only=True):
-    """How far an update is."""
+    """The progress of an update."""
 
     state: UpdateState
     started_at: Timestamp = 0
     completed_at: Timestamp = 0
     message: str = ""
-    #: slots that were dirty when the update began: the denominator of the failure ratio
+    #: how many slots needed the update when it began; the denominator of the failure ratio
     slots: int = 0
     #: tasks of this update that failed, in the order in which they were counted
     failed_tasks: tuple[TaskID, ...] = ()
-    #: the update waits for a pre-pull; from `model.features.IMAGES_LEVEL` on
+    #: whether the update waits for a pre-pull; from `model.features.IMAGES_LEVEL` on
     is_pulling: bool = False
     #: the node on which the pre-pull failed, and why; from the same level on
     pull_error: str = ""
-    #: the update waits for a dependency, and goes on once that is ready, even if it is paused;
-    #: from `model.features.GOOD_VERSIONS_LEVEL` on
+    #: whether the update waits for a dependency; it continues once that is ready, even if it is
+    #: paused.  From `model.features.GOOD_VERSIONS_LEVEL` on
     is_held: bool = False
-    #: of a paused update, or of the update that this rollback takes back; from the same level on
+    #: why the update is paused, or why it is being rolled back; from the same level on
     failure: Failure | None = None
-    #: the update is under way and watches its tasks, but replaces no more; from
+    #: what the update waits for, while it watches its tasks but replaces no more; from
     #: `model.features.CANARY_LEVEL` on
     awaits: Awaited | None = None
-    #: when a user last let it go on; from the same level on
+    #: when a user last resumed the update; from the same level on
     resumed_at: Timestamp = 0
-    #: of its canary, or of the canary that this rollback takes back; from the same level on
+    #: the trial of the canary that runs, or that is being rolled back; from the same level on
     trial: Trial | None = None
 
     @property
     def shown_state(self) -> UpdateState:
-        """The state for clients.  Docker's would wait without a word for an update that waits."""
+        """The state that clients see.
+
+        An update that waits for a user is shown as paused, because Docker's client would otherwise
+        wait for it without a message.
+        """
         if self.awaits in (None, Awaited.VERDICT):
             return self.state
         return UpdateState.ROLLBACK_PAUSED if self.state.is_rollback else UpdateState.PAUSED
 
     @property
     def warning(self) -> str:
-        """The part of the message that outlasts the update; empty for most."""
-        return self.message.partition(_WARNING)[2]
+        """The warning in the message, which outlasts the update.  It is usually empty."""
+        return self.message.partition(_WARNING_SEPARATOR)[2]
 
     def kept_pause(self, now: Timestamp) -> "UpdateStatus | None":
-        """The status for a next version that must not end a user's pause; None without a pause."""
+        """Return the status that carries a user's pause over to the next version, if there is one."""
         if self.awaits is not Awaited.RESUME:
             return None
         return msgspec.structs.replace(self, started_at=now, slots=0, failed_tasks=())
 
     def begun_anew(self, now: Timestamp) -> "UpdateStatus | None":
-        """The status for a next version that keeps the canaries; None unless they await a decision.
+        """Return the status for a next version that keeps the canaries.
 
-        They run already, so without a status a client would take the service for converged.
+        The result is None unless the canaries await a decision.  They are running already, so
+        without a status a client would conclude that the service has converged.
         """
         if self.awaits not in (Awaited.PROMOTION, Awaited.VERDICT):
             return None
@@ -184,13 +189,13 @@ class UpdateStatus(Record, frozen=True, kw_only=True):
         )
 
     def after_pull(self, error: str = "") -> "UpdateStatus":
-        """The status once the wait for the pre-pull is over."""
+        """Return the status after the wait for the pre-pull has ended."""
         message = self.message if self.awaits else UPDATE_IN_PROGRESS
         return msgspec.structs.replace(self, is_pulling=False, pull_error=error, message=message)
 
 
 class JobStatus(Record, frozen=True, kw_only=True):
-    """Which run of a job is the present one."""
+    """The current run of a job."""
 
     #: Docker's word for the number of a run, from 0
     iteration: int = 0
@@ -199,7 +204,8 @@ class JobStatus(Record, frozen=True, kw_only=True):
     spec_version: Version | None = None
     #: when the schedule changed after this run began; from `model.features.RESCHEDULED_LEVEL` on
     rescheduled_at: Timestamp = 0
-    #: it lost its schedule before its first run; from `model.features.RESCHEDULED_LEVEL` on
+    #: whether the job lost its schedule before its first run, and waits for `service run`; from
+    #: `model.features.RESCHEDULED_LEVEL` on
     awaits_run: bool = False
 
 
@@ -211,7 +217,7 @@ class Scaling(Record, frozen=True, kw_only=True):
     why: str = ""
     #: which metric is missing, and what to do
     problem: str = ""
-    #: the quota that keeps it from growing; from `model.features.QUOTAS_LEVEL` on
+    #: the quota that keeps the service from growing; from `model.features.QUOTAS_LEVEL` on
     bound: str = ""
 
 
@@ -221,36 +227,36 @@ class Following(Record, frozen=True, kw_only=True):
     #: such as `nginx:1`; empty if the spec names its image by id
     tag: str
     schedule: str
-    #: when the service got this tag and schedule; earlier times are not due
+    #: when the service got this tag and schedule; checks scheduled before that are not due
     since: Timestamp
     #: the tag's digest at the last check that got one
     latest: str = ""
-    #: why the last check got none
+    #: why the last check got no digest
     problem: str = ""
-    #: the registry wants no request before this time
+    #: the time before which the registry accepts no further request
     retry_at: Timestamp = 0
-    #: `latest` is neither deployed nor rejected
+    #: whether `latest` is on offer: it is neither deployed nor rejected
     is_offered: bool = False
-    #: since when an update to it is being prepared; earlier backups do not count for that
+    #: since when an update to `latest` is being prepared; earlier backups do not count for it
     pending_since: Timestamp = 0
     #: why that update was given up
     obstacle: str = ""
-    #: the leader has deployed the current image, and takes it back if it fails
+    #: whether the leader has deployed the current image, and will roll it back if it fails
     is_watched: bool = False
     #: the digests that the service has had, the current one last; "" for an image without one
     deployed: tuple[str, ...] = ()
-    #: the digests that were taken back
+    #: the digests that were rolled back
     rejected: tuple[str, ...] = ()
     #: `Cluster.begun_at` as last seen
     epoch: int = 0
-    #: `latest` is the first answer since a restore, which may have lost its rejection
+    #: whether `latest` is the first answer since a restore, which may have lost its rejection
     is_held: bool = False
-    #: each of those digests → a node's architecture → a hash of its manifests, or "" if it has
-    #: none; from `model.features.MANIFESTS_LEVEL` on
+    #: digest → a node's architecture → a hash of the manifests for it, or "" if there are none;
+    #: from `model.features.MANIFESTS_LEVEL` on
     manifests: Mapping[str, Mapping[str, str]] = {}
 
     def without_offer(self) -> "Following":
-        """The state once no new image is waiting."""
+        """Return a copy in which no new image is on offer."""
         return msgspec.structs.replace(self, is_offered=False, pending_since=0, obstacle="")
 
 
@@ -262,7 +268,7 @@ class VirtualIP(Record, frozen=True, kw_only=True):
 
 
 class Order(StrEnum):
-    """What a user has asked of all tasks of a service.  The leader clears each but STOP."""
+    """A user's command to all tasks of a service.  The leader clears every order but STOP."""
 
     STOP = "stop"
     START = "start"
@@ -278,7 +284,7 @@ class Service(Record, frozen=True, kw_only=True, weakref=True):
     #: the spec's name, for the index
     name: str
     meta: Meta = Meta()
-    #: which spec is in force: a key of the table of specs
+    #: the version of the current spec, which is a key in the table of specs
     spec_version: Version
     previous_spec_version: Version | None = None
     update_status: UpdateStatus | None = None
@@ -287,19 +293,19 @@ class Service(Record, frozen=True, kw_only=True, weakref=True):
     virtual_ips: tuple[VirtualIP, ...] = ()
     #: credentials for pulling, as received in X-Registry-Auth; never shown
     registry_auth: str = ""
-    #: newest revisions of secrets and configs that the service does without, on purpose
+    #: the newest revisions of secrets and configs that the service deliberately does not use
     declined: tuple[str, ...] = ()
-    #: the version that a client has to have seen to update it; None: that of the spec
+    #: the version that a client must have seen to update the service; None means the spec's
     client_version: Version | None = None
-    #: credentials of the previous spec, which a rollback brings back with it; None: the same ones
+    #: the previous spec's credentials, which a rollback restores; None if they are the same
     previous_registry_auth: str | None = None
-    #: of a job, and only of one; from `model.features.JOBS_LEVEL` on
+    #: set for a job, and only for a job; from `model.features.JOBS_LEVEL` on
     job: JobStatus | None = None
-    #: host of the registry that the credentials are for; empty: that of the spec's image
+    #: the host of the registry that the credentials are for; empty means that of the spec's image
     registry: str = ""
     #: the same for the previous spec
     previous_registry: str = ""
-    #: of an autoscaled service; from `model.features.SCALING_LEVEL` on
+    #: set for an autoscaled service; from `model.features.SCALING_LEVEL` on
     scaling: Scaling | None = None
     #: `swarmd rebalance` was run and has not finished; from the same level on
     is_rebalancing: bool = False
@@ -310,7 +316,8 @@ class Service(Record, frozen=True, kw_only=True, weakref=True):
     order: Order | None = None
     #: from `model.features.FOLLOW_IMAGE_LEVEL` on
     following: Following | None = None
-    #: see `stacks.manual_settings`; None until a deployment has told, from `PROJECTS_LEVEL` on
+    #: see `stacks.manual_settings`; None until a deployment has reported them, from
+    #: `PROJECTS_LEVEL` on
     file_settings: tuple[str, ...] | None = None
 
     def __repr__(self) -> str:
@@ -318,16 +325,19 @@ class Service(Record, frozen=True, kw_only=True, weakref=True):
 
     @property
     def is_stopped(self) -> bool:
-        """Whether a user has stopped it."""
+        """Whether a user has stopped the service."""
         return self.order is Order.STOP
 
     def resume(self) -> "Service":
-        """The service after a client's update, rollback or run, each of which ends a stop."""
+        """Return the service after a client's update, rollback or run, which each end a stop."""
         return msgspec.structs.replace(self, order=Order.RESUME) if self.is_stopped else self
 
     @property
     def was_rolled_back(self) -> bool:
-        """Whether the leader took back its last update.  A user's rollback keeps a previous spec."""
+        """Whether the leader rolled back the last update.
+
+        A user's rollback differs in that it keeps a previous spec.
+        """
         status = self.update_status
         return bool(status and status.state.is_rollback and self.previous_spec_version is None)
 
@@ -338,7 +348,10 @@ class Service(Record, frozen=True, kw_only=True, weakref=True):
 
     @property
     def seen_version(self) -> Version:
-        """The version of the last spec change by a client; the leader's own cause no conflict."""
+        """The version of a client's last change of the spec.
+
+        The leader's own changes do not count, so they cause no conflict.
+        """
         return self.meta.spec_version if self.client_version is None else self.client_version
 
 
@@ -350,39 +363,42 @@ class StoredSpec(Record, frozen=True, kw_only=True):
     spec: ServiceSpec
     #: the image's digest when a node first pulled it; from `features.DIGESTS_LEVEL` on
     digest: str = ""
-    #: of an image without a digest: node → id of the image that it ran; from
+    #: node → the id of the image that the node ran, if the image has no digest; from
     #: `features.GOOD_VERSIONS_LEVEL` on
     local_images: Mapping[NodeID, str] = {}
-    #: when this version was last seen to work; 0 = never; None = unknown, before the same level
+    #: when this version was last seen to work; 0 if it never was, and None if that is unknown, as
+    #: before the same level
     proven_at: Timestamp | None = None
-    #: it is no canary any more; from `features.CANARY_LEVEL` on
+    #: whether the version has been promoted from a canary; from `features.CANARY_LEVEL` on
     is_promoted: bool = False
-    #: a task's port answered in time; from `features.ROLLOUT_LEVEL` on
+    #: whether a task's port has answered in time; from `features.ROLLOUT_LEVEL` on
     has_answered: bool = False
     #: another image that a one-off task has run on this version's data; from
     #: `features.ONE_OFF_LEVEL` on
     migrated_by: str = ""
-    #: of an untried version whose routes have traffic; from `features.ANSWER_CHECK_LEVEL` on
+    #: the check of an untried version whose routes have traffic; from `features.ANSWER_CHECK_LEVEL`
+    #: on
     answers: AnswerCheck | None = None
-    #: of an image that no registry has: the id by which nodes may copy it, unless `up` has built
-    #: it; from `features.HELD_IMAGES_LEVEL` on
+    #: the id by which nodes may copy an image that no registry has, unless `up` has built it; from
+    #: `features.HELD_IMAGES_LEVEL` on
     shared_image: str = ""
-    #: the nodes on which the leader has last found such an image; None before that; likewise
+    #: the nodes on which the leader last found such an image, or None before it has looked; from
+    #: the same level on
     image_nodes: tuple[NodeID, ...] | None = None
 
     @property
     def image_digest(self) -> str:
-        """The digest that its spec names, or else that a node has reported; empty without either."""
+        """The digest that the spec names, or else the one that a node has reported, or ""."""
         return self.spec.image.partition("@")[2] or self.digest
 
     @property
     def check_state(self) -> CheckState:
-        """What its answers have shown; PASSED if they are not checked."""
+        """The state of the check of this version's answers.  It is PASSED if there is no check."""
         return self.answers.state if self.answers and self.is_untried else CheckState.PASSED
 
     @property
     def answers_failed_at(self) -> Timestamp:
-        """When its answers last kept it from being proven; 0 if they never did."""
+        """When bad answers last kept this version from being proven, or 0 if they never did."""
         return self.answers.failed_at if self.answers and self.is_untried else 0
 
     @property

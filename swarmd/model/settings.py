@@ -1,8 +1,9 @@
 """Settings beyond Docker's: `swarmd.*` labels of services, containers, nodes and the swarm.
 
-A label is the one place that every client keeps.  Only a change of a container's label replaces
-tasks.  Each setting is one row here, from which come its parsing, its check, its flag, its line in
-docs/reference/settings.md and its entry in the schema for editors.
+Labels are the one part of a spec that every client preserves.  Changing a container's label
+replaces the tasks; changing another label does not.  Each setting is one row of a table, which
+defines its parsing, its check, its flag, its line in docs/reference/settings.md and its entry in
+the schema for editors.
 """
 
 import functools
@@ -42,55 +43,56 @@ from swarmd.model.setting_types import (
 )
 from swarmd.model.storage import volumes
 
-#: By label.  Some modules have rows of their own.
+#: The table of all settings, by label.  It begins with the rows that other modules define.
 SETTINGS = {**routes.SETTINGS, **volumes.SETTINGS, **project.SETTINGS, **rollout.SETTINGS}
 BINPACK = "binpack"
 LEAST_LOAD = "least-load"
 _PERCENT = 100
 
 
-def _row(label: str, kind: ValueType, text: str, **more: Any) -> str:
-    SETTINGS[label] = Setting(label, kind, text, **more)
+def _define(label: str, kind: ValueType, help_text: str, **options: Any) -> str:
+    """Add a setting to the table, and return its label."""
+    SETTINGS[label] = Setting(label, kind, help_text, **options)
     return label
 
 
 # ---- updates and restarts
-PROGRESS_DEADLINE = _row(
+PROGRESS_DEADLINE = _define(
     "swarmd.progress-deadline",
     DURATION._replace(flag="duration"),
     "An update fails if no task starts running within this time",
 )
-MIN_RUNNING = _row(
+MIN_RUNNING = _define(
     "swarmd.min-running",
     SHARE,
     "Minimum tasks kept running during a drain, update or rollback (2, 50%)",
 )
-CANARY = _row(
+CANARY = _define(
     "swarmd.canary",
     number("(100|[1-9]?[0-9])%", "a share of connections from 0% to 100%, such as 10%"),
     'Run a new version beside the old with this share of connections, until promoted ("10%")',
     level=features.CANARY_LEVEL,
 )
-RESTART_MAX_DELAY = _row(
+RESTART_MAX_DELAY = _define(
     "swarmd.restart-max-delay",
     DURATION,
     'Double the restart delay after each crash, up to this limit ("5m")',
     level=features.ATTEMPTS_LEVEL,
 )
-ONE_SHOT = _row(ONE_SHOT_LABEL, YES_NO, "Expect tasks to exit, and let updates wait for that")
-ONE_OFF = _row(
+ONE_SHOT = _define(ONE_SHOT_LABEL, YES_NO, "Expect tasks to exit, and let updates wait for that")
+ONE_OFF = _define(
     "swarmd.one-off",
     YES_NO,
     "The task waits for its client, and never runs twice; `swarmd run` writes it",
     level=features.ONE_OFF_LEVEL,
     has_flag=False,
 )
-DEPENDS_ON = _row(
+DEPENDS_ON = _define(
     "swarmd.depends-on",
     COMMA_LIST,
     'Services that tasks wait for ("cache,db:healthy,migrate:completed")',
 )
-DEPENDS_ON_OPTIONAL = _row(
+DEPENDS_ON_OPTIONAL = _define(
     "swarmd.depends-on-optional",
     COMMA_LIST,
     'Services that tasks wait for unless they are absent or fail ("cache:healthy")',
@@ -99,30 +101,30 @@ DEPENDS_ON_OPTIONAL = _row(
 )
 
 # ---- placement
-PREFER = _row(
+PREFER = _define(
     "swarmd.prefer",
     SEMICOLON_LIST,
     'Weighted node preferences ("50: node.labels.disk==ssd; 10: …")',
     level=features.PLACEMENT_LEVEL,
 )
-STRATEGY = _row(
+STRATEGY = _define(
     "swarmd.strategy",
     one_of("spread", BINPACK, LEAST_LOAD),
     'Placement strategy ("spread", "binpack", "least-load")',
     default="spread",
     level=features.PLACEMENT_LEVEL,
 )
-PRIORITY = _row(
+PRIORITY = _define(
     "swarmd.priority",
     number("[0-9]{1,9}", "a whole number from 0 to 999999999"),
     "Scheduling priority: a task that fits on no node preempts tasks of lower priority",
     default="0",
     level=features.PLACEMENT_LEVEL,
 )
-TOLERATE = _row(
+TOLERATE = _define(
     "swarmd.tolerate", COMMA_LIST, 'Node taints that the service tolerates ("gpu,billing", "*")'
 )
-REBALANCE = _row(
+REBALANCE = _define(
     "swarmd.rebalance",
     number(
         "[0-9]{1,4}",
@@ -135,25 +137,25 @@ REBALANCE = _row(
 )
 
 # ---- services with data
-STICKY = _row(
+STICKY = _define(
     "swarmd.sticky",
     YES_NO,
     "Keep each slot on the node where it was first placed",
     level=features.STATEFUL_LEVEL,
 )
-MOVE_AFTER = _row(
+MOVE_AFTER = _define(
     "swarmd.move-after",
     DURATION,
     "Move a sticky slot once its node is down this long; without a fail-over it starts empty",
 )
-AWAIT_RESTART = _row(
+AWAIT_RESTART = _define(
     "swarmd.await-restart",
     YES_NO_OR_BOOLEAN,
     "A single replica with a local volume waits up to five minutes for its node to return",
     default="yes",
     has_flag=False,
 )
-ORDERED = _row(
+ORDERED = _define(
     "swarmd.ordered",
     YES_NO,
     "Start slots in ascending order, and scale down in descending order",
@@ -161,33 +163,33 @@ ORDERED = _row(
 )
 
 # ---- backups
-BACKUP = _row(
+BACKUP = _define(
     "swarmd.backup",
     TEXT,
     'When to back up each sticky slot: cron\'s five fields ("0 3 * * *"), or "@daily"',
     level=features.OPERATIONS_LEVEL,
 )
-BACKUP_KEEP = _row(
+BACKUP_KEEP = _define(
     "swarmd.backup-keep",
     KEEP,
     "Number of hourly (h), daily (d), weekly (w), monthly (m) and yearly (y) backups to keep",
     default="7d,4w,6m",
 )
-BACKUP_COMMAND = _row(
+BACKUP_COMMAND = _define(
     "swarmd.backup-command",
     COMMAND,
     "Command that runs in the task and prints a dump to back up",
 )
-RESTORE_COMMAND = _row(
+RESTORE_COMMAND = _define(
     "swarmd.restore-command", COMMAND, "Command that restores a dump from stdin, in a new task"
 )
-BACKUP_MODE = _row(
+BACKUP_MODE = _define(
     "swarmd.backup-mode",
     one_of("stopped", "live"),
     'Whether the task stops while its volumes are saved ("stopped", "live")',
     default="stopped",
 )
-BACKUP_TRIAL = _row(
+BACKUP_TRIAL = _define(
     "swarmd.backup-trial",
     TEXT,
     'When to try a restore of the last backup, or "never"',
@@ -195,23 +197,23 @@ BACKUP_TRIAL = _row(
 )
 
 # ---- jobs; see `schedule`
-SCHEDULE = _row(
+SCHEDULE = _define(
     "swarmd.schedule",
     TEXT,
     'When a job runs: cron\'s five fields ("0 3 * * *"), or "@daily"',
     level=features.SCHEDULES_LEVEL,
 )
-TIME_ZONE = _row(
+TIME_ZONE = _define(
     "swarmd.time-zone", TEXT, 'Time zone of the schedule, as "Europe/Berlin"', default="UTC"
 )
-CONCURRENCY = _row(
+CONCURRENCY = _define(
     "swarmd.concurrency",
     one_of("forbid", "replace", "allow"),
     'What to do if a run is due while another is active ("forbid": skip it, "replace", "allow")',
     default="forbid",
 )
-CATCH_UP = _row("swarmd.catch-up", YES_NO, "Start a missed run of a scheduled job late")
-TIME_LIMIT = _row(
+CATCH_UP = _define("swarmd.catch-up", YES_NO, "Start a missed run of a scheduled job late")
+TIME_LIMIT = _define(
     "swarmd.time-limit",
     DURATION,
     'Fail a job that has not completed after this long ("30m")',
@@ -219,67 +221,70 @@ TIME_LIMIT = _row(
 )
 
 # ---- autoscaling; see `autoscale`
-AUTOSCALE = _row(
+AUTOSCALE = _define(
     "swarmd.autoscale",
     COMMA_LIST,
     'Scale by targets per task ("cpu=60%,memory=200M,connections=50,requests=100,prometheus=QUERY")',
     level=features.SCALING_LEVEL,
 )
-TIMETABLE = _row(
+TIMETABLE = _define(
     "swarmd.timetable",
     SEMICOLON_LIST,
     'Minimum replicas, by schedule ("0 8 * * *=10; 0 18 * * *=2")',
     level=features.SCALING_LEVEL,
 )
-MIN = _row(
+MIN = _define(
     "swarmd.min",
     COUNT,
     "Minimum replicas when autoscaling; with 0 an idle service stops",
     default="1",
 )
-MAX = _row("swarmd.max", COUNT, "Maximum replicas when autoscaling")
-SCALE_UP_WINDOW = _row(
+MAX = _define("swarmd.max", COUNT, "Maximum replicas when autoscaling")
+SCALE_UP_WINDOW = _define(
     "swarmd.scale-up-window", TEXT, "Time that load must stay high before scaling up", default="0s"
 )
-SCALE_DOWN_WINDOW = _row(
+SCALE_DOWN_WINDOW = _define(
     "swarmd.scale-down-window",
     TEXT,
     "Time that load must stay low before scaling down",
     default="5m",
 )
-SCALE_TOLERANCE = _row(
+SCALE_TOLERANCE = _define(
     "swarmd.scale-tolerance", TEXT, "Deviation from a target that causes no scaling", default="10%"
 )
-PROMETHEUS = _row("swarmd.prometheus", TEXT, "URL of the server for --autoscale prometheus=QUERY")
+PROMETHEUS = _define(
+    "swarmd.prometheus", TEXT, "URL of the server for --autoscale prometheus=QUERY"
+)
 
 # ---- images
-FOLLOW_IMAGE = _row(
+FOLLOW_IMAGE = _define(
     "swarmd.follow-image",
     TEXT,
     'When to check the image\'s tag for a new image: cron\'s five fields, or "@daily" ("": off)',
     level=features.FOLLOW_IMAGE_LEVEL,
 )
-FOLLOW_IMAGE_ACTION = _row(
+FOLLOW_IMAGE_ACTION = _define(
     "swarmd.follow-image-action",
     one_of("update", "notify"),
     'What to do when the followed tag has a new image ("update", "notify")',
     default="update",
 )
-PRE_PULL = _row(
+PRE_PULL = _define(
     "swarmd.pre-pull",
     DURATION,
     'Pull the image before an update starts, for at most this long ("5m")',
     level=features.IMAGES_LEVEL,
 )
-SHARE_IMAGE = _row(
+SHARE_IMAGE = _define(
     "swarmd.share-image",
     YES_NO,
     "Copy the image from another node if a pull fails",
     level=features.IMAGES_LEVEL,
 )
 _FULLNESS = number("(0?[1-9]|[1-9][0-9])%|off", "how full the disk may get, from 1% to 99%, or off")
-#: The thresholds of a service without the label, and of one with `off`: no disk is fuller.
+#: The threshold of a service without the label, in percent.
 DEFAULT_PRUNE_AT = 85
+#: The threshold for `off`.  No disk is fuller than this.
 NEVER_PRUNE = 100
 
 
@@ -287,7 +292,7 @@ def _parse_fullness(label: str, text: str) -> int:
     return NEVER_PRUNE if text == "off" else int(_FULLNESS.parse(label, text))
 
 
-PRUNE_IMAGES = _row(
+PRUNE_IMAGES = _define(
     "swarmd.prune-images",
     _FULLNESS._replace(parse=_parse_fullness),
     'Remove old images when a disk is fuller than this, by default 85% ("70%", "off")',
@@ -295,32 +300,32 @@ PRUNE_IMAGES = _row(
 )
 
 # ---- networks
-PORT_MAP = _row(
+PORT_MAP = _define(
     "swarmd.port-map",
     PORT_PAIRS,
     'Map ports of the virtual IP to other ports of the tasks ("80:8080")',
     level=features.PORT_MAP_LEVEL,
 )
-NAMED_PORTS = _row(
+NAMED_PORTS = _define(
     "swarmd.named-ports",
     PORT_NAMES,
     'Ports of the tasks that get SRV records ("http:80,dns:53/udp")',
     level=features.NAMED_PORTS_LEVEL,
 )
-PUBLISH_ON = _row(
+PUBLISH_ON = _define(
     "swarmd.publish-on",
     COMMA_LIST,
     "Addresses at which published ports answer; --publish writes it",
     level=features.PORT_ADDRESSES_LEVEL,
     has_flag=False,
 )
-EARLY_NAMES = _row(
+EARLY_NAMES = _define(
     "swarmd.early-names",
     YES_NO,
     "Give tasks DNS names before they are ready, so that cluster members find each other",
     level=features.PROBES_LEVEL,
 )
-IPV6_VIP = _row(
+IPV6_VIP = _define(
     "swarmd.ipv6",
     YES_NO,
     "Add a virtual IPv6 address in dual-stack networks",
@@ -331,50 +336,51 @@ IPV6_VIP = _row(
 SETTINGS |= container_settings.SETTINGS
 
 # ---- of the swarm
-MANAGERS = _row(
+MANAGERS = _define(
     "swarmd.managers",
     MANAGER_COUNT,
     "Number of managers to maintain: workers with the label swarmd.manager=yes replace lost ones (0: off)",
     of="swarm",
 )
-MANAGER_GRACE = _row(
+MANAGER_GRACE = _define(
     "swarmd.manager-grace",
     GRACE,
     "Time after which an unreachable manager counts as lost",
     default="5m",
     of="swarm",
 )
-ENCRYPT_DATA = _row(
+ENCRYPT_DATA = _define(
     "swarmd.encrypt-data",
     YES_NO,
     "Encrypt traffic between nodes in overlay networks created from now on",
     of="swarm",
 )
 
-BACKUP_TO = _row(
+BACKUP_TO = _define(
     "swarmd.backup-to",
     LOCATION,
     'Where backups are kept ("/DIR", "sftp:HOST:/DIR", "s3:URL")',
     of="swarm",
 )
-BACKUP_SECRET = _row(
+BACKUP_SECRET = _define(
     "swarmd.backup-secret",
     TEXT,
     "Secret with the backups' password and any S3 credentials",
     of="swarm",
 )
-#: In JSON, the next three and the container label `swarmd.api` begin so.  Older managers ignore them.
+#: In JSON, the prefix of the next three labels and of the container label `swarmd.api`.  Older
+#: managers ignore them.
 API_LABELS = b'"swarmd.api'
-API_LISTEN = _row(
+API_LISTEN = _define(
     "swarmd.api-listen",
     LISTEN_ADDRESS,
     'Where managers serve the API over TLS (":2376")',
     of="swarm",
 )
-API_NAMES = _row(
+API_NAMES = _define(
     "swarmd.api-name", HOST_NAMES, "More host names for the API's certificate", of="swarm"
 )
-API_CERTIFICATE = _row(
+API_CERTIFICATE = _define(
     "swarmd.api-certificate",
     TEXT,
     "Secret with your own certificate and key for the API",
@@ -382,21 +388,21 @@ API_CERTIFICATE = _row(
 )
 
 # ---- of a node
-STANDBY = _row(
+STANDBY = _define(
     "swarmd.manager",
     YES_NO,
     "The node may be promoted automatically, and then gets the key of the swarm's CA",
     of="node",
     has_flag=False,
 )
-WITNESS = _row(
+WITNESS = _define(
     "swarmd.witness",
     YES_NO,
     "While it is drained, this manager keeps no built images, does not lead, and is missed at once",
     of="node",
     has_flag=False,
 )
-TAINTS = _row(
+TAINTS = _define(
     "swarmd.taints",
     COMMA_LIST,
     'The node gets new tasks only of services that tolerate all of these ("gpu,billing")',
@@ -404,8 +410,8 @@ TAINTS = _row(
     has_flag=False,
 )
 #: The prefix of a `home_label`.
-_HOME = "swarmd.home."
-FLOATING_ADDRESS = _row(
+_HOME_PREFIX = "swarmd.home."
+FLOATING_ADDRESS = _define(
     "swarmd.floating-address",
     HOST_ADDRESS,
     'An IPv4 address that one of the nodes that answer routes holds at a time ("": off)',
@@ -414,9 +420,9 @@ FLOATING_ADDRESS = _row(
 
 
 def value(labels: Mapping[str, str], label: str) -> Any:
-    """A setting's value, or its default; None without either.
+    """Return a setting's value, or its default, or None if it has neither.
 
-    An invalid value counts as absent: it was written before the label had a meaning.
+    An invalid value counts as absent, because it was written before the label had a meaning.
     """
     setting = SETTINGS[label]
     if text := labels.get(label):
@@ -429,7 +435,7 @@ def value(labels: Mapping[str, str], label: str) -> Any:
 
 def check_settings(labels: Mapping[str, str], of: str = "service") -> None:
     """Raise InvalidArgumentError if a setting of a service, a node or the swarm is invalid."""
-    for setting in _given(labels, of):
+    for setting in _present_settings(labels, of):
         setting.parse(labels[setting.label])
     needs_home = (MOVE_AFTER, BACKUP, volumes.MIRROR)
     if of == "service" and not is_sticky(labels):
@@ -441,13 +447,14 @@ def check_settings(labels: Mapping[str, str], of: str = "service") -> None:
 
 
 def turned_on(labels: Mapping[str, str]) -> Iterator[Setting]:
-    """The settings in a service's labels that are neither off nor at their default."""
-    for setting in _given(labels, "service"):
-        if (found := value(labels, setting.label)) and found != value({}, setting.label):
+    """Yield the settings in a service's labels that are neither off nor at their default."""
+    for setting in _present_settings(labels, "service"):
+        current = value(labels, setting.label)
+        if current and current != value({}, setting.label):
             yield setting
 
 
-def _given(labels: Mapping[str, str], of: str) -> Iterator[Setting]:
+def _present_settings(labels: Mapping[str, str], of: str) -> Iterator[Setting]:
     return (SETTINGS[label] for label in filter(labels.get, SETTINGS) if SETTINGS[label].of == of)
 
 
@@ -472,33 +479,37 @@ def is_stateful(labels: Mapping[str, str]) -> bool:
 
 
 def home_label(service: str, slot: int) -> str:
-    """The key of a sticky slot in all records, and the node label that shows its home."""
-    return f"{_HOME}{service}.{slot}"
+    """Return a sticky slot's key in all records, which is also the node label for its home."""
+    return f"{_HOME_PREFIX}{service}.{slot}"
 
 
 @functools.lru_cache(maxsize=4096)  # each change of a node asks this of all its labels
 def home_service(label: str) -> str:
-    """The service that a `home_label` names; empty for any other label."""
-    return label.removeprefix(_HOME).rpartition(".")[0] if label.startswith(_HOME) else ""
+    """Return the service that a `home_label` names, or "" for any other label."""
+    return (
+        label.removeprefix(_HOME_PREFIX).rpartition(".")[0]
+        if label.startswith(_HOME_PREFIX)
+        else ""
+    )
 
 
 def move_after(labels: Mapping[str, str]) -> int | None:
-    """Nanoseconds until a sticky slot whose node is down starts empty; None: it never does."""
+    """Return the nanoseconds until a sticky slot whose node is down starts empty, or None."""
     return None if failover_max_loss(labels) else value(labels, MOVE_AFTER) or None
 
 
 def failover_max_loss(labels: Mapping[str, str]) -> int | None:
-    """Nanoseconds of writes that a fail-over may lose; None: the slots do not fail over."""
+    """Return the nanoseconds of writes that a fail-over may lose, or None without fail-over."""
     return value(labels, volumes.FAILOVER_MAX_LOSS) or None
 
 
 def mirror_interval(labels: Mapping[str, str]) -> int | None:
-    """Nanoseconds between two copies of each slot to a second node; None: there are none."""
+    """Return the nanoseconds between two copies of a slot to its mirror, or None without one."""
     return value(labels, volumes.MIRROR) or None
 
 
 def min_running(labels: Mapping[str, str], replicas: int) -> int | None:
-    """How many of `replicas` must keep running; None if the label is absent or invalid."""
+    """Return how many of `replicas` must keep running, or None without a valid label."""
     if (share := value(labels, MIN_RUNNING)) is None:
         return None
     wanted, is_percentage = share
@@ -508,14 +519,22 @@ def min_running(labels: Mapping[str, str], replicas: int) -> int | None:
 
 
 def is_autoscaled(labels: Mapping[str, str]) -> bool:
-    """Whether the labels turn autoscaling on.  Without a limit, they predate their meaning."""
+    """Whether the labels turn autoscaling on.
+
+    Labels without a maximum do not: they were written before they had a meaning.
+    """
     return bool(labels.get(MAX) and (labels.get(AUTOSCALE) or labels.get(TIMETABLE)))
 
 
-#: How the settings begin that are the operator's business; see `stacks.manual_settings`.
+#: The prefixes of the settings that belong to the operator; see `stacks.manual_settings`.
 OPERATOR_SETTINGS = (
-    *(BACKUP, RESTORE_COMMAND, volumes.DUMP_COVERS),
-    *(volumes.MIRROR, volumes.FAILOVER_MAX_LOSS, MOVE_AFTER, FOLLOW_IMAGE),
+    BACKUP,
+    RESTORE_COMMAND,
+    volumes.DUMP_COVERS,
+    volumes.MIRROR,
+    volumes.FAILOVER_MAX_LOSS,
+    MOVE_AFTER,
+    FOLLOW_IMAGE,
 )
 
 
@@ -530,7 +549,7 @@ def describe_kept_settings(service: str, labels: Iterable[str]) -> str:
 
 
 def autoscaled_hint(name: str) -> str:
-    """What to tell a user who sets the replicas of an autoscaled service."""
+    """Return the hint for a user who sets the replicas of an autoscaled service."""
     return (
         f"service {name} is autoscaled. Change its limits with "
         f"`swarmd service update --min N --max N {name}`"
@@ -538,27 +557,27 @@ def autoscaled_hint(name: str) -> str:
 
 
 def rebalance_moves(labels: Mapping[str, str]) -> int:
-    """How many tasks may move at once; 0 if the label is absent or invalid."""
+    """Return how many tasks may move at once, or 0 without a valid label."""
     return value(labels, REBALANCE) or 0
 
 
 def priority(labels: Mapping[str, str]) -> int:
-    """The service's priority; 0 if the label is absent or invalid."""
+    """Return the service's priority, or 0 without a valid label."""
     return value(labels, PRIORITY) or 0
 
 
 def progress_deadline(labels: Mapping[str, str]) -> int | None:
-    """An update's progress deadline in nanoseconds; None: it may wait for ever, as in Docker."""
+    """Return an update's progress deadline in nanoseconds, or None: Docker has no deadline."""
     return value(labels, PROGRESS_DEADLINE) or None
 
 
 def time_limit(labels: Mapping[str, str]) -> int:
-    """Nanoseconds that a slot of a job may take; 0 if the label is absent or invalid."""
+    """Return the nanoseconds that a job's slot may take, or 0 without a valid label."""
     return value(labels, TIME_LIMIT) or 0
 
 
 def pre_pull_timeout(labels: Mapping[str, str]) -> int:
-    """Nanoseconds that an update may wait for its image; 0 if the label is absent or invalid."""
+    """Return the nanoseconds that an update may wait for its image, or 0 without a valid label."""
     return value(labels, PRE_PULL) or 0
 
 
@@ -573,30 +592,30 @@ def shares_image(labels: Mapping[str, str]) -> bool:
 
 
 def prune_threshold(labels: Mapping[str, str]) -> int:
-    """The percentage of the disk above which images are pruned; 0 without the label."""
+    """Return the disk usage in percent above which images are pruned, or 0 without the label."""
     return value(labels, PRUNE_IMAGES) or 0
 
 
 def has_ipv6_vip(labels: Mapping[str, str]) -> bool:
     """Whether the service asks for virtual IPv6 addresses.
 
-    It must ask: many clients prefer IPv6, and many servers listen only on IPv4.
+    This is opt-in, because many clients prefer IPv6 while many servers listen only on IPv4.
     """
     return labels.get(IPV6_VIP) == "yes"
 
 
 def port_map(labels: Mapping[str, str]) -> tuple[tuple[str, int, int], ...]:
-    """(protocol, port, target port) of each mapping; none if the label is absent or invalid."""
+    """Return (protocol, port, target port) for each mapping, or none without a valid label."""
     return value(labels, PORT_MAP) or ()
 
 
 def wanted_managers(labels: Mapping[str, str]) -> int:
-    """The number of managers to maintain; 0 turns automatic promotion off."""
+    """Return the number of managers to maintain.  0 turns automatic promotion off."""
     return value(labels, MANAGERS) or 0
 
 
 def manager_grace(labels: Mapping[str, str]) -> int:
-    """How long a manager may be unreachable before it counts as lost, in nanoseconds."""
+    """Return the nanoseconds that a manager may be unreachable before it counts as lost."""
     return int(value(labels, MANAGER_GRACE))
 
 
@@ -606,12 +625,12 @@ def encrypts_data(labels: Mapping[str, str]) -> bool:
 
 
 def check_swarm_settings(labels: Mapping[str, str]) -> None:
-    """`check_settings` for the swarm's labels."""
+    """Raise InvalidArgumentError if a setting in the swarm's labels is invalid."""
     check_settings(labels, "swarm")
 
 
 def check_node_settings(labels: Mapping[str, str]) -> None:
-    """`check_settings` for a node's labels."""
+    """Raise InvalidArgumentError if a setting in a node's labels is invalid."""
     check_settings(labels, "node")
 
 

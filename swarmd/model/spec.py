@@ -1,7 +1,8 @@
 """What users ask for: the specs of services and tasks, in Docker's shape (Engine API 1.55).
 
-Durations are nanoseconds, memory is bytes, CPU is billionths of a core.  `None` means that the user
-left a part out; an empty struct, that they sent it empty.  Both come back as they were sent.
+Durations are in nanoseconds, memory in bytes, and CPU in billionths of a core.  `None` means that
+the user left a part out, and an empty struct that they sent it empty.  The API returns both as they
+were sent.
 """
 
 from collections.abc import Mapping
@@ -22,7 +23,7 @@ SECOND = 1_000_000_000
 
 
 class Healthcheck(Record, frozen=True, kw_only=True):
-    """How the engine finds out whether the container is healthy; empty `test` = the image's own."""
+    """How the engine checks a container's health.  An empty `test` means the image's own check."""
 
     test: tuple[str, ...] = ()
     interval: int = 0
@@ -199,7 +200,7 @@ class ContainerSpec(Record, frozen=True, kw_only=True):
 
 
 class NamedResource(Record, frozen=True, kw_only=True):
-    """One unit of a set of named ones."""
+    """One named unit of a resource, such as a particular GPU."""
 
     kind: str
     value: str
@@ -220,14 +221,14 @@ class GenericResource(Record, frozen=True, kw_only=True):
 
 
 def generic_resource(kind: str, value: int | str) -> GenericResource:
-    """A discrete resource if `value` is a number, otherwise a named one."""
+    """Build a discrete resource if `value` is a number, and otherwise a named one."""
     if isinstance(value, int):
         return GenericResource(discrete_resource_spec=DiscreteResource(kind=kind, value=value))
     return GenericResource(named_resource_spec=NamedResource(kind=kind, value=value))
 
 
 def kind_of(resource: GenericResource) -> str:
-    """The kind of a generic resource, named or discrete."""
+    """Return the kind of a generic resource, whether it is named or discrete."""
     spec = resource.discrete_resource_spec or resource.named_resource_spec
     return spec.kind if spec else ""
 
@@ -253,9 +254,9 @@ class ResourceRequirements(Record, frozen=True, kw_only=True):
 
     limits: Limits | None = None
     reservations: Reservations | None = None
-    #: beside the memory limit, or -1 for no limit; from `features.SWAP_LEVEL` on
+    #: the swap in addition to the memory limit, or -1 for no limit; from `features.SWAP_LEVEL` on
     swap_bytes: int | None = None
-    #: a percentage, or -1 for the host's; from the same level on
+    #: a percentage, or -1 for the host's setting; from the same level on
     memory_swappiness: int | None = None
 
 
@@ -289,7 +290,7 @@ class PlacementPreference(Record, frozen=True, kw_only=True):
 
 
 class Platform(Record, frozen=True, kw_only=True):
-    """An operating system and architecture; empty = any."""
+    """An operating system and an architecture.  An empty field matches any."""
 
     architecture: str = ""
     os: str = ""
@@ -310,9 +311,10 @@ class NetworkAttachmentConfig(Record, frozen=True, kw_only=True):
     target: str = ""
     aliases: tuple[str, ...] = ()
     driver_opts: Labels = NO_LABELS
-    #: of a stored spec: the network, if each node has to make it by itself.  Clients never see it
+    #: in a stored spec, the network's spec if each node creates the network itself; hidden from
+    #: clients
     node_local: NetworkSpec | None = None
-    #: likewise: only nodes that can encrypt take part in it
+    #: in a stored spec, whether only nodes that can encrypt may take part; hidden from clients
     is_encrypted: bool = False
 
 
@@ -356,7 +358,7 @@ class UpdateConfig(Record, frozen=True, kw_only=True):
 
 
 class PortConfig(Record, frozen=True, kw_only=True):
-    """A published port; `published_port` 0 asks for one."""
+    """A published port.  If `published_port` is 0, a free port is chosen."""
 
     name: str = ""
     protocol: str = ""
@@ -389,16 +391,16 @@ class ServiceSpec(Record, frozen=True, kw_only=True, weakref=True):
     #: deprecated form of `task_template.networks` (API < 1.44); moved there when stored
     networks: tuple[NetworkAttachmentConfig, ...] = ()
     endpoint_spec: EndpointSpec | None = None
-    #: of a stored spec: Traefik's labels give it its routes.  Clients never see it; from
-    #: `features.ROUTES_LEVEL` on
+    #: in a stored spec, whether the routes come from Traefik's labels; hidden from clients, and
+    #: from `features.ROUTES_LEVEL` on
     reads_traefik: bool = False
-    #: of a stored spec: a value of `containers.docker_socket`, or empty if nobody has decided.
-    #: Clients never see it; from `features.DOCKER_SOCKET_LEVEL` on
+    #: in a stored spec, a value of `containers.docker_socket`, or empty if nobody has decided;
+    #: hidden from clients, and from `features.DOCKER_SOCKET_LEVEL` on
     docker_socket: str = ""
 
     @property
     def replicas(self) -> int:
-        """Wanted slots of a replicated service; 1 unless said otherwise."""
+        """The number of slots that a replicated service wants.  The default is 1."""
         mode = self.mode.replicated
         return 1 if mode is None or mode.replicas is None else mode.replicas
 
@@ -431,17 +433,19 @@ class ServiceSpec(Record, frozen=True, kw_only=True, weakref=True):
 
     @property
     def mounts(self) -> tuple[Mount, ...]:
-        """Those of its container."""
+        """The mounts of the service's containers."""
         container = self.task_template.container_spec
         return container.mounts if container else ()
 
     @property
     def swap_settings(self) -> tuple[int | None, int | None] | None:
-        """Its swap limit and its swappiness; None if it has neither."""
-        given = self.task_template.resources
-        if given is None or (given.swap_bytes is None and given.memory_swappiness is None):
+        """The swap limit and the swappiness, or None if neither is set."""
+        resources = self.task_template.resources
+        if resources is None or (
+            resources.swap_bytes is None and resources.memory_swappiness is None
+        ):
             return None
-        return given.swap_bytes, given.memory_swappiness
+        return resources.swap_bytes, resources.memory_swappiness
 
     @property
     def constraints(self) -> tuple[str, ...]:

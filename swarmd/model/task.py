@@ -1,7 +1,7 @@
 """Tasks: one attempt to run one container, once, on one node.
 
-A task's observed state only rises; its desired state only rises; its node, once set, never changes
-(swarmkit design/task_model.md).  Whoever may make a transition is named in `docs/reference/words.md`.
+A task's observed state and its desired state only rise, and its node never changes once it is set
+(swarmkit design/task_model.md).  `docs/reference/words.md` says who may make each transition.
 """
 
 import re
@@ -18,7 +18,7 @@ from swarmd.ports import Timestamp
 
 
 class TaskState(StrEnum):
-    """States in Docker's words.  Ordered by `rank`; only ever moves up."""
+    """Docker's task states.  They are ordered by `rank`, and a task only moves up."""
 
     NEW = "new"
     PENDING = "pending"
@@ -43,58 +43,75 @@ class TaskState(StrEnum):
     @property
     def is_terminal(self) -> bool:
         """Whether a task in this state has ended for good."""
-        return _RANK[self] > _RUNNING
+        return _RANK[self] > _RUNNING_RANK
 
 
-_RANK = dict(
-    zip(
-        TaskState,
-        (0, 64, 192, 256, 320, 384, 448, 512, 576, 640, 704, 768, 800, 832),
-        strict=True,
-    )
-)
-_RUNNING = _RANK[TaskState.RUNNING]
+_RANK = {
+    TaskState.NEW: 0,
+    TaskState.PENDING: 64,
+    TaskState.ASSIGNED: 192,
+    TaskState.ACCEPTED: 256,
+    TaskState.PREPARING: 320,
+    TaskState.READY: 384,
+    TaskState.STARTING: 448,
+    TaskState.RUNNING: 512,
+    TaskState.COMPLETE: 576,
+    TaskState.SHUTDOWN: 640,
+    TaskState.FAILED: 704,
+    TaskState.REJECTED: 768,
+    TaskState.REMOVE: 800,
+    TaskState.ORPHANED: 832,
+}
+_RUNNING_RANK = _RANK[TaskState.RUNNING]
 
-TERMINAL_STATES = frozenset(state for state in TaskState if _RANK[state] > _RUNNING)
+TERMINAL_STATES = frozenset(state for state in TaskState if _RANK[state] > _RUNNING_RANK)
 FAILED_STATES = frozenset((TaskState.FAILED, TaskState.REJECTED))
 #: Observed states of a task that the scheduler has not assigned yet.
 UNPLACED_STATES = frozenset((TaskState.NEW, TaskState.PENDING))
 #: Desired states of a task that is to run, now or later.
-_WANTED = frozenset(state for state in TaskState if _RANK[state] <= _RANK[TaskState.COMPLETE])
+_WANTED_STATES = frozenset(
+    state for state in TaskState if _RANK[state] <= _RANK[TaskState.COMPLETE]
+)
 
 
-_EXITED = re.compile(r"task: non-zero exit \((\d+)\)(?:: (.*))?", re.DOTALL)
+_EXIT_ERROR = re.compile(r"task: non-zero exit \((\d+)\)(?:: (.*))?", re.DOTALL)
 OVERDUE = "the job did not complete within its time limit"
-#: The errors of a task whose engine or host was shut down in an orderly way.
+#: The error of a task that the engine stopped during an orderly shutdown.
 STOPPED = "the engine shut down and stopped the task before it finished"
+#: The error of a task that swarmd stopped before an orderly shutdown of its engine or host.
 VACATED = "swarmd stopped the task because its engine or host was about to stop"
-#: How the error of a task begins whose probe fails.
+#: The prefix of the error of a task whose readiness probe fails.
 NOT_READY = "not ready"
+#: The prefix of the error of a task whose liveness probe fails.
 NOT_LIVE = "not live"
-#: The leader's error for a task that it spares, and a node's for one that it cannot inspect.
+#: The error that the leader gives a task which it keeps on a lost host.
 UNREACHABLE = f"{NOT_READY}: its node is down, and the host does not answer"
+#: The error that a node gives a task which it cannot inspect.
 EXITED = f"{NOT_READY}: its container has stopped with the engine"
-#: How the error begins of a starting task whose health check has failed, after its start period and retries.
+#: The prefix of the error of a starting task whose health check has failed, after its start period
+#: and retries.
 NOT_HEALTHY = "not healthy yet"
 
 
 def goal(job_iteration: int | None) -> TaskState:
-    """The desired state of a task that may run now."""
+    """Return the desired state of a task that may run now."""
     return TaskState.RUNNING if job_iteration is None else TaskState.COMPLETE
 
 
 class ContainerStatus(Record, frozen=True, kw_only=True, gc=False):
-    """The container of a task; `pid` only while it runs."""
+    """The status of a task's container.  `pid` is set only while the container runs."""
 
     container_id: str
     pid: int = 0
     exit_code: int = 0
-    #: of the last failed check of a starting or unhealthy container; from `features.HISTORY_LEVEL` on
+    #: the output of the last failed check of a starting or unhealthy container; from
+    #: `features.HISTORY_LEVEL` on
     health_output: str = ""
-    #: of a running container, including its image's; None = unknown, before `features.SCALING_LEVEL`
+    #: whether the running container has volumes, including its image's; None if that is unknown, as
+    #: before `features.SCALING_LEVEL`
     has_volumes: bool | None = None
-    #: of a running container with volumes: those with a driver or options, as on NFS; None = unknown,
-    #: as before `features.SLOT_VOLUMES_LEVEL`
+    #: those volumes of the running container that have a driver or options, as on NFS; None if that
+    #: is unknown, as before `features.SLOT_VOLUMES_LEVEL`
     remote_volumes: tuple[str, ...] | None = None
 
 
@@ -111,12 +128,12 @@ class PortState(StrEnum):
 
     OPEN = "open"
     CLOSED = "closed"
-    #: it opened after the wait
+    #: the port opened after the wait had ended
     LATE = "late"
 
 
 class TaskStatus(Record, frozen=True, kw_only=True, gc=False):
-    """What is known of a task: by its agent once it has a node, by the manager before."""
+    """A task's status.  The manager writes it until the task has a node, and then the agent."""
 
     state: TaskState
     #: the observer's wall clock: for display only
@@ -125,37 +142,38 @@ class TaskStatus(Record, frozen=True, kw_only=True, gc=False):
     err: str = ""
     container: ContainerStatus | None = None
     host_ports: tuple[HostPort, ...] = ()
-    #: of an ended task: nanoseconds that it was RUNNING, as its node measured; 0 = unknown,
+    #: the nanoseconds that an ended task was RUNNING, as its node measured; 0 if that is unknown,
     #: as before `features.RUN_TIMES_LEVEL`
     ran_for: int = 0
-    #: of a FAILED task: its engine or host stopped it, which is no fault of the task; from
+    #: whether a FAILED task was stopped by its engine or host, through no fault of its own; from
     #: `features.INTERRUPTIONS_LEVEL` on
     is_interrupted: bool = False
-    #: of a RUNNING task: its readiness probe fails, and `err` says how; from `features.PROBES_LEVEL` on
+    #: whether a RUNNING task is not ready, in which case `err` says why; from
+    #: `features.PROBES_LEVEL` on
     is_unready: bool = False
-    #: of a RUNNING task that has waited for its port; from `features.ROLLOUT_LEVEL` on
+    #: set for a RUNNING task that has waited for its port; from `features.ROLLOUT_LEVEL` on
     port_state: PortState | None = None
-    #: the engine's, about its container; from `features.ENGINE_WARNINGS_LEVEL` on
+    #: the engine's warnings about the container; from `features.ENGINE_WARNINGS_LEVEL` on
     warnings: tuple[str, ...] = ()
 
     @property
     def has_lost_port(self) -> bool:
-        """Whether its port stays closed, although that of the last good version answered."""
+        """Whether the task's port stays closed, although that of the last good version answered."""
         return self.is_unready and self.port_state is PortState.CLOSED
 
     @property
     def fails_probe(self) -> bool:
-        """Whether it is unready because of its readiness probe, and not its port, node or engine."""
+        """Whether the task is unready because of its probe, and not its port, node or engine."""
         return self.is_unready and not self.has_lost_port and self.err not in (UNREACHABLE, EXITED)
 
     @property
     def unreadiness(self) -> str:
-        """Why a running task gets no traffic, to follow its name: "is not ready: status 503"."""
+        """Why a running task gets no traffic, as a predicate: "is not ready: status 503"."""
         return self.err if self.has_lost_port else f"is {self.err}"
 
     @property
     def full_error(self) -> str:
-        """`err`, which is Docker's text, and the output of a failed health check."""
+        """Docker's error text `err`, followed by the output of a failed health check."""
         output = self.container.health_output if self.container else ""
         return f"{self.err}; its health check printed: {output}" if output else self.err
 
@@ -167,7 +185,8 @@ class Attachment(Record, frozen=True, kw_only=True, gc=False):
     addresses: tuple[str, ...]
 
 
-#: In a larger swarm, the scheduler may stop looking for eligible nodes when it has this many to spare.
+#: In a swarm with more nodes, the scheduler may stop looking for eligible nodes once it has this
+#: many to spare.
 COUNTED_NODES = 500
 #: The `Choice.setting` of a task that has returned to the volumes of its slot.
 BY_VOLUME = "volume"
@@ -176,24 +195,25 @@ BY_VOLUME = "volume"
 class Choice(Record, frozen=True, kw_only=True, gc=False, array_like=True):
     """Why the scheduler chose a task's node.
 
-    A rank counts the service's recent failures on a node (0 unless they are many), the service's tasks
-    there, and all tasks there.  The lowest rank wins.
+    A rank has three counts for a node: the service's recent failures there (0 unless there are
+    many), the service's tasks there, and all tasks there.  The lowest rank wins.
     """
 
-    #: nodes that could run the task; with placement preferences, those of one group
+    #: how many nodes could run the task; with placement preferences, only one group is counted
     candidates: int
     rank: tuple[int, int, int]
     #: the second best node; empty if there was none
     runner_up: NodeID = NodeID("")
     runner_up_rank: tuple[int, int, int] = (0, 0, 0)
-    #: the label or strategy by which it beat the runner-up, if any; from `features.PLACEMENT_LEVEL` on
+    #: the label or strategy by which the node beat the runner-up, if any; from
+    #: `features.PLACEMENT_LEVEL` on
     setting: str = ""
 
 
 class Partner(Record, frozen=True, kw_only=True, gc=False):
     """A task on the same node whose namespaces or volumes another task uses."""
 
-    #: as the other task's spec names it
+    #: the partner's service, as the other task's spec names it
     service: str
     task_id: TaskID
     #: the name of its container
@@ -206,7 +226,7 @@ class Task(Record, frozen=True, kw_only=True, gc=False):
     id: TaskID
     service_id: ServiceID
     spec_version: Version
-    #: 1… of a replicated service or job; 0 of a global one, whose slot is its node
+    #: the slot's number, from 1; 0 for a global service, whose slots are its nodes
     slot: int = 0
     node_id: NodeID = NodeID("")
     meta: Meta = Meta()
@@ -216,7 +236,7 @@ class Task(Record, frozen=True, kw_only=True, gc=False):
     observed_at: Timestamp = 0
     #: cluster time at which it was first observed RUNNING; 0 = never
     running_at: Timestamp = 0
-    #: cluster time at which the leader decided this task
+    #: cluster time at which the leader created this task
     created_at: Timestamp = 0
     attachments: tuple[Attachment, ...] = ()
     generic_resources: tuple[GenericResource, ...] = ()
@@ -226,9 +246,9 @@ class Task(Record, frozen=True, kw_only=True, gc=False):
     not_before: Timestamp = 0
     #: when tasks of this slot were replaced because they ended, under this spec version, oldest first
     restarts: tuple[Timestamp, ...] = ()
-    #: the cluster's default when the task was made, for a spec that names none
+    #: the cluster's default when the task was created, which applies if the spec names no driver
     log_driver: Driver | None = None
-    #: the run of a job to which the task belongs; None: its service is no job
+    #: the run of a job to which the task belongs; None if its service is not a job
     job_iteration: int | None = None
     #: its addresses in node-local networks, where the whole swarm shares the subnet
     local_attachments: tuple[Attachment, ...] = ()
@@ -238,12 +258,13 @@ class Task(Record, frozen=True, kw_only=True, gc=False):
     partners: tuple[Partner, ...] = ()
     #: the service that preempted the slot's previous task; from `features.PLACEMENT_LEVEL` on
     preempted_by: str = ""
-    #: when the first of the failed attempts right before this one began; 0 if it follows no
-    #: failure.  From `features.ATTEMPTS_LEVEL` on
+    #: when the series of failed attempts right before this task began, or 0 if it follows no
+    #: failure; from `features.ATTEMPTS_LEVEL` on
     tried_since: Timestamp = 0
-    #: the leader stopped it at its job's time limit; from the same level on
+    #: whether the leader stopped the task at its job's time limit; from the same level on
     is_overdue: bool = False
-    #: what its node has to find before it starts the task; from `features.STAMPS_LEVEL` on
+    #: the copies of volumes that the node must find before it starts the task; from
+    #: `features.STAMPS_LEVEL` on
     copies: tuple[ExpectedCopy, ...] = ()
 
     @property
@@ -255,7 +276,7 @@ class Task(Record, frozen=True, kw_only=True, gc=False):
 
     @property
     def slot_key(self) -> str:
-        """What tasks of one slot share: its number, or the node of a global service."""
+        """The key that all tasks of a slot share: its number, or the node if it is global."""
         return str(self.slot) if self.slot else self.node_id
 
     @property
@@ -269,11 +290,14 @@ class Task(Record, frozen=True, kw_only=True, gc=False):
         return str(self.shown_slot) if self.shown_slot else self.node_id
 
     def short_name(self, service_name: str) -> str:
-        """What swarmd calls it: `web.1`, `job.0`; if global, `agent.<node id>`."""
+        """Return the task's name in messages: `web.1`, `job.0`, or `agent.<node id>` if global."""
         return f"{service_name}.{self.shown_slot if self.slot else self.node_id}"
 
     def is_at(self, place: str) -> bool:
-        """Whether a name's slot part means its slot.  A job's first slot has two names."""
+        """Whether the slot part of a name refers to this task's slot.
+
+        A job's first slot has two names: its node's id, and 0.
+        """
         return place == self.place_name or (self.slot > 0 and place == str(self.shown_slot))
 
     @property
@@ -299,12 +323,12 @@ class Task(Record, frozen=True, kw_only=True, gc=False):
     @property
     def is_wanted(self) -> bool:
         """Whether the task is meant to run, now or later."""
-        return self.desired_state in _WANTED and not self.has_completed
+        return self.desired_state in _WANTED_STATES and not self.has_completed
 
     @property
     def is_active(self) -> bool:
-        """Whether it counts towards its node's load: wanted and not ended, as in swarmkit."""
-        return self.desired_state in _WANTED and self.status.state not in TERMINAL_STATES
+        """Whether the task counts towards its node's load: wanted and not ended, as in swarmkit."""
+        return self.desired_state in _WANTED_STATES and self.status.state not in TERMINAL_STATES
 
     @property
     def holds_resources(self) -> bool:
@@ -315,8 +339,8 @@ class Task(Record, frozen=True, kw_only=True, gc=False):
     def takes_room(self) -> bool:
         """Whether its reservations and ports count on its node: from ASSIGNED until it ends.
 
-        A global task that waits for room on its node takes none: counted, it would drive out the
-        tasks that it waits for.
+        A global task that waits for room on its node takes none.  If it were counted, it would
+        drive out the tasks that it waits for.
         """
         return self.holds_resources and self.status.state.rank >= TaskState.ASSIGNED.rank
 
@@ -327,47 +351,60 @@ class Task(Record, frozen=True, kw_only=True, gc=False):
 
     @property
     def shown_desired_state(self) -> TaskState:
-        """In Docker's API.  Its clients, such as Traefik, must not send traffic to a lost host."""
+        """The desired state that Docker's API shows.
+
+        A task on a lost host is shown as shut down, so that clients such as Traefik send it no
+        traffic.
+        """
         is_lost = self.status.err == UNREACHABLE and self.is_wanted
         return TaskState.SHUTDOWN if is_lost else self.desired_state
 
     @property
     def is_expected(self) -> bool:
-        """Whether it is wanted and counts as a replica.  A global task on a lost host does not."""
+        """Whether the task is wanted and counts as a replica.
+
+        A global task on a lost host does not count.
+        """
         return self.is_wanted and (self.slot > 0 or self.status.err != UNREACHABLE)
 
     @property
     def is_ready(self) -> bool:
-        """Whether it runs, and its readiness probe, if any, passes.  Not Docker's state READY."""
+        """Whether the task runs and passes its readiness probe, if any.
+
+        This is unrelated to Docker's state READY.
+        """
         return self.status.state is TaskState.RUNNING and not self.status.is_unready
 
     @property
     def has_process(self) -> bool:
-        """Whether its container runs; while the task is STARTING, it is not healthy yet."""
+        """Whether the container runs.  That includes a STARTING task which is not healthy yet."""
         is_starting = self.status.state is TaskState.STARTING
         return self.is_running or (is_starting and self.status.container is not None)
 
     def ended_within(self, nanoseconds: int) -> bool:
-        """Whether an ended task never ran, or ran for less than that.
+        """Whether an ended task never ran, or ran for less than `nanoseconds`.
 
         The leader may learn of the end much later, so the node's measure counts too.
         """
-        seen = self.observed_at - self.running_at
-        return not self.running_at or min(seen, self.status.ran_for or seen) < nanoseconds
+        observed = self.observed_at - self.running_at
+        return not self.running_at or min(observed, self.status.ran_for or observed) < nanoseconds
 
     def stopped_as(self, status: TaskStatus) -> TaskStatus:
-        """The status to store for a reported one: a task that is stopped for being overdue fails."""
+        """Return the status to store for a reported one.
+
+        A task that was stopped for being overdue is stored as failed.
+        """
         if self.is_overdue and status.state is TaskState.SHUTDOWN:
             return msgspec.structs.replace(status, state=TaskState.FAILED, err=OVERDUE)
         return status
 
     def asked_to(self, desired: TaskState) -> "Task":
-        """A copy with a new desired state, which must not be lower."""
+        """Return a copy with a new desired state, which must not be lower."""
         assert desired.rank >= self.desired_state.rank, (self.id, self.desired_state, desired)
         return msgspec.structs.replace(self, desired_state=desired)
 
     def observed(self, status: TaskStatus, now: Timestamp) -> "Task":
-        """A copy with the status observed at cluster time `now`; the state never goes back."""
+        """Return a copy with the status observed at cluster time `now`.  The state never falls."""
         assert status.state.rank >= self.state.rank, (self.id, self.state, status.state)
         at = self.observed_at if status.state is self.state else now
         running_at = self.running_at
@@ -376,7 +413,7 @@ class Task(Record, frozen=True, kw_only=True, gc=False):
         return msgspec.structs.replace(self, status=status, observed_at=at, running_at=running_at)
 
     def assigned_to(self, node_id: NodeID, message: str, now: Timestamp) -> "Task":
-        """A copy that is ASSIGNED to the node; a task's node never changes afterwards."""
+        """Return a copy that is ASSIGNED to the node.  A task's node never changes afterwards."""
         assert self.node_id in ("", node_id), (self.id, self.node_id, node_id)
         assert self.state.rank < TaskState.ASSIGNED.rank, (self.id, self.state)
         status = TaskStatus(state=TaskState.ASSIGNED, timestamp=now, message=message)
@@ -384,18 +421,21 @@ class Task(Record, frozen=True, kw_only=True, gc=False):
 
 
 def task_name(task: Task, service_name: str) -> str:
-    """The task's and container's name: `web.1.<task id>`; if global, `web.<node id>.<task id>`."""
+    """Return the name of a task and its container.
+
+    That is `web.1.<task id>`, or `web.<node id>.<task id>` for a global service.
+    """
     return f"{service_name}.{task.place_name}.{task.id}"
 
 
 def ending(task: Task) -> str:
-    """How a task ended, to follow its name: "exited with 1"."""
+    """Describe how a task ended, in words that follow its name: "exited with 1"."""
     error = task.status.full_error
     if task.status.has_lost_port:
         return f"{error}, unlike the last good version"
     if task.is_overdue:
         return "exceeded the time limit"
-    if exited := _EXITED.fullmatch(error):
+    if exited := _EXIT_ERROR.fullmatch(error):
         return f"exited with {exited[1]}" + (f" ({exited[2]})" if exited[2] else "")
     if task.state is TaskState.COMPLETE:
         return "exited with 0"

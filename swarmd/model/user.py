@@ -10,7 +10,7 @@ from swarmd.ports import Timestamp
 
 
 class UserRole(enum.Enum):
-    """What a caller may do.  Each role may use the routes of those before it."""
+    """What a caller may do.  Each role may also use the API routes of the roles before it."""
 
     DISCOVER = "discover"
     READ = "read"
@@ -30,14 +30,14 @@ class Rights(Record, frozen=True, kw_only=True):
     """A role, the stacks that it is limited to, and what its specs may ask of the hosts."""
 
     role: UserRole
-    #: names, and from `model.features.PREVIEWS_LEVEL` on patterns; empty: all
+    #: names of stacks, and patterns from `model.features.PREVIEWS_LEVEL` on; empty for all stacks
     stacks: tuple[str, ...] = ()
-    #: as `api.access.grants` reads them
+    #: the grants, in the form that `api.access.grants` reads
     grants: tuple[str, ...] = ()
 
     @property
     def is_root(self) -> bool:
-        """Whether nothing is checked."""
+        """Whether these are an administrator's rights, for which nothing is checked."""
         return self.role is UserRole.ADMINISTER
 
     @property
@@ -47,7 +47,7 @@ class Rights(Record, frozen=True, kw_only=True):
 
     @property
     def may_deploy(self) -> bool:
-        """Whether the files of its stacks are shown, and what is made from their text."""
+        """Whether the role may deploy, and so see its stacks' files and what is made from them."""
         return self.role.includes(UserRole.DEPLOY)
 
     def sees(self, stack: str) -> bool:
@@ -55,17 +55,20 @@ class Rights(Record, frozen=True, kw_only=True):
         return not self.stacks or bool(match_stack(self.stacks, stack))
 
     def sees_problem(self, kind: str, stack: str) -> bool:
-        """Whether a problem is shown: as much as the lists of its objects show."""
+        """Whether a problem is shown.  It is if the caller may list the object concerned."""
         if kind in ("login", "receiver", "token"):
             return self.is_root
         return kind == "node" or self.sees(stack)
 
     def sees_cause(self, kind: str, service_id: str) -> bool:
-        """Whether a shown problem has its cause.  That of a stack's deployment may quote a spec."""
+        """Whether a problem's cause is shown.
+
+        The cause of a failed deployment may quote a spec.
+        """
         return self.sees_specs or kind != "deployment" or bool(service_id)
 
     def sees_verdict(self, stack: str) -> bool:
-        """Whether a shown problem has its verdict.  That of a node names services of all stacks."""
+        """Whether a problem's verdict is shown.  A node's verdict names services of all stacks."""
         return self.sees(stack)
 
     def owns(self, stack: str) -> bool:
@@ -87,7 +90,7 @@ class User(Record, frozen=True, kw_only=True):
     name: str
     role: UserRole
     password_hash: str
-    #: counts its changes, so that one that was undone still ends the user's sessions
+    #: counts the account's changes, so that even a reverted change ends the user's sessions
     version: int = 0
     #: from `model.features.RIGHTS_LEVEL` on
     stacks: tuple[str, ...] = ()
@@ -108,14 +111,14 @@ class Token(Record, frozen=True, kw_only=True):
     name: str
     #: SHA-256 of the secret, or of the certificate's DER
     digest: str
-    #: its own; None: those that `user` has at the time
+    #: the token's own rights; if None, the token has whichever rights `user` has at the time
     rights: Rights | None = None
     user: str = ""
-    #: PEM, signed by its own key.  No CA stands behind it, so no node accepts it as a node's.
+    #: a self-signed certificate in PEM; no CA has signed it, so no node accepts it as a node's
     certificate: str = ""
     created_at: Timestamp
     expires_at: Timestamp
-    #: 0: never
+    #: when the token was last used; 0 if it never was
     used_at: Timestamp = 0
     #: the branch whose commits it deploys; from `model.features.BRANCHES_LEVEL` on
     follows: FollowedBranch | None = None
@@ -125,9 +128,9 @@ class Token(Record, frozen=True, kw_only=True):
 
 
 class Caller(Record, frozen=True, kw_only=True):
-    """Who makes a request, if not the owner of the unix socket."""
+    """The sender of a request, unless that is the owner of the unix socket."""
 
     name: str
     rights: Rights
-    #: of the caller's token; empty if it came by a socket
+    #: the digest of the caller's token; empty if the request came through a unix socket
     digest: str = ""

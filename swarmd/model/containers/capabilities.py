@@ -4,7 +4,7 @@ from collections.abc import Iterable
 
 
 def capabilities(names: Iterable[str]) -> list[str]:
-    """Names as the kernel's headers write them, sorted: "net_admin" → "CAP_NET_ADMIN"."""
+    """Return the names sorted, and spelled as in the kernel: "net_admin" → "CAP_NET_ADMIN"."""
     upper = (name.strip().upper() for name in names)
     return sorted(
         {
@@ -17,9 +17,8 @@ def capabilities(names: Iterable[str]) -> list[str]:
 
 def effective_capabilities(add: Iterable[str], drop: Iterable[str]) -> tuple[list[str], list[str]]:
     """Normalise both lists: ALL replaces the rest of its list, and adding wins over dropping."""
-    added, dropped = (
-        [name for name in capabilities(names) if name != "RESET"] for names in (add, drop)
-    )
+    added = [name for name in capabilities(add) if name != "RESET"]
+    dropped = [name for name in capabilities(drop) if name != "RESET"]
     added = ["ALL"] if "ALL" in added else added
     dropped = ["ALL"] if "ALL" in dropped else dropped
     return added, [name for name in dropped if name not in added]

@@ -49,20 +49,20 @@ PRE_STOP = "swarmd.pre-stop"
 
 #: The labels that name the services of a task's partners.
 PARTNER_LABELS = (NETWORK_OF, PID_OF, IPC_OF, VOLUMES_FROM)
-#: The value of `API`, `READY` or `LIVE` that turns it off.
+#: The value that turns `API`, `READY` or `LIVE` off.
 OFF = "none"
 #: The engine's count for every GPU of the host.
 ALL_GPUS = -1
 #: A device of the Container Device Interface: `nvidia.com/gpu=all`.
 _CDI = re.compile(rf"{NAME_PATTERN}/{NAME_PATTERN}=[\w.:-]+", re.ASCII)
 _DEVICE = re.compile(r"(/dev/[^:]+)(?::(/[^:]*))?(?::([rwm]{1,3}))?")
-#: It has no host, because a probe goes to the task itself.
+#: A probe's URL has no host, because a probe goes to the task itself.
 _PROBE = re.compile(r"(https?|tcp)://:([1-9]\d{0,4})(/[!-~]{0,1000})?", re.ASCII)
 _HEADER = re.compile(r"([\w-]{1,100}): *([ -~]{0,1000})", re.ASCII)
 _LAST_PORT = 65535
-_MOST_HEADERS = 8
+_MAX_HEADERS = 8
 _SECOND = nanoseconds("1s")
-#: For all hooks after one start.
+#: How long all hooks after one start may take together.
 POST_START_LIMIT = 600 * _SECOND
 #: The field of `ContainerOptions` for each label.
 _FIELDS = {label: label.removeprefix("swarmd.").replace("-", "_") for label in SETTINGS}
@@ -102,7 +102,7 @@ class VolumeSource:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Probe:
-    """A request that the agent sends to the task again and again.  Times are in nanoseconds."""
+    """A request that the agent sends to the task periodically.  Times are in nanoseconds."""
 
     scheme: str = "tcp"
     port: int = 0
@@ -111,21 +111,21 @@ class Probe:
     headers: tuple[str, ...] = ()
     interval: int
     timeout: int
-    #: failures in a row that make a verdict
+    #: the number of failures in a row after which the probe counts as failed
     retries: int = 3
-    #: of liveness: failures before the first pass do not count for this long
+    #: for a liveness probe, how long failures are ignored until the probe first passes
     start_period: int = 0
 
     @property
     def url(self) -> str:
-        """For messages: without the query, which may hold a key."""
+        """The probe's URL for messages.  It omits the query, which may hold a key."""
         path = "" if self.scheme == "tcp" else self.path.partition("?")[0]
         return f"{self.scheme}://:{self.port}{path}"
 
 
 @dataclass(frozen=True, kw_only=True, slots=True, repr=False)
 class Hook:
-    """A command that runs in the task's container.  What is empty is the container's."""
+    """A command that runs in the task's container.  Empty fields inherit from the container."""
 
     command: tuple[str, ...]
     user: str = ""
@@ -135,8 +135,8 @@ class Hook:
     environment: tuple[str, ...] = ()
 
 
-_READINESS = Probe(interval=5 * _SECOND, timeout=2 * _SECOND, retries=2)
-_LIVENESS = Probe(interval=10 * _SECOND, timeout=5 * _SECOND, start_period=300 * _SECOND)
+_READINESS_DEFAULTS = Probe(interval=5 * _SECOND, timeout=2 * _SECOND, retries=2)
+_LIVENESS_DEFAULTS = Probe(interval=10 * _SECOND, timeout=5 * _SECOND, start_period=300 * _SECOND)
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -155,22 +155,23 @@ class ContainerOptions:
     memory_swap: int = 0
     #: `host`, or empty for a namespace of its own
     pid: str = ""
-    #: also `shareable`, so that others can join it, or `none`
+    #: like `pid`, but also `shareable`, so that others can join the namespace, or `none`
     ipc: str = ""
     pid_of: str = ""
     ipc_of: str = ""
-    #: bytes.  Unlike a tmpfs on /dev/shm, it holds for those that join the IPC namespace too
+    #: in bytes; unlike a tmpfs on /dev/shm, it also applies to containers that join the IPC
+    #: namespace
     shm_size: int = 0
     runtime: str = ""
-    #: the task has the read-only socket
+    #: whether the task has the read-only socket
     api: bool = False
     ready: Probe | None = None
     live: Probe | None = None
     post_start: tuple[Hook, ...] = ()
     pre_stop: tuple[Hook, ...] = ()
-    #: a word of its commands that calls `secret` is a template
+    #: whether a word of a command that calls `secret` is treated as a template
     command_secrets: bool = False
-    #: the user's wish; `ServiceSpec.docker_socket` has what the leader made of it
+    #: the user's choice; `ServiceSpec.docker_socket` has the leader's decision
     docker_socket: str = ""
 
     @property
@@ -181,7 +182,7 @@ class ContainerOptions:
 
     @property
     def hooks(self) -> tuple[Hook, ...]:
-        """Those after the start, and those before the stop."""
+        """All hooks: those after the start, then those before the stop."""
         return (*self.post_start, *self.pre_stop)
 
     @property
@@ -191,12 +192,15 @@ class ContainerOptions:
 
     @property
     def joined(self) -> tuple[str, ...]:
-        """The services whose namespaces it uses.  Unlike volumes, those end with their container."""
+        """The services whose namespaces the container joins.
+
+        Unlike volumes, namespaces end with the container that owns them.
+        """
         return tuple(filter(None, (self.network_of, self.pid_of, self.ipc_of)))
 
     @property
     def shared(self) -> tuple[str, ...]:
-        """The services that the container shares something with; that of its network first."""
+        """The services that the container shares something with, its network's owner first."""
         return tuple(
             dict.fromkeys((*self.joined, *(source.service for source in self.volumes_from)))
         )
@@ -206,7 +210,10 @@ NO_OPTIONS = ContainerOptions()
 
 
 def options_of(spec: "ServiceSpec") -> ContainerOptions:
-    """The options of a stored spec.  An invalid label predates its meaning and is skipped."""
+    """Return the options of a stored spec.
+
+    An invalid label is skipped, because it was written before it had a meaning.
+    """
     container = spec.task_template.container_spec
     labels = container.labels if container else {}
     if PARSERS.keys().isdisjoint(labels):
@@ -224,7 +231,7 @@ def _parse_options(labels: tuple[tuple[str, str], ...]) -> ContainerOptions:
 
 
 def pre_stop_limit(spec: "ServiceSpec") -> int:
-    """Nanoseconds that all hooks before one stop may take; 0 if there are none."""
+    """Return the nanoseconds that all hooks before one stop may take, or 0 if there are none."""
     container = spec.task_template.container_spec
     if container is None or not options_of(spec).pre_stop:
         return 0
@@ -232,7 +239,10 @@ def pre_stop_limit(spec: "ServiceSpec") -> int:
 
 
 def with_label(options: ContainerOptions, label: str, text: str) -> ContainerOptions:
-    """The options with one more label.  Raises InvalidArgumentError with the expected form."""
+    """Return the options with one more label applied.
+
+    Raises InvalidArgumentError, which names the expected form.
+    """
     return replace(options, **{_FIELDS[label]: PARSERS[label](text)}) if text else options
 
 
@@ -261,7 +271,7 @@ def check_options(spec: "ServiceSpec") -> None:
         if container.labels.get(mode) and container.labels.get(partner):
             raise InvalidArgumentError(f"{mode} and {partner} exclude each other: remove one")
     dns = container.dns_config
-    own = {
+    network_settings = {
         "networks": spec.task_template.networks,
         "published ports": spec.ports,
         "hostname": container.hostname,
@@ -269,17 +279,17 @@ def check_options(spec: "ServiceSpec") -> None:
         "DNS settings": dns and (dns.nameservers or dns.search or dns.options),
     }
     owner = options_of(spec).network_of
-    if owner and (conflicts := [what for what, value in own.items() if value]):
+    if owner and (conflicts := [name for name, value in network_settings.items() if value]):
         raise InvalidArgumentError(
             f"the service uses the network of {owner}: move its {' and '.join(conflicts)} there"
         )
 
 
-def _items(text: str) -> list[str]:
+def _split_list(text: str) -> list[str]:
     return [item.strip() for item in text.split(",")]
 
 
-def _name(text: str) -> str:
+def _parse_name(text: str) -> str:
     return require_match(NAME_PATTERN, text, "a name")
 
 
@@ -288,7 +298,7 @@ def is_cdi_name(text: str) -> bool:
     return _CDI.fullmatch(text) is not None
 
 
-def _device(text: str) -> Device:
+def _parse_device(text: str) -> Device:
     if is_cdi_name(text):
         return Device(text)
     match = _DEVICE.fullmatch(text)
@@ -301,22 +311,22 @@ def _device(text: str) -> Device:
     return Device(source, match[2] or source, match[3] or "rwm")
 
 
-def _gpus(text: str) -> Gpus:
+def _parse_gpus(text: str) -> Gpus:
     require_match(
         r"all|[1-9]\d{0,3}|device=[\w:/-]+(,[\w:/-]+)*", text, "all, a count or device=0,1"
     )
     if text.startswith("device="):
-        return Gpus(ids=tuple(_items(text.removeprefix("device="))))
+        return Gpus(ids=tuple(_split_list(text.removeprefix("device="))))
     return Gpus(count=ALL_GPUS if text == "all" else int(text))
 
 
-def _volume_source(text: str) -> VolumeSource:
+def _parse_volume_source(text: str) -> VolumeSource:
     require_match(rf"{NAME_PATTERN}(:r[ow])?", text, "SERVICE or SERVICE:ro")
     name, _, mode = text.partition(":")
     return VolumeSource(name, mode == "ro")
 
 
-def _probe(text: str, defaults: Probe) -> Probe | None:
+def _parse_probe(text: str, defaults: Probe) -> Probe | None:
     if text == OFF:
         return None
     try:
@@ -331,7 +341,8 @@ def _probe(text: str, defaults: Probe) -> Probe | None:
         )
     probe = replace(defaults, scheme=match[1], port=int(match[2]), path=match[3] or "/")
     for option in options:
-        probe = _with_probe_option(probe, *option.partition("=")[::2])
+        name, _, value = option.partition("=")
+        probe = _with_probe_option(probe, name, value)
     return probe
 
 
@@ -342,9 +353,9 @@ def _with_probe_option(probe: Probe, name: str, text: str) -> Probe:
         )
     if name == "header":
         match = _HEADER.fullmatch(text)
-        if match is None or probe.scheme == "tcp" or len(probe.headers) == _MOST_HEADERS:
+        if match is None or probe.scheme == "tcp" or len(probe.headers) == _MAX_HEADERS:
             raise InvalidArgumentError(
-                f"write header=NAME:VALUE, at most {_MOST_HEADERS} times, and only for HTTP"
+                f"write header=NAME:VALUE, at most {_MAX_HEADERS} times, and only for HTTP"
             )
         return replace(probe, headers=(*probe.headers, f"{match[1]}: {match[2]}"))
     times = (
@@ -361,8 +372,8 @@ def _with_probe_option(probe: Probe, name: str, text: str) -> Probe:
     raise InvalidArgumentError(f'"{name}={text}" is invalid: write 1s or more, such as 5s or 2m')
 
 
-def _hooks(text: str) -> tuple[Hook, ...]:
-    """The text is not quoted in an error, because it may hold a password."""
+def _parse_hooks(text: str) -> tuple[Hook, ...]:
+    """Parse a JSON list of hooks.  Errors omit the text, because it may hold a password."""
     try:
         entries = json.loads(text)
     except (ValueError, RecursionError):
@@ -372,7 +383,7 @@ def _hooks(text: str) -> tuple[Hook, ...]:
             'write a JSON list such as [{"command": "touch /up", "user": "root", "privileged": '
             'false, "working_dir": "/", "environment": {"NAME": "value"}}]'
         )
-    return tuple(map(_hook, entries))
+    return tuple(map(_parse_hook, entries))
 
 
 def _is_hook(entry: object) -> bool:
@@ -383,9 +394,11 @@ def _is_hook(entry: object) -> bool:
     )
 
 
-def _hook(entry: Mapping[str, Any]) -> Hook:
+def _parse_hook(entry: Mapping[str, Any]) -> Hook:
     try:
-        json.dumps(entry, ensure_ascii=False).encode()  # JSON can spell half of a character
+        json.dumps(
+            entry, ensure_ascii=False
+        ).encode()  # raises for a lone surrogate, as JSON allows
         command = tuple(shlex.split(entry.get("command", "")))
     except ValueError as error:
         raise InvalidArgumentError("a hook has an open quote or a broken character") from error
@@ -398,15 +411,15 @@ def _hook(entry: Mapping[str, Any]) -> Hook:
     return Hook(**{**entry, "command": command, "environment": environment})
 
 
-#: By label.  The table parses the plain values.
+#: The parser of each label.  Plain values use the parser from the table of settings.
 PARSERS: Mapping[str, Callable[[str], Any]] = {
     **{label: partial(setting.type.parse, label) for label, setting in SETTINGS.items()},
-    DEVICES: lambda text: tuple(map(_device, _items(text))),
-    GPUS: _gpus,
-    GPU_CAPABILITIES: lambda text: tuple(map(_name, _items(text))),
-    VOLUMES_FROM: lambda text: tuple(map(_volume_source, _items(text))),
-    READY: lambda text: _probe(text, _READINESS),
-    LIVE: lambda text: _probe(text, _LIVENESS),
-    POST_START: _hooks,
-    PRE_STOP: _hooks,
+    DEVICES: lambda text: tuple(map(_parse_device, _split_list(text))),
+    GPUS: _parse_gpus,
+    GPU_CAPABILITIES: lambda text: tuple(map(_parse_name, _split_list(text))),
+    VOLUMES_FROM: lambda text: tuple(map(_parse_volume_source, _split_list(text))),
+    READY: lambda text: _parse_probe(text, _READINESS_DEFAULTS),
+    LIVE: lambda text: _parse_probe(text, _LIVENESS_DEFAULTS),
+    POST_START: _parse_hooks,
+    PRE_STOP: _parse_hooks,
 }

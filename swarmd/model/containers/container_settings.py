@@ -1,7 +1,7 @@
 """The rows of the table of settings that are container labels.
 
-Every command imports that table.  So the values that become structs are only text here, and
-`container_options`, which is slow to import, parses them.
+Every command imports that table.  So values that become structs are plain text here, and are parsed
+by `container_options`, which is slow to import.
 """
 
 import re

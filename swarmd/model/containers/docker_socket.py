@@ -1,4 +1,4 @@
-"""What a task gets for a bind mount of Docker's socket.
+"""Decides what a task gets for a bind mount of Docker's socket.
 
 The leader records that in the spec, where clients do not see it.  So the mount stays as it was
 written, and no client can drop the decision or forge it.
@@ -14,9 +14,10 @@ if TYPE_CHECKING:  # the command line imports this module, and specs are slow to
 
 #: The container label by which a user chooses.
 LABEL = DOCKER_SOCKET
-#: The values of that label and of `ServiceSpec.docker_socket`.  With the first, the node mounts
-#: swarmd's socket instead.  With the second, the mount is left as it is on purpose.
+#: A value of that label and of `ServiceSpec.docker_socket`: the node mounts swarmd's socket
+#: instead.
 SWARM = "swarm"
+#: The other value: the mount is deliberately left as it is.
 ENGINE = "engine"
 #: The label of a container that has swarmd's socket.  Its value is the inode of the socket's file.
 INODE_LABEL = "swarmd.socket-inode"
@@ -34,7 +35,10 @@ class HeldSocket(NamedTuple):
 
 
 def normalize_path(source: str) -> str:
-    """The path with /run in place of /var/run.  Git Bash makes its users double the first slash."""
+    """Return the path with /run in place of /var/run, and without doubled slashes.
+
+    Users of Git Bash have to double the first slash.
+    """
     return posixpath.normpath(source).replace("//", "/").removeprefix("/var")
 
 
@@ -44,17 +48,17 @@ def is_docker_socket(mount: "Mount") -> bool:
 
 
 def mounts_docker_socket(spec: "ServiceSpec") -> bool:
-    """Whether any of the spec's mounts does."""
+    """Whether any of the spec's mounts binds Docker's socket."""
     return any(map(is_docker_socket, spec.mounts))
 
 
 def read_label(spec: "ServiceSpec") -> str:
-    """SWARM or ENGINE if the spec's label chooses one, and otherwise an empty string."""
+    """Return SWARM or ENGINE if the spec's label chooses one, and otherwise ""."""
     container = spec.task_template.container_spec
     text = container.labels.get(LABEL, "") if container else ""
     return text if text in (SWARM, ENGINE) else ""
 
 
 def build_command(service: str, choice: str) -> str:
-    """The command that makes the choice for a service."""
+    """Return the command that makes this choice for a service."""
     return f"swarmd service update --docker-socket {choice} {service}"

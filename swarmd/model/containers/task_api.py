@@ -1,8 +1,9 @@
-"""The read-only socket in a task: where it is, and the warning for those who mount a whole API."""
+"""The location of the read-only API socket in a task, and warnings for full API mounts."""
 
 from swarmd.model.containers.docker_socket import DOCKER_PATH, SWARMD_PATH, normalize_path
 
-#: In the container.  A folder is mounted, because a new daemon makes a new socket file.
+#: The socket's folder in the container.  The folder is mounted, not the file, because a new daemon
+#: creates a new socket file.
 FOLDER = "/run/swarmd"
 SOCKET = "docker.sock"
 HOST_VARIABLE = "DOCKER_HOST"
@@ -20,7 +21,7 @@ def is_engine_socket(source: str) -> bool:
 
 
 def socket_warning(source: str) -> str:
-    """The warning for a bind mount of Docker's or swarmd's socket; empty for any other source."""
+    """Return the warning for a bind mount of Docker's or swarmd's socket, or "" for others."""
     path = normalize_path(source)
     if path == DOCKER_PATH:
         return (

@@ -5,7 +5,7 @@ from enum import StrEnum
 from swarmd.lib.golang import nanoseconds
 from swarmd.model.base import Record
 
-#: A branch, tag or commit; neither an option nor a refspec.
+#: Matches a branch, tag or commit, but neither an option nor a refspec.
 REF_PATTERN = r"\w[\w./+@-]*"
 
 
@@ -16,20 +16,21 @@ class BranchSpec(Record, frozen=True, kw_only=True):
     branch: str
     #: nanoseconds between two checks
     interval: int = nanoseconds("1m")
-    #: relative to the repository's root
+    #: the Compose files, relative to the repository's root
     files: tuple[str, ...] = ()
     directory: str = ""
     profiles: tuple[str, ...] = ()
     remove_orphans: bool = False
-    #: the names of the secrets with the repository's credentials, and with the project's variables
+    #: the name of the secret with the repository's credentials
     git_secret: str = ""
+    #: the name of the secret with the project's variables
     env_secret: str = ""
     #: the administrator's name for this swarm, which a pinned commit must have in its pin
     swarm: str = ""
 
 
 class CommitState(StrEnum):
-    """How far the deployment of a commit is."""
+    """The progress of a commit's deployment."""
 
     PENDING = "pending"
     #: the leader has all changes, and watches the services
@@ -39,19 +40,20 @@ class CommitState(StrEnum):
 
 
 class Commit(Record, frozen=True, kw_only=True):
-    """A commit of a followed branch, and what came of it."""
+    """A commit of a followed branch, and the outcome of its deployment."""
 
     id: str
     state: CommitState = CommitState.PENDING
     #: the stack's newest revision when the commit was found
     base_revision: int = 0
-    #: the revision that it has made; 0 for none
+    #: the revision that the commit has created; 0 if there is none
     revision: int = 0
     failure: str = ""
-    #: it has failed because it would drop data or a protection, which a person has to approve; from
-    #: `features.PROJECTS_LEVEL` on
+    #: whether the commit failed because it would drop data or a protection, which a person has to
+    #: approve; from `features.PROJECTS_LEVEL` on
     is_held: bool = False
-    #: of the project as it deploys it; while it is pending, of the project that runs.  Likewise
+    #: the fingerprint of the project as this commit deploys it, or of the running project while the
+    #: commit is pending; from the same level on
     fingerprint: str = ""
 
 
@@ -60,7 +62,7 @@ class FollowedBranch(Record, frozen=True, kw_only=True):
 
     stack: str
     spec: BranchSpec
-    #: the newest that was found
+    #: the newest commit that was found
     commit: Commit | None = None
     #: why the last check did not finish; the next one tries again
     error: str = ""

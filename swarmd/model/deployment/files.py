@@ -1,4 +1,7 @@
-"""The files that a revision keeps.  `up` reads them without loading the services' specs."""
+"""The files that a revision keeps.
+
+They are apart from `stack`, so that `up` can read them without importing the services' specs.
+"""
 
 from collections.abc import Mapping
 
@@ -8,7 +11,7 @@ from swarmd.model.base import Record
 class MountedFile(Record, frozen=True, kw_only=True):
     """An uploaded file, without its data."""
 
-    #: from the mounted path; empty if that is the file itself
+    #: the path below the mounted one; empty if the file itself is mounted
     name: str
     mode: int
     uid: int = 0
@@ -17,20 +20,20 @@ class MountedFile(Record, frozen=True, kw_only=True):
 
 
 class ProjectInputs(Record, frozen=True, kw_only=True):
-    """What it takes, besides the Compose files, to plan a project again without its folder."""
+    """The inputs, besides the Compose files, for planning a project again without its folder."""
 
-    #: absolute, on the machine that has the project
+    #: the folder's absolute path on the machine that has the project
     folder: str
-    #: those that no other file has named, in their order
+    #: the Compose files that no other file includes, in their order
     main_files: tuple[str, ...]
     profiles: tuple[str, ...] = ()
-    #: those that the files use, unless the `.env` of `env_files` has them
+    #: the variables that the files use, except those in the `.env` of `env_files`
     variables: Mapping[str, str] = {}
-    #: the names of those that only secrets and builds use
+    #: the names of the variables that only secrets and builds use
     withheld: tuple[str, ...] = ()
-    #: the texts of files of variables, by their paths from `folder`
+    #: the text of each file of variables, by its path relative to `folder`
     env_files: Mapping[str, str] = {}
-    #: by absolute path; one that is a volume has no files here
+    #: the files of each mount, by its absolute path; a mount that is a volume has none here
     mounts: Mapping[str, tuple[MountedFile, ...]] = {}
     #: the files and variables that were changed in the swarm, and not in `folder`
     edited: tuple[str, ...] = ()
@@ -44,5 +47,5 @@ class StackFile(Record, frozen=True, kw_only=True):
 
     name: str
     text: str
-    #: only of a project's first file; from `features.PROJECTS_LEVEL` on
+    #: set only for a project's first file; from `features.PROJECTS_LEVEL` on
     inputs: ProjectInputs | None = None

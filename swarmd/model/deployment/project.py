@@ -1,7 +1,8 @@
 """The settings with which `swarmd up` makes tasks behave like the containers of Docker Compose.
 
-They are labels, and the names below are derived from them.  In the task template, they would
-replace the running tasks of a project that an earlier version has deployed.
+The settings are service labels, and the names below are derived from them.  If they were in the
+task template, they would replace the running tasks of a project that an earlier version has
+deployed.
 """
 
 import re
@@ -21,16 +22,18 @@ if TYPE_CHECKING:  # the CLI imports this module, and specs are slow to import
 COMPOSE = "swarmd.compose"
 START_DEADLINE = "swarmd.start-deadline"
 DOMAIN_NAME = "swarmd.domainname"
-#: No setting: the paths at which `up` has named an anonymous volume, with colons between them.
+#: This label is not a setting.  It lists the paths, separated by colons, at which `up` has given an
+#: anonymous volume a name.
 ADOPTED_LABEL = "io.swarmd.project.adopted"
 #: The host on which Docker Compose ran the service before a take-over.
 TAKEN_FROM_LABEL = "io.swarmd.project.taken-from"
-#: On the service of `swarmd run`: the service of the files.  Every role sees Docker's labels.
+#: The service in the Compose files from which `swarmd run` has made a one-off service.  The label
+#: has Docker's prefix, because every role may see such labels.
 ONE_OFF_OF_LABEL = "com.docker.stack.one-off-of"
 _COMPOSE_HELP = "Tasks behave like containers of Docker Compose; `swarmd up` writes it"
 _DEADLINE_HELP = 'Give a new task at least this long to become healthy ("10m")'
 _DOMAIN_HELP = 'The domain that follows the host name of new tasks ("example.com")'
-#: The kernel takes 64 characters.
+#: The kernel allows 64 characters.
 _DOMAIN_PATTERN = r"[\w.-]{1,64}"
 
 
@@ -71,24 +74,32 @@ def is_compose(spec: "ServiceSpec") -> bool:
 
 
 def read_adopted_paths(labels: Mapping[str, str]) -> set[str]:
-    """Where earlier versions of a service had their data in an anonymous volume."""
+    """Return the paths at which earlier versions of a service had an anonymous volume."""
     return set(filter(None, labels.get(ADOPTED_LABEL, "").split(":")))
 
 
 def short_name(spec: "ServiceSpec") -> str:
-    """The service's name without that of its stack."""
+    """Return the service's name without the prefix of its stack."""
     return spec.name.removeprefix(f"{spec.labels.get(NAMESPACE_LABEL)}_")
 
 
 def container_name(spec: "ServiceSpec", slot: int) -> str:
-    """Compose's name of a replica, such as `shop-web-1`; empty if it has none."""
+    """Return Compose's name for a replica, such as `shop-web-1`, or "" if it has none."""
     stack = spec.labels.get(NAMESPACE_LABEL)
     is_named = is_compose(spec) and stack and spec.mode.replicated is not None
     return f"{stack}-{short_name(spec)}-{slot}" if is_named else ""
 
 
 def main_address(task: "Task", spec: "ServiceSpec") -> str:
-    """The task's address in the service's first cluster network, else in any; empty without one."""
-    held = {str(attachment.network_id): attachment.addresses for attachment in task.attachments}
+    """Return the task's address in the service's first cluster network.
+
+    If it has none there, return any of its addresses, or "".
+    """
+    addresses = {
+        str(attachment.network_id): attachment.addresses for attachment in task.attachments
+    }
     targets = (network.target for network in spec.task_template.networks)
-    return next((address for key in (*targets, *held) for address in held.get(key, ())), "")
+    for network_id in (*targets, *addresses):
+        if addresses.get(network_id):
+            return addresses[network_id][0]
+    return ""

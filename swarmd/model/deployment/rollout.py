@@ -24,11 +24,11 @@ class PullPolicy(StrEnum):
 
 
 class CheckMode(StrEnum):
-    """What follows if a new version fails far more requests than the last good one."""
+    """What happens if a new version fails far more requests than the last good one."""
 
-    #: the update meets its failure action
+    #: the update takes its failure action
     ENFORCE = "enforce"
-    #: it is a problem, and the version is not good
+    #: a problem is reported, and the version does not count as good
     REPORT = "report"
     OFF = "off"
 

@@ -25,18 +25,18 @@ SUPERSEDED = "superseded"
 
 
 class AtomicState(StrEnum):
-    """How far an atomic deployment is."""
+    """The progress of an atomic deployment."""
 
-    #: its client has not reported yet that it has sent all changes
+    #: the client has not reported yet that it has sent all changes
     SENDING = "sending"
     WATCHED = "watched"
-    #: the leader is about to take it back
+    #: the deployment has failed, and the leader is about to roll it back
     FAILED = "failed"
     SUCCEEDED = "succeeded"
     UNDONE = "undone"
-    #: it failed, and could not be taken back
+    #: the deployment has failed, and could not be rolled back
     STUCK = "stuck"
-    #: a guarded one failed, and stays because a new image may have migrated data
+    #: a guarded deployment has failed, but stays because a new image may have migrated data
     KEPT = "kept"
 
     @property
@@ -46,18 +46,18 @@ class AtomicState(StrEnum):
 
 
 class Atomic(Record, frozen=True, kw_only=True):
-    """The promise that the leader takes a deployment back if it fails."""
+    """The state of an atomic deployment, which the leader rolls back if it fails."""
 
     state: AtomicState
     #: the revision to return to; 0 if the stack is new
     to: int
-    #: when it fails unless it has succeeded; 0 for never
+    #: the time at which the deployment fails unless it has succeeded; 0 for no deadline
     deadline: Timestamp = 0
     failed_at: Timestamp = 0
-    #: it is not taken back if a new image may have migrated data; from
+    #: a guarded deployment is not rolled back if a new image may have migrated data; from
     #: `features.ROLLOUT_LEVEL` on
     is_guarded: bool = False
-    #: of a guarded one that is kept: the names of the services that were taken back all the same
+    #: the names of the services that were rolled back although the deployment is KEPT
     undone: tuple[str, ...] = ()
 
 
@@ -71,10 +71,10 @@ class StackRevision(Record, frozen=True, kw_only=True):
     principals: tuple[str, ...] = ()
     #: the id that all requests of one deployment share; empty if they were grouped by time
     deployment: str = ""
-    #: what made it, such as "deploy" or "rollback to 4"
+    #: the action that created the revision, such as "deploy" or "rollback to 4"
     action: str = ""
     files: tuple[StackFile, ...] = ()
-    #: what came of it; empty while that can still be read from its services
+    #: the outcome; empty while it can still be read from the stack's services
     outcome: str = ""
     #: ids of networks that a rollback removes as soon as their last task has stopped
     retired_networks: tuple[str, ...] = ()
@@ -83,19 +83,22 @@ class StackRevision(Record, frozen=True, kw_only=True):
     atomic: Atomic | None = None
     #: a `project.Source`, if the client has named one; from `features.PROJECTS_LEVEL` on
     source: str = ""
-    #: what its client was warned of; likewise
+    #: the warnings that the client got; from the same level on
     warnings: tuple[str, ...] = ()
     #: see `store.saves`; from `features.SAVES_LEVEL` on
     data: StackData | None = None
 
     @property
     def id(self) -> str:
-        """`number/stack`."""
+        """The revision's id, `number/stack`."""
         return f"{self.number}/{self.stack}"
 
     @property
     def is_undecided(self) -> bool:
-        """Whether it is atomic and has no verdict: the leader watches it, or it was superseded."""
+        """Whether the deployment is atomic, and has no verdict.
+
+        Either the leader still watches it, or it was superseded.
+        """
         return self.atomic is not None and self.atomic.state.is_open
 
 
@@ -119,7 +122,7 @@ class StackObject(Record, frozen=True, kw_only=True):
     registry_auth: str = ""
     registry: str = ""
     network: NetworkSpec | None = None
-    #: without data and key
+    #: the secret without its data and its key
     secret: Secret | None = None
     config: Config | None = None
 
@@ -128,7 +131,7 @@ class StackObject(Record, frozen=True, kw_only=True):
 
     @property
     def id(self) -> str:
-        """`number:kind:name/stack`."""
+        """The record's id, `number:kind:name/stack`."""
         return f"{self.number}:{self.kind}:{self.name}/{self.stack}"
 
 
@@ -150,27 +153,29 @@ class Expiry(Record, frozen=True, kw_only=True):
 
     #: the stack's name
     id: str
-    #: nanoseconds, and how many of them were left at `counted_at`
+    #: the TTL in nanoseconds
     ttl: int = 0
+    #: the nanoseconds that were left at `counted_at`
     remaining: int = 0
     counted_at: Timestamp = 0
     #: `Cluster.begun_at` when the TTL was last given
     epoch: int = 0
     #: the nodes that were seen without any volume of the stack
     clean_nodes: tuple[NodeID, ...] = ()
-    #: its volumes that another stack has mounted, or it has as external ones; `*` may end a name
+    #: the stack's volumes that another stack has mounted, or that it declares as external; a name
+    #: may end with `*`
     shared: tuple[str, ...] = ()
-    #: it could write to a host's path, or to a volume without its name
+    #: whether the stack could write to a host's path, or to a volume that lacks the stack's name
     has_outside_data: bool = False
     #: when the stack first got its TTL; 0 before `features.DISK_LEVEL`
     created_at: Timestamp = 0
 
     @property
     def has_expired(self) -> bool:
-        """Whether its services are gone, and the leader deletes the rest."""
+        """Whether the TTL is over: the services are gone, and the leader deletes the rest."""
         return self.ttl > 0 and self.remaining == 0
 
 
 def stack_in(record_id: str) -> str:
-    """The stack's name in the id of a revision or of an object version."""
+    """Return the stack's name from the id of a revision or of an object version."""
     return record_id.partition("/")[2]

@@ -1,5 +1,10 @@
 """What nodes must know of networks: the data plane and its parts.
 
+The leader sends each node only what has changed.  The invariant is that a node which has applied
+every change has the plane that the leader has computed for it.  A digest of the parts checks that
+(`dataplane_delta`).  Unchanged records keep their identity from one plane to the next, so
+`dataplane_diff` finds a change without visiting every task.
+
 Modules:
 
     dataplane        what a node must know of networks

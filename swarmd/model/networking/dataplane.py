@@ -1,8 +1,8 @@
 """The data plane of one node: the input of its overlay, mesh, VIPs and resolver.
 
-The leader computes it from the committed state and sends it to the node.  The node only removes
-backends that it knows to be dead (`dataplane.backend_filter`).  A node that reaches no manager keeps its last data
-plane.
+The leader computes the plane from the committed state, and sends it to the node.  The node only
+removes backends that it knows to be dead (`dataplane.backend_filter`).  A node that reaches no
+manager keeps its last data plane.
 
 Addresses are text without prefix length, in tuples with at most one per family.
 """
@@ -26,13 +26,14 @@ T = TypeVar("T")
 
 
 class Ordered(tuple[T, ...]):
-    """Nodes in the order of their ids, or endpoints in that of their tasks' and nodes' ids."""
+    """A sorted tuple: nodes by their id, or endpoints by their task's and then node's id."""
 
 
 def _find(records: tuple[T, ...], key_of: Callable[[T], Any], key: Any) -> T | None:
+    """Return the record with this key, by binary search if the records are `Ordered`."""
     if isinstance(records, Ordered):
-        place = bisect_left(records, key, key=key_of)
-        records = records[place : place + 1]
+        index = bisect_left(records, key, key=key_of)
+        records = records[index : index + 1]
     return next((record for record in records if key_of(record) == key), None)
 
 
@@ -42,28 +43,28 @@ class PlaneNode(Record, frozen=True, kw_only=True, gc=False):
     id: NodeID
     #: its VXLAN address, for sending and receiving
     data_path: str
-    #: where the managers see it
+    #: the addresses at which the managers see the node
     addresses: tuple[str, ...] = ()
-    #: its public WireGuard key; empty = it takes part in no encrypted network
+    #: its public WireGuard key; empty if it takes part in no encrypted network
     tunnel_key: str = ""
     tunnel_port: int = TUNNEL_PORT
-    #: TCP port for the calls of other nodes; 0 = an older swarmd, which does not tell
+    #: its TCP port for calls from other nodes; 0 if its swarmd is too old to report it
     port: int = 0
     #: more addresses of its host, from which its own connections may come
     other_addresses: tuple[str, ...] = ()
 
 
 class Endpoint(Record, frozen=True, kw_only=True, gc=False):
-    """One place in a network: a task's, or a node's own (bridge, gateway, resolver)."""
+    """An endpoint in a network: a task's, or a node's own, for its gateway and resolver."""
 
     addresses: tuple[str, ...]
     node_id: NodeID
     task_id: TaskID = NO_TASK
-    #: of a task: the stack whose services it calls by their short names
+    #: the task's stack, whose services it may call by their short names
     stack: str = ""
-    #: of a task that may never close its connections: its host is silent, or its slot has moved
+    #: whether the task may never close its connections: its host is silent, or its slot has moved
     is_abandoned: bool = False
-    #: of a task in the ingress network whose own networks are all internal
+    #: in the ingress network, whether all of the task's own networks are internal
     is_confined: bool = False
 
 
@@ -79,35 +80,37 @@ class PlaneNetwork(Record, frozen=True, kw_only=True, weakref=True):
     endpoints: tuple[Endpoint, ...]
     is_internal: bool = False
     is_ingress: bool = False
-    #: standalone containers may join
+    #: whether standalone containers may join
     is_attachable: bool = False
-    #: 0 = derived from the network between the nodes
+    #: if 0, the MTU is derived from the network between the nodes
     mtu: int = 0
     driver: str = "overlay"
     is_encrypted: bool = False
-    #: empty = it has a single bridge (`model.networking.segments`)
+    #: empty if the network has a single bridge (`model.networking.segments`)
     segments: tuple[Segment, ...] = ()
     #: set in a split plane where this node has a segment's shared gateway address
     gateway_mac: str = ""
-    #: the user's bridge that it extends (`model.networking.extensions`), and the node of that
+    #: the user's bridge that this network extends (`model.networking.extensions`)
     bridge: str = ""
+    #: the node that has this bridge
     bridge_node_id: str = ""
 
     @property
     def has_ipv6(self) -> bool:
-        """Whether it is dual-stack."""
+        """Whether the network is dual-stack."""
         return any(":" in subnet for subnet in self.subnets)
 
     @property
     def is_guarded(self) -> bool:
-        """Whether swarmd's rules alone may keep other networks out of it, without the engine's.
+        """Whether swarmd's rules may isolate the network on their own, without the engine's.
 
-        Its containers are tasks, so none starts before swarmd has written these rules.
+        All containers in such a network are tasks, so none starts before swarmd has written these
+        rules.
         """
         return not (self.is_attachable or self.is_internal or self.segments)
 
     def virtual_ips(self, part: "ServiceNetwork") -> tuple[str, ...]:
-        """A service's virtual addresses in it, at most one per family.
+        """Return a service's virtual addresses in this network, at most one per family.
 
         Each node derives the IPv6 address.  If the leader sent it, an older node would answer DNS
         queries with an address that it does not translate.
@@ -117,7 +120,7 @@ class PlaneNetwork(Record, frozen=True, kw_only=True, weakref=True):
         return with_ipv6(part.virtual_ips, self.subnets, self.segments)
 
     def task_endpoints(self) -> tuple[Endpoint, ...]:
-        """All endpoints but the nodes' own."""
+        """Return all endpoints except the nodes' own."""
         if isinstance(self.endpoints, Ordered):
             return self.endpoints[
                 bisect_right(self.endpoints, NO_TASK, key=attrgetter("task_id")) :
@@ -125,18 +128,18 @@ class PlaneNetwork(Record, frozen=True, kw_only=True, weakref=True):
         return tuple(endpoint for endpoint in self.endpoints if endpoint.task_id)
 
     def node_endpoint(self, node_id: NodeID) -> Endpoint | None:
-        """A node's own endpoint, if the node takes part."""
+        """Return a node's own endpoint, or None if the node does not take part."""
         return _find(self.endpoints, attrgetter("task_id", "node_id"), (NO_TASK, node_id))
 
     def node_endpoints(self, node_ids: Iterable[NodeID]) -> Iterator[Endpoint]:
-        """The same for several nodes."""
+        """Return the own endpoints of those of these nodes that take part."""
         if isinstance(self.endpoints, Ordered):
             return filter(None, map(self.node_endpoint, node_ids))
         own = {endpoint.node_id: endpoint for endpoint in self.endpoints if not endpoint.task_id}
         return filter(None, map(own.get, node_ids))
 
     def node_addresses(self, node_id: NodeID) -> tuple[str, ...]:
-        """A node's own addresses in it; empty if the node does not take part."""
+        """Return a node's own addresses in this network, if it takes part."""
         endpoint = self.node_endpoint(node_id)
         return endpoint.addresses if endpoint else ()
 
@@ -147,15 +150,18 @@ class Backend(Record, frozen=True, kw_only=True, gc=False):
     addresses: tuple[str, ...]
     node_id: NodeID
     task_id: TaskID
-    #: names it answers to in this network: the container's, its hostname
+    #: the names that resolve to it in this network: its container's name and its hostname
     names: tuple[str, ...] = ()
-    #: it only has names: a standalone container, or a task's early names
+    #: whether it has names but no service's traffic: a standalone container, or a task's early
+    #: names
     is_plain: bool = False
-    #: of a canary: the percentage of new connections that its service's canaries get together
+    #: for a canary, the percentage of new connections that its service's canaries get together
     canary_share: int | None = None
-    #: of its spec, which tells routes its port; only in the ingress network, and 0 from a leader of 0.3
+    #: the version of its spec, from which routes learn its port; set only in the ingress network,
+    #: and not by a leader of 0.3
     version: int = 0
-    #: its node is down, but the host answers: it gets connections only if no other backend can
+    #: whether it gets connections only if no other backend can, because its node is down although
+    #: the host answers
     is_fallback: bool = False
 
 
@@ -169,19 +175,20 @@ class ServiceNetwork(Record, frozen=True, kw_only=True):
     virtual_ips: tuple[str, ...] = ()
     #: in the order of their task ids
     backends: tuple[Backend, ...] = ()
-    #: the clients' nodes count the traffic to the virtual addresses, for the autoscaler
+    #: whether the clients' nodes count the traffic to the virtual addresses, for the autoscaler
     is_counted: bool = False
-    #: as `PlanePort.wakes`, for the virtual addresses
+    #: like `PlanePort.wakes`, but for the virtual addresses
     wakes: bool = False
     #: (protocol, port of the virtual addresses, port of the backends) where the two differ
     port_map: tuple[tuple[str, int, int], ...] = ()
     #: (name, protocol, port of the backends) for SRV records; none in the ingress network
     named_ports: tuple[tuple[str, str, int], ...] = ()
-    #: it also has a virtual IPv6 address, if the network is dual-stack
+    #: whether the service also has a virtual IPv6 address, if the network is dual-stack
     has_ipv6_vip: bool = False
     #: ports of the backends to which the nodes' proxies send requests; only in the ingress network
     routed_ports: tuple[int, ...] = ()
-    #: its slots move without a fence, so a backend whose daemon is silent may have a successor
+    #: whether the slots move without a fence, so that a backend whose daemon is silent may already
+    #: have a successor
     has_lease: bool = False
     #: backends that this node avoids, and whose own names still resolve; the leader sends none
     avoided: tuple[Backend, ...] = ()
@@ -194,16 +201,17 @@ class PlanePort(Record, frozen=True, kw_only=True, gc=False):
     protocol: str
     published_port: int
     target_port: int
-    #: without a backend, count and drop first packets: the service scales up, and the client retries
+    #: whether first packets are counted and dropped while there is no backend, so that the service
+    #: scales up and the client retries
     wakes: bool = False
-    #: a node answers only on its addresses that match one of these; none = on all
+    #: a node answers only on those of its addresses that match one of these; empty for all
     addresses: tuple[str, ...] = ()
 
 
 class PlaneService(Record, frozen=True, kw_only=True):
     """A service in those of its networks in which this node takes part.
 
-    A standalone container that runs is a service as well: called by its id, with itself as the backend.
+    A running standalone container is a service too.  It is named by its id, and is its own backend.
     """
 
     id: ServiceID
@@ -211,7 +219,7 @@ class PlaneService(Record, frozen=True, kw_only=True):
     #: the service's stack, or empty
     stack: str = ""
     networks: tuple[ServiceNetwork, ...] = ()
-    #: answered by the service's backends in the ingress network
+    #: the published ports, which the service's backends in the ingress network answer
     ports: tuple[PlanePort, ...] = ()
 
     @property
@@ -221,12 +229,12 @@ class PlaneService(Record, frozen=True, kw_only=True):
 
     @property
     def wakes(self) -> bool:
-        """Whether clients of a published port or a route start it when it has scaled to zero."""
+        """Whether clients of a published port or a route start the service when it is at zero."""
         routed = (part for part in self.networks if part.routed_ports)
         return any(port.wakes for port in self.ports) or any(part.wakes for part in routed)
 
     def in_network(self, network_id: NetworkID) -> ServiceNetwork | None:
-        """Its part in a network, if it has one."""
+        """Return the service's part in a network, or None if it is not in that network."""
         for part in self.networks:
             if part.network_id == network_id:
                 return part
@@ -234,7 +242,7 @@ class PlaneService(Record, frozen=True, kw_only=True):
 
 
 class DataPlane(Record, frozen=True, kw_only=True, weakref=True):
-    """Everything that one node must know.  Empty: it takes part in no network."""
+    """Everything that one node must know of networks.  It is empty if the node is in none."""
 
     node_id: NodeID = NodeID("")
     nodes: tuple[PlaneNode, ...] = ()
@@ -248,7 +256,7 @@ class DataPlane(Record, frozen=True, kw_only=True, weakref=True):
         return next((network for network in self.networks if network.is_ingress), None)
 
     def node(self, node_id: NodeID) -> PlaneNode | None:
-        """A node, if its address is known."""
+        """Return a node, or None if its address is not known."""
         return _find(self.nodes, attrgetter("id"), node_id)
 
     def is_confined(self, task_id: TaskID) -> bool:
@@ -265,21 +273,29 @@ class DataPlane(Record, frozen=True, kw_only=True, weakref=True):
         return wakes or any(not backend.is_plain for part in parts for backend in part.backends)
 
     def own_addresses(self) -> list[str]:
-        """This node's addresses in cluster networks, which only containers reach."""
-        return [a for network in self.networks for a in network.node_addresses(self.node_id)]
+        """Return this node's addresses in cluster networks, which only containers reach."""
+        return [
+            address for network in self.networks for address in network.node_addresses(self.node_id)
+        ]
 
     def data_paths(self) -> Mapping[NodeID, str]:
-        """Where VXLAN of each node is sent."""
+        """Return the address to which VXLAN traffic for each node is sent."""
         return {node.id: node.data_path for node in self.nodes}
 
     def paths(self, network: PlaneNetwork) -> Mapping[NodeID, str]:
-        """Where each node's VXLAN traffic goes in this network: the tunnel, if it is encrypted."""
+        """Return each node's VXLAN address for a network.
+
+        An encrypted network uses the nodes' addresses in the tunnel.
+        """
         if network.is_encrypted:
             return {node.id: tunnel_address(node.id) for node in self.nodes if node.tunnel_key}
         return self.direct_paths()
 
     def direct_paths(self) -> Mapping[NodeID, str]:
-        """The data paths in this node's address family.  A VXLAN device refuses entries of another."""
+        """Return the data paths in this node's address family.
+
+        A VXLAN device refuses entries of the other family.
+        """
         return _direct_paths(self)
 
 
@@ -300,16 +316,17 @@ class LocalTask(Record, frozen=True, kw_only=True, gc=False):
     pid: int
     #: its addresses by network
     addresses: Mapping[NetworkID, tuple[str, ...]]
-    #: (protocol, port of the container) of what its engine publishes (mode=host)
+    #: (protocol, container port) for each port that its engine publishes (mode=host)
     host_ports: tuple[tuple[str, int], ...] = ()
-    #: our resolver, if the engine would not ask it for all of the swarm's names; else empty
+    #: swarmd's resolver, if the engine would not ask it for all of the swarm's names; else empty
     resolver: str = ""
-    #: of a task with `swarmd.compose`: the address of its host name; else empty
+    #: for a task with `swarmd.compose`, the address of its host name; else empty
     main_address: str = ""
-    #: the routing mesh's ports, and the ports of routes, as the task's own version has them
+    #: the routing mesh's ports, according to the task's own version of the spec
     mesh_ports: tuple[PlanePort, ...] = ()
+    #: the ports of routes, according to the same version
     routed_ports: tuple[int, ...] = ()
     #: names that its engine answers in spite of `resolver`, in lower case
     engine_names: frozenset[str] = frozenset()
-    #: (vacant address that it may remember, present address of the same service)
+    #: (a vacant address that the task may remember, the current address of the same service)
     forwards: tuple[tuple[str, str], ...] = ()

@@ -1,8 +1,9 @@
-"""A data plane in parts: what a manager sends of it, and how a node makes it whole again.
+"""The parts in which a manager sends a data plane, and how a node assembles them.
 
-A plane may have 100,000 endpoints, and one task's change touches two of its parts.  So a manager
-sends all parts once, and from then on those that changed; a part replaces the one of the same key.
-`PlaneMirror` puts them together in the order that `DataPlane` promises, whatever order they came in.
+A plane may have 100,000 endpoints, and a change of one task touches only two of its parts.  So a
+manager sends all parts once, and from then on only those that have changed.  A part replaces the
+one with the same key.  `PlaneMirror` assembles the parts in the order that `DataPlane` promises,
+whatever order they arrived in.
 
 Every few seconds the manager sends the expected *digest* of a node's parts.  If the node's digest
 differs, it has missed a change and requests all parts again.
@@ -39,33 +40,33 @@ V = TypeVar("V")
 
 
 class NodePart(Record, frozen=True, kw_only=True, tag="n", gc=False):
-    """A node; None: it is gone."""
+    """A node.  If `node` is None, the node was removed."""
 
     id: NodeID
     node: PlaneNode | None = None
 
 
 class NetworkPart(Record, frozen=True, kw_only=True, tag="w"):
-    """A network without its endpoints; None: all of its parts are gone."""
+    """A network without its endpoints.  If `network` is None, all of its parts were removed."""
 
     id: NetworkID
     network: PlaneNetwork | None = None
-    #: networks are in the order in which they were created
+    #: networks are sorted by this time
     created_at: Timestamp = 0
 
 
 class EndpointPart(Record, frozen=True, kw_only=True, tag="e", gc=False):
-    """A task's endpoint in a network, or, without a task, a node's; None: it is gone."""
+    """A task's or a node's endpoint in a network.  If `endpoint` is None, it was removed."""
 
     network_id: NetworkID
-    #: of the node if it is the node's own
+    #: set only for a node's own endpoint
     node_id: NodeID = NodeID("")
     task_id: TaskID = NO_TASK
     endpoint: Endpoint | None = None
 
 
 class ServicePart(Record, frozen=True, kw_only=True, tag="s"):
-    """A service in one network without its backends; None: it is not in it any more."""
+    """A service in one network, without its backends.  If `part` is None, it has left."""
 
     id: ServiceID
     network_id: NetworkID
@@ -73,14 +74,15 @@ class ServicePart(Record, frozen=True, kw_only=True, tag="s"):
     stack: str = ""
     part: ServiceNetwork | None = None
     ports: tuple[PlanePort, ...] = ()
-    #: those with addresses; an older node does not see this field, and so does not publish them
+    #: the ports that are limited to some addresses; an older node does not see this field, and so
+    #: does not publish them
     limited_ports: tuple[PlanePort, ...] = ()
-    #: place among the service's networks
+    #: the position of this network among the service's networks
     position: int = 0
 
 
 class BackendPart(Record, frozen=True, kw_only=True, tag="b", gc=False):
-    """A backend of a service in a network; None: it is gone."""
+    """A backend of a service in a network.  If `backend` is None, it was removed."""
 
     service_id: ServiceID
     network_id: NetworkID
@@ -95,25 +97,25 @@ class PlaneChange(Record, frozen=True, kw_only=True):
     """One message of a data plane's stream."""
 
     parts: tuple[Part, ...] = ()
-    #: replaces everything that was sent before
+    #: whether this message replaces everything that was sent before
     is_complete: bool = False
-    #: more parts follow before the plane is consistent
+    #: whether more parts follow before the plane is consistent
     has_more: bool = False
-    #: of the first message of a complete plane, or of the answer to a `PlaneRequest`
+    #: set in the first message of a complete plane, or of the answer to a `PlaneRequest`
     node_id: NodeID = NodeID("")
     vxlan_port: int = VXLAN_PORT
-    #: the next digest is of the plane as it was before this message
+    #: whether the next digest describes the plane as it was before this message
     is_marked: bool = False
-    #: 0 = no digest in this message
+    #: the expected digest of the node's parts; 0 if this message has none
     digest: int = 0
-    #: format of the parts in the digest; a node with another format cannot compare
+    #: the sender's `form()`; a node with another one cannot compare the digest
     form: int = 0
-    #: of the first answer to a `PlaneRequest`: the shards that the node is to remove first
+    #: in the first answer to a `PlaneRequest`, the shards that the node must remove first
     stale: tuple[int, ...] = ()
 
 
 def place_of(part: Part) -> str:
-    """The id of the part's network; empty for a node."""
+    """Return the id of the part's network, or "" for a node."""
     match part:
         case NodePart():
             return ""
@@ -126,7 +128,7 @@ def place_of(part: Part) -> str:
 
 
 def gone(part: Part) -> Part:
-    """The part that announces the removal of `part`."""
+    """Return the part that announces the removal of `part`."""
     match part:
         case NodePart():
             return NodePart(id=part.id)
@@ -142,106 +144,108 @@ def gone(part: Part) -> Part:
             assert_never(part)
 
 
-#: Digests are numbers of 64 bits.  Those of parts are added up, so their order does not matter.
+#: A digest is a number of 64 bits.  The parts' digests are added up, so their order does not
+#: matter.
 _DIGEST_BYTES = 8
+#: The number of possible digests, which is the modulus of their sum.
 DIGESTS = 1 << 8 * _DIGEST_BYTES
 
 
 def digest_of(part: Part | msgspec.Raw) -> int:
-    """The hash of one part, which may be encoded already."""
+    """Return the hash of one part, which may already be encoded."""
     data = msgspec.msgpack.encode(part)
     return int.from_bytes(blake2b(data, digest_size=_DIGEST_BYTES).digest(), "big")
 
 
 @cache
 def form() -> int:
-    """A hash of the parts' schema, which differs between swarmd versions with other fields."""
-    from msgspec import inspect  # noqa: PLC0415 - whoever compares no planes does without
+    """Return a hash of the parts' schema, which differs between versions with other fields."""
+    from msgspec import inspect  # noqa: PLC0415 - only needed to compare planes
 
-    # Without the modules of the classes, which may move.
+    # Leave out the modules of the classes, because classes may move.
     fields = re.sub(r"swarmd[.\w]*\.", "", repr(inspect.type_info(Part))).encode()
     return int.from_bytes(blake2b(fields, digest_size=4).digest(), "big")
 
 
 class _Digest:
-    """Of all parts that are there."""
+    """The digest of all current parts, which is updated with each change."""
 
     def __init__(self) -> None:
-        #: of each network, and, under an empty id, of the nodes
+        #: the sum for each network; that for the nodes is under an empty id
         self._sums: dict[str, int] = {}
 
-    def replace(self, network_id: str, before: Part | None, now: Part | None) -> None:
-        """One part takes the place of another, or of none."""
-        added = digest_of(now) if now else 0
-        taken = digest_of(before) if before else 0
-        self._sums[network_id] = self._sums.get(network_id, 0) + added - taken
+    def replace(self, network_id: str, old: Part | None, new: Part | None) -> None:
+        """Replace one part with another.  None stands for no part."""
+        added = digest_of(new) if new else 0
+        removed = digest_of(old) if old else 0
+        self._sums[network_id] = self._sums.get(network_id, 0) + added - removed
 
     def drop(self, network_id: str) -> None:
-        """A network is gone with all of its parts."""
+        """Remove a network with all of its parts."""
         self._sums.pop(network_id, None)
 
     @property
     def total(self) -> int:
-        """The digest."""
+        """The digest of all parts together."""
         return sum(self._sums.values()) % DIGESTS
 
 
-class _Sorted(Generic[K, V]):
-    """Values in the order of their keys, put together anew only after a change."""
+class _SortedMap(Generic[K, V]):
+    """A map that gives its values as a tuple sorted by key, rebuilt only after a change."""
 
     def __init__(self) -> None:
         self._keys: list[K] = []
         self._values: list[V] = []
-        self._whole: Revised[V] = Revised()
-        #: what was removed from `_whole` since
-        self._gone: dict[K, V] = {}
-        #: not in their places yet: a whole plane comes in any order
-        self._new: dict[K, V] = {}
+        #: the last result of `to_tuple`
+        self._tuple: Revised[V] = Revised()
+        #: the values that were removed since then
+        self._removed: dict[K, V] = {}
+        #: the values that were added since then, unsorted because a whole plane comes in any order
+        self._added: dict[K, V] = {}
 
     def __len__(self) -> int:
-        return len(self._keys) + len(self._new)
+        return len(self._keys) + len(self._added)
 
     def __iter__(self) -> Iterator[V]:
-        """All values, in any order."""
+        """Yield all values, in any order."""
         yield from self._values
-        yield from self._new.values()
+        yield from self._added.values()
 
     def set(self, key: K, value: V | None) -> V | None:
-        """Replace; None removes.  Returns what was there."""
-        before = self._new.pop(key, None)
-        place = bisect_left(self._keys, key)
-        if self._keys[place : place + 1] == [key]:
-            del self._keys[place]
-            before = self._gone[key] = self._values.pop(place)
+        """Set a key's value, or remove the key if `value` is None.  Return the previous value."""
+        before = self._added.pop(key, None)
+        index = bisect_left(self._keys, key)
+        if self._keys[index : index + 1] == [key]:
+            del self._keys[index]
+            before = self._removed[key] = self._values.pop(index)
         if value is not None:
-            self._new[key] = value
+            self._added[key] = value
         return before
 
-    def whole(self) -> tuple[V, ...]:
-        """All values."""
-        if not (self._gone or self._new):
-            return self._whole
-        # In order, so that a whole plane is only appended.
-        for key in sorted(self._new):
-            place = bisect_left(self._keys, key)
-            self._keys.insert(place, key)
-            self._values.insert(place, self._new[key])
-        left, come = (
-            tuple(table[key] for key in sorted(table)) for table in (self._gone, self._new)
-        )
-        self._whole = self._whole.then(self._values, (left, come))
-        self._gone = {}
-        self._new = {}
-        return self._whole
+    def to_tuple(self) -> tuple[V, ...]:
+        """Return all values, sorted by key."""
+        if not (self._removed or self._added):
+            return self._tuple
+        # Insert in order, so that the values of a whole plane are only appended.
+        for key in sorted(self._added):
+            index = bisect_left(self._keys, key)
+            self._keys.insert(index, key)
+            self._values.insert(index, self._added[key])
+        removed = tuple(self._removed[key] for key in sorted(self._removed))
+        added = tuple(self._added[key] for key in sorted(self._added))
+        self._tuple = self._tuple.then(self._values, (removed, added))
+        self._removed = {}
+        self._added = {}
+        return self._tuple
 
 
 class _Network:
-    """One network as far as it is known."""
+    """The parts of one network that have arrived."""
 
     def __init__(self, header: NetworkPart) -> None:
         self.header = header
-        #: the nodes' own first: (1 if it is a task's, id)
-        self.endpoints: _Sorted[tuple[int, str], Endpoint] = _Sorted()
+        #: keyed by (0, node id) or (1, task id), so that the nodes' own endpoints come first
+        self.endpoints: _SortedMap[tuple[int, str], Endpoint] = _SortedMap()
         self._network: PlaneNetwork | None = None
 
     def replace_header(self, header: NetworkPart) -> None:
@@ -249,37 +253,40 @@ class _Network:
         self._network = None
 
     def set_endpoint(self, part: EndpointPart) -> EndpointPart | None:
-        """Returns the one that was there."""
+        """Set or remove an endpoint, and return the part that it replaces."""
         key = (1, str(part.task_id)) if part.task_id else (0, str(part.node_id))
         before = self.endpoints.set(key, part.endpoint)
         self._network = None
         return msgspec.structs.replace(part, endpoint=before) if before else None
 
-    def whole(self) -> PlaneNetwork:
+    def assemble(self) -> PlaneNetwork:
         if self._network is None:
             assert self.header.network is not None
-            endpoints = self.endpoints.whole()
+            endpoints = self.endpoints.to_tuple()
             self._network = msgspec.structs.replace(self.header.network, endpoints=endpoints)
         return self._network
 
 
 class _Service:
-    """One service as far as it is known: a network's part is shown only with its header."""
+    """The parts of one service that have arrived.
+
+    Backends are shown only if their network's header has arrived.
+    """
 
     def __init__(self) -> None:
         self.headers: dict[NetworkID, ServicePart] = {}
-        self.backends: dict[NetworkID, _Sorted[str, Backend]] = {}
+        self.backends: dict[NetworkID, _SortedMap[str, Backend]] = {}
 
     def set_header(self, part: ServicePart) -> ServicePart | None:
-        """Returns the one that was there."""
+        """Set or remove the header for one network, and return the part that it replaces."""
         before = self.headers.pop(part.network_id, None)
         if part.part is not None:
             self.headers[part.network_id] = part
         return before
 
     def set_backend(self, part: BackendPart) -> BackendPart | None:
-        """Returns the one that was there."""
-        backends = self.backends.setdefault(part.network_id, _Sorted())
+        """Set or remove a backend, and return the part that it replaces."""
+        backends = self.backends.setdefault(part.network_id, _SortedMap())
         before = backends.set(part.task_id, part.backend)
         return msgspec.structs.replace(part, backend=before) if before else None
 
@@ -291,89 +298,94 @@ class _Service:
         self.headers.pop(network_id, None)
         self.backends.pop(network_id, None)
 
-    def whole(self) -> PlaneService | None:
-        """None without a header."""
+    def assemble(self) -> PlaneService | None:
+        """Return the service, or None if no header has arrived."""
         headers = sorted(self.headers.values(), key=lambda header: header.position)
         if not headers:
             return None
         first = headers[0]
-        networks = tuple(map(self._part, headers))
+        networks = tuple(map(self._assemble_network, headers))
         ports = first.ports + first.limited_ports
         return PlaneService(
             id=first.id, name=first.name, stack=first.stack, networks=networks, ports=ports
         )
 
-    def _part(self, header: ServicePart) -> ServiceNetwork:
+    def _assemble_network(self, header: ServicePart) -> ServiceNetwork:
         assert header.part is not None
         known = self.backends.get(header.network_id)
-        return msgspec.structs.replace(header.part, backends=() if known is None else known.whole())
+        backends = () if known is None else known.to_tuple()
+        return msgspec.structs.replace(header.part, backends=backends)
 
 
 class PlaneMirror:
     """Assembles a node's data plane from the leader's messages."""
 
     def __init__(self) -> None:
-        #: as of the last mark
-        self._marked = 0
-        #: whether the manager's last digest matches the parts; None = it sent none
+        #: the digest of the parts when the last marked message arrived
+        self._marked_digest = 0
+        #: whether the manager's last digest matches the parts; None if it has sent none
         self.is_right: bool | None = None
-        self._begin(PlaneChange())
+        self._reset(PlaneChange())
 
-    def _begin(self, change: PlaneChange) -> None:
+    def _reset(self, change: PlaneChange) -> None:
         self._digest = _Digest()
         self._node_id = change.node_id
         self._vxlan_port = change.vxlan_port
-        self._nodes: _Sorted[str, PlaneNode] = _Sorted()
+        self._nodes: _SortedMap[str, PlaneNode] = _SortedMap()
         self._networks: dict[NetworkID, _Network] = {}
         self._services: dict[ServiceID, _Service] = {}
-        #: as of the last plane, and the ids of those that changed since
-        self._shown: _Sorted[str, PlaneService] = _Sorted()
-        self._changed: set[ServiceID] = set()
+        #: the services of the last plane
+        self._assembled_services: _SortedMap[str, PlaneService] = _SortedMap()
+        #: the services that have changed since then
+        self._changed_service_ids: set[ServiceID] = set()
 
     def take(self, change: PlaneChange) -> DataPlane | None:
-        """Apply a message and return the plane; None while `change.has_more`."""
+        """Apply a message, and return the plane, or None while `change.has_more`."""
         if change.is_marked:
-            self._marked = self._digest.total
+            self._marked_digest = self._digest.total
         if change.digest:
-            self.is_right = change.form != form() or change.digest == self._marked
+            self.is_right = change.form != form() or change.digest == self._marked_digest
         if change.is_complete:
-            self._begin(change)
+            self._reset(change)
         for part in change.parts:
-            self._set(part)
+            self._apply_part(part)
         if change.node_id and not change.is_complete:
             self._resume(change)
-        return None if change.has_more else self._whole()
+        return None if change.has_more else self._assemble()
 
     def _resume(self, head: PlaneChange) -> None:
-        """The first answer to a `PlaneRequest` has the header of each network that stays."""
+        """Apply the first answer to a `PlaneRequest`, which names each network that stays."""
         self._node_id = head.node_id
         self._vxlan_port = head.vxlan_port
         named = {part.id for part in head.parts if isinstance(part, NetworkPart)}
         for network_id in sorted(self._networks.keys() - named):
-            self._set(NetworkPart(id=network_id))
+            self._apply_part(NetworkPart(id=network_id))
 
     def parts(self) -> Iterator[Part]:
-        """All that it has but the networks' headers, as the leader sent them."""
+        """Yield all parts except the networks' headers, as the leader sent them."""
         for node in self._nodes:
             yield NodePart(id=node.id, node=node)
-        for i, network in self._networks.items():
+        for network_id, network in self._networks.items():
             for endpoint in network.endpoints:
                 node_id = NodeID("") if endpoint.task_id else endpoint.node_id
                 yield EndpointPart(
-                    network_id=i, node_id=node_id, task_id=endpoint.task_id, endpoint=endpoint
+                    network_id=network_id,
+                    node_id=node_id,
+                    task_id=endpoint.task_id,
+                    endpoint=endpoint,
                 )
         for service_id, service in self._services.items():
             yield from service.headers.values()
-            for i, backends in service.backends.items():
+            for network_id, backends in service.backends.items():
                 for backend in backends:
                     yield BackendPart(
                         service_id=service_id,
-                        network_id=i,
+                        network_id=network_id,
                         task_id=backend.task_id,
                         backend=backend,
                     )
 
-    def _set(self, part: Part) -> None:
+    def _apply_part(self, part: Part) -> None:
         replace = self._digest.replace
         match part:
             case NodePart():
@@ -386,11 +398,11 @@ class PlaneMirror:
                 endpoint = self._networks[part.network_id].set_endpoint(part)
                 replace(part.network_id, endpoint, part if part.endpoint else None)
             case ServicePart():
-                header = self._changing(part.id).set_header(part)
+                header = self._service_to_change(part.id).set_header(part)
                 replace(part.network_id, header, part if part.part else None)
                 self._prune(part.id)
             case BackendPart():
-                backend = self._changing(part.service_id).set_backend(part)
+                backend = self._service_to_change(part.service_id).set_backend(part)
                 replace(part.network_id, backend, part if part.backend else None)
                 self._prune(part.service_id)
             case _:
@@ -405,31 +417,34 @@ class PlaneMirror:
         if part.network is None:
             self._networks.pop(part.id, None)
             for service_id in list(self._services):
-                self._changing(service_id).drop(part.id)
+                self._service_to_change(service_id).drop(part.id)
                 self._prune(service_id)
         elif known is not None:
             known.replace_header(part)
         else:
             self._networks[part.id] = _Network(part)
 
-    def _changing(self, service_id: ServiceID) -> _Service:
-        self._changed.add(service_id)
+    def _service_to_change(self, service_id: ServiceID) -> _Service:
+        self._changed_service_ids.add(service_id)
         return self._services.setdefault(service_id, _Service())
 
     def _prune(self, service_id: ServiceID) -> None:
         if self._services[service_id].is_empty:
             del self._services[service_id]
 
-    def _whole(self) -> DataPlane:
-        networks = sorted(self._networks.values(), key=lambda n: (n.header.created_at, n.header.id))
-        for service_id in self._changed:
+    def _assemble(self) -> DataPlane:
+        networks = sorted(
+            self._networks.values(),
+            key=lambda network: (network.header.created_at, network.header.id),
+        )
+        for service_id in self._changed_service_ids:
             service = self._services.get(service_id)
-            self._shown.set(service_id, service.whole() if service else None)
-        self._changed = set()
+            self._assembled_services.set(service_id, service.assemble() if service else None)
+        self._changed_service_ids = set()
         return DataPlane(
             node_id=self._node_id,
-            nodes=self._nodes.whole(),
-            networks=tuple(network.whole() for network in networks),
-            services=self._shown.whole(),
+            nodes=self._nodes.to_tuple(),
+            networks=tuple(network.assemble() for network in networks),
+            services=self._assembled_services.to_tuple(),
             vxlan_port=self._vxlan_port,
         )

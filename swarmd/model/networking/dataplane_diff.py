@@ -1,7 +1,8 @@
-"""What differs between two data planes, found without looking at each task.
+"""Finds the differences between two data planes, without looking at each task.
 
-A plane carries the difference that the leader sent.  A loop that has skipped a plane, or whose plane
-lacks dead backends, compares records by identity: a plane shares what did not change with the last.
+A plane carries the difference that the leader sent.  That does not help a loop which has skipped a
+plane, or whose plane lacks the dead backends.  Then records are compared by identity, which works
+because a plane shares all unchanged records with the previous one.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -27,23 +28,25 @@ from swarmd.model.networking.dataplane import (
 T = TypeVar("T")
 K = TypeVar("K")
 V = TypeVar("V")
+#: The removed records, and the added ones.
 Difference = tuple[tuple[T, ...], tuple[T, ...]]
 
-#: So many records are compared at once.
-_STRIDE = 64
+#: The number of records that are compared at once.
+_CHUNK_SIZE = 64
 
 
 class Revised(Ordered[T]):
-    """Records that know how they differ from their predecessor: by what the leader sent."""
+    """Sorted records that keep their difference from their predecessor, as the leader sent it."""
 
     def __init__(self, _records: Iterable[T] = (), /) -> None:
-        #: stand for these records and their predecessor, which a reference would keep alive
+        #: a token that identifies these records; a reference would keep them alive in the successor
         self.mark = object()
+        #: the `mark` of the predecessor
         self.follows = object()
         self.difference: Difference[T] = (), ()
 
     def then(self, records: Iterable[T], difference: Difference[T]) -> "Revised[T]":
-        """Their successor."""
+        """Return a successor that has these records, and remembers the difference."""
         successor = Revised(records)
         successor.follows = self.mark
         successor.difference = difference
@@ -51,101 +54,112 @@ class Revised(Ordered[T]):
 
 
 def differing(old: tuple[T, ...], new: tuple[T, ...]) -> Difference[T]:
-    """The (removed, added) records.  An equal copy may count as both."""
+    """Return the removed and the added records.  An equal copy may count as both."""
     if old is new:
         return (), ()
     if isinstance(old, Revised) and isinstance(new, Revised) and new.follows is old.mark:
         return new.difference
-    return _compared(old, new)
+    return _compare(old, new)
 
 
-def _compared(old: tuple[T, ...], new: tuple[T, ...]) -> Difference[T]:
+def _compare(old: tuple[T, ...], new: tuple[T, ...]) -> Difference[T]:
+    """Walk through both in chunks, and look closer only where the chunks differ."""
     if not (old and new):
         return old, new
-    left: list[T] = []
-    right: list[T] = []
-    here = there = 0
-    while here < len(old) or there < len(new):
-        then = old[here : here + _STRIDE]
-        now = new[there : there + _STRIDE]
-        if then != now:
-            then, now = _in_step(then, now)
-            left += then
-            right += now
-        here = here + len(then)
-        there = there + len(now)
-    return _but(left, right), _but(right, left)
+    only_old: list[T] = []
+    only_new: list[T] = []
+    old_index = 0
+    new_index = 0
+    while old_index < len(old) or new_index < len(new):
+        old_chunk = old[old_index : old_index + _CHUNK_SIZE]
+        new_chunk = new[new_index : new_index + _CHUNK_SIZE]
+        if old_chunk != new_chunk:
+            old_chunk, new_chunk = _align(old_chunk, new_chunk)
+            only_old += old_chunk
+            only_new += new_chunk
+        old_index += len(old_chunk)
+        new_index += len(new_chunk)
+    return _without(only_old, only_new), _without(only_new, only_old)
 
 
-def _in_step(then: tuple[T, ...], now: tuple[T, ...]) -> Difference[T]:
-    """Both up to the last record that they share, so that what follows is in step again."""
-    ends = {id(record): end for end, record in enumerate(now, 1)}
-    for end in range(len(then), 0, -1):
-        if other := ends.get(id(then[end - 1])):
-            return then[:end], now[:other]
-    return then, now
+def _align(old: tuple[T, ...], new: tuple[T, ...]) -> Difference[T]:
+    """Cut both chunks after the last record that they share, so that the next ones line up."""
+    new_ends = {id(record): end for end, record in enumerate(new, 1)}
+    for old_end in range(len(old), 0, -1):
+        if new_end := new_ends.get(id(old[old_end - 1])):
+            return old[:old_end], new[:new_end]
+    return old, new
 
 
-def _but(records: Iterable[T], others: Iterable[T]) -> tuple[T, ...]:
-    known = set(map(id, others))
-    return tuple(record for record in records if id(record) not in known)
+def _without(records: Iterable[T], others: Iterable[T]) -> tuple[T, ...]:
+    """Return the records that are not among `others`, compared by identity."""
+    other_ids = set(map(id, others))
+    return tuple(record for record in records if id(record) not in other_ids)
 
 
 def moved_tasks(old: PlaneNetwork, new: PlaneNetwork) -> tuple[PlaneNetwork, PlaneNetwork] | None:
-    """The network with only the removed, and only the added task endpoints.
+    """Return the old network with only the removed tasks, and the new with only the added.
 
-    None if anything else differs.
+    The result is None if anything but the endpoints of tasks differs.
     """
-    gone, come = differing(old.endpoints, new.endpoints)
+    removed, added = differing(old.endpoints, new.endpoints)
     is_alike = replace(old, endpoints=()) == replace(new, endpoints=())
-    if not is_alike or not all(endpoint.task_id for endpoint in (*gone, *come)):
+    if not is_alike or not all(endpoint.task_id for endpoint in (*removed, *added)):
         return None
-    return replace(old, endpoints=gone), replace(new, endpoints=come)
+    return replace(old, endpoints=removed), replace(new, endpoints=added)
 
 
 def is_same_but_tasks(old: DataPlane, new: DataPlane) -> bool:
     """Whether nothing differs but services and tasks."""
     if not _has_same_settings(old, new) or old.nodes != new.nodes:
         return False
-    return all(a is b or moved_tasks(a, b) for a, b in zip(old.networks, new.networks, strict=True))
+    pairs = zip(old.networks, new.networks, strict=True)
+    return all(before is after or moved_tasks(before, after) for before, after in pairs)
 
 
 def narrowed(old: DataPlane, new: DataPlane) -> tuple[DataPlane, DataPlane] | None:
-    """Both planes without services, and with only the tasks and nodes that a change concerns.
+    """Return both planes without services, and with only the tasks and nodes of the change.
 
     These are the tasks and nodes that differ, the nodes of those tasks, and this node.  What is
     derived from them for each task or node differs as it would between the whole planes.
 
-    None unless tasks came or went, and other nodes joined or told more of themselves.  Anything else
-    may concern the tasks that stayed.
+    The result is None unless the only changes are that tasks came or went, and that other nodes
+    joined or described themselves further.  Any other change may concern the tasks that stayed.
     """
     if not _has_same_settings(old, new):
         return None
-    moved = _moved(old, new)
-    (left, joined) = differing(old.nodes, new.nodes)
-    paths = {node.id: node.data_path for node in joined}
-    entered = [endpoint.node_id for _, come in moved for endpoint in come if not endpoint.task_id]
+    differences = _diff_endpoints(old, new)
+    old_nodes, new_nodes = differing(old.nodes, new.nodes)
+    new_paths = {node.id: node.data_path for node in new_nodes}
+    nodes_entering_networks = [
+        endpoint.node_id for _, added in differences for endpoint in added if not endpoint.task_id
+    ]
     if (
-        any(paths.get(node.id) != node.data_path for node in left)
-        or not all(endpoint.task_id for gone, _ in moved for endpoint in gone)
-        or new.node_id in entered
+        # A node has left the swarm, or has changed its data path.
+        any(new_paths.get(node.id) != node.data_path for node in old_nodes)
+        # A node has left a network.
+        or not all(endpoint.task_id for removed, _ in differences for endpoint in removed)
+        # This node has entered a network, or has changed.
+        or new.node_id in nodes_entering_networks
         or old.node(old.node_id) != new.node(new.node_id)
-        or _had_tasks(old, moved, paths.keys() - {node.id for node in left})
+        or _had_tasks(old, differences, new_paths.keys() - {node.id for node in old_nodes})
     ):
         return None
-    of_endpoints = (endpoint.node_id for pair in moved for some in pair for endpoint in some)
-    node_ids = sorted({new.node_id, *paths, *of_endpoints})
+    endpoint_nodes = (
+        endpoint.node_id for removed, added in differences for endpoint in (*removed, *added)
+    )
+    node_ids = sorted({new.node_id, *new_paths, *endpoint_nodes})
     return (
-        _with_only(old, node_ids, [gone for gone, _ in moved]),
-        _with_only(new, node_ids, [come for _, come in moved]),
+        _with_only(old, node_ids, [removed for removed, _ in differences]),
+        _with_only(new, node_ids, [added for _, added in differences]),
     )
 
 
 def _had_tasks(old: DataPlane, moved: Sequence[Difference[Endpoint]], joined: set[NodeID]) -> bool:
     """Whether a node that is new in the swarm or in a network had tasks there before."""
-    for network, (_, come) in zip(old.networks, moved, strict=True):
-        new = joined.union(endpoint.node_id for endpoint in come if not endpoint.task_id)
-        if new and not _nodes_with_tasks(network).isdisjoint(new):
+    for network, (_, added) in zip(old.networks, moved, strict=True):
+        newcomers = joined.union(endpoint.node_id for endpoint in added if not endpoint.task_id)
+        if newcomers and not _nodes_with_tasks(network).isdisjoint(newcomers):
             return True
     return False
 
@@ -160,20 +174,21 @@ def _has_same_settings(old: DataPlane, new: DataPlane) -> bool:
     return is_same and has_same_networks(old, new)
 
 
-def _moved(old: DataPlane, new: DataPlane) -> list[Difference[Endpoint]]:
-    """The removed and added endpoints of each network."""
+def _diff_endpoints(old: DataPlane, new: DataPlane) -> list[Difference[Endpoint]]:
+    """Return the removed and the added endpoints of each network."""
     pairs = zip(old.networks, new.networks, strict=True)
-    return [differing(then.endpoints, now.endpoints) for then, now in pairs]
+    return [differing(before.endpoints, after.endpoints) for before, after in pairs]
 
 
 def _with_only(
     plane: DataPlane, node_ids: Sequence[NodeID], endpoints: Sequence[Iterable[Endpoint]]
 ) -> DataPlane:
-    """The plane with these nodes and their own endpoints, and in each network these tasks."""
+    """Return the plane with only these nodes, their own endpoints, and these tasks."""
     networks = []
-    for network, some in zip(plane.networks, endpoints, strict=True):
-        own = network.node_endpoints(node_ids)
-        networks.append(replace(network, endpoints=(*own, *(e for e in some if e.task_id))))
+    for network, changed in zip(plane.networks, endpoints, strict=True):
+        of_nodes = network.node_endpoints(node_ids)
+        of_tasks = (endpoint for endpoint in changed if endpoint.task_id)
+        networks.append(replace(network, endpoints=(*of_nodes, *of_tasks)))
     nodes = tuple(filter(None, map(plane.node, node_ids)))
     return replace(plane, nodes=nodes, networks=tuple(networks), services=())
 
@@ -183,35 +198,40 @@ TasksHere = Mapping[NetworkID, tuple[Endpoint, ...]]
 
 
 def tasks_here(known: TasksHere, old: DataPlane, new: DataPlane) -> TasksHere:
-    """Those of `new`, given those of `old`; the same object if they are equal."""
-    before = {n.id: n.endpoints for n in old.networks} if old.node_id == new.node_id else {}
+    """Return this node's task endpoints in `new`, given those that are `known` for `old`.
+
+    If nothing has changed, the result is `known` itself.
+    """
+    before = {}
+    if old.node_id == new.node_id:
+        before = {network.id: network.endpoints for network in old.networks}
     found = {}
     for network in new.networks:
-        gone, come = (
-            [endpoint for endpoint in some if endpoint.task_id and endpoint.node_id == new.node_id]
-            for some in differing(before.get(network.id, ()), network.endpoints)
+        removed, added = (
+            [endpoint for endpoint in side if endpoint.task_id and endpoint.node_id == new.node_id]
+            for side in differing(before.get(network.id, ()), network.endpoints)
         )
-        kept = known[network.id] if network.id in before else ()
-        found[network.id] = (
-            (*filterfalse(set(gone).__contains__, kept), *come) if gone or come else kept
-        )
+        endpoints = known[network.id] if network.id in before else ()
+        if removed or added:
+            endpoints = (*filterfalse(set(removed).__contains__, endpoints), *added)
+        found[network.id] = endpoints
     return known if found == known else found
 
 
 def has_same_networks(old: DataPlane, new: DataPlane) -> bool:
     """Whether the networks differ only in their endpoints."""
     return len(old.networks) == len(new.networks) and all(
-        then is now or replace(then, endpoints=()) == replace(now, endpoints=())
-        for then, now in zip(old.networks, new.networks, strict=True)
+        before is after or replace(before, endpoints=()) == replace(after, endpoints=())
+        for before, after in zip(old.networks, new.networks, strict=True)
     )
 
 
 def changed_services(old: DataPlane, new: DataPlane) -> tuple[DataPlane, DataPlane]:
-    """Both planes with only the services that differ; with all if the networks differ."""
+    """Return both planes with only the services that differ, or whole if the networks differ."""
     if not has_same_networks(old, new):
         return old, new
-    gone, come = differing(old.services, new.services)
-    return replace(old, services=gone), replace(new, services=come)
+    removed, added = differing(old.services, new.services)
+    return replace(old, services=removed), replace(new, services=added)
 
 
 #: A service and its part in one network.
@@ -221,8 +241,8 @@ Membership = tuple[PlaneService, ServiceNetwork]
 def changed_memberships(
     old: DataPlane, new: DataPlane
 ) -> Iterator[tuple[tuple[ServiceID, NetworkID], Membership | None, Membership | None]]:
-    """For `changed_services`: each of their networks, and what they were and are in it."""
-    gone, come = (
+    """Yield (key, old membership, new membership) for each network of a changed service."""
+    removed, added = (
         {
             (service.id, part.network_id): (service, part)
             for service in plane.services
@@ -230,15 +250,15 @@ def changed_memberships(
         }
         for plane in changed_services(old, new)
     )
-    return ((key, gone.get(key), come.get(key)) for key in gone | come)
+    return ((key, removed.get(key), added.get(key)) for key in removed | added)
 
 
 class Derived(msgspec.Struct, Generic[K, V], frozen=True):
-    """Values derived from the services of a plane, under keys that no two of them should share."""
+    """Values derived from a plane's services, under keys that no two services should share."""
 
     plane: DataPlane = DataPlane()
     values: Mapping[K, V] = {}
-    #: two services do share a key, so one's removal must not delete it
+    #: whether two services do share a key, so that removing one of them must not delete the key
     has_clash: bool = False
 
     def following(
@@ -247,11 +267,17 @@ class Derived(msgspec.Struct, Generic[K, V], frozen=True):
         sources: Callable[[DataPlane], Iterable[tuple[K, T]]],
         derive: Callable[[K, T, V | None], V],
     ) -> "Derived[K, V]":
-        """The same for a later plane.  `derive` gets each changed source and its last value."""
+        """Return the values for a later plane, deriving only those whose services changed.
+
+        `derive` gets the key of each changed source, the source, and its last value.
+        """
         old, new = (self.plane, plane) if self.has_clash else changed_services(self.plane, plane)
-        gone = dict(sources(old))
-        come = list(sources(new))
+        removed = dict(sources(old))
+        added = list(sources(new))
         values = edited(
-            self.values, gone, {key: derive(key, item, self.values.get(key)) for key, item in come}
+            self.values,
+            removed,
+            {key: derive(key, item, self.values.get(key)) for key, item in added},
         )
-        return Derived(plane, values, len(values) != len(self.values) - len(gone) + len(come))
+        has_clash = len(values) != len(self.values) - len(removed) + len(added)
+        return Derived(plane, values, has_clash)

@@ -8,7 +8,7 @@ from functools import lru_cache
 
 from swarmd.model.ids import NetworkID, NodeID
 
-#: Label of every engine network of ours; its value is the cluster network's id.
+#: The label of every engine network that swarmd creates.  Its value is the cluster network's id.
 NETWORK_LABEL = "swarmd.network"
 #: Label of node-local networks; its value is the name that the user gave.
 NODE_LOCAL_LABEL = "swarmd.node-local"
@@ -16,8 +16,9 @@ BRIDGE_PREFIX = "swb"
 VXLAN_PREFIX = "swx"
 #: The bridges that swarmd or the engine makes for containers.
 CONTAINER_BRIDGE = re.compile(rf"{BRIDGE_PREFIX}.*|docker0|docker_gwbridge|br-[0-9a-f]{{12}}")
-#: The WireGuard interface, and the nodes' addresses on it.
+#: The WireGuard interface.
 TUNNEL = "swg0"
+#: The prefix of the nodes' addresses on that interface.
 TUNNEL_PREFIX = "fd73:7761:726d::/48"
 #: What an operator does on a node that cannot encrypt.
 TUNNEL_REMEDY = "install wireguard-tools there, and wireguard-go if its kernel has no WireGuard, then restart swarmd"
@@ -28,8 +29,9 @@ RESOLVER_PORT = 7953
 RELAY_PORT = 7954
 #: The IP protocol by which nodes elect the holder of the floating address.
 VRRP_PROTOCOL = 112
-#: Marks packets between the segments of one overlay, and the iptables rule that accepts them.
+#: The mark of packets between the segments of one overlay.
 ROUTED_MARK = 0x5C00_0000
+#: The iptables rule that accepts these packets.
 ACCEPT_ROUTED = f"-i {BRIDGE_PREFIX}+ -o {BRIDGE_PREFIX}+ -m mark --mark {ROUTED_MARK:#x} -j ACCEPT"
 #: Marks packets that are routed into an overlay, and not by the host's own routes.
 TO_OVERLAY = 0x5A00_0000
@@ -38,36 +40,36 @@ GOSSIP_PORT = 7946
 
 
 def engine_name(network_id: NetworkID) -> str:
-    """The engine's name of a cluster network: never one that a user has given."""
+    """Return the engine's name for a cluster network.  It is never a name that a user gave."""
     return f"swarmd-{network_id}"
 
 
 def bridge_name(vni: int) -> str:
-    """The Linux bridge of a network; at most 11 of 15 characters."""
+    """Return the name of a network's Linux bridge.  It uses at most 11 of the 15 characters."""
     return f"{BRIDGE_PREFIX}{vni}"
 
 
 def vxlan_name(vni: int) -> str:
-    """The name of the VXLAN interface that connects a network's bridge to other nodes."""
+    """Return the name of the VXLAN interface that connects a network's bridge to other nodes."""
     return f"{VXLAN_PREFIX}{vni}"
 
 
 def tunnel_address(node_id: NodeID) -> str:
-    """A node's address in the tunnel, derived from its id so that every node can compute it."""
+    """Return a node's address in the tunnel.  Every node can derive it from the node's id."""
     head = ipaddress.ip_network(TUNNEL_PREFIX).network_address.packed[:6]
     return str(ipaddress.ip_address(head + hashlib.sha256(node_id.encode()).digest()[:10]))
 
 
 def mac_of(addresses: Sequence[str]) -> str:
-    """The MAC address of an endpoint: 10.0.0.3 → 02:42:0a:00:00:03.
+    """Return the MAC address of an endpoint: 10.0.0.3 → 02:42:0a:00:00:03.
 
-    It follows from the address, so every node can write its entries before the endpoint exists, and
-    an address that is used again has the MAC address that neighbours remember.
+    It is derived from the IP address, so every node can write its entries before the endpoint
+    exists.  An IP address that is reused also keeps the MAC address that neighbours remember.
     """
     return _mac(addresses[0])
 
 
-# Asked for every endpoint in each comparison of entries.  A cache for fewer than all never hits.
+# Each comparison of entries asks for every endpoint, so the cache must hold them all to ever hit.
 @lru_cache(maxsize=65_536)
 def _mac(address: str) -> str:
     packed = ipaddress.ip_address(address).packed

@@ -1,4 +1,4 @@
-"""An extension is an overlay that carries one host's own bridge network on to the other nodes."""
+"""Extensions: overlays that extend one host's own bridge network to the other nodes."""
 
 from collections.abc import Mapping
 from typing import NamedTuple
@@ -20,6 +20,6 @@ class HostBridge(NamedTuple):
 
 
 def read_extended(labels: Mapping[str, str]) -> HostBridge | None:
-    """The bridge that a network with these labels extends, if any."""
+    """Return the bridge that a network with these labels extends, or None."""
     node_id, _, name = labels.get(EXTENDS_LABEL, "").partition("/")
     return HostBridge(node_id, name) if node_id and name else None

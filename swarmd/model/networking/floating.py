@@ -13,7 +13,7 @@ from swarmd.model.ids import NodeID
 from swarmd.model.node import Node
 from swarmd.model.routing import routes
 
-#: The holder advertises itself to each.
+#: The candidates are limited, because the holder advertises itself to each of them.
 MAX_CANDIDATES = 16
 NO_CANDIDATE = (
     "it is in the network of no node that answers routes and has swarmd 0.4: choose a free address "
@@ -25,36 +25,40 @@ class FloatingPlan(Record, frozen=True, kw_only=True):
     """What the leader tells the candidates.  They elect the holder among themselves."""
 
     address: str
-    #: the address from which each speaks to the others
+    #: the address from which each candidate talks to the others
     candidates: Mapping[NodeID, str] = {}
-    #: their programs move the address, instead of ARP
+    #: whether the candidates' programs move the address, instead of ARP
     is_routed: bool = False
 
 
 def select_proxies(nodes: Collection[Node]) -> list[Node]:
-    """The nodes that answer routes."""
+    """Return the nodes that answer routes.
+
+    If any node opts in with its label, only such nodes do.  Otherwise all do that have not opted
+    out.
+    """
     choices = [settings.value(node.spec.labels, routes.PROXY) for node in nodes]
     wanted = True if any(choices) else None
     return [node for node, choice in zip(nodes, choices, strict=True) if choice is wanted]
 
 
 def plan_floating(labels: Mapping[str, str], nodes: Collection[Node]) -> FloatingPlan | None:
-    """None if the swarm's labels name no address.
+    """Choose the candidates for the floating address.  Return None if the labels name none.
 
     A node that is down stays a candidate, since it may only be cut off from the leader.
     """
     if not (address := settings.value(labels, settings.FLOATING_ADDRESS)):
         return None
-    able = [
+    eligible = [
         node
         for node in select_proxies(nodes)
         if node.feature_level >= FLOATING_LEVEL and not node.status.has_left
     ]
-    able.sort(key=lambda node: (node.meta.created_at, node.id))
-    with_program = [node for node in able if find_floating_program(node.grants)]
+    eligible.sort(key=lambda node: (node.meta.created_at, node.id))
+    with_program = [node for node in eligible if find_floating_program(node.grants)]
     sources = (
         (node.id, node.status.addr if with_program else _find_source(node, address))
-        for node in with_program or able
+        for node in with_program or eligible
     )
     usable = ((node_id, source) for node_id, source in sources if source and ":" not in source)
     candidates = dict(islice(usable, MAX_CANDIDATES))
@@ -62,13 +66,13 @@ def plan_floating(labels: Mapping[str, str], nodes: Collection[Node]) -> Floatin
 
 
 def _find_source(node: Node, address: str) -> str:
-    """The node's own address in the network of the floating one; empty if it has none."""
+    """Return the node's own address in the floating address's subnet, or "" if it has none."""
     assert node.description is not None
     own = (*node.host_addresses(), *node.description.other_addresses)
     return _find_neighbour(address, own, node.description.subnets)
 
 
-@lru_cache(maxsize=1 << 14)  # each change of a node asks again
+@lru_cache(maxsize=1 << 14)  # this is called again at each change of a node
 def _find_neighbour(address: str, own: tuple[str, ...], subnets: tuple[str, ...]) -> str:
     networks = [subnet for subnet in subnets if is_host_in(address, subnet)]
     for network in sorted(map(ip_network, networks), key=lambda network: -network.prefixlen):

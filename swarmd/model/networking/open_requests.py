@@ -4,14 +4,17 @@ from swarmd.defaults import STOP_GRACE
 from swarmd.model.routing.routes import routes_of
 from swarmd.model.spec import SECOND, ServiceSpec
 
-#: A long poll uses the whole wait, during which the task takes no new requests.
+#: The longest wait.  A long poll uses all of it, and the task takes no new requests meanwhile.
 _MAX_WAIT = 30 * SECOND
-#: After `node vacate`, the task's replacement and the host's reboot wait too.
+#: The shorter wait after `node vacate`, when the task's replacement and the host's reboot wait too.
 _MAX_HURRIED_WAIT = 4 * SECOND
 
 
 def request_limit(spec: ServiceSpec, *, is_hurried: bool = False) -> int:
-    """Nanoseconds; 0 without routes.  The grace period begins afterwards."""
+    """Return the longest wait in nanoseconds, or 0 without routes.
+
+    The stop's grace period begins after this wait.
+    """
     container = spec.task_template.container_spec
     if container is None or not routes_of(spec):
         return 0

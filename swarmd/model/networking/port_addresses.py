@@ -19,22 +19,24 @@ if TYPE_CHECKING:  # the CLI imports this module, and specs are slow to import
     from swarmd.model.spec import PortConfig, ServiceSpec
     from swarmd.model.task import HostPort
 
-#: Addresses and prefixes in normal form; none = all addresses.
+#: Addresses and prefixes in normal form.  An empty tuple stands for all addresses.
 Addresses: TypeAlias = tuple[str, ...]
 #: A port as in Docker's API.  It may have one address under `HOST_IP`.
 _Json: TypeAlias = Mapping[str, Any]
 HOST_IP = "HostIP"
 
-_SHORT = re.compile(r"(.*):([^:\[\]]*:[^:\[\]]*)")
+_SHORT_SYNTAX = re.compile(r"(.*):([^:\[\]]*:[^:\[\]]*)")
 _ENTRY = re.compile(
     r"(\[[^\]]+\]|[^:\[\]]+):(:?)([1-9][0-9]{0,4})(?:-([1-9][0-9]{0,4}))?(?:/(tcp|udp|sctp))?"
 )
 _LAST_PORT = 65535
-#: For one port, and in one label.
-_MOST_OF_PORT = 32
-_MOST = 65536
-#: For all ports of a service whose label an older leader stored unchecked.
-_IF_INVALID = ("127.0.0.1",)
+#: The most addresses of one port.
+_MAX_PORT_ADDRESSES = 32
+#: The most pairs of an address and a port in one label.
+_MAX_LABEL_ADDRESSES = 65536
+#: The addresses of all ports of a service whose label is invalid, which an older leader has stored
+#: unchecked.
+_FALLBACK_ADDRESSES = ("127.0.0.1",)
 
 
 class Key(NamedTuple):
@@ -46,7 +48,7 @@ class Key(NamedTuple):
 
     @classmethod
     def of(cls, protocol: str | None, published: int | None, target: int) -> "Key":
-        """The key of a port in a spec."""
+        """Return the key of a port in a spec."""
         return cls((protocol or "tcp").lower(), not published, published or target)
 
     def __str__(self) -> str:
@@ -54,13 +56,13 @@ class Key(NamedTuple):
 
 
 def split_short(text: str) -> tuple[str, str]:
-    """The address in a port's short syntax, or "", and the rest."""
-    found = _SHORT.fullmatch(text)
+    """Split a port's short syntax into its address, which may be empty, and the rest."""
+    found = _SHORT_SYNTAX.fullmatch(text)
     return (found[1], found[2]) if found else ("", text)
 
 
 def normal_address(text: str) -> str:
-    """An address or prefix in normal form; empty if it stands for all, as `0.0.0.0` does.
+    """Return an address or prefix in normal form, or "" if it stands for all, like `0.0.0.0`.
 
     Raises InvalidArgumentError.
     """
@@ -80,13 +82,15 @@ def normal_address(text: str) -> str:
 
 
 def bracketed(address: str) -> str:
-    """An address or prefix as it stands before a port."""
+    """Format an address or prefix to stand before a port, with brackets if it is IPv6."""
     return f"[{address}]" if ":" in address else address
 
 
 def of_family(addresses: Iterable[str], *, is_ipv6: bool) -> list[str]:
-    """The addresses of one family, with overlapping ones merged."""
-    networks: list[Any] = [ipaddress.ip_network(a) for a in addresses if (":" in a) == is_ipv6]
+    """Return the addresses of one family, with overlapping ones merged."""
+    networks: list[Any] = [
+        ipaddress.ip_network(address) for address in addresses if (":" in address) == is_ipv6
+    ]
     merged = ipaddress.collapse_addresses(networks)
     return [
         str(network if network.num_addresses > 1 else network.network_address) for network in merged
@@ -94,13 +98,13 @@ def of_family(addresses: Iterable[str], *, is_ipv6: bool) -> list[str]:
 
 
 def matches(addresses: Iterable[str], address: str) -> bool:
-    """Whether one of the addresses or prefixes has `address`."""
+    """Whether `address` is one of the addresses, or lies in one of the prefixes."""
     own = ipaddress.ip_address(address)
     return any(own in ipaddress.ip_network(network) for network in addresses)
 
 
 def on_host(addresses: Addresses, own: Iterable[str]) -> list[str]:
-    """The addresses that a host with the addresses `own` can bind."""
+    """Return those of the addresses that a host with the addresses `own` can bind."""
     found = {address for address in own if matches(addresses, address)}
     # A host lists only the first of its loopback addresses.  A link-local one would need a zone.
     found |= {
@@ -115,24 +119,24 @@ def on_host(addresses: Addresses, own: Iterable[str]) -> list[str]:
 
 
 @lru_cache(maxsize=16)
-def _parsed(label: str) -> Mapping[Key, Addresses]:
-    """Raises InvalidArgumentError."""
+def _parse_label(label: str) -> Mapping[Key, Addresses]:
+    """Return the addresses of each port that the label names.  Raises InvalidArgumentError."""
     found: dict[Key, set[str]] = {}
     count = 0
     for entry in label.replace(",", " ").split():
-        address, keys = _entry(entry)
+        address, keys = _parse_entry(entry)
         for key in keys:
             count += 1
             found.setdefault(key, set()).add(address)
-            if count > _MOST or len(found[key]) > _MOST_OF_PORT:
+            if count > _MAX_LABEL_ADDRESSES or len(found[key]) > _MAX_PORT_ADDRESSES:
                 raise InvalidArgumentError(
-                    f"a port may have {_MOST_OF_PORT} addresses, and a service {_MOST} in all: "
-                    "use prefixes"
+                    f"a port may have {_MAX_PORT_ADDRESSES} addresses, and a service "
+                    f"{_MAX_LABEL_ADDRESSES} in all: use prefixes"
                 )
     return {key: tuple(sorted(addresses)) for key, addresses in found.items()}
 
 
-def _entry(entry: str) -> tuple[str, Iterator[Key]]:
+def _parse_entry(entry: str) -> tuple[str, Iterator[Key]]:
     if (found := _ENTRY.fullmatch(entry)) and (address := normal_address(found[1])):
         first = int(found[3])
         last = int(found[4] or found[3])
@@ -146,16 +150,16 @@ def _entry(entry: str) -> tuple[str, Iterator[Key]]:
     )
 
 
-def _named(labels: Mapping[str, str], keys: Iterable[Key]) -> dict[Key, Addresses]:
+def _look_up_addresses(labels: Mapping[str, str], keys: Iterable[Key]) -> dict[Key, Addresses]:
     try:
-        named = _parsed(labels.get(PUBLISH_ON, ""))
+        named = _parse_label(labels.get(PUBLISH_ON, ""))
     except InvalidArgumentError:
-        return dict.fromkeys(keys, _IF_INVALID)
+        return dict.fromkeys(keys, _FALLBACK_ADDRESSES)
     return {key: named.get(key, ()) for key in keys}
 
 
-def _entries(ports: Iterable[tuple[str, Key]]) -> Iterator[str]:
-    """Consecutive ports of one address become a range."""
+def _format_entries(ports: Iterable[tuple[str, Key]]) -> Iterator[str]:
+    """Yield the label's entries.  Consecutive ports of one address become a range."""
     wanted = set(ports)
     for address, key in sorted(wanted):
         if (address, key._replace(number=key.number - 1)) not in wanted:
@@ -173,7 +177,7 @@ def _entries(ports: Iterable[tuple[str, Key]]) -> Iterator[str]:
 def to_label(
     ports: Iterable[_Json], given: str = ""
 ) -> tuple[list[dict[str, Any]], dict[str, str]]:
-    """Move the ports' addresses into the label; a port with several addresses becomes one.
+    """Move the ports' addresses into the label.  A port with several addresses is listed once.
 
     Returns the ports, and the label if there is one.  `given` is a label that the user wrote.
     Raises InvalidArgumentError.
@@ -181,27 +185,27 @@ def to_label(
     plain: dict[object, dict[str, Any]] = {}
     limited: list[tuple[str, Key]] = []
     unlimited: set[Key] = set()
-    for place, port in enumerate(ports):
+    for index, port in enumerate(ports):
         rest = {name: value for name, value in port.items() if name != HOST_IP}
         if address := port.get(HOST_IP):
             limited.append((address, key_of(port)))
-            same = key_of(port), port["TargetPort"], port.get("PublishMode") or "ingress"
-            plain.setdefault(same, rest)
+            identity = key_of(port), port["TargetPort"], port.get("PublishMode") or "ingress"
+            plain.setdefault(identity, rest)
         else:
             unlimited.add(key_of(port))
-            plain[place] = rest
+            plain[index] = rest
     for address, key in limited:
         if key in unlimited:
             raise InvalidArgumentError(
                 f"{key} is published on {address} and on all addresses: remove one of the two"
             )
-    label = ",".join(filter(None, (given, *_entries(limited))))
+    label = ",".join(filter(None, (given, *_format_entries(limited))))
     return list(plain.values()), {PUBLISH_ON: label} if label else {}
 
 
 def from_label(ports: Sequence[_Json], labels: Mapping[str, str]) -> list[dict[str, Any]]:
-    """The reverse of `to_label`: a port with addresses is listed once for each."""
-    named = _named(labels, map(key_of, ports))
+    """Reverse `to_label`: return the ports, each listed once for each of its addresses."""
+    named = _look_up_addresses(labels, map(key_of, ports))
     return [
         {**port, HOST_IP: address} if address else dict(port)
         for port in ports
@@ -210,7 +214,7 @@ def from_label(ports: Sequence[_Json], labels: Mapping[str, str]) -> list[dict[s
 
 
 def key_of(port: _Json) -> Key:
-    """The key of a port as Docker's API has it."""
+    """Return the key of a port in the format of Docker's API."""
     return Key.of(port.get("Protocol"), port.get("PublishedPort"), port.get("TargetPort", 0))
 
 
@@ -218,20 +222,27 @@ def key_of(port: _Json) -> Key:
 
 
 def port_addresses(spec: "ServiceSpec", *, is_ingress: bool) -> dict[Key, Addresses]:
-    """The addresses of each port that the spec has in one mode."""
+    """Return the addresses of each port that the spec publishes in one mode."""
     ports = (port for port in spec.ports if port.is_ingress == is_ingress)
-    return _named(spec.labels, [Key.of(p.protocol, p.published_port, p.target_port) for p in ports])
+    keys = [Key.of(port.protocol, port.published_port, port.target_port) for port in ports]
+    return _look_up_addresses(spec.labels, keys)
 
 
 def addresses_of(ports: Mapping[Key, Addresses], port: "PortConfig | HostPort") -> Addresses | None:
-    """Look up a port whose number may have been chosen since; None if the spec lacks the port."""
+    """Return a port's addresses, or None if the spec lacks the port.
+
+    The swarm may have chosen the port's number since the label was written.
+    """
     unnumbered = ports.get(Key.of(port.protocol, 0, port.target_port))
     return ports.get(Key.of(port.protocol, port.published_port, port.target_port), unnumbered)
 
 
 @Memo
 def host_bindings(spec: "ServiceSpec") -> Mapping[Key, Addresses]:
-    """The ports of mode host that have addresses.  The engine binds them for a container's life."""
+    """Return the ports of mode host that have addresses.
+
+    The engine binds them for the life of a container.
+    """
     if PUBLISH_ON not in spec.labels:
         return {}
     return {
@@ -244,12 +255,12 @@ def host_bindings(spec: "ServiceSpec") -> Mapping[Key, Addresses]:
 def check_addresses(spec: "ServiceSpec", stored: "ServiceSpec | None") -> None:
     """Raise InvalidArgumentError if a new label is invalid, or names a port that the spec lacks.
 
-    Docker's command keeps the label when it removes a port.
+    An unchanged label is not checked, because Docker's command keeps it when it removes a port.
     """
     if stored and stored.labels.get(PUBLISH_ON) == spec.labels.get(PUBLISH_ON):
         return
     try:
-        named = _parsed(spec.labels.get(PUBLISH_ON, ""))
+        named = _parse_label(spec.labels.get(PUBLISH_ON, ""))
     except InvalidArgumentError as error:
         raise InvalidArgumentError(f"label {PUBLISH_ON}: {error}") from error
     if named and (unknown := named.keys() - _all_ports(spec).keys()):
@@ -260,14 +271,14 @@ def check_addresses(spec: "ServiceSpec", stored: "ServiceSpec | None") -> None:
 
 
 def opened(old: "ServiceSpec", new: "ServiceSpec") -> list[str]:
-    """A warning if an update opens a target that had addresses, as `docker stack deploy` does.
+    """Return a warning if an update opens a port that was limited to some addresses.
 
-    Another port to that target may have been open already.
+    `docker stack deploy` does that.  Another port to the same target may have been open already.
     """
     if PUBLISH_ON not in old.labels:
         return []
-    before = _by_target(old)
-    after = _by_target(new)
+    before = _group_by_target(old)
+    after = _group_by_target(new)
     for (protocol, target), ports in before.items():
         limited = [key for key, addresses in ports.items() if addresses]
         now_open = [
@@ -286,7 +297,7 @@ def opened(old: "ServiceSpec", new: "ServiceSpec") -> list[str]:
     return []
 
 
-def _by_target(spec: "ServiceSpec") -> dict[tuple[str, int], dict[Key, Addresses]]:
+def _group_by_target(spec: "ServiceSpec") -> dict[tuple[str, int], dict[Key, Addresses]]:
     named = _all_ports(spec)
     found: dict[tuple[str, int], dict[Key, Addresses]] = {}
     for port in spec.ports:

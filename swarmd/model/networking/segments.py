@@ -18,26 +18,28 @@ from swarmd.model.networking.devices import engine_name, mac_of
 
 
 def segment_id(network_id: NetworkID, index: int) -> NetworkID:
-    """The id of a segment in the split plane.  The first has the network's id."""
+    """Return the id of a segment in the split plane.  The first segment has the network's id."""
     return NetworkID(f"{network_id}.{index}") if index else network_id
 
 
 def without_segment(name: str) -> str:
-    """The network's id or engine name, given that of one of its segments."""
+    """Return the network's id or engine name, given that of one of its segments."""
     return name.partition(".")[0]
 
 
 def engine_names(network: PlaneNetwork) -> list[str]:
-    """The names of all engine networks that stand for this one."""
-    return [engine_name(segment_id(network.id, i)) for i in range(len(network.segments) or 1)]
+    """Return the names of all engine networks that stand for this network."""
+    return [
+        engine_name(segment_id(network.id, index)) for index in range(len(network.segments) or 1)
+    ]
 
 
 def clear_text_problem(encrypted: Sequence[str], drivers: Mapping[str, str]) -> str:
-    """Why a container cannot be in all these networks; empty if it can.
+    """Return why a container cannot be in all these networks at once, or "" if it can.
 
-    `encrypted` names its encrypted networks with segments, and `drivers` has all its networks by
-    name.  Until its routes are written, packets to another segment take its default route.  Only
-    a bridge leads them through the host's rules.
+    `encrypted` names the container's encrypted networks that have segments, and `drivers` has the
+    driver of each of its networks by name.  Until the container's routes are written, packets to
+    another segment take its default route.  Only a bridge leads them through the host's rules.
     """
     if encrypted:
         for name, driver in drivers.items():
@@ -51,71 +53,79 @@ def clear_text_problem(encrypted: Sequence[str], drivers: Mapping[str, str]) -> 
 
 
 def split(plane: DataPlane) -> DataPlane:
-    """The plane with a network for each segment; the same object if there are no segments."""
+    """Return the plane with a network for each segment, or the same object if it has none."""
     if not any(network.segments for network in plane.networks):
         return plane
-    parts = (part for network in plane.networks for part in _parts(network, plane.node_id))
+    parts = (part for network in plane.networks for part in _split_network(network, plane.node_id))
     return replace(plane, networks=tuple(parts))
 
 
-def _parts(network: PlaneNetwork, node_id: NodeID) -> Iterator[PlaneNetwork]:
+def _split_network(network: PlaneNetwork, node_id: NodeID) -> Iterator[PlaneNetwork]:
     if not network.segments:
         yield network
         return
-    inside = _grouped(network)
+    endpoints_by_segment = _group_endpoints(network)
     own = network.node_addresses(node_id)
-    for i, (segment, gateway) in enumerate(
+    for index, (segment, gateway) in enumerate(
         zip(network.segments, gateways(network, node_id), strict=True)
     ):
-        shared = [_gateway(gateway, node_id)] if own and gateway != own else []
+        shared = [_gateway_endpoint(gateway, node_id)] if own and gateway != own else []
         yield replace(
             network,
-            id=segment_id(network.id, i),
+            id=segment_id(network.id, index),
             vni=segment.vni,
             subnets=segment.subnets,
-            endpoints=(*shared, *inside[i]),
+            endpoints=(*shared, *endpoints_by_segment[index]),
             gateway_mac=mac_of(own) if shared else "",
         )
 
 
-# A network stays the same object while only services or other networks change.
+# The memo hits, because a network stays the same object while only others or services change.
 @Memo
-def _grouped(network: PlaneNetwork) -> list[list[Endpoint]]:
-    """The endpoints of each segment."""
-    inside: list[list[Endpoint]] = [[] for _ in network.segments]
-    index_of = _indexer(network.segments)
+def _group_endpoints(network: PlaneNetwork) -> list[list[Endpoint]]:
+    """Return the endpoints of each segment."""
+    endpoints_by_segment: list[list[Endpoint]] = [[] for _ in network.segments]
+    index_of = _make_segment_lookup(network.segments)
     for endpoint in network.endpoints:
-        inside[index_of(endpoint.addresses[0])].append(endpoint)
-    return inside
+        endpoints_by_segment[index_of(endpoint.addresses[0])].append(endpoint)
+    return endpoints_by_segment
 
 
 @lru_cache(maxsize=16)
-def _indexer(segments: tuple[Segment, ...]) -> Callable[[str], int]:
-    """`segment_index` with a cache that does not hash the segments for each address."""
+def _make_segment_lookup(segments: tuple[Segment, ...]) -> Callable[[str], int]:
+    """Return `segment_index` with a cache that does not hash the segments for each address."""
     return lru_cache(maxsize=65_536)(partial(segment_index, segments))
 
 
-# Planes are compared by the identity of their endpoints.
+# The cache keeps the endpoint the same object, because planes are compared by identity.
 @lru_cache(maxsize=1024)
-def _gateway(addresses: tuple[str, ...], node_id: NodeID) -> Endpoint:
+def _gateway_endpoint(addresses: tuple[str, ...], node_id: NodeID) -> Endpoint:
     return Endpoint(addresses=addresses, node_id=node_id)
 
 
 def gateways(network: PlaneNetwork, node_id: NodeID) -> list[tuple[str, ...]]:
-    """A node's addresses on each bridge of a network: its own where they fit, else the gateway's."""
+    """Return a node's addresses on each bridge of a network.
+
+    These are its own in the segment that holds them, and the shared gateway's in the others.
+    """
     own = network.node_addresses(node_id)
     if not (own and network.segments):
         return [own] * (len(network.segments) or 1)
     home = segment_index(network.segments, own[0])
-    return [own if i == home else segment.gateways for i, segment in enumerate(network.segments)]
+    return [
+        own if index == home else segment.gateways for index, segment in enumerate(network.segments)
+    ]
 
 
 def by_segment(plane: DataPlane, tasks: Iterable[LocalTask]) -> Iterator[LocalTask]:
-    """The tasks with their addresses under the ids of the split plane."""
+    """Yield the tasks with their addresses keyed by the network ids of the split plane."""
     segments = {network.id: network.segments for network in plane.networks if network.segments}
     for task in tasks:
-        addresses = {
-            segment_id(i, segment_index(segments[i], own[0])) if i in segments else i: own
-            for i, own in task.addresses.items()
-        }
+        addresses = {}
+        for network_id, own in task.addresses.items():
+            if network_id in segments:
+                index = segment_index(segments[network_id], own[0])
+                addresses[segment_id(network_id, index)] = own
+            else:
+                addresses[network_id] = own
         yield replace(task, addresses=addresses)

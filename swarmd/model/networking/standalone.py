@@ -23,33 +23,33 @@ class StandaloneContainer(Record, frozen=True, kw_only=True):
     #: takes the place of a task id in the data plane; empty in a node's reports
     id: TaskID = TaskID("")
     node_id: NodeID = NodeID("")
-    #: the engine's; empty until the container is made
+    #: the engine's id; empty until the container is created
     container_id: str = ""
     is_running: bool = False
-    #: name, short id and hostname: names in each of its networks
+    #: its name, short id and hostname, which resolve in each of its networks
     names: tuple[str, ...] = ()
     attachments: tuple[Attachment, ...] = ()
     #: other names, by network
     aliases: Mapping[NetworkID, tuple[str, ...]] = {}
 
     def in_network(self, network_id: str) -> Attachment | None:
-        """The container's attachment to this network, or None."""
+        """Return the container's attachment to this network, or None."""
         return next((a for a in self.attachments if a.network_id == network_id), None)
 
 
 class AttachRequest(Record, frozen=True, kw_only=True):
-    """A node asks for addresses: its engine is about to attach a standalone container to a network.
+    """A node's request for addresses, before its engine attaches a container to a network.
 
-    Asked again with the same id it gets the same answer.
+    A repeated request with the same id gets the same answer.
     """
 
-    #: for a container without a record; the same for all of its networks
+    #: the id for a container that has no record yet; it is the same for all of its networks
     id: TaskID
-    #: empty if it is not made yet
+    #: empty if the container is not created yet
     container_id: str = ""
     #: name or id, as the user wrote it
     network: str
-    #: the one that the user chose, or empty
+    #: the address that the user chose, or empty
     address: str = ""
 
 
@@ -58,7 +58,7 @@ class Attached(Record, frozen=True, kw_only=True):
 
     id: TaskID
     network_id: NetworkID
-    #: the network, if the node has to make it by itself: its engine gives the address then
+    #: the network's spec, if the node creates the network itself; its engine then gives the address
     node_local: NetworkSpec | None = None
     #: another container of the node that has the address; the engine starts only one of the two
     holder: TaskID = TaskID("")

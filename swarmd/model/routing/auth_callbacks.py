@@ -1,6 +1,7 @@
-"""The one exception to "a host belongs to one stack": an auth service's path on a host that it guards.
+"""Callback paths, which an auth service may route on another stack's host that it guards.
 
-That gives the auth service nothing new.  It sees the requests for that path already, and may answer them.
+This is the one exception to the rule that a host belongs to one stack.  It gives the auth service
+no new power: the service already sees the requests for that path, and may answer them.
 """
 
 from collections.abc import Iterable
@@ -18,7 +19,10 @@ def admits_stack(auth: ServiceSpec, stack: str) -> bool:
 
 
 def list_offered_callbacks(auth: ServiceSpec) -> list[Route]:
-    """The routes that leave their hosts to other stacks.  The first route's host is its own."""
+    """Return the routes whose hosts other stacks may have.
+
+    The host of the first route always stays the auth service's own.
+    """
     if not (auth.labels.get(FORWARD_AUTH_FOR) and (routes := routes_of(auth))):
         return []
     own_hosts = {routes[0].host, *(route.host for route in routes if not route.path)}
@@ -28,10 +32,11 @@ def list_offered_callbacks(auth: ServiceSpec) -> list[Route]:
 def yields_host(
     auth: ServiceSpec, route: Route, claimant: ServiceSpec, earlier: Iterable[ServiceSpec]
 ) -> bool:
-    """Whether another stack may have the host of this route.  `earlier` are the stack's specs so far.
+    """Whether the claimant's stack may have the host of this route of the auth service.
 
-    The route may as well be a second login page.  So the stack must have guarded its path with `auth`
-    before, or do so now and be admitted by its name.
+    `earlier` are the stack's specs so far.  The route might as well be a second login page.  So the
+    stack must have guarded the route's path with `auth` before, or must do so now and be admitted
+    by its name.
     """
     stack = claimant.labels.get(NAMESPACE_LABEL, "")
     if not admits_stack(auth, stack) or route not in list_offered_callbacks(auth):
@@ -42,16 +47,16 @@ def yields_host(
 
 
 def is_callback(auth: ServiceSpec, route: Route, owners: Iterable[ServiceSpec]) -> bool:
-    """Whether `auth` guards the route that would get these requests, among those of `owners`."""
-    around = [
+    """Whether `auth` guards the route of `owners` that would otherwise get these requests."""
+    enclosing = [
         (len(path_key(outer.path)), outer, spec)
         for spec in owners
         for outer in routes_of(spec)
         if outer.host == route.host and covers(outer.path, route.path)
     ]
-    if not around or route not in list_offered_callbacks(auth):
+    if not enclosing or route not in list_offered_callbacks(auth):
         return False
-    length, outer, guarded = max(around, key=lambda candidate: candidate[0])
+    length, outer, guarded = max(enclosing, key=lambda candidate: candidate[0])
     address = settings.value(guarded.labels, FORWARD_AUTH)
     return (
         length < len(path_key(route.path))

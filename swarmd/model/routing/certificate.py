@@ -12,50 +12,52 @@ class DnsChallenge(Record, frozen=True, kw_only=True):
     zone: str
     name: str
     value: str
-    #: why it is not removed yet, once that takes too long
+    #: why the record is not removed yet; set once the removal takes too long
     problem: str = ""
 
 
 class Certificate(Record, frozen=True, kw_only=True):
-    """A host's certificate from an ACME directory, and how its next order stands.
+    """A host's certificate from an ACME directory, and the state of its next order.
 
     The record without a host is the swarm's account there.  Keys are sealed like a secret's data.
     """
 
-    #: new with each `key`, which is stored under it
+    #: the id under which `key` is stored; each new key gets a new id
     id: str = ""
     host: str
     sealed: bytes = b""
     key: bytes = b""
-    #: that has issued the certificate, or has the account
+    #: the directory that has issued the certificate, or that has the account
     directory: str = ""
-    #: of the account
+    #: the account's contact address
     email: str = ""
     #: the key id of the account's external binding
     binding_id: str = ""
-    #: of the order under way, or of the account
+    #: the URL of the order under way, or of the account
     url: str = ""
-    #: of the account's key; for a host, of the account that has made the order
+    #: the thumbprint of the account's key; for a host, that of the account which made the order
     thumbprint: str = ""
     issuer: str = ""
     issued_at: Timestamp = 0
-    #: 0 = it has no certificate yet
+    #: 0 if the host has no certificate yet
     expires_at: Timestamp = 0
     renew_at: Timestamp = 0
-    #: why the last attempt has failed, how many have, and when the next may begin
+    #: why the last attempt has failed
     problem: str = ""
+    #: how many attempts have failed
     failures: int = 0
+    #: when the next attempt may begin
     retry_at: Timestamp = 0
     #: a digest of the swarm's settings at that failure
     settings: str = ""
-    #: since when no route has needed it
+    #: since when no route has needed the certificate
     unused_since: Timestamp = 0
-    #: until they are removed; from `features.DNS_CHALLENGE_LEVEL` on
+    #: the TXT records that are not removed yet; from `features.DNS_CHALLENGE_LEVEL` on
     challenges: tuple[DnsChallenge, ...] = ()
 
     @property
     def open_challenge(self) -> DnsChallenge | None:
-        """That of the order under way."""
+        """The challenge of the order under way, if it has one."""
         return next((found for found in self.challenges if found.order == self.url), None)
 
     def __repr__(self) -> str:

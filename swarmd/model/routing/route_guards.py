@@ -1,4 +1,8 @@
-"""The labels that keep strangers from a service's routes, and the slips by which one gets lost."""
+"""Finds mistakes that leave a service's routes without their guards.
+
+A *guard* is a label that restricts access to routes: an allow-list, a password or forward auth.  It
+can be misspelt, bypassed by a published port, or lost in an update.
+"""
 
 import difflib
 import ipaddress
@@ -19,7 +23,7 @@ from swarmd.model.traefik.middlewares import MAX_STEPS, rules_of
 from swarmd.model.traefik.routers import leading_routers, listed, local_name, traefik_labels
 
 _GUARDS = (routes.ALLOW, routes.AUTH, routes.FORWARD_AUTH)
-#: What other proxies call them.
+#: The names that other proxies use for the guards.
 _SYNONYMS = {
     "route-basic-auth": routes.AUTH,
     "route-allowlist": routes.ALLOW,
@@ -27,13 +31,16 @@ _SYNONYMS = {
 }
 _LABELS_BY_NAME = {label.partition(".")[2]: label for label in routes.SETTINGS} | _SYNONYMS
 _MIN_SIMILARITY = 0.75
-_MAX_DOUBTS = 3
+_MAX_DOUBTFUL_GUARDS = 3
 _PREFIXED = re.compile(r"(?:io\.)?([a-z]{4,8})[._-](.{1,40})")
 _MIDDLEWARES = re.compile(r"traefik\.http\.routers\.([^.]+)\.middlewares")
 
 
 def describe_ineffective_guards(spec: ServiceSpec) -> Iterator[str]:
-    """A sentence for each label that is meant as a guard, but misspelt or on the container."""
+    """Yield a sentence for each label that is meant as a guard, but has no effect.
+
+    Such a label is misspelt, or is set on the container.
+    """
     if not routes.routes_of(spec):
         return
     for label, value in spec.labels.items():
@@ -53,7 +60,7 @@ def describe_ineffective_guards(spec: ServiceSpec) -> Iterator[str]:
 
 @Memo
 def list_guard_gaps(spec: ServiceSpec) -> tuple[str, ...]:
-    """A sentence, with its remedy, for each way to the service's pages that lacks their guard."""
+    """Return a sentence, with its remedy, for each way to reach the service without its guard."""
     if not routes.routes_of(spec):
         return ()
     dropped = (describe_dropped_guard(spec, *pair) for pair in list_dropped_guards(spec))
@@ -61,26 +68,35 @@ def list_guard_gaps(spec: ServiceSpec) -> tuple[str, ...]:
 
 
 def list_guard_warnings(spec: ServiceSpec) -> list[str]:
-    """The gaps, and for a plan also what may be a guard of Traefik's but often is none."""
-    doubts = {guard: address for address, guard in _list_unreplaced(spec) if guard.is_doubtful}
+    """Return the gaps, and the warnings about Traefik's labels that may or may not be guards."""
+    doubts = {
+        guard: address for address, guard in _list_unreplaced_guards(spec) if guard.is_doubtful
+    }
     described = (describe_dropped_guard(spec, address, guard) for guard, address in doubts.items())
-    return [*list_guard_gaps(spec), *islice(described, _MAX_DOUBTS)]
+    return [*list_guard_gaps(spec), *islice(described, _MAX_DOUBTFUL_GUARDS)]
 
 
 def list_dropped_guards(spec: ServiceSpec) -> list[tuple[str, RouterGuard]]:
-    """The addresses of `swarmd.route`, each with a guard in Traefik's labels that it lacks."""
-    return [(address, guard) for address, guard in _list_unreplaced(spec) if not guard.is_doubtful]
+    """Return each address of `swarmd.route` with a guard from Traefik's labels that it lacks."""
+    return [
+        (address, guard)
+        for address, guard in _list_unreplaced_guards(spec)
+        if not guard.is_doubtful
+    ]
 
 
-def _list_unreplaced(spec: ServiceSpec) -> list[tuple[str, RouterGuard]]:
+def _list_unreplaced_guards(spec: ServiceSpec) -> list[tuple[str, RouterGuard]]:
+    """Return Traefik's guards, with their routes' addresses, that no label of swarmd replaces."""
     if not spec.labels.get(routes.ROUTE):
         return []
-    own = set(filter(spec.labels.get, _GUARDS))
-    return [
-        (route.address, guard)
-        for route, guard in find_router_guards(spec)
-        if not (guard.replacement in own if guard.replacement else own)
-    ]
+    own_guards = set(filter(spec.labels.get, _GUARDS))
+    unreplaced = []
+    for route, guard in find_router_guards(spec):
+        # If the kind of Traefik's guard is unknown, any guard of swarmd's replaces it.
+        is_replaced = guard.replacement in own_guards if guard.replacement else bool(own_guards)
+        if not is_replaced:
+            unreplaced.append((route.address, guard))
+    return unreplaced
 
 
 def describe_dropped_guard(spec: ServiceSpec, address: str, guard: RouterGuard) -> str:
@@ -97,7 +113,7 @@ def _describe_bypass_ports(spec: ServiceSpec) -> Iterator[str]:
     if not spec.ports:
         return
     has_guard = any(map(spec.labels.get, _GUARDS))
-    middlewares = _map_middlewares(spec)
+    middlewares = _middlewares_by_route(spec)
     guarded = {
         route.port
         for route in routes.routes_of(spec)
@@ -122,7 +138,7 @@ def _describe_bypass_ports(spec: ServiceSpec) -> Iterator[str]:
 
 
 def list_lost_guards(old: ServiceSpec, new: ServiceSpec) -> list[str]:
-    """The labels that guard the routes of `old`, but no longer those of `new`."""
+    """Return the labels that guard the routes of `old`, but no longer those of `new`."""
     if not (routes.routes_of(old) and routes.routes_of(new)):
         return []
     kept = {label.lower() for label in _list_guards(new.labels, new)}
@@ -134,7 +150,7 @@ def list_lost_guards(old: ServiceSpec, new: ServiceSpec) -> list[str]:
 
 
 def describe_openings(old: ServiceSpec, new: ServiceSpec) -> list[str]:
-    """Warnings about the routes and ports that an update or a rollback opens to more clients."""
+    """Return warnings about routes and ports that an update or rollback opens to more clients."""
     lost = list_lost_guards(old, new)
     reported = {local_name(name) for label in lost for name in listed(old.labels[label])}
     middlewares = (name for name in list_lost_middlewares(old, new) if name not in reported)
@@ -147,7 +163,7 @@ def describe_openings(old: ServiceSpec, new: ServiceSpec) -> list[str]:
 
 def list_guarding_middlewares(spec: ServiceSpec) -> set[str]:
     """Return the names of the middlewares that guard any route of the service."""
-    return {name for guards in _map_middlewares(spec).values() for name in guards.values()}
+    return {name for guards in _middlewares_by_route(spec).values() for name in guards.values()}
 
 
 def list_lost_middlewares(old: ServiceSpec, new: ServiceSpec) -> list[str]:
@@ -158,8 +174,8 @@ def list_lost_middlewares(old: ServiceSpec, new: ServiceSpec) -> list[str]:
     if not old.reads_traefik:
         return []
     lost = set[str]()
-    before = _map_middlewares(old)
-    after = _map_middlewares(new)
+    before = _middlewares_by_route(old)
+    after = _middlewares_by_route(new)
     for (host, path), guards in before.items():
         # The route with the longest path gets these requests now.
         successors = [key for key in after if key[0] == host and covers(key[1], path)]
@@ -172,11 +188,11 @@ def list_lost_middlewares(old: ServiceSpec, new: ServiceSpec) -> list[str]:
     return sorted(lost)
 
 
-def _map_middlewares(spec: ServiceSpec) -> dict[tuple[str, str], dict[str, str]]:
+def _middlewares_by_route(spec: ServiceSpec) -> dict[tuple[str, str], dict[str, str]]:
     """Return, for each route's host and path, the names of its guarding middlewares by kind."""
     if not spec.reads_traefik:
         return {(route.host, route.path): {} for route in routes.routes_of(spec)}
-    list_kinds = cache(partial(_list_kinds, spec=spec))
+    list_kinds = cache(partial(_list_guard_kinds, spec=spec))
     return {
         address: {
             kind: name
@@ -188,7 +204,7 @@ def _map_middlewares(spec: ServiceSpec) -> dict[tuple[str, str], dict[str, str]]
 
 
 def _guess_guard(label: str) -> str:
-    """The guard that the label is, or resembles more than any other option; empty if none."""
+    """Return the guard that the label resembles more than any other option, or ""."""
     match = _PREFIXED.fullmatch(label.lower())
     if not (match and difflib.get_close_matches(match[1], ["swarmd"], 1, _MIN_SIMILARITY)):
         return ""
@@ -199,10 +215,10 @@ def _guess_guard(label: str) -> str:
 
 
 def _list_guards(labels: Mapping[str, str], spec: ServiceSpec) -> Iterator[str]:
-    """Those of the labels that would guard a route of the service."""
+    """Yield those of the labels that would guard a route of the service."""
     yield from filter(labels.get, _GUARDS)
     for label, value in labels.items():
-        if _names_middlewares(label, spec) and _list_kinds(value, spec):
+        if _names_middlewares(label, spec) and _list_guard_kinds(value, spec):
             yield label
 
 
@@ -212,7 +228,7 @@ def _names_middlewares(label: str, spec: ServiceSpec) -> bool:
     return match is not None and any(router.name == match[1] for router in routers)
 
 
-def _list_kinds(middlewares: str, spec: ServiceSpec) -> list[str]:
+def _list_guard_kinds(middlewares: str, spec: ServiceSpec) -> list[str]:
     """Return the `_GUARDS` that the middlewares stand for.  Unknown ones are a kind of their own."""
     try:
         rules = rules_of(listed(middlewares), traefik_labels(spec).middlewares)

@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from swarmd.errors import InvalidArgumentError
 
-#: What Authelia, oauth2-proxy, authentik and traefik-forward-auth say of a user.
+#: The headers in which Authelia, oauth2-proxy, authentik and traefik-forward-auth describe a user.
 IDENTITY_HEADERS = (
     *(f"remote-{name}" for name in ("user", "groups", "name", "email")),
     *(f"x-auth-request-{name}" for name in ("user", "groups", "email", "preferred-username")),
@@ -17,13 +17,13 @@ IDENTITY_HEADERS = (
     "x-authentik-entitlements",
     "x-forwarded-user",
 )
-#: Other types are compressed already, or are streams.
+#: The content types that the proxy compresses.  Others are compressed already, or are streams.
 COMPRESSED_TYPES = (
     *(f"text/{name}" for name in ("html", "css", "plain", "javascript", "xml", "csv")),
     *(f"application/{name}" for name in ("json", "javascript", "xml", "wasm", "rss+xml")),
     "image/svg+xml",
 )
-#: Of all that a route adds to an answer.
+#: The total size of the headers that a route may add to an answer.
 MAX_ADDED_HEADER_BYTES = 4096
 MAX_HEADERS = 50
 _MAX_PORT = 65535
@@ -44,16 +44,16 @@ Headers = tuple[tuple[str, str], ...]
 
 
 class AuthAddress(NamedTuple):
-    """Where forward auth asks."""
+    """The service, port and path to which forward auth sends its requests."""
 
     service: str
     port: int
-    #: with its query
+    #: includes the query
     path: str
 
 
 def parse_auth_address(label: str, text: str) -> AuthAddress:
-    """`SERVICE:PORT[/PATH]`."""
+    """Parse `SERVICE:PORT[/PATH]`."""
     match = _AUTH_ADDRESS.fullmatch(text)
     if not match or int(match[2]) > _MAX_PORT:
         raise InvalidArgumentError(
@@ -63,7 +63,7 @@ def parse_auth_address(label: str, text: str) -> AuthAddress:
 
 
 def parse_header_names(label: str, text: str) -> tuple[str, ...]:
-    """A list with commas; in lower case."""
+    """Parse a comma-separated list of header names, and return them in lower case."""
     names = text.replace(",", " ").split()
     if len(names) > MAX_HEADERS:
         raise InvalidArgumentError(f"label {label}: name at most {MAX_HEADERS} headers")
@@ -79,7 +79,7 @@ def _parse_header_name(label: str, name: str) -> str:
 
 
 def parse_headers(label: str, text: str) -> Headers:
-    """Lines of `NAME: VALUE`."""
+    """Parse lines of `NAME: VALUE`."""
     lines = [line.strip().partition(":") for line in text.split("\n") if line.strip()]
     if not all(colon for _, colon, _ in lines):
         raise InvalidArgumentError(f'label {label}: write lines such as "X-Frame-Options: DENY"')
@@ -87,7 +87,7 @@ def parse_headers(label: str, text: str) -> Headers:
 
 
 def check_headers(label: str, pairs: Iterable[tuple[str, str]]) -> Headers:
-    """The headers that a route sets in its answers, or in its requests."""
+    """Check and normalise the headers that a route sets in its answers or its requests."""
     headers = tuple((_parse_header_name(label, name), value) for name, value in pairs)
     size = sum(len(name) + len(value) for name, value in headers)
     if len(headers) > MAX_HEADERS or size > MAX_ADDED_HEADER_BYTES:
@@ -102,7 +102,7 @@ def check_headers(label: str, pairs: Iterable[tuple[str, str]]) -> Headers:
 
 
 def parse_rate(label: str, text: str) -> tuple[int, int]:
-    """`20/s` or `20/s,burst=100`, as `check_rate` returns it."""
+    """Parse `20/s` or `20/s,burst=100`, and return it as `check_rate` does."""
     match = re.fullmatch(r"([1-9][0-9]{0,8})/([smh])(?:, ?burst=([1-9][0-9]{0,8}))?", text)
     if not match:
         raise InvalidArgumentError(
@@ -112,7 +112,7 @@ def parse_rate(label: str, text: str) -> tuple[int, int]:
 
 
 def check_rate(label: str, requests: int, period_us: int, burst: int) -> tuple[int, int]:
-    """(microseconds between two requests, burst)."""
+    """Check a rate limit, and return (microseconds between two requests, burst)."""
     interval_us = period_us // requests
     if interval_us < _MIN_INTERVAL_US or burst > _MAX_REQUESTS:
         raise InvalidArgumentError(

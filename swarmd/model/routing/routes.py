@@ -34,27 +34,27 @@ if TYPE_CHECKING:
 
 HTTP_PORT = 80
 HTTPS_PORT = 443
-_MOST_ENTRIES = 100
+_MAX_ENTRIES = 100
 _LAST_PORT = 65535
 
 
 class Route(NamedTuple):
-    """Requests for a host and a path go to a port of the tasks."""
+    """A rule that sends the requests for a host and a path to a port of the tasks."""
 
     #: in lower case; `*.` stands for one more part of a name
     host: str
-    #: a pattern of `lib.sites`; empty = every path
+    #: a pattern of `lib.sites`; empty for every path
     path: str
     #: 0 if Traefik's labels name none
     port: int
-    #: it stands for a rule of Traefik that matches an unknown part of these requests
+    #: whether it stands for a rule of Traefik that matches an unknown part of these requests
     is_vague: bool = False
     #: the host to which its requests are redirected
     redirect_to: str = ""
 
     @property
     def address(self) -> str:
-        """`shop.example.com/api`."""
+        """The host and the path, such as `shop.example.com/api`."""
         return self.host + self.path
 
 
@@ -63,15 +63,15 @@ def host_matches(pattern: str, host: str) -> bool:
     return pattern in (host, f"*.{host.partition('.')[2]}")
 
 
-def _entries(label: str, text: str) -> list[str]:
+def _split_entries(label: str, text: str) -> list[str]:
     entries = text.replace(",", " ").split()
-    if not 0 < len(entries) <= _MOST_ENTRIES:
-        raise InvalidArgumentError(f"label {label}: write 1 to {_MOST_ENTRIES} entries")
+    if not 0 < len(entries) <= _MAX_ENTRIES:
+        raise InvalidArgumentError(f"label {label}: write 1 to {_MAX_ENTRIES} entries")
     return entries
 
 
-def _route(entry: str) -> Route:
-    """Raises ValueError, with what to write."""
+def _parse_route(entry: str) -> Route:
+    """Parse `HOST[/PATH]:PORT`.  Raises ValueError, which says what to write."""
     if "://" in entry:
         raise ValueError("leave out the scheme; a route answers HTTP and HTTPS")
     address, _, port = entry.rpartition(":")
@@ -89,11 +89,11 @@ def _route(entry: str) -> Route:
     return Route(host, path, int(port))
 
 
-def _routes(label: str, text: str) -> tuple[Route, ...]:
+def _parse_routes(label: str, text: str) -> tuple[Route, ...]:
     found: dict[str, Route] = {}
-    for entry in _entries(label, text):
+    for entry in _split_entries(label, text):
         try:
-            route = _route(entry)
+            route = _parse_route(entry)
         except ValueError as error:
             raise InvalidArgumentError(f"label {label}: route {entry!r:.300}: {error}") from None
         if found.setdefault(route.address, route) != route:
@@ -102,11 +102,11 @@ def _routes(label: str, text: str) -> tuple[Route, ...]:
 
 
 def networks(label: str, text: str) -> tuple[str, ...]:
-    """The networks in a label's value.  Raises InvalidArgumentError."""
+    """Parse the networks in a label's value.  Raises InvalidArgumentError."""
     found = []
-    for entry in _entries(label, text):
+    for entry in _split_entries(label, text):
         try:
-            # The zone of an IPv6 address is free text.
+            # Make an IPv6 address with a zone invalid, because the zone could be any text.
             found.append(str(ipaddress.ip_network(entry.replace("%", "?"), strict=False)))
         except ValueError:
             raise InvalidArgumentError(
@@ -115,8 +115,8 @@ def networks(label: str, text: str) -> tuple[str, ...]:
     return tuple(found)
 
 
-def _ports(label: str, text: str) -> frozenset[int]:
-    entries = _entries(label, text)
+def _parse_ports(label: str, text: str) -> frozenset[int]:
+    entries = _split_entries(label, text)
     if not all(
         re.fullmatch("[1-9][0-9]{0,4}", port) and int(port) <= _LAST_PORT for port in entries
     ):
@@ -124,17 +124,17 @@ def _ports(label: str, text: str) -> frozenset[int]:
     return frozenset(map(int, entries))
 
 
-def _name(label: str, text: str) -> str:
+def _parse_name(label: str, text: str) -> str:
     if not re.fullmatch(r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,63}", text):
         raise InvalidArgumentError(f"label {label}: write a name of letters, digits and _.-")
     return text
 
 
-def _names(label: str, text: str) -> tuple[str, ...]:
-    return tuple(_name(label, entry) for entry in _entries(label, text))
+def _parse_names(label: str, text: str) -> tuple[str, ...]:
+    return tuple(_parse_name(label, entry) for entry in _split_entries(label, text))
 
 
-def _size(label: str, text: str) -> int:
+def _parse_size(label: str, text: str) -> int:
     try:
         size = size_bytes(text)
     except ValueError:
@@ -144,24 +144,27 @@ def _size(label: str, text: str) -> int:
     return size
 
 
-def _timeout(label: str, text: str) -> int:
-    found: int = DURATION.parse(label, text)
-    if not nanoseconds("1s") <= found <= nanoseconds("24h"):
+def _parse_timeout_s(label: str, text: str) -> int:
+    timeout_ns: int = DURATION.parse(label, text)
+    if not nanoseconds("1s") <= timeout_ns <= nanoseconds("24h"):
         raise InvalidArgumentError(f"label {label}={text}: write a time from 1s to 24h")
-    return found // 10**9
+    return timeout_ns // 10**9
 
 
-def _email(label: str, text: str) -> str:
+def _parse_email(label: str, text: str) -> str:
     found = re.fullmatch(r"[A-Za-z0-9._+=~-]{1,64}@([^*]+\.[^*]+)", text)
     if not (found and is_host(found[1].lower())):
         raise InvalidArgumentError(f"label {label}: write one address, such as ops@example.com")
     return text
 
 
-def _dns_providers(label: str, text: str) -> dict[str, str]:
-    """The text is not quoted, because it may have a token in place of a provider."""
+def _parse_dns_providers(label: str, text: str) -> dict[str, str]:
+    """Parse `ZONE=PROVIDER` pairs.
+
+    Errors omit the text, because it may have a token in place of a provider.
+    """
     providers: dict[str, str] = {}
-    for entry in _entries(label, text.lower()):
+    for entry in _split_entries(label, text.lower()):
         found = re.fullmatch(r"([^*=]+\.[^.=]+)\.?=([a-z][a-z0-9]{1,19})", entry)
         # A challenge's name may be a zone of its own.  Lexicon's `auto` only guesses a provider.
         domain = found[1].removeprefix("_acme-challenge.") if found else ""
@@ -174,15 +177,15 @@ def _dns_providers(label: str, text: str) -> dict[str, str]:
     return providers
 
 
-def _resolvers(label: str, text: str) -> tuple[str, ...]:
-    entries = _entries(label, text)
+def _parse_resolvers(label: str, text: str) -> tuple[str, ...]:
+    entries = _split_entries(label, text)
     try:
         return tuple(str(ipaddress.ip_address(entry)) for entry in entries)
     except ValueError:
         raise InvalidArgumentError(f"label {label}: write IP addresses, without ports") from None
 
 
-def _directory(label: str, text: str) -> str:
+def _parse_directory(label: str, text: str) -> str:
     place = r"(?:[A-Za-z0-9][A-Za-z0-9.-]{0,252}|\[[0-9a-fA-F:]+\])(?::[0-9]{1,5})?"
     with contextlib.suppress(ValueError):
         if re.fullmatch(rf"https://{place}(?:/[!-~]{{0,500}})?", text) and urlsplit(text).port != 0:
@@ -190,27 +193,27 @@ def _directory(label: str, text: str) -> str:
     raise InvalidArgumentError(f"label {label}: write a URL such as https://ca.internal/directory")
 
 
-def _header(label: str, text: str) -> str:
+def _parse_header(label: str, text: str) -> str:
     if not re.fullmatch("[A-Za-z][A-Za-z0-9-]{0,63}", text) or "forwarded" in text.lower():
         raise InvalidArgumentError(f"label {label}: write the name of a header, such as X-Canary")
     return text
 
 
-def _preview(label: str, text: str) -> str:
+def _parse_preview(label: str, text: str) -> str:
     host = text.lower().removesuffix(".")
     if not (text.isascii() and is_host(host)):
         raise InvalidArgumentError(f"label {label}: write a host such as preview.example.com")
     return host
 
 
-def _hosts(label: str, text: str) -> tuple[str, ...]:
-    hosts = dict.fromkeys(entry.lower().removesuffix(".") for entry in _entries(label, text))
+def _parse_hosts(label: str, text: str) -> tuple[str, ...]:
+    hosts = dict.fromkeys(entry.lower().removesuffix(".") for entry in _split_entries(label, text))
     if not (text.isascii() and all(map(is_host, hosts))):
         raise InvalidArgumentError(f"label {label}: write only hosts, such as www.example.com")
     return tuple(hosts)
 
 
-def _header_size(label: str, text: str) -> int:
+def _parse_header_size(label: str, text: str) -> int:
     with contextlib.suppress(ValueError):
         if size_bytes("32k") <= (size := size_bytes(text)) <= size_bytes("256k"):
             return size
@@ -222,176 +225,185 @@ SETTINGS: dict[str, Setting] = {}
 _NETWORKS = ValueType(networks, "list", ",")
 
 
-def _row(name: str, kind: ValueType, text: str, **more: Any) -> str:
+def _define(name: str, kind: ValueType, help_text: str, **options: Any) -> str:
+    """Add a setting to the table, and return its label."""
     label = f"swarmd.{name}"
-    SETTINGS[label] = Setting(label, kind, text, **more)
+    SETTINGS[label] = Setting(label, kind, help_text, **options)
     return label
 
 
-ROUTE = _row(
+ROUTE = _define(
     "route",
-    ValueType(_routes, "list", ","),
+    ValueType(_parse_routes, "list", ","),
     'Send requests for HOST[/PATH] to a port of the tasks ("shop.example.com/api:8000")',
     level=ROUTES_LEVEL,
 )
-STRIP_PATH = _row("route-strip-path", YES_NO_OR_BOOLEAN, "Remove the route's path from requests")
-HTTP = _row(
+STRIP_PATH = _define("route-strip-path", YES_NO_OR_BOOLEAN, "Remove the route's path from requests")
+HTTP = _define(
     "route-http",
     one_of("redirect", "serve"),
     'What to do with requests without TLS ("redirect" to HTTPS, "serve")',
     default="redirect",
 )
-PROTOCOL = _row(
+PROTOCOL = _define(
     "route-protocol",
     one_of("http", "https", "h2c"),
     'What the tasks speak ("http", "https", or "h2c" for gRPC)',
     default="http",
 )
-CERTIFICATE = _row(
+CERTIFICATE = _define(
     "route-certificate",
-    ValueType(_names, "list", ","),
+    ValueType(_parse_names, "list", ","),
     "Secrets that together hold the routes' certificate and its key, as PEM",
 )
-COOKIE = _row(
-    "route-cookie", ValueType(_name), "Keep a client on one task by a cookie of this name"
+COOKIE = _define(
+    "route-cookie", ValueType(_parse_name), "Keep a client on one task by a cookie of this name"
 )
-AUTH = _row("route-auth", ValueType(_name), "Ask for a password from this secret, an htpasswd file")
-ALLOW = _row("route-allow", _NETWORKS, 'Answer only clients in these networks ("192.0.2.0/24")')
-BYPASS_PORTS = _row(
+AUTH = _define(
+    "route-auth", ValueType(_parse_name), "Ask for a password from this secret, an htpasswd file"
+)
+ALLOW = _define("route-allow", _NETWORKS, 'Answer only clients in these networks ("192.0.2.0/24")')
+BYPASS_PORTS = _define(
     "route-bypass-ports",
-    ValueType(_ports, "list", ","),
+    ValueType(_parse_ports, "list", ","),
     'Accept that this published port reaches the tasks without the guards of the routes ("8080")',
 )
-TIMEOUT = _row(
-    "route-timeout", ValueType(_timeout), "Time that a task may stay silent", default="60s"
+TIMEOUT = _define(
+    "route-timeout", ValueType(_parse_timeout_s), "Time that a task may stay silent", default="60s"
 )
-MAX_BODY = _row("route-max-body", ValueType(_size), 'Largest body of a request ("10M")')
-_new_option = partial(_row, level=ROUTE_OPTIONS_LEVEL)
-RESPONSE_HEADER = _new_option(
+MAX_BODY = _define("route-max-body", ValueType(_parse_size), 'Largest body of a request ("10M")')
+#: Defines an option that needs a later feature level than routes themselves.
+_define_later_option = partial(_define, level=ROUTE_OPTIONS_LEVEL)
+RESPONSE_HEADER = _define_later_option(
     "route-response-header",
     ValueType(route_options.parse_headers, "list", "\n"),
     'Set a header in all answers ("X-Frame-Options: DENY"), or remove it ("Server:")',
 )
-COMPRESS = _new_option("route-compress", YES_NO_OR_BOOLEAN, "Compress answers of text with gzip")
-BALANCE = _new_option(
+COMPRESS = _define_later_option(
+    "route-compress", YES_NO_OR_BOOLEAN, "Compress answers of text with gzip"
+)
+BALANCE = _define_later_option(
     "route-balance",
     one_of("round-robin", "least-connections"),
     'Which task gets a request ("round-robin", "least-connections")',
     default="round-robin",
 )
-REDIRECT_FROM = _new_option(
+REDIRECT_FROM = _define_later_option(
     "route-redirect-from",
-    ValueType(_hosts, "list", ","),
+    ValueType(_parse_hosts, "list", ","),
     'Redirect this host to that of the first route ("www.example.com")',
 )
-RATE = _new_option(
+RATE = _define_later_option(
     "route-rate",
     ValueType(route_options.parse_rate),
     'Requests that one client may send to each node ("20/s", "100/m,burst=10")',
 )
-FORWARD_AUTH = _new_option(
+FORWARD_AUTH = _define_later_option(
     "route-forward-auth",
     ValueType(route_options.parse_auth_address),
     'Ask this service whether a request may pass ("auth:9091/verify")',
 )
-FORWARD_AUTH_HEADERS = _new_option(
+FORWARD_AUTH_HEADERS = _define_later_option(
     "route-forward-auth-headers",
     ValueType(route_options.parse_header_names, "list", ","),
     "Headers of the auth service's answer that the task gets, instead of the usual ones",
 )
-FORWARD_AUTH_FOR = _new_option(
+FORWARD_AUTH_FOR = _define_later_option(
     "route-forward-auth-for",
-    ValueType(_entries, "list", ","),
+    ValueType(_split_entries, "list", ","),
     'Other stacks that may name this service in --route-forward-auth ("*": all)',
 )
-CANARY_HEADER = _row(
+CANARY_HEADER = _define(
     "canary-header",
-    ValueType(_header),
+    ValueType(_parse_header),
     'A request with this header set to "always" or "never" gets a canary, or none ("X-Canary")',
     level=CANARY_LEVEL,
 )
-CANARY_PREVIEW = _row(
+CANARY_PREVIEW = _define(
     "canary-preview",
-    ValueType(_preview),
+    ValueType(_parse_preview),
     "A further host for the routes, which leads to the canaries only",
     level=CANARY_LEVEL,
 )
-CANARY_VERDICT = _row(
+CANARY_VERDICT = _define(
     "canary-verdict",
     DURATION,
     'Promote or abort a canary by its errors and answer times, within this time ("5m")',
     level=CANARY_LEVEL,
 )
-TRUSTED_PROXIES = _row(
+TRUSTED_PROXIES = _define(
     "trusted-proxies",
     _NETWORKS,
     "Networks of the proxies whose X-Forwarded headers routes believe. A load balancer can check "
     "each node at /.swarmd/health",
     of="swarm",
 )
-PROXY_PROTOCOL = _new_option(
+PROXY_PROTOCOL = _define_later_option(
     "proxy-protocol", YES_NO, "Expect the PROXY protocol from the trusted proxies", of="swarm"
 )
-MAX_HEADER_SIZE = _new_option(
+MAX_HEADER_SIZE = _define_later_option(
     "max-header-size",
-    ValueType(_header_size),
+    ValueType(_parse_header_size),
     "Size that the headers of a request or an answer may have on routes",
     default=f"{MAX_HEADER_BYTES // 1024}k",
     of="swarm",
 )
-TRAEFIK_LABELS = _row(
+TRAEFIK_LABELS = _define(
     "traefik-labels",
     YES_NO,
     "Make routes of the labels that services have for Traefik; this replaces their tasks",
     of="swarm",
 )
-ACME_EMAIL = _row(
+ACME_EMAIL = _define(
     "acme-email",
-    ValueType(_email),
+    ValueType(_parse_email),
     'Order the certificates of routes with this contact; it accepts the CA\'s terms ("": off)',
     of="swarm",
 )
-ACME_DIRECTORY = _row(
+ACME_DIRECTORY = _define(
     "acme-directory",
-    ValueType(_directory),
+    ValueType(_parse_directory),
     "The CA's ACME directory",
     default="https://acme-v02.api.letsencrypt.org/directory",
     of="swarm",
 )
-ACME_CA = _row(
-    "acme-ca", ValueType(_name), "The secret with the root of a private directory's TLS", of="swarm"
+ACME_CA = _define(
+    "acme-ca",
+    ValueType(_parse_name),
+    "The secret with the root of a private directory's TLS",
+    of="swarm",
 )
-ACME_BINDING = _row(
+ACME_BINDING = _define(
     "acme-binding",
-    ValueType(_name),
+    ValueType(_parse_name),
     "The secret with KEY_ID:HMAC_KEY, if the CA wants an external account",
     of="swarm",
 )
-ACME_DNS = _row(
+ACME_DNS = _define(
     "acme-dns",
-    ValueType(_dns_providers, "list", ","),
+    ValueType(_parse_dns_providers, "list", ","),
     'Prove the names of a zone by DNS records, and order wildcards ("example.com=cloudflare")',
     of="swarm",
 )
-ACME_DNS_SECRET = _row(
+ACME_DNS_SECRET = _define(
     "acme-dns-secret",
-    ValueType(_name),
+    ValueType(_parse_name),
     "The secret with the DNS providers' credentials, as LEXICON_PROVIDER_OPTION=VALUE",
     of="swarm",
 )
-ACME_DNS_RESOLVER = _row(
+ACME_DNS_RESOLVER = _define(
     "acme-dns-resolver",
-    ValueType(_resolvers, "list", ","),
+    ValueType(_parse_resolvers, "list", ","),
     "The address of a resolver that finds the zones' servers, instead of the leader's own",
     of="swarm",
 )
-ACME_SKIP_CHECK = _row(
+ACME_SKIP_CHECK = _define(
     "acme-skip-check",
     YES_NO,
     "Order without checking that a name leads to this swarm",
     of="swarm",
 )
-PROXY = _row(
+PROXY = _define(
     "proxy",
     YES_NO,
     "Whether the node answers routes; once a node has yes, only such nodes do",
@@ -401,9 +413,10 @@ PROXY = _row(
 
 
 def option(labels: Mapping[str, str], label: str) -> Any:
-    """An option's value, or its default; None without either.  Raises InvalidArgumentError.
+    """Return an option's value, or its default, or None.  Raises InvalidArgumentError.
 
-    Unlike `settings.value`, it ignores no invalid value: that could open a private page.
+    Unlike `settings.value`, this does not ignore an invalid value, because that could open a
+    private page to everybody.
     """
     setting = SETTINGS[label]
     text = labels.get(label) or setting.default
@@ -417,33 +430,37 @@ def reads_traefik(cluster: "Cluster | None") -> bool:
 
 def has_traefik_routers(spec: "ServiceSpec") -> bool:
     """Whether Traefik's labels give the service its routes, in a swarm that reads them."""
-    is_other = spec.labels.get(ROUTE) or spec.mode.kind.is_job
-    return not is_other and bool(traefik_labels(spec).routers)
+    ignores_traefik = spec.labels.get(ROUTE) or spec.mode.kind.is_job
+    return not ignores_traefik and bool(traefik_labels(spec).routers)
 
 
 def with_traefik(spec: "ServiceSpec", cluster: "Cluster | None") -> "ServiceSpec":
-    """The spec as this swarm stores it; the same object if it is so already."""
+    """Return the spec with `reads_traefik` set for this swarm, or itself if that is right."""
     wanted = reads_traefik(cluster) and has_traefik_routers(spec)
     if spec.reads_traefik == wanted:
         return spec
-    from msgspec.structs import replace  # noqa: PLC0415 - clients load this module, and start fast
+    from msgspec.structs import replace  # noqa: PLC0415 - clients load this and must start fast
 
     return replace(spec, reads_traefik=wanted)
 
 
 def claimed_routes(spec: "ServiceSpec") -> tuple[Route, ...]:
-    """The routes that a service has, or gets once the swarm reads Traefik's labels."""
+    """Return the routes that a service has, or will get once the swarm reads Traefik's labels."""
     if not has_traefik_routers(spec):
         return routes_of(spec)
-    return tuple(
-        Route(*address, first.port, any(t.problem for t in first.targets if t[:2] == address))
-        for address, (first, *_) in leading_routers(spec).items()
-    )
+    routes = []
+    for (host, path), (router, *_) in leading_routers(spec).items():
+        is_vague = any(target.problem for target in router.targets if target[:2] == (host, path))
+        routes.append(Route(host, path, router.port, is_vague))
+    return tuple(routes)
 
 
 @Memo
 def routes_of(spec: "ServiceSpec") -> tuple[Route, ...]:
-    """A service's routes, with previews and redirects; none if the label is absent or invalid."""
+    """Return a service's routes, including previews and redirects.
+
+    There are none if the label is absent or invalid.
+    """
     if spec.reads_traefik and has_traefik_routers(spec):
         return claimed_routes(spec)
     try:
@@ -452,11 +469,11 @@ def routes_of(spec: "ServiceSpec") -> tuple[Route, ...]:
         return ()
     if not own:
         return ()
-    return own + _preview_routes(own, preview_of(spec.labels)) + _redirects(own, spec.labels)
+    return own + _preview_routes(own, preview_of(spec.labels)) + _redirect_routes(own, spec.labels)
 
 
-def _redirects(own: tuple[Route, ...], labels: Mapping[str, str]) -> tuple[Route, ...]:
-    """They lead to the first host that is no wildcard, and have its port."""
+def _redirect_routes(own: tuple[Route, ...], labels: Mapping[str, str]) -> tuple[Route, ...]:
+    """Return the redirects, which lead to the first host that is not a wildcard."""
     with contextlib.suppress(InvalidArgumentError):  # the label predates its meaning
         if target := next((route for route in own if route.host[0] != "*"), None):
             hosts = option(labels, REDIRECT_FROM) or ()
@@ -465,7 +482,7 @@ def _redirects(own: tuple[Route, ...], labels: Mapping[str, str]) -> tuple[Route
 
 
 def preview_of(labels: Mapping[str, str]) -> str:
-    """The host that leads to the canaries; empty without one."""
+    """Return the host that leads to the canaries, or "" if there is none."""
     try:
         return option(labels, CANARY_PREVIEW) or ""
     except InvalidArgumentError:
@@ -473,7 +490,7 @@ def preview_of(labels: Mapping[str, str]) -> str:
 
 
 def _preview_routes(own: tuple[Route, ...], host: str) -> tuple[Route, ...]:
-    """Each path leads to the port of the first route that has it."""
+    """Return a route on the preview host for each path, with the port of its first route."""
     paths: dict[str, Route] = {}
     if host:
         for route in own:
@@ -483,5 +500,5 @@ def _preview_routes(own: tuple[Route, ...], host: str) -> tuple[Route, ...]:
 
 @Memo
 def is_in_mesh(spec: "ServiceSpec") -> bool:
-    """Whether its tasks are in the ingress network.  Memoised, because each task asks."""
+    """Whether the tasks are in the ingress network.  Memoised, because it is asked per task."""
     return bool(routes_of(spec)) or any(port.is_ingress for port in spec.ports)

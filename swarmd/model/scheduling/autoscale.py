@@ -34,7 +34,7 @@ class Policy(msgspec.Struct, frozen=True, kw_only=True):
 
     minimum: int
     maximum: int
-    #: what one task should use, by metric: cores, bytes, new connections or requests per second
+    #: what one task should use, by metric: cores, bytes, or new connections or requests per second
     targets: Mapping[str, float]
     query: str
     prometheus_url: str
@@ -42,7 +42,7 @@ class Policy(msgspec.Struct, frozen=True, kw_only=True):
     up_window: int
     down_window: int
     tolerance: float
-    #: whether the service may stop, and a connection starts it again
+    #: whether the service may scale to zero, and a connection starts it again
     wakes: bool
     is_published: bool
 
@@ -59,22 +59,21 @@ class Policy(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def unknown_zone(self) -> str:
-        """The timetable's time zone if this host lacks it; otherwise empty."""
-        return next(
-            (
-                schedule.zone
-                for schedule, _ in self.timetable[:1]
-                if not is_known_zone(schedule.zone)
-            ),
-            "",
-        )
+        """The timetable's time zone if this host does not know it, and otherwise ""."""
+        if not self.timetable:
+            return ""
+        schedule, _ = self.timetable[0]
+        return "" if is_known_zone(schedule.zone) else schedule.zone
 
     def limited(self, replicas: int) -> int:
-        """The nearest number within the limits."""
+        """Return the number within the limits that is nearest to `replicas`."""
         return max(self.minimum, min(self.maximum, replicas))
 
     def scheduled(self, now: Timestamp) -> int:
-        """The replicas of the timetable's latest entry; 0 without a timetable or its time zone."""
+        """Return the replicas of the timetable's latest entry that was due.
+
+        The result is 0 without a timetable, or if its time zone is unknown.
+        """
         if self.unknown_zone:
             return 0
         entries = ((schedule.last_due(now), count) for schedule, count in self.timetable)
@@ -82,7 +81,7 @@ class Policy(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def policy_of(spec: ServiceSpec) -> Policy | None:
-    """The service's policy; None if it has none, or an invalid one."""
+    """Return the service's policy, or None if it has none or an invalid one."""
     return _policies(spec) if settings.is_autoscaled(spec.labels) else None
 
 
@@ -90,14 +89,14 @@ def _valid_policy(spec: ServiceSpec) -> Policy | None:
     try:
         return read_policy(spec)
     except InvalidArgumentError:
-        return None  # written before the labels had a meaning
+        return None  # the labels were written before they had a meaning
 
 
 _policies: Memo[ServiceSpec, Policy | None] = Memo(_valid_policy)
 
 
 def scaled(service: Service, spec: ServiceSpec) -> ServiceSpec:
-    """The spec with the number of replicas that should run now."""
+    """Return the spec with the number of replicas that should run now."""
     policy = policy_of(spec)
     if policy is None:
         return spec
@@ -123,20 +122,20 @@ def read_policy(spec: ServiceSpec) -> Policy | None:
         except (ValueError, InvalidArgumentError) as error:
             raise InvalidArgumentError(f"label {label}: {error}") from error
 
-    targets, query = read(settings.AUTOSCALE, lambda text: _metrics(text, spec))
-    minimum = read(settings.MIN, _count)
+    targets, query = read(settings.AUTOSCALE, lambda text: _parse_metrics(text, spec))
+    minimum = read(settings.MIN, _parse_count)
     zone = labels.get(settings.TIME_ZONE, "")
     policy = Policy(
         minimum=minimum,
-        maximum=read(settings.MAX, _count),
+        maximum=read(settings.MAX, _parse_count),
         targets=targets,
         query=query,
-        prometheus_url=read(settings.PROMETHEUS, _url) if query else "",
-        timetable=read(settings.TIMETABLE, lambda text: _timetable(text, zone)),
-        up_window=read(settings.SCALE_UP_WINDOW, _window),
-        down_window=read(settings.SCALE_DOWN_WINDOW, _window),
-        tolerance=read(settings.SCALE_TOLERANCE, _tolerance),
-        wakes=minimum == 0 and _is_balanced(spec),
+        prometheus_url=read(settings.PROMETHEUS, _parse_url) if query else "",
+        timetable=read(settings.TIMETABLE, lambda text: _parse_timetable(text, zone)),
+        up_window=read(settings.SCALE_UP_WINDOW, _parse_window),
+        down_window=read(settings.SCALE_DOWN_WINDOW, _parse_window),
+        tolerance=read(settings.SCALE_TOLERANCE, _parse_tolerance),
+        wakes=minimum == 0 and _has_counted_connections(spec),
         is_published=is_in_mesh(spec),
     )
     _check_limits(policy)
@@ -162,8 +161,8 @@ def _check_limits(policy: Policy) -> None:
         )
 
 
-def _is_balanced(spec: ServiceSpec) -> bool:
-    """Whether connections pass a published port, a route or a virtual address, where they are counted."""
+def _has_counted_connections(spec: ServiceSpec) -> bool:
+    """Whether connections pass a published port, a route or a virtual address, and so count."""
     has_overlay = any(
         not network.node_local and network.target not in PREDEFINED_NETWORKS
         for network in spec.task_template.networks
@@ -171,8 +170,11 @@ def _is_balanced(spec: ServiceSpec) -> bool:
     return is_in_mesh(spec) or (spec.uses_vip and has_overlay)
 
 
-def _metrics(text: str, spec: ServiceSpec) -> tuple[dict[str, float], str]:
-    """The targets and the query.  A query may contain commas, so it takes the rest of the text."""
+def _parse_metrics(text: str, spec: ServiceSpec) -> tuple[dict[str, float], str]:
+    """Return the targets and the query.
+
+    A query may contain commas, so it takes the rest of the text.
+    """
     targets: dict[str, float] = {}
     while text:
         name, _, rest = (part.strip() for part in text.partition("="))
@@ -186,75 +188,78 @@ def _metrics(text: str, spec: ServiceSpec) -> tuple[dict[str, float], str]:
             )
         if name in targets:
             raise ValueError(f"{name} has two targets: remove one")
-        targets[name] = _target(name, value.strip(), spec)
+        targets[name] = _parse_target(name, value.strip(), spec)
         if targets[name] <= 0:
             raise ValueError(f"{name}={value} cannot be reached: write a target above 0")
     return targets, ""
 
 
-def _target(name: str, text: str, spec: ServiceSpec) -> float:
+def _parse_target(name: str, text: str, spec: ServiceSpec) -> float:
     if name == "requests":
         if not claimed_routes(spec):
             raise ValueError("only the requests of routes are counted: add --route")
-        return _number(text)
+        return _parse_number(text)
     if name == "connections":
-        if not _is_balanced(spec):
+        if not _has_counted_connections(spec):
             raise ValueError(
                 "only connections to published ports and virtual addresses are counted: "
                 "add --publish, or an overlay network with the endpoint mode vip"
             )
-        return _number(text)
+        return _parse_number(text)
     if not text.endswith("%"):
-        return _cores(text) if name == "cpu" else size_bytes(text)
+        return _parse_cores(text) if name == "cpu" else size_bytes(text)
     resources = spec.task_template.resources
     if resources:
-        for part in (resources.reservations, resources.limits):
-            if part and (whole := part.nano_cpus / 1e9 if name == "cpu" else part.memory_bytes):
-                return whole * _number(text[:-1]) / 100
+        for bound in (resources.reservations, resources.limits):
+            if bound is None:
+                continue
+            amount = bound.nano_cpus / 1e9 if name == "cpu" else bound.memory_bytes
+            if amount:
+                return amount * _parse_number(text[:-1]) / 100
     raise ValueError(
         f"{name}={text} needs a reservation or a limit to refer to: add --reserve-{name}, or write "
         f"an amount such as {'cpu=0.5' if name == 'cpu' else 'memory=200M'}"
     )
 
 
-def _cores(text: str) -> float:
+def _parse_cores(text: str) -> float:
     if milli := re.fullmatch("([0-9]{1,9})m", text):  # as in Kubernetes
         cores = f"{int(milli[1]) / 1000:.3f}".rstrip("0").removesuffix(".")
         raise ValueError(f"cpu={text}: write a number of cores, as in cpu={cores}")
     try:
-        return _number(text)
+        return _parse_number(text)
     except ValueError:
         raise ValueError(
             f"cpu={text}: write a number of cores, as in cpu=0.5, or a share, as in cpu=60%"
         ) from None
 
 
-def _number(text: str) -> float:
+def _parse_number(text: str) -> float:
     if not re.fullmatch(r"[0-9]{1,9}(\.[0-9]{1,9})?", text):
         raise ValueError(f"write a number such as 60 or 0.5, not {text!r}")
     return float(text)
 
 
-def _count(text: str) -> int:
+def _parse_count(text: str) -> int:
     if not re.fullmatch("[0-9]{1,9}", text):
         raise ValueError(f"write a number of replicas, not {text!r}")
     return int(text)
 
 
-def _window(text: str) -> int:
+def _parse_window(text: str) -> int:
     window = nanoseconds(text)
     if window < 0:
         raise ValueError(f"write a duration of 0s or more, not {text!r}")
     return window
 
 
-def _tolerance(text: str) -> float:
+def _parse_tolerance(text: str) -> float:
     if not re.fullmatch(r"[0-9]{1,2}(\.[0-9]{1,9})?%", text):
         raise ValueError(f"write a percentage below 100%, not {text!r}")
     return float(text[:-1]) / 100
 
 
-def _url(text: str) -> str:
+def _parse_url(text: str) -> str:
     url = urlsplit(text)
     # Even an empty query or fragment would cut off the path that the leader appends.
     has_extras = "@" in url.netloc or "?" in text or "#" in text
@@ -267,7 +272,7 @@ def _url(text: str) -> str:
 
 
 def timetable_excess(text: str) -> str:
-    """Which limit a timetable exceeds, and what to do; otherwise empty."""
+    """Return which limit a timetable exceeds and what to do, or "" if it exceeds none."""
     entries = text.count("=")
     if entries <= MAX_TIMETABLE_ENTRIES and len(text) <= MAX_TIMETABLE_CHARACTERS:
         return ""
@@ -277,8 +282,12 @@ def timetable_excess(text: str) -> str:
     )
 
 
-def _timetable(text: str, zone: str) -> tuple[tuple[Schedule, int], ...]:
-    """The entries, even in a zone that this host lacks: all managers must see the same policy."""
+def _parse_timetable(text: str, zone: str) -> tuple[tuple[Schedule, int], ...]:
+    """Parse the timetable's entries.
+
+    This works even in a time zone that this host lacks, because all managers must see the same
+    policy.
+    """
     if excess := timetable_excess(text):
         raise ValueError(excess)
     entries = []
@@ -292,5 +301,5 @@ def _timetable(text: str, zone: str) -> tuple[tuple[Schedule, int], ...]:
             schedule = Schedule(read_schedule(expression.strip(), "").expression, zone or "UTC")
             if is_known_zone(zone):
                 check_comes_due(schedule)  # or each decision would search fifty years
-            entries.append((schedule, _count(count.strip())))
+            entries.append((schedule, _parse_count(count.strip())))
     return tuple(entries)

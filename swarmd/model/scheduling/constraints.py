@@ -37,24 +37,28 @@ _FORMS = {
 _SYNONYMS = {"IS": "==", "LIKE": "=~", "UNLIKE": "!~"}
 #: Operators whose value names another service.
 OF_ANOTHER = ("NEAR", "APART")
-_TOPOLOGY = frozenset(("UNIQUE", "MAX_PER", "GROUP_BY", "CLUSTER", "NEAR", "APART"))
+_TOPOLOGY_OPERATORS = frozenset(("UNIQUE", "MAX_PER", "GROUP_BY", "CLUSTER", "NEAR", "APART"))
 _PREFERENCE = re.compile(r"\s*(?:(-?[0-9]{1,4})\s*:)?(.*)", re.DOTALL)
 _NOT_IN = re.compile(r"[\w.-]+\s+(not[\s_]*|!\s+)in\b", re.ASCII | re.IGNORECASE)
 _TERM = re.compile(r"([\w.-]+)(?:\s*(=~|!~|[<>]=?)|\s+(!?\w+))(.*)", re.ASCII | re.DOTALL)
 _HAS_PATTERN = re.compile(r"[=!]~|\s(un)?like\b", re.ASCII | re.IGNORECASE)
-#: Of one spec: terms, their characters, and the characters of those with a regular expression.
+#: The most terms in the constraints and preferences of one spec.
 MAX_TERMS = 200
+#: The most characters in those terms.
 MAX_CHARACTERS = 32_768
+#: The most characters in those of the terms that have a regular expression.
 _MAX_PATTERN_CHARACTERS = 512
-#: Those that an older version stored are evaluated up to this length.
+#: Regular expressions that an older version has stored are evaluated up to this length.
 _STORED_PATTERN_CHARACTERS = 2048
-#: Each of these is counted over all nodes and tasks.
+#: Topology terms have a lower limit, because each is evaluated over all nodes and tasks.
 MAX_TOPOLOGY_TERMS = 16
-_HAS_TOPOLOGY = re.compile(rf"\s*(?a:[\w.-]+\s+({'|'.join(sorted(_TOPOLOGY))})\b)", re.IGNORECASE)
+_HAS_TOPOLOGY = re.compile(
+    rf"\s*(?a:[\w.-]+\s+({'|'.join(sorted(_TOPOLOGY_OPERATORS))})\b)", re.IGNORECASE
+)
 
 
 class Term(msgspec.Struct, frozen=True):
-    """`KEY OPERATOR VALUE`."""
+    """One comparison in a constraint: `KEY OPERATOR VALUE`."""
 
     key: str
     operator: str
@@ -62,28 +66,31 @@ class Term(msgspec.Struct, frozen=True):
 
     @property
     def is_topology(self) -> bool:
-        """Whether it depends on where other tasks are, and not on the node alone."""
-        return self.operator in _TOPOLOGY
+        """Whether the term depends on where other tasks are, and not on the node alone."""
+        return self.operator in _TOPOLOGY_OPERATORS
 
     def __str__(self) -> str:
         return f"{self.key} {self.operator} {self.value}".rstrip()
 
 
 class Constraint(msgspec.Struct, frozen=True):
-    """One parsed expression; it holds if any of its terms does."""
+    """One parsed expression, which holds if any of its terms does."""
 
     terms: tuple[Term, ...]
-    #: Swarm and older managers would refuse it
+    #: whether it uses swarmd's operators, which Swarm and older managers would refuse
     is_extended: bool
 
 
 @lru_cache(maxsize=4096)
 def parse(expression: str) -> Constraint:
-    """Parse a constraint.  Raises InvalidArgumentError, with swarmkit's message for its operators."""
+    """Parse a constraint.
+
+    Raises InvalidArgumentError, with swarmkit's message for Swarm's operators.
+    """
     try:
-        return Constraint((_swarm_term(expression),), is_extended=False)
+        return Constraint((_parse_swarm_term(expression),), is_extended=False)
     except InvalidArgumentError:
-        terms = tuple(_term(part.strip()) for part in expression.split("||"))
+        terms = tuple(_parse_term(part.strip()) for part in expression.split("||"))
     for term in terms:
         if not _KNOWN_KEY.fullmatch(term.key):
             raise InvalidArgumentError(
@@ -95,29 +102,32 @@ def parse(expression: str) -> Constraint:
 
 
 def spread_keys(spec: ServiceSpec) -> list[str]:
-    """The labels that the spec's preferences spread over."""
+    """Return the labels that the spec's preferences spread over."""
     placement = spec.task_template.placement
     preferences = placement.preferences if placement else ()
     return [preference.spread.spread_descriptor for preference in preferences if preference.spread]
 
 
 def placement_excess(expressions: Sequence[str], spreads: Sequence[str] = ()) -> str:
-    """Which limit these exceed together, and what to do; otherwise empty.  Parses nothing."""
+    """Return which limit the expressions exceed together and what to do, or "".
+
+    This only counts, and does not parse them.
+    """
     if len(expressions) + len(spreads) > MAX_TERMS:
-        return _too_many(len(expressions) + len(spreads))
+        return _describe_too_many_terms(len(expressions) + len(spreads))
     if (size := sum(map(len, (*expressions, *spreads)))) > MAX_CHARACTERS:
         return (
             f"the constraints and preferences have {size} characters; the limit is "
             f"{MAX_CHARACTERS}: label the nodes instead"
         )
-    return _excess(tuple(expressions), len(spreads))
+    return _find_term_excess(tuple(expressions), len(spreads))
 
 
 @lru_cache(maxsize=4096)
-def _excess(expressions: tuple[str, ...], spreads: int) -> str:
+def _find_term_excess(expressions: tuple[str, ...], spreads: int) -> str:
     terms = [term for expression in expressions for term in expression.split("||")]
     if len(terms) + spreads > MAX_TERMS:
-        return _too_many(len(terms) + spreads)
+        return _describe_too_many_terms(len(terms) + spreads)
     if (count := sum(bool(_HAS_TOPOLOGY.match(term)) for term in terms)) > MAX_TOPOLOGY_TERMS:
         return (
             f"{count} constraints, such as UNIQUE or APART, depend on other tasks; the limit is "
@@ -127,13 +137,13 @@ def _excess(expressions: tuple[str, ...], spreads: int) -> str:
 
 
 def pattern_characters(expressions: Sequence[str]) -> int:
-    """The length of all terms with a regular expression."""
+    """Return the total length of the terms that have a regular expression."""
     terms = (term for expression in expressions for term in expression.split("||"))
     return sum(len(term) for term in terms if _HAS_PATTERN.search(term))
 
 
 def pattern_excess(expressions: Sequence[str], tolerated: int) -> str:
-    """What to do if their regular expressions exceed both the limit and `tolerated`."""
+    """Return advice if the regular expressions exceed both the limit and `tolerated`, or ""."""
     size = pattern_characters(expressions)
     if size <= max(_MAX_PATTERN_CHARACTERS, tolerated):
         return ""
@@ -143,7 +153,7 @@ def pattern_excess(expressions: Sequence[str], tolerated: int) -> str:
     )
 
 
-def _too_many(terms: int) -> str:
+def _describe_too_many_terms(terms: int) -> str:
     return (
         f"the constraints and preferences have {terms} terms; the limit is {MAX_TERMS}: "
         "label the nodes, or list values as in KEY in (a, b)"
@@ -151,14 +161,14 @@ def _too_many(terms: int) -> str:
 
 
 def topology_terms(spec: ServiceSpec) -> list[Term]:
-    """The spec's topology constraints; none if an older version stored too many to evaluate."""
+    """Return the spec's topology terms, or none if an older version stored too many."""
     if not spec.constraints or placement_excess(spec.constraints):
         return []
     return [term for text in spec.constraints for term in parse(text).terms if term.is_topology]
 
 
 def parse_preferences(labels: Mapping[str, str]) -> list[tuple[int, str]]:
-    """(weight, constraint) of each preference.  Raises InvalidArgumentError."""
+    """Return (weight, constraint) for each preference.  Raises InvalidArgumentError."""
     found = []
     entries = list(filter(str.strip, labels.get(PREFER, "").split(";")))
     if excess := placement_excess(entries):
@@ -179,14 +189,15 @@ def parse_preferences(labels: Mapping[str, str]) -> list[tuple[int, str]]:
 
 
 def check_placement(spec: ServiceSpec) -> None:
-    """Raise for an invalid constraint; bad syntax is UnknownCodeError, as in Docker."""
+    """Raise an error for an invalid constraint.  Bad syntax is UnknownCodeError, as in Docker."""
     if not spec.constraints:
         return
     try:
         terms = topology_terms(spec)
     except InvalidArgumentError as error:
         raise UnknownCodeError(str(error)) from error
-    if any(t.operator in OF_ANOTHER and t.value.lower() == spec.name.lower() for t in terms):
+    own_name = spec.name.lower()
+    if any(term.operator in OF_ANOTHER and term.value.lower() == own_name for term in terms):
         raise InvalidArgumentError(
             "NEAR and APART cannot name the service itself: use CLUSTER or UNIQUE"
         )
@@ -194,7 +205,7 @@ def check_placement(spec: ServiceSpec) -> None:
         raise InvalidArgumentError(f"the constraint '{terms[0]}' needs a replicated service or job")
 
 
-def _swarm_term(text: str) -> Term:
+def _parse_swarm_term(text: str) -> Term:
     for operator in ("==", "!="):
         key, found, value = text.partition(operator)
         if not found:
@@ -209,14 +220,14 @@ def _swarm_term(text: str) -> Term:
     raise InvalidArgumentError("constraint expected one operator from ==, !=")
 
 
-def _term(text: str) -> Term:
+def _parse_term(text: str) -> Term:
     if _NOT_IN.match(text):
         raise InvalidArgumentError(f"constraint '{text}': write !in, as in KEY !in (a, b)")
     match = _TERM.fullmatch(text)
     if match is None or (operator := (match[2] or match[3]).upper()) not in _FORMS:
-        return _swarm_term(text)
+        return _parse_swarm_term(text)
     value = match[4].strip()
-    (form, description) = _FORMS[operator]
+    form, description = _FORMS[operator]
     if not re.fullmatch(form, value):
         raise InvalidArgumentError(f"constraint '{text}': {operator} takes {description}")
     operator = "==" if operator == "CLUSTER" and value else _SYNONYMS.get(operator, operator)

@@ -25,7 +25,10 @@ _ENTRY = re.compile(rf"([\w.-]+)(?::({'|'.join(Condition)}))?", re.ASCII)
 
 
 def parse_dependencies(labels: Mapping[str, str]) -> dict[str, Condition]:
-    """Service name → condition, optional or not.  Raises InvalidArgumentError."""
+    """Return the condition of each dependency by service name, including the optional ones.
+
+    Raises InvalidArgumentError.
+    """
     if DEPENDS_ON not in labels and DEPENDS_ON_OPTIONAL not in labels:
         return {}
     return _parse(labels, DEPENDS_ON_OPTIONAL) | _parse(labels, DEPENDS_ON)
@@ -54,13 +57,13 @@ def _parse(labels: Mapping[str, str], label: str) -> dict[str, Condition]:
 
 
 def dependencies(spec: "ServiceSpec") -> dict[str, Condition]:
-    """The dependencies of a stored spec."""
+    """Return the dependencies of a stored spec, or none if its label is invalid."""
     try:
         return parse_dependencies(spec.labels)
     except InvalidArgumentError:
-        return {}  # written before the label had a meaning
+        return {}  # the label was written before it had a meaning
 
 
 def awaited_names(spec: "ServiceSpec") -> list[str]:
-    """The lower-case names of the services that the spec depends on or shares something with."""
+    """Return the services that the spec depends on or shares something with, in lower case."""
     return [name.lower() for name in (*dependencies(spec), *options_of(spec).shared)]

@@ -1,8 +1,10 @@
 """Matches the regular expressions of constraints without backtracking.
 
 Workers choose their own hostnames and engine labels.  With `re`, a long one would stall the leader
-even for `.*-.*-.*x`.  Here each step advances a set of positions in the text, held as the bits of an
-integer.  Classes are parsed here too: compiling a wide one takes `re` milliseconds.
+even for `.*-.*-.*x`.  So a pattern is split into steps, and each step advances a set of positions
+in the text.  The set is an integer whose bit N says that the steps so far can match the first N
+characters.  Character classes are parsed here too, because `re` takes milliseconds to compile a
+wide one.
 """
 
 import re
@@ -15,7 +17,7 @@ from typing import NamedTuple
 
 from swarmd.errors import InvalidArgumentError
 
-#: A longer pattern is refused, and a longer text matches none.
+#: A longer pattern is refused, and a longer text matches no pattern.
 MAX_LENGTH = 1024
 
 _STEP = re.compile(
@@ -29,13 +31,15 @@ _REPEATS = {None: "{1}", "?": "{,1}", "*": "{,}", "+": "{1,}"}
 _ANCHORS = frozenset(("^", "$", r"\A", r"\Z", r"\z", r"\b", r"\B"))
 _CATEGORIES = frozenset((r"\d", r"\D", r"\s", r"\S", r"\w", r"\W"))
 #: Escapes of one character that mean the same in Python's strings.
-_CODED = re.compile(r"\\(?:[abfnrtv]|x..|u.{4}|U.{8}|N\{[^}]*\}|[0-3][0-7]{2}|[0-7]{1,2})")
-_ONE = rf"\\[0-7]{{3}}|{_CODED.pattern}|\\.|."
-#: In a class: a character, a category or a range.
-_MEMBER = re.compile(rf"({_ONE})(?:-({_ONE}))?", re.DOTALL)
+_CODED_ESCAPE = re.compile(r"\\(?:[abfnrtv]|x..|u.{4}|U.{8}|N\{[^}]*\}|[0-3][0-7]{2}|[0-7]{1,2})")
+_ONE_CHARACTER = rf"\\[0-7]{{3}}|{_CODED_ESCAPE.pattern}|\\.|."
+#: One member of a class: a character, a category or a range.
+_MEMBER = re.compile(rf"({_ONE_CHARACTER})(?:-({_ONE_CHARACTER}))?", re.DOTALL)
 
 
 class _Step(NamedTuple):
+    """One atom of a pattern, and how often it may repeat."""
+
     #: a character, a class, an anchor, a parenthesis or `|`
     atom: str
     least: int
@@ -44,13 +48,13 @@ class _Step(NamedTuple):
 
 @lru_cache(maxsize=256)
 def parse_pattern(pattern: str) -> tuple[_Step, ...]:
-    """The steps of a regular expression.  Raises InvalidArgumentError."""
+    """Split a regular expression into steps.  Raises InvalidArgumentError."""
     if len(pattern) > MAX_LENGTH:
         raise InvalidArgumentError(
             f"a regular expression has at most {MAX_LENGTH} characters: label the nodes instead"
         )
     try:
-        re.compile(_STEP.sub(_narrowed, pattern))
+        re.compile(_STEP.sub(_simplify_step, pattern))
     except (re.error, ValueError, OverflowError, RecursionError) as error:
         raise InvalidArgumentError(f"regular expression '{pattern}' is invalid: {error}") from error
     steps = []
@@ -65,14 +69,17 @@ def parse_pattern(pattern: str) -> tuple[_Step, ...]:
     return tuple(steps)
 
 
-def _narrowed(step: re.Match[str]) -> str:
-    """A step of the same length that is cheap to compile.  Raises ValueError for an invalid class."""
+def _simplify_step(step: re.Match[str]) -> str:
+    """Return a stand-in of the same length that is cheap to compile, to check the syntax.
+
+    Raises ValueError for an invalid class.
+    """
     atom = step["atom"]
     if atom == "[":
         raise ValueError(f"unterminated character set at position {step.start()}")
     if atom.isascii() and not atom.startswith(("[", r"\u")):
         return step[0]
-    _class_of(atom)
+    _parse_class(atom)  # raises for an invalid class
     return "x" * len(atom) + step[0][len(atom) :]
 
 
@@ -83,11 +90,11 @@ def is_like(pattern: str, text: str) -> bool:
 
 @lru_cache(maxsize=16_384)
 def _matches(pattern: str, text: str) -> bool:
-    # Where the current group starts, where its earlier alternatives end, and where this one is.
-    start = 1
-    ends = 0
-    reached = 1
-    outer: list[tuple[int, int]] = []
+    # All three are sets of positions in the text.
+    start = 1  # where the current group starts
+    ends = 0  # where its earlier alternatives end
+    reached = 1  # where the current alternative has got to
+    outer: list[tuple[int, int]] = []  # `start` and `ends` of the enclosing groups
     positions = _positions(text)
     for step in parse_pattern(pattern):
         if step.atom in ("(", "(?:"):
@@ -101,29 +108,32 @@ def _matches(pattern: str, text: str) -> bool:
             reached |= ends if step.least else ends | start
             start, ends = outer.pop()
         elif reached:
-            reached = _advanced(reached, step, positions.of(step.atom), len(text))
+            reached = _advance(reached, step, positions.of(step.atom), len(text))
     return bool((ends | reached) >> len(text))
 
 
-def _advanced(reached: int, step: _Step, fits: int, length: int) -> int:
+def _advance(reached: int, step: _Step, fits: int, length: int) -> int:
+    """Return the positions after a step.  `fits` has the positions at which its atom matches."""
     if step.atom in _ANCHORS:
         return reached & fits
     if not reached & fits:
         return 0 if step.least else reached
-    reached = _after(reached, fits, step.least)
-    if step.most >= length:  # the carry of a sum runs through neighbouring bits
+    reached = _advance_exactly(reached, fits, step.least)
+    if step.most >= length:
+        # The repeat is unlimited.  The carry of a sum runs through each series of fitting bits.
         return reached | (((reached & fits) + fits) ^ fits)
-    left = step.most - step.least
+    # Sums of 1, 2, 4, … and the remainder give every number of optional repeats.
+    remaining = step.most - step.least
     count = 1
-    while left > 0:  # 1, 2, 4 … and the rest add up to every number of optional repeats
-        reached |= _after(reached, fits, min(count, left))
-        left = left - count
-        count = count * 2
+    while remaining > 0:
+        reached |= _advance_exactly(reached, fits, min(count, remaining))
+        remaining -= count
+        count *= 2
     return reached
 
 
-def _after(reached: int, fits: int, count: int) -> int:
-    """The positions after exactly `count` characters that fit."""
+def _advance_exactly(reached: int, fits: int, count: int) -> int:
+    """Return the positions after exactly `count` characters that fit."""
     width = 1
     while count and reached:
         if count & 1:
@@ -136,64 +146,66 @@ def _after(reached: int, fits: int, count: int) -> int:
     return reached
 
 
-class _Class(NamedTuple):
+class _CharacterClass(NamedTuple):
     is_negated: bool
     categories: set[str]
-    #: first and last codes
+    #: the first and the last code point of each range
     ranges: set[tuple[int, int]]
 
 
 @lru_cache(maxsize=4096)
-def _class_of(atom: str) -> _Class:
-    """A character or a class.  Raises ValueError."""
+def _parse_class(atom: str) -> _CharacterClass:
+    """Parse a single character or a class.  Raises ValueError."""
     atom = "[^\n]" if atom == "." else atom
-    found = _Class(atom.startswith("[^"), set(), set())
-    inside = atom[1 + found.is_negated : -1] if atom.startswith("[") else atom
+    found = _CharacterClass(atom.startswith("[^"), set(), set())
+    members_start = 2 if found.is_negated else 1
+    inside = atom[members_start:-1] if atom.startswith("[") else atom
     for first, last in _MEMBER.findall(inside):
         if first in _CATEGORIES and not last:
             found.categories.add(first)
-        elif (low := _code(first)) <= (high := _code(last or first)):
+        elif (low := _parse_code_point(first)) <= (high := _parse_code_point(last or first)):
             found.ranges.add((low, high))
         else:
             raise ValueError(f"bad character range {first}-{last}")
     return found
 
 
-def _code(character: str) -> int:
-    """Of a character that may be escaped.  Raises ValueError."""
+def _parse_code_point(character: str) -> int:
+    """Return the code point of a character that may be escaped.  Raises ValueError."""
     if len(character) == 1 or not (character[1].isascii() and character[1].isalnum()):
         return ord(character[-1])
-    if _CODED.fullmatch(character):
+    if _CODED_ESCAPE.fullmatch(character):
         with suppress(UnicodeError):
             return ord(character.encode().decode("unicode_escape"))
     raise ValueError(f"bad escape {character}")
 
 
 class _Positions:
-    """Where atoms fit in one text, ignoring case."""
+    """The positions at which atoms match in one text, ignoring case."""
 
     def __init__(self, text: str) -> None:
         self._text = text
         self._known: dict[str, int] = {}
-        #: for each case of the text: its codes in order, and the positions of all before each
+        #: for the text as it is, in lower case and in upper case: its code points in sorted order,
+        #: and for each of them the positions of all that sort before it
         self._cases = []
-        for case in (text, _in_case(text, str.lower), _in_case(text, str.upper)):
+        for case in (text, _convert_case(text, str.lower), _convert_case(text, str.upper)):
             order = sorted(range(len(case)), key=case.__getitem__)
             sums = list(accumulate((1 << at for at in order), initial=0))
             self._cases.append(([ord(case[at]) for at in order], sums))
 
     def of(self, atom: str) -> int:
-        """The positions of an anchor, or of the characters that an atom matches."""
+        """Return the positions of an anchor, or of the characters that an atom matches."""
         if atom not in self._known:
             is_simple = atom in _ANCHORS or atom in _CATEGORIES
-            self._known[atom] = self._searched(atom) if is_simple else self._of_class(atom)
+            self._known[atom] = self._search(atom) if is_simple else self._match_class(atom)
         return self._known[atom]
 
-    def _searched(self, atom: str) -> int:
+    def _search(self, atom: str) -> int:
         return sum(1 << found.start() for found in re.finditer(atom, self._text))
 
-    def _of_class(self, atom: str) -> int:
-        members = _class_of(atom)
+    def _match_class(self, atom: str) -> int:
+        members = _parse_class(atom)
         fits = 0
         for category in members.categories:
             fits |= self.of(category)
@@ -203,12 +215,12 @@ class _Positions:
         return fits ^ ((1 << len(self._text)) - 1) if members.is_negated else fits
 
 
-#: The terms of a spec ask about the same few values of a node, one after the other.
+#: The cache is small, because a spec's terms ask about the same few values of a node in a row.
 _positions = lru_cache(maxsize=8)(_Positions)
 
 
-def _in_case(text: str, convert: Callable[[str], str]) -> str:
-    """Of the same length: `ß` stays as it is."""
+def _convert_case(text: str, convert: Callable[[str], str]) -> str:
+    """Convert the text's case without changing its length, so `ß` stays as it is."""
     if text.isascii():
         return convert(text)
     return "".join(other if len(other := convert(letter)) == 1 else letter for letter in text)

@@ -1,4 +1,4 @@
-"""When a job's runs or a service's backups are due: cron's five fields, in a time zone.
+"""Cron schedules, which say when a job's runs or a service's backups are due.
 
 As in Debian's cron, a time that daylight saving skips is due right after the gap.  A time that it
 repeats is due once.  A schedule whose minute or hour begins with `*` just follows the wall clock.
@@ -27,8 +27,8 @@ from swarmd.model.settings import (
 from swarmd.ports import Timestamp
 
 _SECOND: Timestamp = 10**9
-#: Words for what many mean.
-_WORDS = {
+#: The shorthands for common schedules.
+_SHORTHANDS = {
     "@hourly": "0 * * * *",
     "@daily": "0 0 * * *",
     "@midnight": "0 0 * * *",
@@ -37,12 +37,13 @@ _WORDS = {
     "@yearly": "0 0 1 1 *",
     "@annually": "0 0 1 1 *",
 }
-_FIELDS = 5
+_FIELD_COUNT = 5
 #: Enough to list every minute, hour and day.
 _MAX_CHARACTERS = 1024
-#: The search ends after this long: daylight saving may skip every time that matches.
-_YEARS = 50
-#: 2026-01-01.  Before a zone had its present rules, a time that it now skips could be due.
+#: The search ends after this many years, because daylight saving may skip every time that matches.
+_MAX_SEARCH_YEARS = 50
+#: 2026-01-01, from which a schedule must come due.  Before a zone had its present rules, a time
+#: that it now skips could still be due.
 _PRESENT_RULES: Timestamp = 1_767_225_600 * _SECOND
 
 
@@ -53,7 +54,7 @@ class Schedule(msgspec.Struct, frozen=True):
     zone: str = "UTC"
 
     def next_after(self, moment: Timestamp) -> Timestamp | None:
-        """The first due time after a moment; None if none comes."""
+        """Return the first due time after a moment, or None if there is none."""
         found: list[Timestamp] = []
         for times in self._walk(moment, reverse=False):
             found += [at for at in times if at > moment]
@@ -62,8 +63,8 @@ class Schedule(msgspec.Struct, frozen=True):
         return min(found, default=None)
 
     def last_due(self, moment: Timestamp) -> Timestamp:
-        """The latest due time at or before a moment; 0 if there is none."""
-        return _remember_last_due(self, moment)
+        """Return the latest due time at or before a moment, or 0 if there is none."""
+        return _cached_last_due(self, moment)
 
     def _find_last_due(self, moment: Timestamp) -> Timestamp:
         found: list[Timestamp] = []
@@ -74,7 +75,7 @@ class Schedule(msgspec.Struct, frozen=True):
         return max(found, default=0)
 
     def _walk(self, moment: Timestamp, *, reverse: bool) -> Iterator[list[Timestamp]]:
-        """For each matching time on the wall clock, the moments at which it is due, in order.
+        """Yield, for each matching wall-clock time, the sorted moments at which it is due.
 
         cronsim gets no time zone.  With one, it loses runs or never returns if the clock changes
         by half an hour, in the middle of an hour, or just before midnight.
@@ -82,22 +83,24 @@ class Schedule(msgspec.Struct, frozen=True):
         local = self._local(moment)
         # Within a repeated hour, the walk must include the other pass through that hour.
         offsets = [local.replace(fold=fold).utcoffset() or timedelta() for fold in (0, 1)]
-        start = local.astimezone(UTC).replace(tzinfo=None) + (max if reverse else min)(offsets)
+        offset = max(offsets) if reverse else min(offsets)
+        start = local.astimezone(UTC).replace(tzinfo=None) + offset
         is_fixed = self.is_fixed
         for wall in CronSim(self._fields, start, reverse=reverse):
-            if abs(wall.year - start.year) > _YEARS:
+            if abs(wall.year - start.year) > _MAX_SEARCH_YEARS:
                 return
-            if times := self._first_from(wall) if is_fixed else self._moments(wall):
+            times = self._first_moment_from(wall) if is_fixed else self._moments(wall)
+            if times:
                 yield times
 
-    def _first_from(self, wall: datetime) -> list[Timestamp]:
-        """The first moment at which the wall clock shows this time or a later one."""
+    def _first_moment_from(self, wall: datetime) -> list[Timestamp]:
+        """Return the first moment at which the wall clock shows this time or a later one."""
         while not (times := self._moments(wall)):
             wall += timedelta(minutes=1)
         return times[:1]
 
     def _moments(self, wall: datetime) -> list[Timestamp]:
-        """When the wall clock shows this time: never, once or twice."""
+        """Return the moments at which the wall clock shows this time: none, one or two."""
         both = {_timestamp(wall.replace(tzinfo=self._zone, fold=fold)) for fold in (0, 1)}
         return sorted(at for at in both if self._local(at).replace(tzinfo=None) == wall)
 
@@ -107,12 +110,12 @@ class Schedule(msgspec.Struct, frozen=True):
 
     @property
     def is_fixed(self) -> bool:
-        """Whether it names its minutes and hours, so that daylight saving skips none of its runs."""
+        """Whether the minutes and hours are named, so that daylight saving skips no run."""
         return not any(field.startswith("*") for field in self._fields.split()[:2])
 
     @property
     def _fields(self) -> str:
-        return _WORDS.get(self.expression.lower(), self.expression)
+        return _SHORTHANDS.get(self.expression.lower(), self.expression)
 
     @property
     def _zone(self) -> tzinfo:
@@ -123,8 +126,8 @@ class Schedule(msgspec.Struct, frozen=True):
 
 
 @lru_cache(maxsize=16)
-def _remember_last_due(schedule: Schedule, moment: Timestamp) -> Timestamp:
-    """The leader asks this for each slot at one moment, and most slots have the same schedules."""
+def _cached_last_due(schedule: Schedule, moment: Timestamp) -> Timestamp:
+    """Cache the result, because the leader asks for all slots at once, and most share a schedule."""
     return schedule._find_last_due(moment)  # noqa: SLF001 - a part of that class
 
 
@@ -143,13 +146,13 @@ def read_schedule(expression: str, zone: str) -> Schedule:
             f"a schedule has at most {_MAX_CHARACTERS} characters: write ranges, as in 8-17"
         )
     schedule = Schedule(" ".join(expression.split()), zone or "UTC")
-    if len(schedule._fields.split()) != _FIELDS:
+    if len(schedule._fields.split()) != _FIELD_COUNT:
         raise InvalidArgumentError(
             f"schedule {expression!r}: write minute, hour, day of the month, month and day of the week, "
-            "as in `0 3 * * *`, or one of " + ", ".join(sorted(_WORDS))
+            "as in `0 3 * * *`, or one of " + ", ".join(sorted(_SHORTHANDS))
         )
     try:
-        is_ever = schedule.next_after(0) is not None
+        comes_due = schedule.next_after(0) is not None
     except CronSimError as error:
         raise InvalidArgumentError(
             f"schedule {expression!r}: {error}. Write a minute (0-59), an hour (0-23), "
@@ -159,7 +162,7 @@ def read_schedule(expression: str, zone: str) -> Schedule:
         raise InvalidArgumentError(
             f"time zone {zone!r} is not known: write it as in Europe/Berlin"
         ) from error
-    if not is_ever:
+    if not comes_due:
         raise InvalidArgumentError(
             f"schedule {expression!r} never comes due: no date matches its day, month and day of "
             "the week. Change one of them"
@@ -177,7 +180,7 @@ def is_known_zone(zone: str) -> bool:
 
 
 def unknown_zone_problem(zone: str, effect: str) -> str:
-    """What to tell a user if the leader lacks a service's time zone."""
+    """Return the message for a leader that does not know a service's time zone."""
     return (
         f"the leader does not know the time zone {zone!r}, so {effect}: "
         "update tzdata on the managers, or set another --time-zone"
@@ -187,7 +190,8 @@ def unknown_zone_problem(zone: str, effect: str) -> str:
 def check_zone(zone: str) -> None:
     """Raise InvalidArgumentError for an unknown zone, or a name such as `localtime` or `right/UTC`.
 
-    Only some hosts have these, with different meanings.  IANA's names begin with a capital letter.
+    Only some hosts have such names, and with different meanings.  IANA's names begin with a capital
+    letter.
     """
     read_schedule("@daily", zone)
     if zone[:1].islower():
@@ -202,7 +206,7 @@ def is_scheduled(labels: Mapping[str, str]) -> bool:
 
 
 def schedule_of(labels: Mapping[str, str]) -> Schedule | None:
-    """The schedule in a job's labels; None if absent, invalid, or in an unknown time zone."""
+    """Return a job's schedule, or None if it is absent, invalid, or in an unknown time zone."""
     if not labels.get(SCHEDULE):
         return None
     try:
@@ -212,9 +216,10 @@ def schedule_of(labels: Mapping[str, str]) -> Schedule | None:
 
 
 def backup_schedule(labels: Mapping[str, str], label: str) -> Schedule | None:
-    """The schedule of a service's backups, trial restores or image checks; None if it has none.
+    """Return the schedule of a service's backups, trial restores or image checks, or None.
 
-    It counts in UTC on a host that lacks the time zone: a backup at the wrong hour beats none.
+    On a host that lacks the time zone, the schedule uses UTC.  A backup at the wrong hour is better
+    than none.
     """
     zone = labels.get(TIME_ZONE, "")
     return schedule_of(
@@ -254,7 +259,7 @@ def check_schedule(labels: Mapping[str, str], *, is_job: bool) -> None:
                 "a schedule is for jobs: add --mode replicated-job or global-job"
             )
         check_comes_due(read_schedule(labels[SCHEDULE], labels.get(TIME_ZONE, "")))
-    _check_upkeep(labels)
+    _check_maintenance_schedules(labels)
     if any(map(labels.get, (SCHEDULE, TIMETABLE, BACKUP, FOLLOW_IMAGE))):
         check_zone(labels.get(TIME_ZONE, ""))
     for name in (TIME_ZONE, CONCURRENCY, CATCH_UP):
@@ -268,7 +273,7 @@ def check_schedule(labels: Mapping[str, str], *, is_job: bool) -> None:
             )
 
 
-def _check_upkeep(labels: Mapping[str, str]) -> None:
+def _check_maintenance_schedules(labels: Mapping[str, str]) -> None:
     for name in (BACKUP, BACKUP_TRIAL, FOLLOW_IMAGE):
         if labels.get(name) in ("no", "off", "false", "none"):
             advice = "write never" if name == BACKUP_TRIAL else "remove the label"

@@ -11,12 +11,12 @@ from swarmd.model.storage.volumes import DUMP_COVERS, volumes
 
 #: The value of `DUMP_COVERS` for a dump that holds only a part of a volume.
 COVERS_NONE = "none"
-#: Many files mount them without `:ro`.
+#: Many Compose files mount these without `:ro`, although nothing writes to them.
 _TIME_ZONE_FILES = ("/etc/localtime", "/etc/timezone")
 
 
 def list_data_mounts(spec: ServiceSpec) -> list[Mount]:
-    """The volumes and host paths that a task may write to."""
+    """Return the volumes and host paths that a task may write to."""
     return [
         mount
         for mount in spec.mounts
@@ -27,7 +27,11 @@ def list_data_mounts(spec: ServiceSpec) -> list[Mount]:
 
 
 def list_dumped_mounts(spec: ServiceSpec) -> list[Mount]:
-    """The mounts that the label names.  Even an only mount may hold uploads beside the database."""
+    """Return the mounts that the label `DUMP_COVERS` names.
+
+    Even a service's only mount is not assumed to be covered, because it may hold uploads beside the
+    database.
+    """
     return [mount for mount in list_data_mounts(spec) if mount.target in _parse_targets(spec)]
 
 
@@ -40,23 +44,29 @@ def _list_copied_targets(spec: ServiceSpec) -> set[str]:
 
 
 def describe_unloadable_dump(spec: ServiceSpec) -> str:
-    """Why a restore could not keep what it loads from the dump; empty if it could."""
+    """Return why a restore could not keep what it loads from the dump, or "" if it could."""
     copied = _list_copied_targets(spec)
     is_known = copied or spec.labels.get(DUMP_COVERS)
     mounts = list_dumped_mounts(spec) if is_known else list_data_mounts(spec)
     targets = ", ".join(mount.target for mount in mounts if mount.target not in copied)
-    return targets and (
+    if not targets:
+        return ""
+    return (
         f"a dump is loaded only into named volumes without options: to restore {spec.name}, first "
         f"scale it to 0, and mount such a volume at {targets}"
     )
 
 
 def describe_unsaved_mounts(spec: ServiceSpec, *, is_owner: bool = True) -> Iterator[str]:
-    """A warning for each mount that backups leave out.  Only the owner of a home is dumped."""
+    """Yield a warning for each mount that backups leave out.
+
+    Only the owner of a home is dumped.
+    """
     saved = _list_copied_targets(spec)
     if is_owner and spec.labels.get(BACKUP_COMMAND):
         saved.update(mount.target for mount in list_dumped_mounts(spec))
-        yield from filter(None, [describe_unloadable_dump(spec)])
+        if warning := describe_unloadable_dump(spec):
+            yield warning
     elif spec.labels.get(BACKUP_COMMAND):
         yield (
             f"backups do not run the {BACKUP_COMMAND} of {spec.name}, and copy its files instead: "
@@ -68,19 +78,19 @@ def describe_unsaved_mounts(spec: ServiceSpec, *, is_owner: bool = True) -> Iter
 
 
 def describe_unmirrored_mounts(spec: ServiceSpec) -> Iterator[str]:
-    """A warning for each mount that a mirror leaves out."""
+    """Yield a warning for each mount that a mirror leaves out."""
     for mount in list_uncopied_mounts(spec):
         yield f"the mirror leaves out {mount.target} of {spec.name}: only named local volumes are copied"
 
 
 def list_uncopied_mounts(spec: ServiceSpec) -> list[Mount]:
-    """The writable mounts that are no named local volumes."""
+    """Return the writable mounts that are not named local volumes."""
     copied = _list_copied_targets(spec)
     return [mount for mount in list_data_mounts(spec) if mount.target not in copied]
 
 
 def check_dump_covers(spec: ServiceSpec) -> None:
-    """Raises InvalidArgumentError if the label names a path that is no writable mount."""
+    """Raise InvalidArgumentError if the label names a path that is not a writable mount."""
     for target in _parse_targets(spec):
         known = [mount.target for mount in list_data_mounts(spec)]
         if target not in known:

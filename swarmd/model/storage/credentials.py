@@ -1,6 +1,7 @@
-"""The text with the password of the backups and the bucket's keys, and the messages that change those keys.
+"""The credentials of the backups, and the messages that change the bucket's keys.
 
-The swarm has that text as a secret, and the user as the file for a rebuild.
+The credentials are a text with the repository's password and the bucket's keys.  The swarm keeps
+that text as a secret, and the user keeps it as a file for a rebuild.
 """
 
 import hashlib
@@ -16,17 +17,19 @@ PASSWORD = "RESTIC_PASSWORD"  # noqa: S105  a name
 KEY_ID = "AWS_ACCESS_KEY_ID"
 SESSION_TOKEN = "AWS_SESSION_TOKEN"  # noqa: S105  a name
 REGION = "AWS_DEFAULT_REGION"
+#: The keys without the session token, which only temporary keys have.
 LASTING_KEYS = (KEY_ID, "AWS_SECRET_ACCESS_KEY")
 #: These are issued together, and so are replaced together.
 _KEYS = (*LASTING_KEYS, SESSION_TOKEN)
-#: Any other variable could make restic run a program.
+#: Only these variables are allowed, because another could make restic run a program.
 _VARIABLES = (PASSWORD, *_KEYS, REGION)
 #: A worker could brute-force a short password from the derived one that it gets.
 _MIN_PASSWORD_CHARS = 20
 _SHOWN_KEY_CHARS = 4
 _ASSIGNMENT = re.compile(r"(?:export\s+)?([A-Z][A-Z0-9]*_[A-Z0-9_]+)\s*=\s*(.*)")
 _QUOTED = re.compile(r"""(["'])(.*)\1""")
-#: restic names its request, and quotes the server.  A database that denies a dump has no such prefix.
+#: Matches restic's error for refused keys, which names its request and quotes the server.  The
+#: error of a database that denies a dump has no such prefix.
 _REFUSAL = re.compile(
     r"\b(?:Stat|client\.\w+): [^:]*"
     r"(?i:access ?key|signature|access denied|forbidden|unauthorized|token|key .* not valid|\b40[13]\b)"
@@ -38,7 +41,7 @@ class _Message(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
 
 
 class KeyDigests(_Message, frozen=True, kw_only=True):
-    """What a client has, by `digest_credentials`."""
+    """The digests of a client's keys and of its whole file, from `digest_credentials`."""
 
     keys: str = ""
     file: str = ""
@@ -48,17 +51,17 @@ class KeyDigests(_Message, frozen=True, kw_only=True):
 
 
 class KeyComparison(_Message, frozen=True, kw_only=True):
-    """How that relates to the swarm's secret."""
+    """How a client's credentials compare with the swarm's secret."""
 
     has_same_keys: bool = False
     is_file_current: bool = False
-    #: of the swarm's present key, by `abbreviate_key`
+    #: the id of the swarm's current key, as `abbreviate_key` shortens it
     key_id: str = ""
     secret_name: str = ""
 
 
 class NewKeys(_Message, frozen=True, kw_only=True):
-    """Variables for the swarm's present location.  Without any, the present keys stay."""
+    """New keys for the swarm's current location.  If there are none, the current keys stay."""
 
     location: str = ""
     keys: Mapping[str, str] = {}
@@ -70,7 +73,7 @@ class NewKeys(_Message, frozen=True, kw_only=True):
 def read_credentials(data: bytes, what: str) -> dict[str, str]:
     """Parse lines of `NAME=value`, or a bare password.  Raises InvalidArgumentError.
 
-    Values are literal but for quotes around them.  No error quotes the text.
+    Values are literal, except that quotes around them are removed.  No error quotes the text.
     """
     try:
         text = data.decode("utf-16" if data[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig")
@@ -103,7 +106,7 @@ def _parse_assignments(lines: Sequence[str], source: str) -> Iterator[tuple[str,
 
 
 def format_credentials(location: str, variables: Mapping[str, str]) -> str:
-    """The text from which `read_credentials` reads these variables."""
+    """Return the text from which `read_credentials` reads these variables."""
     lines = [f"# Opens the backups at {one_line(location)}\n"]
     for name, text in variables.items():
         needs_quotes = text != text.strip() or _QUOTED.fullmatch(text)
@@ -112,12 +115,15 @@ def format_credentials(location: str, variables: Mapping[str, str]) -> str:
 
 
 def select_keys(credentials: Mapping[str, str]) -> dict[str, str]:
-    """The bucket's keys among the variables."""
+    """Return the bucket's keys among the variables."""
     return {name: credentials[name] for name in _KEYS if name in credentials}
 
 
 def replace_keys(credentials: Mapping[str, str], keys: Mapping[str, str]) -> dict[str, str]:
-    """The same password and region with other keys, if there are any.  Raises InvalidArgumentError."""
+    """Return the credentials with other keys, if any are given.
+
+    The password and the region stay.  Raises InvalidArgumentError.
+    """
     if not keys:
         return dict(credentials)
     if keys.keys() - set(_KEYS) or not all(map(keys.get, LASTING_KEYS)):
@@ -131,28 +137,31 @@ def replace_keys(credentials: Mapping[str, str], keys: Mapping[str, str]) -> dic
 
 
 def digest_credentials(variables: Mapping[str, str]) -> str:
-    """A value by which two sides compare their variables without sending them."""
+    """Return a digest by which two sides compare their variables without sending them."""
     return hashlib.sha256(ascii(sorted(variables.items())).encode()).hexdigest()
 
 
 def abbreviate_key(credentials: Mapping[str, str]) -> str:
-    """The end of the key's id, if there is one.  By mistake, that variable may hold the secret."""
+    """Return the end of the key's id, or "".
+
+    The rest is hidden, because a user may have put the secret into that variable by mistake.
+    """
     key_id = credentials.get(KEY_ID, "")
     return key_id and f"…{key_id[-_SHOWN_KEY_CHARS:]}"
 
 
 def is_key_refusal(location: str, problem: str) -> bool:
-    """Whether what restic has said means that the bucket refuses its keys."""
+    """Whether restic's error means that the bucket refuses the keys."""
     return location.startswith("s3:") and _REFUSAL.search(problem) is not None
 
 
 def format_key_command(location: str) -> str:
-    """The command that gives the swarm the keys in its environment, from any folder."""
+    """Return the command that gives the swarm the keys in its environment, from any folder."""
     return f"swarmd protect --backup-to {quote_word(location)}"
 
 
 def add_key_advice(location: str, problem: str) -> str:
-    """The problem of the swarm's repository, and the way out if its keys are the cause."""
+    """Return the repository's problem, with advice added if refused keys are the cause."""
     if not is_key_refusal(location, problem):
         return problem
     return (

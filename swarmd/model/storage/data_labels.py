@@ -11,25 +11,26 @@ OLD_COPY = "swarmd.old-copy."
 
 
 def old_copy_label(volume: str) -> str:
-    """The label of a node whose volume of this name a move or a restore has left behind.
+    """Return the label of a node on which a move or restore has left this volume behind.
 
-    A home's label has the name of a service.  This one outlasts the service, as the volume does.
+    A home's label is named after a service.  This one is named after the volume, because both
+    outlast the service.
     """
     return OLD_COPY + volume
 
 
 def make_data_labels(homes: Mapping[str, str], old_copies: Mapping[str, str]) -> dict[str, str]:
-    """The labels that show these homes and old copies."""
+    """Return the labels that show these homes and old copies."""
     return {**homes, **{old_copy_label(name): text for name, text in old_copies.items()}}
 
 
 def read_homes(labels: Mapping[str, str]) -> dict[str, str]:
-    """The homes that these labels name."""
+    """Return the homes that these labels name."""
     return {label: text for label, text in labels.items() if home_service(label)}
 
 
 def read_old_copies(labels: Mapping[str, str]) -> dict[str, str]:
-    """The old copies that these labels name."""
+    """Return the old copies that these labels name."""
     return {
         label.removeprefix(OLD_COPY): text
         for label, text in labels.items()
@@ -38,7 +39,7 @@ def read_old_copies(labels: Mapping[str, str]) -> dict[str, str]:
 
 
 def without_data_labels(labels: Mapping[str, str]) -> dict[str, str]:
-    """The labels that name neither."""
+    """Return the labels that name neither a home nor an old copy."""
     return {
         label: text
         for label, text in labels.items()

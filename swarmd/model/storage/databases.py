@@ -5,6 +5,7 @@ import re
 import shlex
 from collections.abc import Iterator, Sequence
 from itertools import pairwise
+from typing import NamedTuple
 
 from swarmd.lib.memo import Memo
 from swarmd.model.names import STACK_IMAGE_LABEL, image_basename
@@ -14,22 +15,41 @@ from swarmd.model.storage.writers import is_within
 
 _IMAGE_ID = re.compile("(sha256:)?[0-9a-f]{64}")
 _POSTGRES_DIRECTORY = "/var/lib/postgresql/data"
-#: A server's programs → where its usual images keep the files, and the names of those images.
-_DATABASES = {
-    ("postgres",): (
-        (_POSTGRES_DIRECTORY, "/bitnami/postgresql/data", "/home/postgres/pgdata/data"),
-        (
-            *("postgres", "postgresql", "postgis", "pgvector", "pgvecto-rs"),
-            *("timescaledb", "timescaledb-ha"),
+
+
+class _Database(NamedTuple):
+    """How to recognise the server of one kind of database."""
+
+    programs: tuple[str, ...]
+    #: where its usual images keep the files
+    directories: tuple[str, ...]
+    #: the names of those images
+    images: tuple[str, ...]
+
+
+_DATABASES = (
+    _Database(
+        programs=("postgres",),
+        directories=(_POSTGRES_DIRECTORY, "/bitnami/postgresql/data", "/home/postgres/pgdata/data"),
+        images=(
+            "postgres",
+            "postgresql",
+            "postgis",
+            "pgvector",
+            "pgvecto-rs",
+            "timescaledb",
+            "timescaledb-ha",
         ),
     ),
-    ("mysqld", "mariadbd"): (
-        ("/var/lib/mysql", "/bitnami/mysql/data", "/bitnami/mariadb/data"),
-        ("mysql", "mysql-server", "mariadb", "percona", "percona-server"),
+    _Database(
+        programs=("mysqld", "mariadbd"),
+        directories=("/var/lib/mysql", "/bitnami/mysql/data", "/bitnami/mariadb/data"),
+        images=("mysql", "mysql-server", "mariadb", "percona", "percona-server"),
     ),
-    ("mongod",): (
-        ("/data/db", "/bitnami/mongodb/data"),
-        (
+    _Database(
+        programs=("mongod",),
+        directories=("/data/db", "/bitnami/mongodb/data"),
+        images=(
             "mongo",
             "mongodb",
             "mongodb-community-server",
@@ -37,18 +57,19 @@ _DATABASES = {
             "percona-server-mongodb",
         ),
     ),
-    ("redis-server", "valkey-server"): (
-        ("/data", "/bitnami/redis/data", "/bitnami/valkey/data"),
-        ("redis", "valkey"),
+    _Database(
+        programs=("redis-server", "valkey-server"),
+        directories=("/data", "/bitnami/redis/data", "/bitnami/valkey/data"),
+        images=("redis", "valkey"),
     ),
-}
+)
 #: From version 18 on, PostgreSQL's image keeps the files in `docker` below this folder.
 _VERSION_FOLDER = re.compile(r"/var/lib/postgresql/(1[89]|[2-9]\d)(?=(/docker)?$)")
 _DIRECTORY_OPTIONS = ("-D", "--datadir", "--dbpath", "--dir")
 _SHELLS = ("sh", "ash", "bash", "dash")
-#: With one of these in its script, a server may have other files than the usual ones, or none,
-#: or the program may be run for one job.
-_UNUSUAL = re.compile(
+#: If a script has one of these, the server may keep other files than the usual ones, or none, or
+#: the program may run for a single job.
+_UNUSUAL_SCRIPT = re.compile(
     r"\bcd\s|PGDATA|data.directory|config.file|\.conf\b|\.cnf\b|--config|--defaults|\s-f\s"
     r"|`|--(initialize|bootstrap|repair|single|sentinel|version|help)"
     r"|--(dbfilename|append\w+name)|--save\s+\\?(''|\"\\?\")"
@@ -57,7 +78,7 @@ _UNUSUAL = re.compile(
 
 @Memo
 def find_database_volumes(spec: ServiceSpec) -> tuple[str, ...]:
-    """The sources of the mounts with the files of a server that the spec starts.
+    """Return the sources of the mounts that hold the files of a server which the spec starts.
 
     A path with a template is left out, since each replica may have its own.  So is every other
     use of the image, such as a client or a dump, whose command is not the server's.
@@ -77,7 +98,7 @@ def share_database_files(first: ServiceSpec, second: ServiceSpec) -> bool:
 
 
 def list_database_directories(spec: ServiceSpec) -> Sequence[str]:
-    """Where the server that the spec starts may keep its files; empty if it is no known one."""
+    """Return where the spec's server may keep its files, or nothing if it is not a known one."""
     container = spec.task_template.container_spec
     if container is None:
         return ()
@@ -85,13 +106,13 @@ def list_database_directories(spec: ServiceSpec) -> Sequence[str]:
     is_id = _IMAGE_ID.fullmatch(container.image)
     reference = spec.labels.get(STACK_IMAGE_LABEL, "") if is_id else container.image
     image = image_basename(reference)
-    given = _drop_entry_point([*container.command, *container.args])
-    for programs, (directories, images) in _DATABASES.items():
-        is_script = image in images and _name_program(given) in _SHELLS
-        words = _read_script(given) if is_script else given
-        program = _name_program(words)
+    command = _drop_entry_point([*container.command, *container.args])
+    for programs, directories, images in _DATABASES:
+        is_script = image in images and _get_program(command) in _SHELLS
+        words = _read_script(command) if is_script else command
+        program = _get_program(words)
         if program in programs or (not program and not is_script and image in images):
-            options = _list_options(words)
+            options = _list_option_directories(words)
             # A relative path may be the usual directory, but in a script it may be a variable.
             if options and (is_script or options[0].startswith("/")):
                 return options
@@ -101,7 +122,7 @@ def list_database_directories(spec: ServiceSpec) -> Sequence[str]:
 
 
 def _locate_files(spec: ServiceSpec) -> Iterator[tuple[str, str]]:
-    """Yield for each directory the source of the innermost writable mount, and the path in that."""
+    """Yield each data directory as (source of the innermost writable mount, path in it)."""
     mounts = {posixpath.normpath(mount.target): mount for mount in list_data_mounts(spec)}
     for directory in list_database_directories(spec):
         holding = [target for target in mounts if is_within(directory, target)]
@@ -126,16 +147,16 @@ def _drop_entry_point(command: Sequence[str]) -> list[str]:
     return words
 
 
-def _name_program(words: Sequence[str]) -> str:
-    """Empty if the command leaves that to the image."""
+def _get_program(words: Sequence[str]) -> str:
+    """Return the name of the command's program, or "" if the command leaves that to the image."""
     return "" if not words or words[0].startswith("-") else posixpath.basename(words[0])
 
 
 def _read_script(words: Sequence[str]) -> list[str]:
-    """The last command of `sh -c SCRIPT`; empty unless that shows where its files are."""
+    """Return the last command of `sh -c SCRIPT`, or nothing if its files may be elsewhere."""
     scripts = (after for word, after in pairwise(words) if re.fullmatch("-[a-z]*c[a-z]*", word))
     script = next(scripts, "").replace("\\\n", " ").strip()
-    if _UNUSUAL.search(script):
+    if _UNUSUAL_SCRIPT.search(script):
         return []
     lexer = shlex.shlex(script, posix=True, punctuation_chars=";&|\n")
     lexer.whitespace = " \t"
@@ -147,7 +168,7 @@ def _read_script(words: Sequence[str]) -> list[str]:
     except ValueError:  # an open quote
         return []
     command = _drop_entry_point(command[1:] if command[:1] == ["exec"] else command)
-    # A variable that is no option's value may hold any options.
+    # A variable that is not the value of an option may expand to any options.
     has_hidden_options = any(
         word.startswith("$") and (not before.startswith("-") or "=" in before)
         for before, word in pairwise(command)
@@ -155,8 +176,8 @@ def _read_script(words: Sequence[str]) -> list[str]:
     return [] if has_hidden_options else command
 
 
-def _list_options(words: Sequence[str]) -> list[str]:
-    """The directory that the server's options name, if any."""
+def _list_option_directories(words: Sequence[str]) -> list[str]:
+    """Return the directory that the server's options name, as a list of at most one."""
     parts = [part for word in words for part in word.split("=", 1)]
     named = [value for option, value in pairwise(parts) if option in _DIRECTORY_OPTIONS]
     return [posixpath.normpath(path) for path in named[-1:]]
@@ -168,7 +189,7 @@ def _list_variables(container: ContainerSpec, name: str) -> list[str]:
 
 
 def _list_version_directories(spec: ServiceSpec, usual: Sequence[str]) -> list[str]:
-    """Those of PostgreSQL 18 and later that have a mount, unless a `usual` one has."""
+    """Return the mounted directories of PostgreSQL 18 and later, unless a `usual` one is mounted."""
     targets = [posixpath.normpath(mount.target) for mount in list_data_mounts(spec)]
     if _POSTGRES_DIRECTORY not in usual or not set(targets).isdisjoint(usual):
         return []

@@ -10,38 +10,41 @@ from swarmd.ports import Timestamp
 
 
 class LostWrites(Record, frozen=True, kw_only=True):
-    """The writes that one fail-over, or a restore beside a home that was down, has left behind."""
+    """The writes that a fail-over has left behind, or a restore while the home was down."""
 
-    #: the former home, which has them in these volumes
+    #: the former home, which still has the writes in `volumes`
     node_id: NodeID
     volumes: tuple[str, ...]
-    #: the time of the copy; 0 for an earlier backup than the slot's last one
+    #: the time of the copy that the slot continued from; 0 if that was not the slot's latest backup
     copied_at: Timestamp
     down_at: Timestamp
-    #: a node that was only cut off may have taken writes until then; 0 if it had no fence
+    #: until when a node that was only cut off may have accepted writes; 0 if it had no fence
     fenced_at: Timestamp
-    #: a user has asked for the restore
+    #: whether a user has asked for the restore
     is_manual: bool = False
 
 
 class Failover(SlotRecord, frozen=True, kw_only=True):
     """The state of one slot's fail-over; from `features.FAILOVER_LEVEL` on."""
 
-    #: the home, and the lease that it is told while a fail-over is possible; both stay while it is down
+    #: the slot's home; it stays the same while the home is down
     node_id: NodeID = NO_NODE
+    #: the lease that the home is given while a fail-over is possible; it also stays while the home
+    #: is down
     lease: Lease | None = None
-    #: the one that the home had confirmed before, as long as the longest since: it may die in between
+    #: the lease that the home had confirmed before, extended to the longest one since.  It is kept
+    #: because the home may die before it confirms a new one
     former_lease: Lease | None = None
-    #: the lease was made for a fail-over to the mirror
+    #: whether the lease was made for a fail-over to the mirror
     is_for_mirror: bool = False
     #: oldest first; they stay until a user accepts their loss, or removes their node
     lost_writes: tuple[LostWrites, ...] = ()
-    #: of a home that the leader has not heard: its session has allowed no write after this time.
-    #: This and the rest are from `RENEWALS_LEVEL` on
+    #: for a home that the leader has not heard from, the time after which its session has allowed
+    #: no write.  This field and the following ones are from `RENEWALS_LEVEL` on
     served_until: Timestamp = 0
-    #: when the managers came back from a full stop, if the home has not been heard since
+    #: when the managers came back from a full stop, if the home has not been heard from since
     cold_start_at: Timestamp = 0
-    #: since when the home's pool has taken no write
+    #: since when the home's pool has accepted no write
     pool_failed_at: Timestamp = 0
 
     @property
@@ -50,12 +53,15 @@ class Failover(SlotRecord, frozen=True, kw_only=True):
         return self.lease is not None and self.lease.is_revoked
 
     def without_home(self) -> "Failover":
-        """The record of a slot that has left its home, or no longer fails over."""
-        heard = replace(self, served_until=0, cold_start_at=0)
-        return replace(heard, node_id=NO_NODE, lease=None, pool_failed_at=0)
+        """Return the record for a slot that has left its home, or no longer fails over."""
+        cleared = replace(self, served_until=0, cold_start_at=0)
+        return replace(cleared, node_id=NO_NODE, lease=None, pool_failed_at=0)
 
     def find_enforced_lease(self, node: Node) -> Lease | None:
-        """The longest that the node may enforce, if it is the home and has confirmed a fence."""
+        """Return the longest lease that the node may enforce.
+
+        The result is None unless the node is the home, and has confirmed a fence.
+        """
         if node.id != self.node_id or self.lease is None or node.description is None:
             return None
         leases = filter(None, (self.lease, self.former_lease))

@@ -1,4 +1,4 @@
-"""The names of the volumes that hold a project's folders, and how to tell a database in one.
+"""The names of the volumes that hold a project's folders, and how to recognise a database.
 
 A folder's *store* is a second volume, with the versions that `swarmd up` has sent.  A spec names its
 version by the path at which it mounts the store, so a rollback names the former files.
@@ -7,39 +7,52 @@ version by the path at which it mounts the store, so a rollback names the former
 import posixpath
 from collections.abc import Collection
 
-#: How the volumes of data directories begin, after the stack's name.
+#: The prefix of a data directory's volume, after the stack's name.
 DATA_DIRECTORY = "dir."
 STORE_SUFFIX = "..sent"
-#: The version of a spec whose client could not look at the volume.  It changes no file.
+#: The version in a spec whose client could not look at the volume.  Applying it changes no file.
 UNKNOWN_VERSION = "unknown"
-#: Of the volume of a single file.
+#: The suffix of the volume of a single file.
 FILE_SUFFIX = "..file"
-#: The directory of a store with the application's files that a user had overwritten.
+#: The directory in a store that keeps the application's files which a user has overwritten.
 REPLACED = "replaced"
-#: macOS writes it whenever somebody looks at a folder, so it is no part of a project.
+#: macOS writes this file whenever somebody looks at a folder, so it is not part of a project.
 FINDER_FILE = ".DS_Store"
-#: Files that only keep a folder in a repository.
+#: Files whose only purpose is to keep an empty folder in a repository.
 PLACEHOLDERS = (".gitkeep", ".gitignore", ".keep", FINDER_FILE)
-#: What `is_database_file` needs of a file.
+#: How many bytes `is_database_file` needs from the start of a file.
 HEAD_BYTES = 16
 
-#: All files of one set show PostgreSQL, MySQL, MariaDB, MongoDB, LevelDB and RocksDB, Prometheus,
-#: etcd, Elasticsearch, Kafka, LMDB or Redis.
+#: A directory belongs to a database if it has all the entries of one of these sets.
 _DIRECTORY_MARKERS = (
-    *({"PG_VERSION"}, {"ibdata1"}, {"aria_log_control"}, {"WiredTiger"}, {"CURRENT", "LOCK"}),
-    *({"wal", "chunks_head"}, {"wal", "snap"}, {"node.lock"}, {"meta.properties"}, {"data.mdb"}),
-    {"appendonly.aof.manifest"},
+    {"PG_VERSION"},  # PostgreSQL
+    {"ibdata1"},  # MySQL
+    {"aria_log_control"},  # MariaDB
+    {"WiredTiger"},  # MongoDB
+    {"CURRENT", "LOCK"},  # LevelDB and RocksDB
+    {"wal", "chunks_head"},  # Prometheus
+    {"wal", "snap"},  # etcd
+    {"node.lock"},  # Elasticsearch
+    {"meta.properties"},  # Kafka
+    {"data.mdb"},  # LMDB
+    {"appendonly.aof.manifest"},  # Redis
 )
-#: Of SQLite with its two logs, Redis with its log, Valkey and Mosquitto.
+#: The first bytes of databases' files.
 _MAGICS = (
-    *(b"SQLite format 3", b"\x37\x7f\x06\x82", b"\x37\x7f\x06\x83", b"\xd9\xd5\x05\xf9"),
-    *(b"REDIS00", b"*2\r\n$6\r\nSELECT", b"VALKEY0", b"\x00\xb5\x00mosquitto db"),
+    b"SQLite format 3",
+    b"\x37\x7f\x06\x82",  # SQLite's write-ahead log
+    b"\x37\x7f\x06\x83",  # the same, with big-endian checksums
+    b"\xd9\xd5\x05\xf9",  # SQLite's rollback journal
+    b"REDIS00",
+    b"*2\r\n$6\r\nSELECT",  # Redis's append-only log
+    b"VALKEY0",
+    b"\x00\xb5\x00mosquitto db",
 )
 _LOG_SUFFIXES = ("-wal", "-shm", "-journal")
 
 
 def is_folder_volume(name: str) -> bool:
-    """Whether it holds a project's folder or file, or is the store of one."""
+    """Whether the volume holds a project's folder or file, or is the store of one."""
     return f"_{DATA_DIRECTORY}" in name
 
 
@@ -49,12 +62,12 @@ def is_store(name: str) -> bool:
 
 
 def make_store_target(volume: str, version: str) -> str:
-    """Where a spec mounts the store of `volume` to get that version."""
+    """Return the path at which a spec mounts the store of `volume` to get this version."""
     return f"/.swarmd/{volume}/{version}"
 
 
 def find_versions(mounts: Collection[tuple[str, str]]) -> dict[str, str]:
-    """Each folder's volume → its version or "", from the sources and targets of volume mounts."""
+    """Map each folder's volume to its version or "", given (source, target) of volume mounts."""
     targets = dict(mounts)
     return {
         name: posixpath.basename(targets.get(name + STORE_SUFFIX, ""))

@@ -15,12 +15,12 @@ from swarmd.ports.compose import ComposeContainer
 
 
 class Stage(StrEnum):
-    """How far a handover is.  docs/design/take-over.md has the work of each stage."""
+    """The stage of a handover. docs/design/take-over.md describes the work of each."""
 
     COPYING = "copying"
     STOPPING = "stopping"
     SWITCHING = "switching"
-    #: the data belongs to the new side
+    #: from this stage on, the data belongs to the new side
     STARTING = "starting"
     DONE = "done"
     REVERTING = "reverting"
@@ -33,30 +33,30 @@ class Stage(StrEnum):
 
     @property
     def is_before_commit(self) -> bool:
-        """Whether the old side runs on after a failure."""
+        """Whether a failure in this stage would leave the old side running."""
         return self in (Stage.COPYING, Stage.STOPPING, Stage.SWITCHING)
 
 
 class Return(Record, frozen=True, kw_only=True):
     """One volume of a hand-back, and where Compose expects its files."""
 
-    #: the copy has the form of a move, so that the volume's node checks and sends it as one
+    #: the copy, described as a move so that the volume's node checks and sends it like one
     move: Operation
     #: a volume's name, or an absolute path without links
     destination: str
-    #: of a single file, in the volume
+    #: for a single file, its name in the volume
     file_name: str = ""
-    #: of the volume's record, if it has one
+    #: the generation in the volume's record, if it has one
     generation: int = 0
 
     @property
     def volume(self) -> str:
-        """Its name in the swarm."""
+        """The volume's name in the swarm."""
         return self.move.volumes[0].name
 
     @property
     def is_in_place(self) -> bool:
-        """Whether Compose mounts the very copy that the tasks have."""
+        """Whether Compose mounts the same copy that the tasks have, so that nothing is copied."""
         return self.volume == self.destination and self.move.source == self.move.node_id
 
 
@@ -72,32 +72,36 @@ class Handover(Record, frozen=True, kw_only=True):
     stage: Stage = Stage.COPYING
     #: when `stage` began
     since: Timestamp
-    #: `Cluster.begun_at` when it began
+    #: the value of `Cluster.begun_at` when the handover began
     epoch: int = 0
-    #: the swarm has given the data to Compose, and has not run the project since
+    #: whether the swarm has given the data to Compose, and has not run the project since
     is_returned: bool = False
-    #: of a take-over, with the node of each home label; None for a hand-back
+    #: the order of a take-over; None for a hand-back
     order: Order | None = None
+    #: for a take-over, the node of each home label
     homes: Mapping[str, NodeID] = {}
-    #: of a take-over: the sealed request that deploys the stack; empty if the client sends that
+    #: for a take-over, the sealed request that deploys the stack; empty if the client sends it
     plan_id: str = ""
     returns: tuple[Return, ...] = ()
-    #: of a hand-back: by container, the host name under which its task has filed data
+    #: for a hand-back, container → the host name under which its task has filed data
     hostnames: Mapping[str, str] = {}
-    #: of a hand-back: the services that it stops, in groups, dependents first
+    #: for a hand-back, the services that it stops, in groups, with dependents first
     services: tuple[tuple[str, ...], ...] = ()
-    #: of a hand-back: the kinds and names of the objects that stay
+    #: for a hand-back, (kind, name) of each object that stays
     external: tuple[tuple[str, str], ...] = ()
     done_bytes: int = 0
     total_bytes: int = 0
-    #: the volumes and paths with what was set aside
+    #: the volumes and paths that hold the data which was set aside
     kept: tuple[str, ...] = ()
     error: str = ""
     revert_error: str = ""
 
     @property
     def is_revocable(self) -> bool:
-        """Whether it may be given up.  A take-over that is switching may deploy at any moment."""
+        """Whether the handover may still be given up.
+
+        A take-over that is switching may not, because it may deploy at any moment.
+        """
         return self.stage.is_before_commit and not (self.order and self.stage is Stage.SWITCHING)
 
     @property
@@ -107,34 +111,35 @@ class Handover(Record, frozen=True, kw_only=True):
 
     @property
     def title(self) -> str:
-        """`hand-back of shop`."""
+        """The handover's name in messages, such as `hand-back of shop`."""
         return f"{'take-over' if self.order else 'hand-back'} of {self.id}"
 
 
 class Taken(Record, frozen=True, kw_only=True):
     """What a take-over has recorded of one source of Compose's mounts."""
 
-    #: as `Return.destination`
+    #: see `Return.destination`
     destination: str
     volume: str
     file_name: str = ""
 
 
 class Site(Record, frozen=True, kw_only=True):
-    """What a node has for a hand-back."""
+    """What a node reports about a project before a hand-back."""
 
-    #: also the removed ones that it can create again
+    #: includes the removed containers that the node can create again
     containers: tuple[ComposeContainer, ...] = ()
-    #: by the source of a mount: where that leads now, and what the take-over has recorded
+    #: the source of a mount → where that source leads now
     destinations: Mapping[str, str] = {}
+    #: the source of a mount → what the take-over has recorded of it
     taken: Mapping[str, Taken] = {}
-    #: Compose has started a container since the take-over
+    #: whether Compose has started a container since the take-over
     has_run_again: bool = False
-    #: the copied paths with a file that has changed since, each with one such file
+    #: copied path → one file in it that has changed since the take-over
     changed: Mapping[str, str] = {}
-    #: by container, `hash_variable` of its environment
+    #: container → `hash_variable` of each variable in its environment
     variables: Mapping[str, frozenset[bytes]] = {}
-    #: the networks that it has to create again
+    #: the networks that the node has to create again
     networks: tuple[str, ...] = ()
     is_origin: bool = False
     #: why the containers could not start
@@ -142,7 +147,7 @@ class Site(Record, frozen=True, kw_only=True):
 
 
 def hash_variable(assignment: str) -> bytes:
-    """Lets the leader compare a `NAME=VALUE` that stays on its node."""
+    """Hash a `NAME=VALUE`, so that the leader can compare it although it stays on its node."""
     return hashlib.sha256(assignment.encode(errors="replace")).digest()[:8]
 
 
@@ -153,7 +158,7 @@ def needs_replacement(container: ComposeContainer, hostnames: Mapping[str, str])
 
 
 class Step(Record, frozen=True, kw_only=True):
-    """A node's answer on its work in one stage."""
+    """A node's report on its work in one stage."""
 
     is_done: bool = False
     done_bytes: int = 0

@@ -1,8 +1,8 @@
-"""Chooses the node for each group of a project's services that share data.  Pure.
+"""Chooses the node for each group of a project's services that share data.  It does no I/O.
 
-The leader calls `choose_homes` for a client's query.  Only in a swarm of older managers does the
-client call it.  A group gets the one node that has all its data, or no node if it has none yet.  In
-doubt it gets a refusal, which the client puts into words.
+The leader calls `choose_homes` for a client's query.  The client calls it itself only in a swarm of
+older managers.  A group gets the one node that has all its data, or no node if it has no data yet.
+In case of doubt it gets a refusal, which the client puts into words.
 
 A home is named after a service, while the data is in volumes, which outlast that name.  So a home
 counts only for the volumes that its deployed services mount, and never decides between two copies.
@@ -30,21 +30,21 @@ class GroupVolume(_Request, frozen=True, kw_only=True):
     """A local volume that a group mounts."""
 
     name: str
-    #: the deployment does not create it
+    #: whether the volume must exist already, because the deployment does not create it
     is_external: bool = False
     is_in_memory: bool = False
 
 
 class DataGroup(_Request, frozen=True, kw_only=True):
-    """Services that have to run on one node.  All names are full."""
+    """Services that have to run on one node.  All names include the stack's prefix."""
 
-    #: the one after which the home is named
+    #: the service after which the home is named
     owner: str = ""
     services: tuple[str, ...] = ()
     volumes: tuple[GroupVolume, ...] = ()
-    #: it has data in a directory of its node
+    #: whether the group has data in a directory of its node
     has_directory: bool = False
-    #: a constraint names its node
+    #: whether a constraint names the group's node
     is_pinned: bool = False
 
 
@@ -54,7 +54,7 @@ class HomeQuery(_Request, frozen=True, kw_only=True):
     groups: tuple[DataGroup, ...] = ()
     #: all services of the project's files
     services: tuple[str, ...] = ()
-    #: the ids of the nodes that, by the user's word, have none of the project's data
+    #: the ids of the nodes that, according to the user, have none of the project's data
     ignored_nodes: tuple[str, ...] = ()
     assumptions: tuple[Assumption, ...] = ()
 
@@ -62,26 +62,26 @@ class HomeQuery(_Request, frozen=True, kw_only=True):
 class Obstacle(StrEnum):
     """Why a group gets no home."""
 
-    #: it has lost its home and has no backup, and a copy is left that may be old
+    #: the group has lost its home and has no backup, and a copy is left that may be old
     UNDECIDED_LOSS = "undecided loss"
     #: several nodes have a volume, and none is known to be old
     SEVERAL_COPIES = "several copies"
     ONLY_OLD_COPIES = "only old copies"
-    #: no node has shown a volume, but some gave no list
+    #: no node has listed the volume, but some nodes did not answer
     UNSEARCHED = "unsearched"
     MISSING_EXTERNAL = "missing external"
-    #: its volumes and directories are on different nodes
+    #: the group's volumes and directories are on different nodes
     SCATTERED = "scattered"
-    #: nothing tells which node's directory is meant
+    #: nothing says which node's directory is meant
     UNPLACED_DIRECTORY = "unplaced directory"
-    #: a node that may have its data does not answer
+    #: a node that may have the group's data does not answer
     SILENT_NODE = "silent node"
 
 
 class Refusal(msgspec.Struct, frozen=True, rename="pascal"):
     """An obstacle, with the nodes and the volume that it concerns."""
 
-    #: an `Obstacle`; a later leader may know more of them
+    #: an `Obstacle`, as a string because a newer leader may know more of them
     obstacle: str
     nodes: Sequence[str] = ()
     volume: str = ""
@@ -100,13 +100,13 @@ class HomeChoice(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
 class HomeAnswer(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     """The answer to a `HomeQuery`."""
 
-    #: in the order of its groups
+    #: in the order of the query's groups
     choices: Sequence[HomeChoice] = ()
     missing: Sequence[MissingNode] = ()
 
 
 class StackState(NamedTuple):
-    """What is known without asking a node."""
+    """What is known of a stack without asking a node."""
 
     stack: str
     node_ids: Collection[str]
@@ -116,7 +116,10 @@ class StackState(NamedTuple):
 
 
 def needs_volume_list(query: HomeQuery, state: StackState) -> bool:
-    """Whether the nodes have to be asked.  A group that is deployed at its home stays there."""
+    """Whether the nodes must list their volumes.
+
+    That is not needed if every group is deployed at its home, where it stays.
+    """
     deployed = _Deployed(state, query.assumptions)
     return not all(map(deployed.is_at_home, query.groups))
 
@@ -129,24 +132,24 @@ def choose_homes(query: HomeQuery, state: StackState, listed: VolumeList | None)
 
 
 class _Deployed:
-    """What the homes of the deployed services say of the volumes that they mount."""
+    """The homes of the deployed services, as evidence of where their volumes are."""
 
     def __init__(self, state: StackState, assumptions: Sequence[Assumption]) -> None:
         self.places = assume_places(state.places, assumptions)
-        self._users: dict[str, list[Spec]] = defaultdict(list)
+        self._specs_by_volume: dict[str, list[Spec]] = defaultdict(list)
         for spec in state.services:
             if spec["Labels"].get(STICKY) != "no":
                 for volume in volumes(spec):
-                    self._users[volume.name.removesuffix(REPLICA_SUFFIX)].append(spec)
+                    self._specs_by_volume[volume.name.removesuffix(REPLICA_SUFFIX)].append(spec)
 
     def find_homes(self, volume: str) -> set[str]:
-        sticky = (spec for spec in self._users[volume] if is_sticky(spec["Labels"]))
+        sticky = (spec for spec in self._specs_by_volume[volume] if is_sticky(spec["Labels"]))
         owners = (home_slot(spec["Labels"], spec["Name"], 1)[0] for spec in sticky)
         return set[str]().union(*map(self.places.find_homes, owners))
 
     def is_grouped(self, volume: str) -> bool:
-        """Whether only members of groups mount it, whose tasks run nowhere but at home."""
-        return all(spec["Labels"].get(SHARED_HOME) for spec in self._users[volume])
+        """Whether only members of groups mount the volume.  Their tasks run only at home."""
+        return all(spec["Labels"].get(SHARED_HOME) for spec in self._specs_by_volume[volume])
 
     def is_at_home(self, group: DataGroup) -> bool:
         homes = self.places.find_homes(group.owner)
@@ -158,21 +161,21 @@ class _Deployed:
 
 
 class _Chooser:
-    """Weighs the homes, the records and the nodes' lists; lives for one query."""
+    """Answers one query from the homes, the volumes' records and the nodes' lists."""
 
     def __init__(self, query: HomeQuery, state: StackState, listed: VolumeList) -> None:
         self._deployed = _Deployed(state, query.assumptions)
         self._places = self._deployed.places
         self._is_single_node = len(state.node_ids) == 1
-        self._lost = set(listed.get("LostSlots", ()))
-        self._undecided = set(listed.get("UndecidedSlots", ()))
-        self._silent = {node["NodeID"] for node in listed["Missing"]} & set(state.node_ids)
-        self._unsearched = self._silent - set(query.ignored_nodes)
+        self._lost_slots = set(listed.get("LostSlots", ()))
+        self._undecided_slots = set(listed.get("UndecidedSlots", ()))
+        self._silent_nodes = {node["NodeID"] for node in listed["Missing"]} & set(state.node_ids)
+        self._unsearched_nodes = self._silent_nodes - set(query.ignored_nodes)
         #: volume → node → the state of its copy
         self._copies: dict[str, dict[str, str]] = defaultdict(dict)
         for copy in listed["Volumes"]:
             self._copies[copy["Name"]][copy["NodeID"]] = copy["State"]
-        #: volume → the nodes with its current copy by the records
+        #: volume → the nodes that have its current copy, according to the records
         self._recorded: dict[str, set[str]] = defaultdict(set)
         for record in listed["Kept"]:
             if record["Condition"] != Condition.UNCHECKED:
@@ -188,8 +191,9 @@ class _Chooser:
 
     def choose(self, group: DataGroup) -> HomeChoice:
         homes = self._places.find_homes(group.owner)
-        if not homes and f"{group.owner}.1" in self._lost:
-            # Any copy is an old one: the leader avoids those, or awaits the restore.
+        if not homes and f"{group.owner}.1" in self._lost_slots:
+            # Any remaining copy is an old one.  The leader avoids such copies, or waits for the
+            # restore.
             found = {}
             refusals = list(self._check_loss(group))
         else:
@@ -208,7 +212,7 @@ class _Chooser:
 
     def _locate_volumes(self, group: DataGroup) -> dict[str, set[str]]:
         # A service that the files no longer have may have been a member.
-        silent_homes = (self._list_homes(group.services) or self._former_homes) & self._silent
+        silent_homes = (self._list_homes(group.services) or self._former_homes) & self._silent_nodes
         return {
             volume.name: self._locate(volume, silent_homes)
             for volume in group.volumes
@@ -216,7 +220,7 @@ class _Chooser:
         }
 
     def _locate(self, volume: GroupVolume, silent_homes: set[str]) -> set[str]:
-        """The nodes that may have the current data, by the best evidence that names any."""
+        """Return the nodes that may have the current data, by the best evidence that names any."""
         copies = self._copies[volume.name]
         old = self._places.find_old_copies(volume.name)
         live = {node_id for node_id, state in copies.items() if state != "old copy"}
@@ -238,26 +242,29 @@ class _Chooser:
     def _list_homes(self, services: Iterable[str]) -> set[str]:
         return set[str]().union(*(self._homes[name] for name in services))
 
-    # ---- refusals, of which the first counts
+    # ---- refusals; only the first one is reported
 
     def _check_loss(self, group: DataGroup) -> Iterator[Refusal]:
-        """Without a backup, a copy is all that is left: only the user may take it, or pass it over."""
+        """Refuse if a copy is all that is left of the data.
+
+        Without a backup, only the user may decide to use it or to pass it over.
+        """
         nodes = {node_id for volume in group.volumes for node_id in self._copies[volume.name]}
-        if nodes and f"{group.owner}.1" in self._undecided:
+        if nodes and f"{group.owner}.1" in self._undecided_slots:
             yield Refusal(Obstacle.UNDECIDED_LOSS, sorted(nodes))
 
     def _check_volumes(self, group: DataGroup, found: Mapping[str, set[str]]) -> Iterator[Refusal]:
         external = {volume.name for volume in group.volumes if volume.is_external}
         for name, nodes in found.items():
             if len(nodes) > 1:
-                yield from self._check_answer(nodes)
+                yield from self._check_silent_nodes(nodes)
                 yield Refusal(Obstacle.SEVERAL_COPIES, sorted(nodes), name)
             if nodes:
                 continue
             if old := self._places.find_old_copies(name) & self._copies[name].keys():
                 yield Refusal(Obstacle.ONLY_OLD_COPIES, sorted(old), name)
-            elif self._unsearched:
-                yield Refusal(Obstacle.UNSEARCHED, sorted(self._unsearched), name)
+            elif self._unsearched_nodes:
+                yield Refusal(Obstacle.UNSEARCHED, sorted(self._unsearched_nodes), name)
             elif name in external:
                 yield Refusal(Obstacle.MISSING_EXTERNAL, volume=name)
 
@@ -267,8 +274,8 @@ class _Chooser:
         if group.has_directory and not (homes or group.is_pinned or self._is_single_node):
             yield Refusal(Obstacle.UNPLACED_DIRECTORY)
         if nodes - homes:
-            yield from self._check_answer(nodes)
+            yield from self._check_silent_nodes(nodes)
 
-    def _check_answer(self, nodes: set[str]) -> Iterator[Refusal]:
-        if silent := nodes & self._silent:
+    def _check_silent_nodes(self, nodes: set[str]) -> Iterator[Refusal]:
+        if silent := nodes & self._silent_nodes:
             yield Refusal(Obstacle.SILENT_NODE, sorted(silent))

@@ -1,7 +1,8 @@
-"""When a node became the home of a sticky slot, or ceased to be; and who may share a home.
+"""The changes and leases of sticky slots' homes, and the checks of their settings.
 
-The swarm's records can forget that: a restore turns them back, and a host that joins again gets a
-new record.  So each host remembers its own changes, and reports them.
+A *home change* records when a node became a slot's home, or ceased to be.  The swarm's records can
+lose that: a restore turns them back, and a host that joins again gets a new record.  So each host
+remembers its own changes, and reports them.
 """
 
 from collections.abc import Iterator, Mapping
@@ -41,32 +42,35 @@ from swarmd.model.storage.volumes import (
 )
 from swarmd.ports import Timestamp
 
-#: So many changes of one node are kept.  With `MOST_LABEL_CHARS`, they fit into its description.
+#: The most changes that are kept for one node.
 MOST_CHANGES = 1000
+#: The longest label of a change.  With both limits, the changes fit into the node's description.
 MOST_LABEL_CHARS = 100
-#: Each round commits to the disks of two nodes, and to the managers' log.
+#: The interval has a minimum, because each round commits to two nodes' disks and the managers' log.
 _MIN_MIRROR_INTERVAL = 2 * SECOND
-#: A copy goes on ageing until the leader, which may be elected first, has marked its home down.
+#: A copy goes on ageing until the leader has marked its home down, which may take an election
+#: first.
 _DETECTION_TIME = 45 * SECOND
-#: The usual lease of a mirrored slot is below this, and that of a slot with only a backup above.
+#: The usual lease of a mirrored slot is shorter than this, and that of a slot with only a backup is
+#: longer.
 _MAX_SHORT_LEASE = 60 * SECOND
 
 
 class SlotRecord(Record, frozen=True, kw_only=True):
     """The base of the records of which a sticky slot has at most one."""
 
-    #: its name, like a home's: the record may outlive the service
+    #: the service's name, not its id, because the record may outlive the service
     service: str
     slot: int
 
     @property
     def id(self) -> str:
-        """Its key in the store: the slot's home label."""
+        """The record's key in the store, which is the slot's home label."""
         return home_label(self.service, self.slot)
 
     @property
     def subject(self) -> str:
-        """`db.1`."""
+        """The slot's name, such as `db.1`."""
         return f"{self.service}.{self.slot}"
 
 
@@ -78,7 +82,7 @@ class HomeChange(Record, frozen=True, kw_only=True):
     at: Timestamp
 
 
-#: By label.
+#: The changes of one node, by home label.
 HomeChanges: TypeAlias = Mapping[str, HomeChange]
 NO_CHANGES: HomeChanges = {}
 
@@ -93,12 +97,12 @@ class Lease(Record, frozen=True, kw_only=True):
 
     @property
     def is_revoked(self) -> bool:
-        """Whether it has ended, whatever renews the node's others."""
+        """Whether the lease has ended, even if the node's other leases are renewed."""
         return self.kill_after == 0
 
     @property
     def is_short(self) -> bool:
-        """Whether its end is worth waiting for even if a user has called the host lost."""
+        """Whether the lease's end is worth waiting for, even if a user has called the host lost."""
         return self.kill_after <= _MAX_SHORT_LEASE
 
 
@@ -107,17 +111,17 @@ class LeaseRenewal(Record, frozen=True, kw_only=True):
 
     #: the home labels of those leases
     labels: tuple[str, ...] = ()
-    #: its swarmd is about to stop, and needs time to return
+    #: whether the node's swarmd is about to stop, and needs time to return
     is_stopping: bool = False
 
 
-#: By the slot's home label.
+#: The leases of one node, by the slot's home label.
 Leases: TypeAlias = Mapping[str, Lease]
 NO_LEASES: Leases = {}
 
 
 def newer(changes: HomeChanges, than: HomeChanges) -> HomeChanges:
-    """Those of `changes` that `than` lacks, or has from an earlier time."""
+    """Return those of `changes` that `than` lacks, or has from an earlier time."""
     return {
         label: change
         for label, change in changes.items()
@@ -126,7 +130,10 @@ def newer(changes: HomeChanges, than: HomeChanges) -> HomeChanges:
 
 
 def merged(known: HomeChanges, more: HomeChanges) -> HomeChanges:
-    """The later change of each label, within the limits.  Former homes are forgotten first."""
+    """Return the later change of each label, within the limits.
+
+    If there are too many, former homes are forgotten first.
+    """
     both = {**known, **newer(more, known)}
     labels = (label for label in both if len(label) <= MOST_LABEL_CHARS)
     ranked = sorted(labels, key=lambda label: (both[label].is_home, both[label].at, label))
@@ -134,27 +141,27 @@ def merged(known: HomeChanges, more: HomeChanges) -> HomeChanges:
 
 
 def check_shared_home(spec: ServiceSpec) -> None:
-    """Raises InvalidArgumentError if the spec shares a home, and could not stay at it."""
+    """Raise InvalidArgumentError if the spec shares a home, but could not stay at it."""
     if not spec.labels.get(SHARED_HOME):
         return
     owner = spec.labels[SHARED_HOME]
     container = spec.task_template.container_spec
     mounts = container.mounts if container else ()
-    problems = {
-        f"needs {STICKY}=yes: add it": not is_sticky(spec.labels),
-        "must be the full name of a service": dns_name_problem(owner),
-        f"conflicts with {MOVE_AFTER}: remove one": spec.labels.get(MOVE_AFTER)
-        and not failover_max_loss(spec.labels),
-        f"leaves backups to {owner}: set {BACKUP} there": owner != spec.name
-        and spec.labels.get(BACKUP),
-        f"leaves the mirror to {owner}: set {MIRROR} there": owner != spec.name
-        and spec.labels.get(MIRROR),
-        "conflicts with a volume for each slot": any(
-            ".Task.Slot" in mount.source.removesuffix(REPLICA_SUFFIX) for mount in mounts
-        ),
-    }
-    for problem in filter(problems.get, problems):
-        raise InvalidArgumentError(f"label {SHARED_HOME} {problem}")
+    if not is_sticky(spec.labels):
+        problem = f"needs {STICKY}=yes: add it"
+    elif dns_name_problem(owner):
+        problem = "must be the full name of a service"
+    elif spec.labels.get(MOVE_AFTER) and not failover_max_loss(spec.labels):
+        problem = f"conflicts with {MOVE_AFTER}: remove one"
+    elif owner != spec.name and spec.labels.get(BACKUP):
+        problem = f"leaves backups to {owner}: set {BACKUP} there"
+    elif owner != spec.name and spec.labels.get(MIRROR):
+        problem = f"leaves the mirror to {owner}: set {MIRROR} there"
+    elif any(".Task.Slot" in mount.source.removesuffix(REPLICA_SUFFIX) for mount in mounts):
+        problem = "conflicts with a volume for each slot"
+    else:
+        return
+    raise InvalidArgumentError(f"label {SHARED_HOME} {problem}")
 
 
 def can_share_home(spec: ServiceSpec) -> bool:
@@ -164,7 +171,7 @@ def can_share_home(spec: ServiceSpec) -> bool:
 
 
 def explain_obstacle(spec: ServiceSpec) -> str:
-    """Why a service cannot stay with its volumes, and the remedy if there is one; else empty."""
+    """Return why a service cannot stay with its volumes, with any remedy, or "" if it can."""
     if spec.mode.kind is not ModeKind.REPLICATED:
         kind = "a job" if spec.mode.kind.is_job else "global"
         return f"it is {kind}, and only a replicated service can stay with its data"
@@ -185,7 +192,7 @@ def explain_obstacle(spec: ServiceSpec) -> str:
 
 
 def check_copies(labels: Mapping[str, str]) -> None:
-    """Raises InvalidArgumentError if a service's mirror or fail-over could not do what it says."""
+    """Raise InvalidArgumentError if a service's mirror or fail-over could not work as set."""
     interval = mirror_interval(labels)
     limit = failover_max_loss(labels)
     if limit and not (interval or labels.get(BACKUP)):
@@ -212,7 +219,7 @@ def check_copies(labels: Mapping[str, str]) -> None:
 
 
 def check_failover_removal(old: Mapping[str, str], new: Mapping[str, str]) -> None:
-    """Raises InvalidArgumentError if an update would turn a fail-over's delay into an empty start."""
+    """Raise InvalidArgumentError if an update would turn a fail-over into an empty start."""
     if failover_max_loss(old) and move_after(new):
         raise InvalidArgumentError(
             f"without {FAILOVER_MAX_LOSS}, the label {MOVE_AFTER} would start the slot empty: "
@@ -221,7 +228,7 @@ def check_failover_removal(old: Mapping[str, str], new: Mapping[str, str]) -> No
 
 
 def describe_failover_cost(services: str) -> str:
-    """What a user has to know before a fail-over gives these services a lease."""
+    """Return what a user has to know before a fail-over gives these services a lease."""
     return (
         f"So as never to run twice, {services} will stop while most managers are unreachable, or "
         "while swarmd stays off on the data's host"
@@ -257,11 +264,11 @@ def _describe_lost_labels(
 
 
 def list_local_volumes(spec: ServiceSpec) -> set[str]:
-    """The named volumes on the engine's own disk that a spec mounts, also read-only."""
+    """Return the named volumes on the engine's own disk that a spec mounts, even read-only."""
     local = (volume for volume in volumes_of(spec) if volume.is_local and not volume.device)
     return {volume.name.removesuffix(REPLICA_SUFFIX) for volume in local if volume.name}
 
 
 def volumes_of(spec: ServiceSpec) -> list[Volume]:
-    """The volumes that a stored spec mounts."""
+    """Return the volumes that a stored spec mounts."""
     return list(volumes(msgspec.to_builtins(spec)))

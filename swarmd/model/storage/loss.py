@@ -6,20 +6,24 @@ from swarmd.ports import Timestamp
 
 
 class Loss(SlotRecord, frozen=True, kw_only=True):
-    """It lasts until the slot has its data again, or a user accepts it; from `LOSSES_LEVEL` on."""
+    """The loss of a slot's data; from `LOSSES_LEVEL` on.
 
-    #: of the node that had the data
+    It lasts until the slot has its data again, or a user accepts the loss.
+    """
+
+    #: the hostname of the node that had the data
     hostname: str
     #: a logical time (`time_reset`), like `bound_at`
     lost_at: Timestamp
-    #: the slot's last home, and when it became that; all earlier homes have old copies
+    #: the slot's last home; all earlier homes have old copies
     node_id: NodeID
+    #: when that node became the home
     bound_at: Timestamp = 0
-    #: no task of the slot may start
+    #: whether the slot waits for a restore, so that none of its tasks may start
     awaits_restore: bool = False
-    #: the slot has gone on without the data: empty, or on an old copy that a user named
+    #: whether the slot has continued without the data: empty, or on an old copy that a user named
     has_started: bool = False
-    #: a user has given the data up; the record ends when the slot has a new home
+    #: whether a user has given up the data; the record then ends when the slot has a new home
     is_accepted: bool = False
     #: cluster time at which the short lease of a last home that was down ends; from
     #: `features.LOSS_FENCES_LEVEL` on
@@ -27,5 +31,5 @@ class Loss(SlotRecord, frozen=True, kw_only=True):
 
     @property
     def is_first(self) -> bool:
-        """Whether its node had the data itself, and was not a home that came after it."""
+        """Whether `node_id` had the data itself, and did not become the home after the loss."""
         return self.bound_at <= self.lost_at

@@ -16,14 +16,14 @@ from swarmd.model.base import Record
 from swarmd.ports import Timestamp
 from swarmd.ports.trees import ROOT, Entry, EntryKind
 
-#: By relative path.
+#: The files and directories of a folder, by relative path.
 Entries: TypeAlias = Mapping[str, Entry]
-#: None stands for a path with nothing at it.
+#: Like `Entries`, but None stands for a path at which there is nothing.
 Changes: TypeAlias = Mapping[str, Entry | None]
 
-#: How the file of a version begins in a store.  Contents are named by their SHA-256.
+#: The prefix of a version's file in a store.  The files' contents are named by their SHA-256.
 VERSION_PREFIX = "version-"
-#: A folder's list has to fit into one call between nodes.
+#: The most entries of a folder, whose list has to fit into one call between nodes.
 MAX_ENTRIES = 50_000
 
 
@@ -31,31 +31,33 @@ class FolderVersion(Record, frozen=True, kw_only=True):
     """A project's folder at one `up`; from `features.FOLDERS_LEVEL` on."""
 
     entries: Entries = {}
-    #: the version that the volume had then.  `kept` and `forced` hold only for the step from it
+    #: the version that the volume had at that time; `kept` and `forced` apply only to the step from
+    #: it
     parent: str = ""
     #: paths at which the volume stays as it is
     kept: tuple[str, ...] = ()
-    #: paths that are written whatever the application has done
+    #: paths that are written regardless of what the application has done
     forced: tuple[str, ...] = ()
-    #: no service writes to it, so a database is a file like any other
+    #: whether no service writes to the folder, so that a database is a file like any other
     is_read_only: bool = False
-    #: the spec before named no version, so one without a version is its rollback
+    #: whether the previous spec named no version, so that a spec without one is its rollback
     follows_unversioned: bool = False
-    #: those of `kept` at which a user has dropped the project's change
+    #: those paths of `kept` at which a user has dropped the project's change
     declined: tuple[str, ...] = ()
 
     def encode(self) -> tuple[str, bytes]:
-        """Its id, and its file."""
+        """Return the version's id, and the contents of its file."""
         data = msgspec.json.encode(self, order="deterministic")
         return hashlib.sha256(data).hexdigest()[:16], data
 
 
 class FolderState(Record, frozen=True, kw_only=True):
-    """What a node says of a folder's volume."""
+    """A node's report on a folder's volume."""
 
-    #: the one that was last applied
+    #: the version that was last applied
     version: str = ""
-    #: as they were last sent.  A path with a conflict has its entry of an earlier version
+    #: the entries as they were last sent; a path with a conflict has its entry of an earlier
+    #: version
     entries: Entries = {}
     #: when the volume got files of its own, before any version; 0 if it began empty
     adopted_at: Timestamp = 0
@@ -65,89 +67,100 @@ class FolderState(Record, frozen=True, kw_only=True):
     declined: Changes = {}
 
     def find_declined(self, wanted: Entries) -> set[str]:
-        """The paths at which `wanted` has such a change."""
+        """Return the paths at which `wanted` has a change that the user has dropped."""
         declined = self.declined.items()
         return {path for path, entry in declined if has_same_content(entry, wanted.get(path))}
 
 
 class FolderQuery(Record, frozen=True, kw_only=True):
-    """Asks a node for the `Entries` at `paths`, or without those for the `FolderState`."""
+    """A request for the `Entries` at `paths`, or for the `FolderState` if there are no paths."""
 
     paths: tuple[str, ...] = ()
     is_read_only: bool = False
 
 
 class Merge(NamedTuple):
-    """The outcome.  Paths with a conflict stay as they are."""
+    """The outcome of a merge.  Paths with a conflict stay as they are."""
 
     changes: Changes
     conflicts: Collection[str]
 
 
 def has_same_content(first: Entry | None, second: Entry | None) -> bool:
-    """Owners, modes and times do not count: an entry point may change them."""
+    """Compare two entries' kind and content.
+
+    Owners, modes and times do not count, because an entry point may change them.
+    """
     return (first and (first.kind, first.content)) == (second and (second.kind, second.content))
 
 
 def is_directory(entry: Entry | None) -> bool:
-    """Whether there is one."""
+    """Whether there is an entry, and it is a directory."""
     return entry is not None and entry.kind is EntryKind.DIRECTORY
 
 
 def list_parents(path: str) -> Iterator[str]:
-    """From the nearest one up, without the root."""
+    """Yield the path's parents, from the nearest one up, without the root."""
     while path := path.rpartition("/")[0]:
         yield path
 
 
 def sort_paths(paths: Iterable[str]) -> list[str]:
-    """Each directory before its entries."""
+    """Sort the paths so that each directory comes before its entries."""
     return sorted(paths, key=lambda path: (path != ROOT, path))
 
 
 def list_affected(base: Entries, wanted: Changes, forced: Iterable[str] = ()) -> set[str]:
-    """The paths of the volume that `merge` has to know."""
+    """Return the paths of the volume that `merge` has to know about."""
     paths = {path for path in {*base, *wanted} if base.get(path) != wanted.get(path)}.union(forced)
     return paths.union(*map(list_parents, paths))
 
 
 def merge(base: Entries, wanted: Changes, found: Entries, forced: Collection[str] = ()) -> Merge:
-    """Take the volume from `base` to `wanted`, wherever the application has changed nothing."""
+    """Take the volume from `base` to `wanted`, wherever the application has changed nothing.
+
+    `found` is what the volume has now.  Paths in `forced` are written in spite of its changes.
+    """
     changes: dict[str, Entry | None] = {}
     conflicts = set[str]()
-    removed = Counter[str]()
+    removed = Counter[str]()  # how many entries of each directory the merge removes
     forced = set(forced)
+    # A directory comes after its entries, so that it is known whether it will be empty.
     for path in reversed(sort_paths(list_affected(base, wanted, forced))):
         old = base.get(path)
         new = wanted.get(path)
-        there = found.get(path)
+        current = found.get(path)
         is_forced = path in forced
-        if has_same_content(there, new):
-            if old and new and there and _get_access(old) != _get_access(new):
-                changes[path] = _inherit_access(old, new, there)
+        if has_same_content(current, new):
+            if old and new and current and _get_access(old) != _get_access(new):
+                changes[path] = _inherit_access(old, new, current)
         elif not is_forced and (has_same_content(old, new) or not (new or (old and old.origin))):
             continue
-        elif there and is_directory(there) and there.size > removed[path]:
-            conflicts.update([path] if new else ())
-        elif there and there.kind is EntryKind.UNTOUCHABLE:
+        elif current and is_directory(current) and current.size > removed[path]:
+            # The directory keeps some entries, so it can be neither removed nor replaced.
+            if new:
+                conflicts.add(path)
+        elif current and current.kind is EntryKind.UNTOUCHABLE:
             conflicts.add(path)
-        elif is_forced or has_same_content(there, old):
-            changes[path] = new and _inherit_access(old or new, new, there)
-            removed[posixpath.dirname(path) or ROOT] += new is None
+        elif is_forced or has_same_content(current, old):
+            if new is None:
+                changes[path] = None
+                removed[posixpath.dirname(path) or ROOT] += 1
+            else:
+                changes[path] = _inherit_access(old or new, new, current)
         else:
             conflicts.add(path)
     return _add_parents(Merge(changes, conflicts), wanted, found)
 
 
 def _add_parents(merged: Merge, wanted: Changes, found: Entries) -> Merge:
-    """Make missing directories again.  Nothing is written below a link or a file."""
+    """Create missing parent directories again.  Nothing is written below a link or a file."""
     changes = dict(merged.changes)
     conflicts = set(merged.conflicts)
     for path in filter(wanted.get, (*merged.changes, *merged.conflicts)):
         parents = {name: changes.get(name, found.get(name)) for name in list_parents(path)}
-        if blocked := [
-            name for name in parents if not is_directory(parents[name] or wanted.get(name))
-        ]:
+        blocked = [name for name in parents if not is_directory(parents[name] or wanted.get(name))]
+        if blocked:
             changes.pop(path, None)
             conflicts.update([path], blocked)
         elif path in changes:
@@ -159,10 +172,10 @@ def _get_access(entry: Entry) -> tuple[int, int, int]:
     return entry.mode, entry.uid, entry.gid
 
 
-def _inherit_access(old: Entry, new: Entry, there: Entry | None) -> Entry:
-    """The volume's owner and mode stay, unless the project has changed its own."""
-    if there is None or there.kind is not new.kind:
+def _inherit_access(old: Entry, new: Entry, current: Entry | None) -> Entry:
+    """Return `new` with the volume's owner and mode, unless the project has changed those."""
+    if current is None or current.kind is not new.kind:
         return new
-    owner = there if (old.uid, old.gid) == (new.uid, new.gid) else new
-    mode = there.mode if old.mode == new.mode else new.mode
+    owner = current if (old.uid, old.gid) == (new.uid, new.gid) else new
+    mode = current.mode if old.mode == new.mode else new.mode
     return msgspec.structs.replace(new, mode=mode, uid=owner.uid, gid=owner.gid)

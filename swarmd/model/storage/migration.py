@@ -1,4 +1,4 @@
-"""Whether one version of a service may leave data that another cannot read."""
+"""Decides whether one version of a service may leave data that another cannot read."""
 
 from swarmd.model.deployment.project import is_compose, read_adopted_paths
 from swarmd.model.service import StoredSpec
@@ -18,7 +18,7 @@ def is_same_image(first: StoredSpec, second: StoredSpec) -> bool:
 
 
 def find_adopted_path(new: StoredSpec, old: StoredSpec) -> str:
-    """Where `up` may have named a volume that the old version had without a name; else empty."""
+    """Return a path at which `up` may have named an anonymous volume of `old`, or ""."""
     mounted = {mount.target for mount in list_data_mounts(old.spec) if mount.source}
     named = {mount.target for mount in list_data_mounts(new.spec) if f"_{UNNAMED}" in mount.source}
     if is_compose(old.spec) and not is_same_image(new, old):
@@ -27,7 +27,10 @@ def find_adopted_path(new: StoredSpec, old: StoredSpec) -> str:
 
 
 def explain_empty_start(current: StoredSpec, former: StoredSpec) -> str:
-    """Why a service may not go back before the `up` that named an anonymous volume; else empty."""
+    """Return why a service may not go back before the `up` that named an anonymous volume.
+
+    The result is empty if it may.
+    """
     path = is_compose(current.spec) and find_adopted_path(current, former)
     if not path:
         return ""
@@ -38,7 +41,7 @@ def explain_empty_start(current: StoredSpec, former: StoredSpec) -> str:
 
 
 def find_written_data(writer: ServiceSpec, reader: ServiceSpec) -> str:
-    """A volume or directory that `writer` can change and `reader` mounts; empty if there is none."""
+    """Return a volume or directory that `writer` can change and `reader` mounts, or ""."""
     written = [source for source, is_writable in _list_sources(writer) if is_writable]
     return find_shared_source(written, [source for source, _ in _list_sources(reader)])
 

@@ -8,9 +8,9 @@ from swarmd.model.spec import SECOND
 from swarmd.model.storage.homes import SlotRecord
 from swarmd.ports import Timestamp
 
-#: What a round may take beyond its interval.
+#: How much longer than its interval a round may take.
 _LATE_AFTER = 60 * SECOND
-#: Ends a `Mirror.image_problem` for as long as no attempt to fetch the image has failed.
+#: The suffix of a `Mirror.image_problem` as long as no attempt to fetch the image has failed.
 NOT_ARRIVED = "not arrived yet"
 
 
@@ -18,7 +18,7 @@ class MirrorCopy(Record, frozen=True, kw_only=True):
     """A complete snapshot on another node's disk.  That node may have a later one by now."""
 
     node_id: NodeID
-    #: it has every write from before this time
+    #: the copy has every write from before this time
     at: Timestamp
     volumes: tuple[str, ...]
     #: see `pool.VOLUME_ID`; a former target may delete its older copy of these
@@ -27,17 +27,19 @@ class MirrorCopy(Record, frozen=True, kw_only=True):
     absent: tuple[str, ...] = ()
     #: the name of its `pool.Snapshot`; from `features.MIRROR_CONFLICTS_LEVEL` on
     snapshot: str = ""
-    #: as `Mirror.image_problem`, once this node is no longer the target
+    #: like `Mirror.image_problem`, once this node is no longer the target
     image_problem: str = ""
 
 
 class Mirror(SlotRecord, frozen=True, kw_only=True):
     """The state of one slot's mirror; from `features.MIRROR_LEVEL` on."""
 
-    #: changes when the slot gets another home or other data; what was copied before counts no more
+    #: an id that changes when the slot gets another home or other data; earlier copies then no
+    #: longer count
     run: str
-    #: the home, and the node that copies from it; no round is made unless both are set
+    #: the slot's home; no round is made unless both this and `target` are set
     source: NodeID = NO_NODE
+    #: the node that copies from the home
     target: NodeID = NO_NODE
     source_address: str = ""
     #: in nanoseconds
@@ -45,21 +47,22 @@ class Mirror(SlotRecord, frozen=True, kw_only=True):
     volumes: tuple[str, ...] = ()
     #: see `Operation.sharers`
     sharers: tuple[str, ...] = ()
-    #: on the target, or on its predecessor until the target has one
+    #: the latest copy, which is on the previous target until the current one has a copy
     copy: MirrorCopy | None = None
     #: the last few nodes whose copies were followed by one on another node
     former_targets: tuple[NodeID, ...] = ()
     #: why the last round failed
     problem: str = ""
-    #: the last round failed because the home could take no snapshot
+    #: whether the last round failed because the home could not take a snapshot
     is_refused: bool = False
-    #: that was because the volumes are not together in its pool
+    #: whether that was because the volumes are not together in the home's pool
     needs_move: bool = False
     #: why the target lacks an image of the slot's tasks, or is not known to have them yet
     image_problem: str = ""
-    #: the home lacks writes that `copy` has; from `features.MIRROR_CONFLICTS_LEVEL` on
+    #: whether the home lacks writes that `copy` has; from `features.MIRROR_CONFLICTS_LEVEL` on
     has_conflict: bool = False
-    #: for each of `former_targets`, the last snapshot that it is known to have got; likewise
+    #: for each of `former_targets`, the last snapshot that it is known to have got; from the same
+    #: level on
     former_snapshots: Labels = NO_LABELS
 
     @property
@@ -77,5 +80,5 @@ class Mirror(SlotRecord, frozen=True, kw_only=True):
         return replace(self, copy=self.copy and replace(self.copy, snapshot=""))
 
     def is_late(self, now: Timestamp) -> bool:
-        """Whether it has no copy, or one that is older than a slow round explains."""
+        """Whether there is no copy, or one that is older than a slow round can explain."""
         return self.copy is None or now - self.copy.at > 2 * self.interval + _LATE_AFTER

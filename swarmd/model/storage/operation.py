@@ -13,15 +13,16 @@ from swarmd.model.storage.folders import is_store
 from swarmd.model.storage.stamps import Stamp
 from swarmd.ports import Timestamp
 
-#: On a volume that an operation fills, and on its scratch service.  The value is its `run`.
+#: The label of a volume that an operation fills, and of its scratch service.  Its value is the
+#: operation's `run`.
 OPERATION_LABEL = "swarmd.operation"
-#: In the name of such a volume.
+#: The name of such a volume contains this.
 INCOMING_INFIX = "-incoming-"
-#: Ends the name of a volume that has the data from before a switch.
+#: The suffix of a volume that has the data from before a switch.
 KEPT_SUFFIX = re.compile("-before-[0-9]{8}T[0-9]{6}Z$")
-#: What the swarm's own state is called where a slot has its name.
+#: The subject of an operation on the swarm's own state, in place of a slot's name.
 STATE = "the swarm's state"
-#: Each prune reads one of so many parts of its repository.
+#: A repository is divided into this many parts, and each prune reads one of them.
 CHECK_PARTS = 30
 
 
@@ -34,15 +35,16 @@ class Action(StrEnum):
     #: a restore whose result is thrown away
     TRIAL = "trial"
     PRUNE = "prune"
-    #: of one volume, from or to a client's archive; from `features.ARCHIVES_LEVEL` on
+    #: an import or export moves one volume from or to a client's archive; from
+    #: `features.ARCHIVES_LEVEL` on
     IMPORT = "import"
     EXPORT = "export"
-    #: into the home's pool, before a release; from `features.SAVES_LEVEL` on
+    #: a save into the home's pool before a release; from `features.SAVES_LEVEL` on
     SNAPSHOT = "snapshot"
 
 
 class Phase(StrEnum):
-    """How far an operation is."""
+    """The phase that an operation is in."""
 
     QUEUED = "queued"
     #: the node works while the slot runs
@@ -62,8 +64,10 @@ class Phase(StrEnum):
     FAILED = "failed"
 
 
-_HOLDING = (Phase.STOPPING, Phase.OFFLINE, Phase.SWITCHING)
-_OF_NODE = (Phase.ONLINE, Phase.LOADING, Phase.OFFLINE, Phase.SWITCHING)
+#: The phases in which no task of the slot may start.
+_HOLDING_PHASES = (Phase.STOPPING, Phase.OFFLINE, Phase.SWITCHING)
+#: The phases in which the operation's node has work to do.
+_NODE_PHASES = (Phase.ONLINE, Phase.LOADING, Phase.OFFLINE, Phase.SWITCHING)
 
 
 class Mode(StrEnum):
@@ -87,7 +91,7 @@ class SlotVolume(Record, frozen=True, kw_only=True):
 class Backup(Record, frozen=True, kw_only=True):
     """One snapshot in a repository."""
 
-    #: restic's
+    #: restic's id of the snapshot
     id: str
     mode: Mode
     slot: int = 0
@@ -97,27 +101,29 @@ class Backup(Record, frozen=True, kw_only=True):
     filled: tuple[str, ...] = ()
     #: the other volumes; from `features.FAILOVER_LEVEL` on
     empty: tuple[str, ...] = ()
-    #: the swarm's `--backup-to` then
+    #: the swarm's `--backup-to` at that time
     location: str = ""
-    #: of a slot's last one: the services that had its volumes before, each with the id of its last
-    #: backup of them; from `features.FORMER_NAMES_LEVEL` on
+    #: in a slot's last backup, the services that had its volumes before, each with the id of its
+    #: last backup of them; from `features.FORMER_NAMES_LEVEL` on
     former_names: Labels = NO_LABELS
-    #: a live one has read a snapshot, so its files are of one instant; from `features.MIRROR_LEVEL` on
+    #: whether a live backup has read a snapshot, so that its files are of one instant; from
+    #: `features.MIRROR_LEVEL` on
     is_snapshot: bool = False
-    #: only in a repository's listing: the swarm and epoch that wrote it (`volumes.ancestry`)
+    #: the swarm and epoch that wrote the backup (`volumes.ancestry`); set only in a repository's
+    #: listing
     mark: str = ""
-    #: of the state's last one: when another swarm had last saved its state beside it, if that was
-    #: in this epoch; from `features.ANCESTRY_LEVEL` on
+    #: in the state's last backup, when another swarm had last saved its state beside it, if that
+    #: was in this epoch; from `features.ANCESTRY_LEVEL` on
     twin_at: Timestamp = 0
 
     @property
     def is_mirror(self) -> bool:
-        """Whether it describes a mirror's copy, which is in no repository and has no id."""
+        """Whether this describes a mirror's copy, which is in no repository and has no id."""
         return not self.id
 
     @property
     def kind(self) -> str:
-        """What users call it."""
+        """The word for it in messages: "mirror" or "backup"."""
         return "mirror" if self.is_mirror else "backup"
 
 
@@ -125,10 +131,11 @@ class Operation(Record, frozen=True, kw_only=True):
     """One operation; from `features.OPERATIONS_LEVEL` on."""
 
     action: Action
-    #: its name, like a home's: the data outlives the service.  Empty for the swarm's own state
+    #: the service's name, not its id, because the data outlives the service; empty for the swarm's
+    #: own state
     service: str
     slot: int
-    #: tells it from earlier operations with the same `id`
+    #: distinguishes this operation from earlier ones with the same `id`
     run: str
     phase: Phase = Phase.QUEUED
     #: the phases that follow
@@ -136,85 +143,95 @@ class Operation(Record, frozen=True, kw_only=True):
     queued_at: Timestamp
     #: when `phase` began
     since: Timestamp
-    #: a client asked for it, not a schedule
+    #: whether a client has asked for the operation, and not a schedule
     is_requested: bool = False
-    #: the slot's home when it began
+    #: the slot's home when the operation began
     source: NodeID = NO_NODE
-    #: does the work, and is the home afterwards; the leader chooses one if it is empty
+    #: the node that does the work, and is the home afterwards; if it is empty, the leader chooses
+    #: one
     node_id: NodeID = NO_NODE
     volumes: tuple[SlotVolume, ...] = ()
-    #: of a backup or an export
+    #: set for a backup or an export
     mode: Mode | None = None
-    #: what is restored; for a backup, the slot's last good one
+    #: for a restore, the backup to restore; for a backup, the slot's last good one
     backup: Backup | None = None
-    #: a backup: volumes that had files may be empty, or new
+    #: for a backup, whether volumes that had files may now be empty or new
     allows_empty: bool = False
-    #: a restore: it is given up if the home returns
+    #: for a restore, whether it is given up if the home returns
     is_for_lost_home: bool = False
-    #: in which a dump is made or loaded
+    #: the container in which a dump is made or loaded
     container_id: str = ""
-    #: the node has done its work of this phase
+    #: whether the node has finished its work in this phase
     is_reported: bool = False
-    #: it has stopped the slot
+    #: whether the operation has stopped the slot
     has_stopped: bool = False
     done_bytes: int = 0
     total_bytes: int = 0
-    #: why it waits, or why it failed
+    #: why the operation waits, or why it has failed
     problem: str = ""
     #: the volumes that have the data from before the switch
     kept: tuple[str, ...] = ()
-    #: a backup: when the first was queued since the last good one; 0 if this one is good
+    #: for a backup, when the first attempt since the last good backup was queued; 0 if this one is
+    #: good
     owed_since: Timestamp = 0
-    #: why the one before failed
+    #: why the previous operation has failed
     earlier_problem: str = ""
     #: the services whose tasks all have the slot's home, and stop with it
     sharers: tuple[str, ...] = ()
     #: what a restore or a trial did not bring back; from `features.DUMP_FILES_LEVEL` on
     warnings: tuple[str, ...] = ()
-    #: an import: the volume may have files
+    #: for an import, whether it may replace a volume that has files
     may_replace: bool = False
-    #: an import or export: no service mounts its volume, and `service` need not exist
+    #: for an import or export, whether no service mounts its volume; `service` then need not exist
     is_unmounted: bool = False
     #: how often it was interrupted and queued again; from `features.OPERATION_RETRIES_LEVEL` on
     retries: int = 0
-    #: a restore: the leader has queued it, since the home is down; from `features.FAILOVER_LEVEL` on
+    #: for a restore, whether the leader has queued it because the home is down; from
+    #: `features.FAILOVER_LEVEL` on
     is_failover: bool = False
-    #: the fenced home has sent a last snapshot, so the fail-over loses nothing
+    #: whether the fenced home has sent a last snapshot, so that the fail-over loses nothing
     has_last_round: bool = False
-    #: the new volumes are made in the node's pool, if it has one; from `features.MIRROR_LEVEL` on
+    #: whether the new volumes are made in the node's pool, if it has one; from
+    #: `features.MIRROR_LEVEL` on
     is_pooled: bool = False
-    #: a move sends snapshots, a backup reads one, and a restore takes the mirror's; likewise
+    #: whether a move sends snapshots, a backup reads one, or a restore takes the mirror's; from the
+    #: same level on
     uses_snapshots: bool = False
-    #: what the volumes that it reads must have, and what the new ones get; from `features.STAMPS_LEVEL` on
+    #: the stamps that the volumes which it reads must have; from `features.STAMPS_LEVEL` on
     source_stamps: tuple[Stamp, ...] = ()
+    #: the stamps that the new volumes get; from the same level on
     new_stamps: tuple[Stamp, ...] = ()
-    #: a trial: it has the phase `STARTING`
+    #: for a trial, whether it has the phase `STARTING`
     starts_services: bool = False
-    #: a move: its source is drained once all slots have left; from `features.DRAINS_LEVEL` on
+    #: for a move, whether its source is drained once all slots have left; from
+    #: `features.DRAINS_LEVEL` on
     is_for_drain: bool = False
-    #: a prune: the part of the repository that it reads first, from 1; 0 before
+    #: for a prune, the part of the repository that it reads first, from 1; 0 before
     #: `features.REPOSITORY_CHECKS_LEVEL`
     check_part: int = 0
-    #: a prune: a check has found damage, and no prune has succeeded since; likewise.
-    #: A restore: its `snapshot`, or one of its `old_copies`, is gone
+    #: for a prune, whether a check has found damage, and no prune has succeeded since; from the
+    #: same level on.  For a restore, whether its `snapshot`, or one of its `old_copies`, is gone
     has_found_damage: bool = False
-    #: a prune: the slot has no schedule, so its backups are checked and all of them stay; likewise
+    #: for a prune, whether the slot has no schedule, so that its backups are checked and all of
+    #: them stay; from the same level on
     is_check_only: bool = False
     #: the revision of its stack whose data it saves or restores; from `features.SAVES_LEVEL` on
     revision: int = 0
-    #: a restore: the `run` of the snapshot that it takes from its node's pool; likewise
+    #: for a restore, the `run` of the snapshot that it takes from its node's pool; from the same
+    #: level on
     snapshot: str = ""
-    #: a restore: the `SavedHome.old_copies` that it takes on its node; from `features.REDO_LEVEL` on
+    #: for a restore, the `SavedHome.old_copies` that it takes on its node; from
+    #: `features.REDO_LEVEL` on
     old_copies: Labels = NO_LABELS
 
     @property
     def is_undo(self) -> bool:
-        """Whether it is a part of a rollback with data."""
+        """Whether the operation is part of an undo, which is a rollback with data."""
         return bool(self.revision) and self.action is Action.RESTORE
 
     @property
     def is_save(self) -> bool:
-        """Whether it was queued for a release, which waits for it."""
+        """Whether the operation saves data for a release, which waits for it."""
         return bool(self.revision) and not self.is_undo
 
     @property
@@ -224,7 +241,7 @@ class Operation(Record, frozen=True, kw_only=True):
 
     @property
     def reads_mirror(self) -> bool:
-        """Whether it restores the mirror's copy.  Its `backup` then only describes that."""
+        """Whether it restores the mirror's copy.  `backup` then only describes that copy."""
         return self.action in (Action.RESTORE, Action.TRIAL) and self.uses_snapshots
 
     @property
@@ -245,22 +262,22 @@ class Operation(Record, frozen=True, kw_only=True):
 
     @property
     def task_prefixes(self) -> tuple[str, ...]:
-        """How the names of the tasks begin that it stops."""
+        """The prefixes of the names of the tasks that the operation stops."""
         return (f"{self.subject}.", *(f"{name}." for name in self.sharers))
 
     @property
     def id(self) -> str:
-        """Its key in the store."""
+        """The operation's key in the store."""
         return operation_id(self.service, self.slot, self.action)
 
     @property
     def subject(self) -> str:
-        """`db.1`."""
+        """The name of the slot, such as `db.1`, or `STATE`."""
         return f"{self.service}.{self.slot}" if self.service else STATE
 
     @property
     def title(self) -> str:
-        """`trial restore of db.1`."""
+        """The operation's name in messages, such as `trial restore of db.1`."""
         if self.is_check_only:
             return f"backup check of {self.subject}"
         what = "trial restore" if self.action is Action.TRIAL else self.action
@@ -278,7 +295,10 @@ class Operation(Record, frozen=True, kw_only=True):
 
     @property
     def failure(self) -> str:
-        """Why it failed; while it is open, why the one before did.  Empty after a success."""
+        """Why the operation has failed, or while it is open, why the previous one did.
+
+        It is empty after a success.
+        """
         if self.has_ended:
             return self.problem if self.phase is Phase.FAILED else ""
         return self.earlier_problem
@@ -291,13 +311,13 @@ class Operation(Record, frozen=True, kw_only=True):
     @property
     def holds_slot(self) -> bool:
         """Whether no task of the slot may start."""
-        return self.phase in _HOLDING and not self.adds_to_store
+        return self.phase in _HOLDING_PHASES and not self.adds_to_store
 
     @property
     def awaits_node(self) -> bool:
         """Whether its node has work to do now."""
         has_task = self.phase is not Phase.LOADING or bool(self.container_id)
-        return self.phase in _OF_NODE and has_task and not self.is_reported
+        return self.phase in _NODE_PHASES and has_task and not self.is_reported
 
     @property
     def must_finish(self) -> bool:
@@ -312,19 +332,19 @@ class Operation(Record, frozen=True, kw_only=True):
 
     @property
     def scratch_name(self) -> str:
-        """Of the service that loads a dump."""
+        """The name of the scratch service that loads a dump."""
         return f"{self.service[:40]}-restore-{self.run[-8:]}"
 
     def incoming(self, volume: str) -> str:
-        """The name of the volume that is filled to take the place of `volume`."""
+        """Return the name of the volume that is filled to take the place of `volume`."""
         return f"{volume}{INCOMING_INFIX}{self.run[-8:]}"
 
 
 def operation_id(service: str, slot: int, action: Action) -> str:
-    """`db.1/backup`."""
+    """Return an operation's key in the store, such as `db.1/backup`."""
     return f"{service}.{slot}/{action}"
 
 
 def describe_incoming_mount(volume: str) -> str:
-    """Why only an operation's scratch service may mount a volume that the operation fills."""
+    """Explain that only an operation's scratch service may mount the volume that it fills."""
     return f"volume {volume} belongs to a move or a restore, which removes it: mount another volume"

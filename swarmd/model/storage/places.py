@@ -9,7 +9,7 @@ from swarmd.model.storage.volume_list import Volume, VolumeList
 
 
 class Places(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
-    """What the leader tells a caller of them."""
+    """The homes and old copies, as the leader reports them to a caller."""
 
     #: a slot's `home_label` → the ids of its homes; several only if a user has added one
     homes: Mapping[str, Sequence[str]] = {}
@@ -17,11 +17,11 @@ class Places(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     old_copies: Mapping[str, Sequence[str]] = {}
 
     def find_homes(self, service: str, slot: int = 1) -> set[str]:
-        """The homes of one slot."""
+        """Return the homes of one slot."""
         return set(self.homes.get(home_label(service, slot), ()))
 
     def find_homes_of_services(self, is_wanted: Callable[[str], bool]) -> set[str]:
-        """The homes of all slots whose service has such a name, also if it has been removed."""
+        """Return the homes of all slots whose service's name is wanted, even removed services'."""
         return {
             node_id
             for label, node_ids in self.homes.items()
@@ -30,7 +30,7 @@ class Places(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
         }
 
     def find_old_copies(self, volume: str) -> set[str]:
-        """The nodes on which the volume is marked as old."""
+        """Return the nodes on which the volume is marked as old."""
         return set(self.old_copies.get(volume, ()))
 
 
@@ -51,11 +51,13 @@ class Assumption(
 
 
 def assume_places(places: Places, assumptions: Sequence[Assumption]) -> Places:
-    """The places as they will be."""
+    """Return the places as they will be once the assumptions hold."""
     if not assumptions:
         return places
-    homes = {label: [item.node_id] for item in assumptions for label in item.homes}
-    claimed = {name for item in assumptions for name in item.claimed}
+    homes = {
+        label: [assumption.node_id] for assumption in assumptions for label in assumption.homes
+    }
+    claimed = {name for assumption in assumptions for name in assumption.claimed}
     return Places(
         homes={**places.homes, **homes},
         old_copies={name: ids for name, ids in places.old_copies.items() if name not in claimed},
@@ -63,9 +65,13 @@ def assume_places(places: Places, assumptions: Sequence[Assumption]) -> Places:
 
 
 def assume_volumes(listed: VolumeList, assumptions: Sequence[Assumption]) -> VolumeList:
-    """The list as it will be."""
-    created = {name: item.node_id for item in assumptions for name in item.created}
-    claimed = {name: item.node_id for item in assumptions for name in item.claimed}
+    """Return the list of volumes as it will be once the assumptions hold."""
+    created = {
+        name: assumption.node_id for assumption in assumptions for name in assumption.created
+    }
+    claimed = {
+        name: assumption.node_id for assumption in assumptions for name in assumption.claimed
+    }
     copies: list[Volume] = []
     for copy in listed["Volumes"]:
         name = copy["Name"]
@@ -76,8 +82,8 @@ def assume_volumes(listed: VolumeList, assumptions: Sequence[Assumption]) -> Vol
         elif claimed[name] == copy["NodeID"]:
             copies.append({**copy, "State": "idle"})
     copies += [_make_copy(name, node_id, "idle") for name, node_id in created.items()]
-    for item in assumptions:
-        copies += [_make_copy(name, item.node_id, "in use") for name in item.adopted]
+    for assumption in assumptions:
+        copies += [_make_copy(name, assumption.node_id, "in use") for name in assumption.adopted]
     kept = [record for record in listed.get("Kept", ()) if record["Name"] not in claimed]
     return {**listed, "Volumes": copies, "Kept": kept}
 

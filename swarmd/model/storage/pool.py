@@ -14,7 +14,8 @@ import posixpath
 import re
 from typing import NamedTuple
 
-#: The engine removes a volume with what its link leads to, if that path begins with `ROOT/volumes`.
+#: The name begins with "volumes", because the engine removes a volume together with the target of
+#: its link only if that path begins with `ROOT/volumes`.
 POOL_NAME = "volumes-pool"
 LIVE = "live"
 SNAPSHOTS = "snapshots"
@@ -22,20 +23,21 @@ FROZEN = "frozen"
 SAVED = "saved"
 #: The subvolume in a snapshot's directory.  Only that directory can be renamed.
 SUBVOLUME = "data"
-#: Beside that subvolume, if another node has sent it: a directory with the names of its volumes.
+#: A directory beside that subvolume, if another node has sent it.  It has the names of its volumes.
 RECEIVED = "received"
-#: A file in the directory on which a pool is mounted, which the pool hides.
+#: A file in the pool's mount point.  It is visible only while the pool is not mounted.
 UNMOUNTED_MARK = "not-mounted"
-#: Ends the name of a tree or a snapshot until it is complete.
+#: The suffix of a tree or a snapshot until it is complete.
 PARTIAL_SUFFIX = ".partial"
-#: Of the ids of lineages and operations, as names have them.
+#: The length of the ids of lineages and operations in names.
 ID_CHARS = 8
 
 _NAME = "[a-zA-Z0-9][a-zA-Z0-9_.-]*"
 _ID = f"[0-9a-z]{{{ID_CHARS}}}"
 _TREE = re.compile(f"({_NAME})@({_ID})@({_ID})")
 _SNAPSHOT = re.compile(f"([0-9]{{12}})-({_ID})-({_ID})")
-#: An empty file beside a volume's `_data`.  Its copies keep it, and a new volume has another.
+#: The name of an empty file beside a volume's `_data`.  Copies of the volume keep it, and a new
+#: volume gets another.
 VOLUME_ID = re.compile(f"id-{_ID}")
 _LINK = re.compile(rf"\.\./\.\./{POOL_NAME}/{LIVE}/{_TREE.pattern}/{_NAME}/_data")
 
@@ -43,11 +45,11 @@ _LINK = re.compile(rf"\.\./\.\./{POOL_NAME}/{LIVE}/{_TREE.pattern}/{_NAME}/_data
 class Tree(NamedTuple):
     """The name of a writable subvolume."""
 
-    #: `db.1`
+    #: the slot's name, such as `db.1`
     subject: str
-    #: shared by the trees and snapshots that descend from one empty tree
+    #: an id that all trees and snapshots share which descend from one empty tree
     lineage: str
-    #: the end of the `run` of the operation that made it, or random
+    #: the end of the `run` of the operation that made the tree, or a random id
     id: str
 
     def __str__(self) -> str:
@@ -57,7 +59,8 @@ class Tree(NamedTuple):
 class Snapshot(NamedTuple):
     """The name of a read-only copy of a tree.  It is the same on both nodes."""
 
-    #: the home's time in seconds, but higher than that of each snapshot which either node had then
+    #: the home's time in seconds, but higher than the number of any snapshot that either node had
+    #: then
     number: int
     lineage: str
     id: str
@@ -67,28 +70,28 @@ class Snapshot(NamedTuple):
 
 
 def parse_tree(name: str) -> Tree | None:
-    """None for any other name."""
+    """Parse the name of a tree.  Return None for any other name."""
     found = _TREE.fullmatch(name)
     return Tree(*found.groups()) if found else None
 
 
 def parse_snapshot(name: str) -> Snapshot | None:
-    """None for any other name."""
+    """Parse the name of a snapshot.  Return None for any other name."""
     found = _SNAPSHOT.fullmatch(name)
     return Snapshot(int(found[1]), found[2], found[3]) if found else None
 
 
 def make_volume_path(tree_path: str, volume: str) -> str:
-    """Where a tree, or a snapshot's subvolume, has the files of a volume."""
+    """Return the path of a volume's files in a tree, or in a snapshot's subvolume."""
     return f"{tree_path}/{volume}/_data"
 
 
 def split_volume_path(path: str) -> tuple[str, str]:
-    """The inverse of `make_volume_path`."""
+    """Split the result of `make_volume_path` into the tree's path and the volume's name."""
     return posixpath.split(posixpath.dirname(path))
 
 
 def resolve_link(mountpoint: str, text: str) -> str:
-    """Where a link with this text leads; empty unless that is a volume in the pool."""
+    """Return the target of a link with this text, or "" unless it is a volume in the pool."""
     is_own = _LINK.fullmatch(text)
     return posixpath.normpath(f"{posixpath.dirname(mountpoint)}/{text}") if is_own else ""

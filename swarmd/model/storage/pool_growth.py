@@ -8,34 +8,35 @@ from swarmd.ports.meters import DiskSpace
 from swarmd.ports.pool import PoolFile, PoolInfo
 
 _GIB = 1 << 30
-#: A file leaves a fifth of its disk free, so no image is pruned for it; and at least this much.
+#: A pool's file leaves at least this much of its disk free.
 MIN_RESERVE_BYTES = 2 * _GIB
+#: It also leaves a fifth of the disk free, so that no image is pruned to make room for it.
 _RESERVE_DIVISOR = 5
 #: What stays free beside the room for a restore, for the writes between two inspections.
 _HEADROOM_BYTES = 2 * _GIB
-#: Less is not worth a growth.
+#: A pool does not grow by less than this.
 _MIN_STEP_BYTES = 256 << 20
 
 
 class Shortage(StrEnum):
-    """Why a pool that fills does not grow.  It is the subject of its node's fault."""
+    """Why a filling pool does not grow.  This is the subject of its node's fault."""
 
-    #: nobody has asked for it
+    #: nobody has asked for a file that grows
     FIXED_FILE = "fixed-file"
     DEVICE = "device"
-    #: its disk has no room beyond the reserve
+    #: the disk has no room beyond the reserve
     RESERVE = "reserve"
     #: the last attempt has failed, or does not end
     ERROR = "error"
 
 
 def count_reserve(disk: DiskSpace) -> int:
-    """The bytes that stay free on the engine's disk."""
+    """Return the bytes that must stay free on the engine's disk."""
     return max(disk.total_bytes // _RESERVE_DIVISOR, MIN_RESERVE_BYTES)
 
 
 def count_available(disk: DiskSpace) -> int:
-    """The bytes that a pool's file may still take of this disk."""
+    """Return the bytes of this disk that a pool's file may still take."""
     beyond_reserve = max(disk.free_bytes - count_reserve(disk), 0)
     return beyond_reserve // _MIN_STEP_BYTES * _MIN_STEP_BYTES
 
@@ -43,16 +44,17 @@ def count_available(disk: DiskSpace) -> int:
 def choose_size(
     file: PoolFile, space: DiskSpace, incoming_bytes: int = 0, *, is_requested: bool = False
 ) -> int:
-    """The size that the file of a pool with this space is to have; never less than it has.
+    """Return the size that a pool's file should have, which is never less than it has.
 
-    A pool has room if it could hold its data twice, as a restore needs, and some more.  One that
-    lacks room grows beyond that by half of its data, so that it rarely has to.
+    A pool has enough room if it could hold its data twice, as a restore needs, plus some headroom.
+    A pool that lacks room grows beyond that by half of its data, so that it rarely has to grow.
     """
     available = count_available(file.disk)
     if file.unfinished_bytes:  # `space` does not show yet what the file has gained
         return min(file.unfinished_bytes, file.size_bytes + available)
     data = space.used_bytes
-    if incoming_bytes <= space.free_bytes + available:  # a file never shrinks again
+    # Do not grow for data that could never fit, because a file never shrinks again.
+    if incoming_bytes <= space.free_bytes + available:
         data += incoming_bytes
     lacking = 2 * data + _HEADROOM_BYTES - space.total_bytes
     if lacking <= 0 or not (file.grows or is_requested):
@@ -62,14 +64,20 @@ def choose_size(
 
 
 def choose_first_size(disk: DiskSpace) -> int:
-    """The size of a new pool that grows by itself.  Raises PreconditionError if none fits."""
+    """Return the size of a new pool that grows by itself.
+
+    Raises PreconditionError if none fits.
+    """
     if count_available(disk) < _GIB:
         raise PreconditionError(_describe_reserve(disk))
     return choose_size(PoolFile(grows=True, disk=disk), DiskSpace())
 
 
 def choose_requested_size(info: PoolInfo, size_bytes: int | None) -> int | None:
-    """The size for `volume pool grow`, or None for a device.  Raises SwarmError with the remedy."""
+    """Return the size for `volume pool grow`, or None for a device.
+
+    Raises SwarmError with the remedy.
+    """
     if not info.is_separate:
         raise PreconditionError(
             "the engine's own disk is the pool: free space on it, or enlarge it"
@@ -102,7 +110,7 @@ def _describe_reserve(disk: DiskSpace) -> str:
 
 
 def find_shortage(info: PoolInfo) -> Shortage | None:
-    """What keeps a pool of its own from growing by itself; None if nothing should."""
+    """Return what keeps a separate pool from growing by itself, or None if nothing does."""
     if info.file is None:
         return Shortage.DEVICE
     if not count_available(info.file.disk):
@@ -111,7 +119,7 @@ def find_shortage(info: PoolInfo) -> Shortage | None:
 
 
 def advise_on_room(info: PoolInfo, node: str, incoming_bytes: int) -> str:
-    """How a pool gets room for so much more.  `node` is the word for its node in a command."""
+    """Say how a pool gets room for `incoming_bytes`.  `node` names its node in a command."""
     if not info.is_separate:
         return "free space on the engine's disk, or enlarge it"
     command = f"swarmd volume pool grow {node}"
@@ -129,5 +137,5 @@ def advise_on_room(info: PoolInfo, node: str, incoming_bytes: int) -> str:
 
 
 def _round_up(size_bytes: int) -> int:
-    """To whole GiB."""
+    """Round up to whole GiB."""
     return -(-size_bytes // _GIB) * _GIB

@@ -1,7 +1,8 @@
 """The labels of a protected stack, and the messages of `swarmd protect`.
 
-Each service names in `PROTECTED` the settings that its data is to have.  A deployment or a rollback
-passes that on, so the files need not know of it.
+Each service's label `PROTECTED` names the settings that its data should have.  That list is its
+*policy*.  A deployment or a rollback passes the policy on, so the Compose files need not know of
+it.
 """
 
 from collections.abc import Collection, Mapping, Sequence
@@ -30,16 +31,18 @@ Protection: TypeAlias = Mapping[str, _Labels]
 
 #: The value of `PROTECTED` for a service that the protection of its stack leaves out.
 NO_POLICY = "none"
-#: Names the settings of a service that come from the protection, and not from its file.
-_ADDED = "io.swarmd.protected.added"
+#: The label that names those settings of a service that come from the protection, not from its
+#: file.
+_ADDED_LABEL = "io.swarmd.protected.added"
 _DEFAULTS = {BACKUP: "@daily", MIRROR: "10s", FAILOVER_MAX_LOSS: "5m"}
-#: A fail-over accepts a copy that is so many of a slow mirror's intervals old.
+#: With a slow mirror, a fail-over accepts a copy that is this many intervals old.
 _LOST_INTERVALS = 3
+#: A mirror with a longer interval than this counts as slow.
 _SLOW_INTERVAL_NS = 100 * 10**9
 
 
 def format_policy(settings: Collection[str]) -> str:
-    """The value of `PROTECTED` that asks for these settings."""
+    """Return the value of `PROTECTED` that asks for these settings."""
     return ",".join(sorted(settings)) or NO_POLICY
 
 
@@ -53,13 +56,13 @@ def _read_settings(labels: _Labels, key: str) -> set[str]:
 
 
 def strip_protection(labels: _Labels) -> dict[str, str]:
-    """The labels without those that the protection has added."""
-    added = {PROTECTED, _ADDED, *_read_settings(labels, _ADDED)}
+    """Return the labels without those that the protection has added."""
+    added = {PROTECTED, _ADDED_LABEL, *_read_settings(labels, _ADDED_LABEL)}
     return {key: text for key, text in labels.items() if key not in added}
 
 
 def has_own_settings(labels: _Labels) -> bool:
-    """Whether a service says itself how its data is copied.  Only the owner of a home can."""
+    """Whether a service itself says how its data is copied.  Only the owner of a home can."""
     return any(key.startswith((*_DEFAULTS, MOVE_AFTER)) for key in strip_protection(labels))
 
 
@@ -68,18 +71,20 @@ def add_protection(specs: Mapping[str, Spec], protection: Protection) -> dict[st
     result = {name: strip_protection(spec.get("Labels", {})) for name, spec in specs.items()}
     if not protection:
         return result
-    whole = set[str]().union(*(_read_settings(old, PROTECTED) for old in protection.values()))
+    stack_policy = set[str]().union(
+        *(_read_settings(old, PROTECTED) for old in protection.values())
+    )
     homes: dict[str, list[str]] = {}
     for name, spec in specs.items():
         if "Replicated" in spec["Mode"]:
             homes.setdefault(result[name].get(SHARED_HOME) or name, []).append(name)
     for owner, members in homes.items():
         before = [protection[name] for name in (owner, *members) if name in protection]
-        policy = _read_settings(before[0], PROTECTED) if before else whole
+        policy = _read_settings(before[0], PROTECTED) if before else stack_policy
         for name in members:
             result[name][PROTECTED] = format_policy(policy)
         # A partial deployment may lack the members that have the volumes.
-        was_owner = _ADDED in protection.get(owner, {})
+        was_owner = _ADDED_LABEL in protection.get(owner, {})
         has_data = was_owner or any(_has_data(specs[name]) for name in members)
         if owner in members and has_data and is_sticky(result[owner]):
             owners = [protection.get(old.get(SHARED_HOME, ""), old) for old in before]
@@ -110,16 +115,20 @@ def _has_data(spec: Spec) -> bool:
 
 
 def _choose_settings(own: _Labels, policy: set[str], before: _Labels) -> dict[str, str]:
-    """The settings that the owner of a home lacks.  Those that the home had keep their values."""
+    """Return the settings to add to the owner of a home.
+
+    Those that the home had before keep their values.
+    """
     if SHARED_HOME not in own:
-        policy = policy & {BACKUP}  # a replica that returns from the past would upset the others
+        # Only back up such replicas: one that fails over to an earlier state would upset the others.
+        policy = policy & {BACKUP}
     defaults = dict(_DEFAULTS)
     if (interval := mirror_interval({**before, **own}) or 0) > _SLOW_INTERVAL_NS:
         defaults[FAILOVER_MAX_LOSS] = duration_text(_LOST_INTERVALS * interval)
     added = {key: before.get(key) or defaults[key] for key in sorted(policy) if key not in own}
     if MIRROR in own and not own[MIRROR]:
         added.pop(FAILOVER_MAX_LOSS, None)
-    return {**added, _ADDED: ",".join(added)} if added else {}
+    return {**added, _ADDED_LABEL: ",".join(added)} if added else {}
 
 
 class _Message(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
@@ -127,23 +136,25 @@ class _Message(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
 
 
 class Options(_Message, frozen=True, kw_only=True):
-    """What the user asks for."""
+    """The options of `swarmd protect`."""
 
-    #: for the swarm's first repository: where, and the text of its secret
+    #: the location of the swarm's first backup repository
     location: str = ""
+    #: the text of that repository's secret
     credentials: str = ""
-    #: of each new pool's file; None lets the plan choose, and with 0 it makes none
+    #: the size of each new pool's file; None lets the plan choose, and 0 makes no pool
     pool_bytes: int | None = None
-    #: by node: the empty device that is to become its pool
+    #: node → the empty device that is to become its pool
     devices: Mapping[str, str] = {}
-    #: the client carries out `Plan.new_homes`, which that of 0.5 does not know
+    #: whether the client carries out `Plan.new_homes`, which a client of 0.5 does not know
     makes_homes: bool = False
-    #: the plan is only shown: it comes at once or not at all, and nobody asks the repository
+    #: whether the plan is only shown; it then comes at once or not at all, and nobody asks the
+    #: repository
     is_dry_run: bool = False
 
 
 class NewPool(_Message, frozen=True, kw_only=True):
-    """A pool on an empty device, in a file of that size, or else in a file that grows by itself."""
+    """A new pool: on an empty device, in a file of a given size, or in a file that grows."""
 
     node: str = ""
     hostname: str = ""
@@ -157,17 +168,17 @@ class NamedVolume(_Message, frozen=True, kw_only=True):
     service: str
     path: str
     name: str
-    #: both are empty if an interrupted run has moved the files already
+    #: this and the next field are empty if an interrupted run has moved the files already
     task: str = ""
     anonymous_name: str = ""
 
 
 class NewHome(_Message, frozen=True, kw_only=True):
-    """Services that begin to stay with their volumes."""
+    """Services that will stay with their volumes from now on."""
 
-    #: the first is the owner
+    #: the first one is the owner of the home
     services: Sequence[str]
-    #: if not, each replica of the only service has a home of its own
+    #: if this is false, each replica of the only service has a home of its own
     is_shared: bool
     #: the node with the data of each slot, beginning with the first
     nodes: Sequence[str]
@@ -175,7 +186,7 @@ class NewHome(_Message, frozen=True, kw_only=True):
 
 
 class Settings(_Message, frozen=True, kw_only=True):
-    """By service: the value of `PROTECTED`, and the owner of its new home."""
+    """The labels to set, by service: the value of `PROTECTED`, and the owner of its new home."""
 
     policies: Mapping[str, str] = {}
     owners: Mapping[str, str] = {}
@@ -184,10 +195,11 @@ class Settings(_Message, frozen=True, kw_only=True):
 class Plan(_Message, frozen=True, kw_only=True):
     """What `swarmd protect` will do, in this order."""
 
-    #: sentences for the user: the steps, and what they cost
+    #: sentences for the user that describe the steps
     lines: Sequence[str] = ()
+    #: sentences on what the steps cost
     costs: Sequence[str] = ()
-    #: sentences on the data that it leaves without a copy
+    #: sentences on the data that the plan leaves without a copy
     gaps: Sequence[str] = ()
     creates_repository: bool = False
     new_homes: Sequence[NewHome] = ()
@@ -200,21 +212,21 @@ class Plan(_Message, frozen=True, kw_only=True):
 
 
 class HomeStatus(_Message, frozen=True, kw_only=True):
-    """How far the copies of one home are."""
+    """The progress of one home's copies."""
 
     slot: str
-    #: its services, as the files name them
+    #: the home's services, as the files name them
     title: str
     node: str = ""
     has_mirror: bool = False
     has_backup: bool = False
     #: what its first copies wait for; empty once they are made
     waits_for: str = ""
-    #: a node works on that
+    #: whether a node is working on that
     is_busy: bool = False
-    #: the operation that the client is to request now, if any
+    #: the operation that the client should request now, if any
     next_action: str = ""
-    #: what has failed, so that one of its copies may not bring it back
+    #: a failure because of which one of the copies may not bring the data back
     failure: str = ""
 
 
@@ -222,13 +234,14 @@ class Status(_Message, frozen=True, kw_only=True):
     """How well a stack or a service is protected now."""
 
     is_protected: bool = False
-    #: a deployment has yet to end, or to start its tasks
+    #: whether a deployment has yet to end, or to start its tasks
     is_deploying: bool = False
     homes: Sequence[HomeStatus] = ()
-    #: sentences for the user: what a dead host costs, and what is still exposed
+    #: sentences for the user on what a dead host costs
     outcomes: Sequence[str] = ()
+    #: sentences on what is still exposed
     exposures: Sequence[str] = ()
     #: sentences that follow the outcomes: the limit of a fail-over, and the loss of all hosts
     details: Sequence[str] = ()
-    #: a node that is up has been promoted, and has no vote yet
+    #: whether a node that is up has been promoted, but has no vote yet
     awaits_managers: bool = False

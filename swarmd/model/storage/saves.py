@@ -10,8 +10,9 @@ from swarmd.model.ids import NO_NODE, NodeID, ServiceID, Version
 from swarmd.model.storage.operation import Backup
 from swarmd.ports import Timestamp
 
-#: How many saves of a stack are kept, and for how long.
+#: How many saves of a stack are kept.
 KEPT_SAVES = 5
+#: For how many days a save is kept.
 KEPT_DAYS = 7
 
 
@@ -22,44 +23,44 @@ class SavedHome(Record, frozen=True, kw_only=True):
     slot: int
     #: see `Operation.sharers`
     sharers: tuple[str, ...] = ()
-    #: it has every write from before this time
+    #: the saved data has every write from before this time
     at: Timestamp
-    #: the `run` of the operation that has saved it in the pool of `node_id`; else empty
+    #: the `run` of the operation that has saved the data in the pool of `node_id`, or empty
     snapshot: str = ""
     node_id: NodeID = NO_NODE
-    #: beside a snapshot: the last one since the release before, in case that node is lost
+    #: for a snapshot, the last backup since the previous release, in case that node is lost
     backup: Backup | None = None
-    #: of data that an undo has set aside on `node_id`: each volume → the old copy with its files.
-    #: Empty once one of them is gone; from `features.REDO_LEVEL` on
+    #: for data that an undo has set aside on `node_id`, volume → the old copy with its files; empty
+    #: once one of them is gone.  From `features.REDO_LEVEL` on
     old_copies: Labels = NO_LABELS
 
     @property
     def subject(self) -> str:
-        """`db.1`."""
+        """The slot's name, such as `db.1`."""
         return f"{self.service}.{self.slot}"
 
 
 class Save(Record, frozen=True, kw_only=True):
-    """The data with which a revision ran last."""
+    """The data of a stack as it was when a revision last ran."""
 
     revision: int
     since: Timestamp
-    #: the newest revision when it was complete; 0 if an undo has set the data aside
+    #: the newest revision when the save was complete; 0 if an undo has set the data aside
     release: int = 0
     homes: tuple[SavedHome, ...] = ()
-    #: until it is complete: the first version of each service that may not start
+    #: the first version of each service that may not start until the save is complete
     held: Mapping[ServiceID, Version] = {}
     problem: str = ""
 
 
 class UndoState(StrEnum):
-    """How far a rollback with data is."""
+    """The progress of a rollback with data."""
 
     RESTORING = "restoring"
     DONE = "done"
-    #: it has failed, and the stack is as it was before
+    #: the undo has failed, and the stack is as it was before
     ABANDONED = "abandoned"
-    #: it has failed, and the stack stays stopped until a user rolls it back
+    #: the undo has failed, and the stack stays stopped until a user rolls it back
     STUCK = "stuck"
 
 
@@ -67,20 +68,21 @@ class Undo(Record, frozen=True, kw_only=True):
     """A rollback with data."""
 
     state: UndoState = UndoState.RESTORING
-    #: the revisions to and from which it goes
+    #: the revision to which the undo returns
     revision: int
+    #: the revision that it leaves
     former: int
     since: Timestamp
     #: the id of each restore that is not done → its `run`
     restores: Mapping[str, str]
     #: the names of the services that a user had stopped before
     idle: tuple[str, ...] = ()
-    #: some home may have the earlier data
+    #: whether some home may already have the earlier data
     has_switched: bool = False
-    #: what its user is told in the end
+    #: the messages that the user gets at the end
     notes: tuple[str, ...] = ()
     problem: str = ""
-    #: until it is done: the data of revision `former`; from `features.REDO_LEVEL` on
+    #: the data of revision `former`, until the undo is done; from `features.REDO_LEVEL` on
     set_aside: tuple[SavedHome, ...] = ()
 
     @property
@@ -92,21 +94,21 @@ class Undo(Record, frozen=True, kw_only=True):
 class StackData(Record, frozen=True, kw_only=True):
     """A stack's saves, and its last undo."""
 
-    #: complete ones, oldest first
+    #: the complete saves, oldest first
     saves: tuple[Save, ...] = ()
     pending: Save | None = None
     undo: Undo | None = None
-    #: those that undos have gone back behind, and what they have set aside; oldest first.  Only a
-    #: named revision leads to them.  From `features.REDO_LEVEL` on
+    #: the saves that undos have gone back behind, and the data that they have set aside, oldest
+    #: first.  A rollback uses these only if it names their revision.  From `features.REDO_LEVEL` on
     undone: tuple[Save, ...] = ()
 
     @property
     def complete(self) -> list[Save]:
-        """All that a rollback can name, by revision."""
+        """All saves that a rollback can name, sorted by revision."""
         return sorted((*self.saves, *self.undone), key=lambda save: save.revision)
 
     def map_homes(self, change: Callable[[SavedHome], SavedHome]) -> "StackData":
-        """The record with that change to each of its homes."""
+        """Return a copy in which `change` is applied to every saved home."""
 
         def changed(save: Save) -> Save:
             return replace(save, homes=tuple(map(change, save.homes)))

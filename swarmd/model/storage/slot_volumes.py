@@ -14,8 +14,8 @@ from swarmd.model.node import Node
 from swarmd.model.storage.homes import SlotRecord
 from swarmd.ports import Timestamp
 
-#: A slot remembers this many nodes that it has left: the first, which may have the only real data,
-#: and the latest ones.
+#: A slot remembers this many nodes that it has left.  It keeps the first, which may have the only
+#: real data, and the latest ones.
 MAX_LEFT_COPIES = 8
 
 
@@ -32,18 +32,18 @@ class LeftCopy(Record, frozen=True, kw_only=True):
 class SlotVolumes(SlotRecord, frozen=True, kw_only=True):
     """The node on which a slot has run last; from `features.SLOT_VOLUMES_LEVEL` on."""
 
-    #: empty once the slot is sticky, because its home decides then
+    #: empty once the slot is sticky, because its home then says where it runs
     node_id: NodeID = NO_NODE
     hostname: str = ""
-    #: the volumes that it has had to itself there, so that their data would be missed
+    #: the volumes that only this slot has used there, so that their data would be missed
     names: tuple[str, ...] = ()
     #: when the slot came to that node
     since: Timestamp = 0
-    #: what it has left behind and no user has accepted, oldest first
+    #: the copies that the slot has left behind and whose loss no user has accepted, oldest first
     left: tuple[LeftCopy, ...] = ()
-    #: a user has chosen that node, and the leader has yet to stop the tasks on others
+    #: whether a user has chosen that node, and the leader has yet to stop the tasks on others
     is_returning: bool = False
-    #: that node has reported a driver or options for all of the slot's volumes
+    #: whether that node has reported a driver or options for all of the slot's volumes
     is_remote: bool = False
 
     def record_run(
@@ -56,8 +56,9 @@ class SlotVolumes(SlotRecord, frozen=True, kw_only=True):
     ) -> "SlotVolumes":
         """Return the record after a task has run on that node.
 
-        Of the volumes that it has `mounted`, no other replica mounts the `own` ones.  Nothing stays
-        behind of those that are `remote` on that node, which is None if the node has not told.
+        `mounted` are the task's volumes, and `own` those of them that no other replica mounts.
+        `remote` are those that a driver keeps elsewhere, so that nothing of them stays behind.  It
+        is None if the node has not reported them.
         """
         if remote is None:
             is_remote = self.is_remote and node.id == self.node_id

@@ -14,63 +14,66 @@ from swarmd.model.base import Record
 
 #: The message of a task that its node does not start because of a stamp.
 WAITING_FOR_DATA = "waiting for the current copy of its data"
-#: A longer file is no stamp.
+#: A longer file is not accepted as a stamp.
 MAX_STAMP_BYTES = 2048
-#: The most stamps that the leader takes from one node.
+#: The most stamps that the leader accepts from one node.
 MAX_STAMPS = 5000
 
 
 class CopyRole(StrEnum):
     """What a node was last told about its copy."""
 
-    #: an operation has filled it, and no task has had it
+    #: an operation has filled the copy, and no task has used it yet
     INCOMING = "incoming"
-    #: tasks may write to it
+    #: tasks may write to the copy
     CURRENT = "current"
     #: another copy has taken its place
     OLD = "old"
 
 
 class Stamp(Record, frozen=True, kw_only=True):
-    """Says which data a copy is of."""
+    """The identity of the data that one copy holds."""
 
     #: the volume's name; a stamp that was copied to another volume counts for nothing
     name: str
     id: str
-    #: the logical time at which the copy became the current one, so no restore repeats a number
+    #: the logical time at which the copy became the current one, so that a number is not repeated
+    #: even after a restore
     generation: int
     role: CopyRole
-    #: its owner and the home label of its slot, for a swarm that has lost the volume's record
+    #: the stack that owns the volume, for a swarm that has lost the volume's record
     stack: str = ""
+    #: the home label of the volume's slot, for the same purpose
     home: str = ""
 
     def is_of(self, other: "Stamp") -> bool:
-        """Whether both name the same copy."""
+        """Whether both stamps name the same copy."""
         return (self.id, self.generation) == (other.id, other.generation)
 
 
 class Condition(StrEnum):
     """What the leader knows of a volume's current copy."""
 
-    #: it is yet to be stamped; the node takes a volume of that name, unless that is an old copy
+    #: the copy is not stamped yet; the node accepts a volume of that name, unless it is an old copy
     NEW = "new"
-    #: likewise, but a person has chosen whatever is there
+    #: the copy is not stamped yet, and a person has chosen whatever is there
     CHOSEN = "chosen"
-    #: likewise, but it was chosen for the stamp that it had shown, and so has to have one
+    #: the copy is not stamped anew yet; it was chosen for the stamp that it had shown, so it must
+    #: have one
     CLAIMED = "claimed"
     STAMPED = "stamped"
     #: a driver keeps the files, so there is no place for a stamp
     UNCHECKED = "unchecked"
-    #: the volume is gone, or another has its name
+    #: the volume is gone, or another volume has its name
     MISSING = "missing"
-    #: its stamp cannot be read
+    #: the stamp cannot be read
     DAMAGED = "damaged"
-    #: its stamp says that it is old, and the record does not know what has replaced it
+    #: the stamp says that the copy is old, and the record does not know what has replaced it
     REPLACED = "replaced"
 
     @property
     def awaits_stamp(self) -> bool:
-        """Whether the node is to write the first stamp."""
+        """Whether the node has yet to write the first stamp of this generation."""
         return self in (Condition.NEW, Condition.CHOSEN, Condition.CLAIMED)
 
     @property
@@ -80,15 +83,15 @@ class Condition(StrEnum):
 
 
 class ExpectedCopy(Record, frozen=True, kw_only=True):
-    """What a node should have, as a task or the node's session says it."""
+    """The copy that a node should have, according to a task or the node's session."""
 
     stamp: Stamp
     condition: Condition = Condition.STAMPED
-    #: of the volume's record; only in a session
+    #: the revision of the volume's record; set only in a session
     revision: int = 0
 
     def is_confirmed_by(self, sighting: "Sighting | None") -> bool:
-        """Whether the record says already what the node has found."""
+        """Whether the record already says what the node has found."""
         if sighting is None:
             return self.condition in (Condition.NEW, Condition.CHOSEN, Condition.MISSING)
         if sighting.is_unchecked:
@@ -97,29 +100,29 @@ class ExpectedCopy(Record, frozen=True, kw_only=True):
 
 
 class Sighting(Record, frozen=True, kw_only=True):
-    """What a node finds beside a volume that exists."""
+    """The stamp that a node has found beside an existing volume, if any."""
 
     stamp: Stamp | None = None
     is_damaged: bool = False
-    #: the volume has a driver or options
+    #: whether the volume has a driver or options, and so cannot have a stamp
     is_unchecked: bool = False
 
 
 class StampReport(Record, frozen=True, kw_only=True):
     """A node's volumes that have a stamp, or should have one."""
 
-    #: by name
+    #: by volume name
     sightings: dict[str, Sighting] = {}
-    #: by id, the `ExpectedCopy.revision` that it knew before it looked
+    #: volume id → the `ExpectedCopy.revision` that the node knew before it looked
     revisions: dict[str, int] = {}
-    #: the volumes that it has removed on a user's request
+    #: the volumes that the node has removed at a user's request
     removed: tuple[str, ...] = ()
 
 
 class KeptMount(NamedTuple):
     """A spec's mount of a kept volume."""
 
-    #: before its templates are expanded
+    #: the mount's source, before its templates are expanded
     source: str
     #: the stack that declares the volume; empty if it is external, or the service has no stack
     stack: str
@@ -129,7 +132,7 @@ _decoder = msgspec.json.Decoder(Stamp)
 
 
 def encode_stamp(stamp: Stamp) -> bytes:
-    """The content of a stamp's file."""
+    """Return the content of a stamp's file."""
     return msgspec.json.encode(stamp) + b"\n"
 
 
@@ -159,7 +162,7 @@ def admits(expected: ExpectedCopy, sighting: Sighting) -> bool:
 
 
 def needs_stamp(expected: ExpectedCopy, sighting: Sighting) -> bool:
-    """Whether the node is to write the expected stamp.
+    """Whether the node should write the expected stamp.
 
     A copy of a later generation is never stamped as old: the leader's records may be outdated.
     """

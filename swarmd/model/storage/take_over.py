@@ -1,4 +1,4 @@
-"""What a client and a node tell each other while a project is taken over from Docker Compose."""
+"""The messages between a client and a node while a project is taken over from Docker Compose."""
 
 from collections.abc import Mapping
 from enum import StrEnum
@@ -7,19 +7,19 @@ import msgspec
 
 from swarmd.ports.compose import ComposeContainer
 
-#: A node takes everything back if its client is silent for this long before the commit.
+#: A node reverts the take-over if its client is silent for this long before the commit.
 CLIENT_TIMEOUT_S = 30.0
 
 
 class Phase(StrEnum):
-    """How far a take-over is."""
+    """The phase of a take-over on its node."""
 
     NONE = ""
     COPYING = "copying"
     COPIED = "copied"
     STOPPING = "stopping"
     STOPPED = "stopped"
-    #: tasks may write from now on, so the node takes nothing back by itself
+    #: tasks may write from now on, so the node no longer reverts anything by itself
     COMMITTED = "committed"
     DEPLOYED = "deployed"
     REVERTING = "reverting"
@@ -27,7 +27,7 @@ class Phase(StrEnum):
 
     @property
     def is_committed(self) -> bool:
-        """Whether the data is the swarm's."""
+        """Whether the data belongs to the swarm."""
         return self in (Phase.COMMITTED, Phase.DEPLOYED)
 
     @property
@@ -41,17 +41,19 @@ class _Message(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
 
 
 class Installation(_Message, frozen=True, kw_only=True):
-    """What Docker Compose has made of a project on one node."""
+    """The containers and networks that Docker Compose has created for a project on one node."""
 
     containers: tuple[ComposeContainer, ...] = ()
-    #: each of its own networks and of `bridges` → the containers in it that are not the project's
+    #: for each of the project's own networks and of `bridges`, the containers in it that are not
+    #: the project's
     networks: Mapping[str, tuple[str, ...]] = {}
     phase: Phase = Phase.NONE
-    #: Compose has started a container since a take-over
+    #: whether Compose has started a container since a take-over
     has_run_again: bool = False
-    #: it has run again, and is gone; the containers are those of the take-over
+    #: whether the project has run again and was then removed; `containers` are those of the
+    #: take-over
     is_removed: bool = False
-    #: its containers' networks that an overlay can extend → whether that one is internal
+    #: the containers' networks that an overlay can extend, each with whether it is internal
     bridges: Mapping[str, bool] = {}
 
 
@@ -60,19 +62,22 @@ class Copy(_Message, frozen=True, kw_only=True):
 
     container: str
     target: str
-    #: if the container mounts this very volume, it stays in use and the copy is set aside
+    #: if the container mounts this same volume, the volume stays in use and the copy is set aside
     volume: str
     labels: Mapping[str, str] = {}
-    #: of a single file, in the volume
+    #: for a single file, its name in the volume
     file_name: str = ""
-    #: an existing volume of that name is an old copy, and is set aside
+    #: whether an existing volume of that name is an old copy, and is set aside
     may_replace: bool = False
 
 
 class Order(_Message, frozen=True, kw_only=True):
-    """Asks a node to bring a take-over to a phase.  The client repeats it until that is reached."""
+    """A request to bring a take-over to a phase.
 
-    #: chosen by the client
+    The client repeats it until the node has reached that phase.
+    """
+
+    #: the id of this attempt, which the client chooses
     run: str = ""
     goal: Phase = Phase.NONE
     #: the ids of all containers that the client has planned with
@@ -80,7 +85,7 @@ class Order(_Message, frozen=True, kw_only=True):
     copies: tuple[Copy, ...] = ()
     #: those of Compose's networks whose names the stack needs
     networks: tuple[str, ...] = ()
-    #: by service, as the files have them.  The containers of Compose 1 do not tell theirs
+    #: each service's dependencies according to the files, because Compose 1 does not label them
     dependencies: Mapping[str, tuple[str, ...]] = {}
 
 
@@ -90,11 +95,11 @@ class Status(_Message, frozen=True, kw_only=True):
     phase: Phase
     done_bytes: int = 0
     total_bytes: int = 0
-    #: the volumes that hold the named ones as Compose left them
+    #: the volumes that keep the data of the named volumes as Compose left it
     kept: tuple[str, ...] = ()
-    #: a task of the stack has started with a volume on this node
+    #: whether a task of the stack has started with a volume on this node
     has_started: bool = False
-    #: why it is taken back
+    #: why the take-over is reverted
     error: str = ""
-    #: what could not be taken back
+    #: what could not be reverted
     revert_error: str = ""

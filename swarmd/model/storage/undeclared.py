@@ -1,4 +1,4 @@
-"""Knows the stores whose images declare no volume for their data."""
+"""Recognises the key-value stores whose images declare no volume for their data."""
 
 from collections.abc import Sequence
 from itertools import pairwise
@@ -11,9 +11,9 @@ _UNDECLARED_STORES = ("redis", "valkey")
 
 
 def has_undeclared_data(image: str, entrypoint: Sequence[str], command: Sequence[str]) -> bool:
-    """Whether this starts a known store that saves into `UNDECLARED_DATA`."""
+    """Whether this image and command start a known store that saves into `UNDECLARED_DATA`."""
     name = image_basename(image)
-    if name not in _UNDECLARED_STORES or "bitnami" in image:  # that one has another directory
+    if name not in _UNDECLARED_STORES or "bitnami" in image:  # Bitnami uses another directory
         return False
     if ("--save", "") in pairwise(command) and ("--appendonly", "yes") not in pairwise(command):
         return False

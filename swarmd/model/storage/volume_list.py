@@ -14,16 +14,17 @@ class Volume(TypedDict, total=False):
     State: str
     Stack: str
     IsAnonymous: bool
-    #: names of slots and of other containers
+    #: the names of the slots and other containers that use it
     UsedBy: list[str]
     ForeignContainers: list[str]
-    #: of an anonymous volume: slot → the id of its task, and where that mounts it
+    #: for an anonymous volume, slot → the id of its task
     Tasks: dict[str, str]
+    #: for an anonymous volume, where those tasks mount it
     Target: str
 
 
 class KeptVolume(TypedDict):
-    """Where the swarm's records have the current copy of a volume."""
+    """The node that has a volume's current copy, according to the swarm's records."""
 
     Name: str
     NodeID: str
@@ -31,7 +32,7 @@ class KeptVolume(TypedDict):
 
 
 class MissingNode(TypedDict, total=False):
-    """A node that gave no list."""
+    """A node that did not list its volumes."""
 
     NodeID: str
     Hostname: str
@@ -43,17 +44,17 @@ class Writer(TypedDict):
     """A container outside the swarm with writable mounts."""
 
     Name: str
-    #: of Docker Compose, or empty
+    #: the container's Compose project, or empty
     Project: str
     IsRunning: bool
     Sources: list[str]
     AnonymousTargets: list[str]
-    #: what stops it for good
+    #: the command that stops the container for good
     Command: str
 
 
 class VolumeList(TypedDict, total=False):
-    """`GET /swarmd/volumes`."""
+    """The answer to `GET /swarmd/volumes`."""
 
     Volumes: list[Volume]
     Missing: list[MissingNode]

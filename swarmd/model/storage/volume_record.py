@@ -5,7 +5,7 @@ current one**, by a command or by a setting that allows it in advance.  Three th
 
 1. Another copy becomes the current one only with a new *generation*, which its stamp then has.  The
    former copy stays in the record, as an *old* one.  `_switch` alone does this.
-2. What a node reports is no choice.  It can block starts, or add a *rival*: a copy that may have
+2. A node's report is not a choice.  It can block starts, or add a *rival*: a copy that may have
    writes which the current one lacks.  The next choice makes each rival old, and notes those writes.
    Only where the hosts agree on a choice that the record has missed does it follow them.
 3. Each change raises the `revision`, so a report that a node has made before it is ignored.
@@ -16,8 +16,9 @@ The *condition* says what the current copy's node has to find before a task star
         ▲                                                 ▲                         REPLACED
         └── start_on, accept_loss, take_over              └── fill                  (no task starts)
 
-Each public function is an event, and returns the record itself if that changes nothing.  Callers say
-what has happened, and never set a field.  A `generation` that they pass is the number for a new one.
+Each public function applies one event, and returns the same record if that changes nothing.
+Callers say what has happened, and never set a field.  The `generation` that they pass is the number
+to use if the event begins a new generation.
 """
 
 from collections.abc import Callable, Sequence
@@ -28,8 +29,9 @@ from swarmd.model.base import Record
 from swarmd.model.ids import NO_NODE, NodeID
 from swarmd.model.storage.stamps import Condition, CopyRole, ExpectedCopy, Sighting, Stamp, admits
 
-#: The home labels that a record keeps, and its copies on nodes that were removed.
+#: The most home labels that a record keeps.
 _MAX_HOMES = 16
+#: The most copies on removed nodes that a record keeps.
 _MAX_REMOVED_COPIES = 3
 
 
@@ -40,7 +42,7 @@ class Copy(Record, frozen=True, kw_only=True):
     #: 0 if it has no stamp
     generation: int = 0
     is_rival: bool = False
-    #: a person has chosen another copy, to which the writes of this one were not carried
+    #: whether a person has chosen another copy, to which the writes of this one were not carried
     has_own_writes: bool = False
 
 
@@ -52,17 +54,19 @@ class VolumeRecord(Record, frozen=True, kw_only=True):
     name: str
     #: the stack that owns it, if any
     stack: str = ""
-    #: the home labels of the slots that have used it, also under former names; the latest last
+    #: the home labels of the slots that have used the volume, even under former names; oldest first
     homes: tuple[str, ...] = ()
     generation: int
-    #: has the current copy.  Empty if that was removed (NEW), or if only old ones were found (REPLACED)
+    #: the node with the current copy; empty if that copy was removed (NEW), or if only old ones
+    #: were found (REPLACED)
     node_id: NodeID = NO_NODE
     condition: Condition = Condition.NEW
     copies: tuple[Copy, ...] = ()
-    #: a person has named this node's copy; it becomes the current one once that node is the home,
-    #: which `dispatcher.control.kept_volumes` carries out
+    #: the node whose copy a person has asked for; `dispatcher.control.kept_volumes` makes that copy
+    #: the current one once the node is the home
     requested_node: NodeID = NO_NODE
-    #: a person was told that a newer copy exists, and went on without it: all earlier ones are old
+    #: the generation at which a person chose to continue without a newer copy that was known to
+    #: exist; all earlier generations are old
     chosen_at: int = 0
     #: counts the changes, so that a node's report of an earlier state is ignored
     revision: int = 0
@@ -78,11 +82,11 @@ class VolumeRecord(Record, frozen=True, kw_only=True):
         return len(self.homes) >= _MAX_HOMES
 
     def find_copy(self, node_id: str) -> Copy | None:
-        """The node's old or rival copy."""
+        """Return the node's old or rival copy, or None."""
         return next((copy for copy in self.copies if copy.node_id == node_id), None)
 
     def make_stamp(self, generation: int, role: CopyRole) -> Stamp:
-        """The stamp for one of its copies."""
+        """Return the stamp for one of the volume's copies."""
         home = self.homes[-1] if self.homes else ""
         return Stamp(
             name=self.name,
@@ -94,7 +98,7 @@ class VolumeRecord(Record, frozen=True, kw_only=True):
         )
 
     def expect(self, node_id: str) -> ExpectedCopy:
-        """What one of `node_ids` should have."""
+        """Return the copy that one of `node_ids` should have."""
         if copy := self.find_copy(node_id):
             role = CopyRole.CURRENT if copy.is_rival else CopyRole.OLD
             return ExpectedCopy(stamp=self.make_stamp(copy.generation or 1, role))
@@ -108,7 +112,7 @@ class VolumeRecord(Record, frozen=True, kw_only=True):
 def create(
     identity: str, name: str, node_id: NodeID, generation: int, *, stack: str = "", label: str = ""
 ) -> VolumeRecord:
-    """A record for whatever the node has under this name, or for the volume that it will create."""
+    """Return a record for the node's volume of this name, or for the one that it will create."""
     homes = (label,) if label else ()
     return VolumeRecord(
         id=identity, name=name, stack=stack, homes=homes, generation=generation, node_id=node_id
@@ -116,7 +120,10 @@ def create(
 
 
 def from_stamp(stamp: Stamp) -> VolumeRecord:
-    """A record for a stamp that has none.  Where its current copy is, is yet to be reported."""
+    """Return a record for a stamp that has none.
+
+    No current copy is known until a node reports one.
+    """
     return VolumeRecord(
         id=stamp.id,
         name=stamp.name,
@@ -128,12 +135,12 @@ def from_stamp(stamp: Stamp) -> VolumeRecord:
 
 
 def add_old_copy(record: VolumeRecord, node_id: NodeID) -> VolumeRecord:
-    """Another node has a copy without a stamp, which was left behind before there were records."""
+    """Record that another node has an unstamped copy, from before there were records."""
     return _change(record, copies=(*_without_copy(record, node_id), Copy(node_id=node_id)))
 
 
 def add_rival(record: VolumeRecord, node_id: NodeID, generation: int = 0) -> VolumeRecord:
-    """Another node's copy may have writes that the current one lacks."""
+    """Record that another node's copy may have writes that the current one lacks."""
     rival = Copy(node_id=node_id, generation=generation, is_rival=True)
     return _change(record, copies=(*_without_copy(record, node_id), rival))
 
@@ -142,23 +149,24 @@ def add_rival(record: VolumeRecord, node_id: NodeID, generation: int = 0) -> Vol
 
 
 def add_home(record: VolumeRecord, label: str, stack: str) -> VolumeRecord:
-    """A slot uses the volume.  The first stack that declares it owns it."""
+    """Record that a slot uses the volume.  The first stack that declares the volume owns it."""
     homes = record.homes if label in record.homes else (*record.homes, label)[-_MAX_HOMES:]
     return _change(record, homes=homes, stack=record.stack or stack)
 
 
 def remove_home(record: VolumeRecord, label: str) -> VolumeRecord:
-    """A slot of this name no longer returns to the volume."""
+    """Record that a slot of this name no longer returns to the volume."""
     return _change(record, homes=tuple(home for home in record.homes if home != label))
 
 
 def start_on(
     record: VolumeRecord, node_id: NodeID, generation: int, *, is_contested: bool = False
 ) -> VolumeRecord:
-    """The slot goes on with this node's copy: it was requested, or the slot may start empty.
+    """Make this node's copy the current one, on request or because the slot may start empty.
 
-    A copy that is given up by request has writes of its own.  With `is_contested`, nobody has given
-    it up: a task merely wrote to the node's copy already, so the former one is a rival.
+    A copy that is given up on request is marked as having writes of its own.  With `is_contested`,
+    nobody has given up the former copy: a task has merely written to the node's copy already.  The
+    former copy then becomes a rival.
     """
     condition = _choose_condition(record, node_id)
     switched = _switch(record, node_id, generation, condition)
@@ -168,16 +176,20 @@ def start_on(
 
 
 def split(record: VolumeRecord, label: str, own: VolumeRecord) -> tuple[VolumeRecord, VolumeRecord]:
-    """One slot goes on with another node's copy, while another slot still uses the current one.
+    """Split the record: one slot moves to another node's copy, and another keeps this one.
 
-    `own` is a new record of that node's copy.  Returns what remains of the record, and the slot's own.
+    `own` is a new record for that node's copy.  Returns what remains of the record, and the record
+    of the slot that moves.
     """
     rest = remove_home(discard(record, own.node_id), label)
     return rest, replace(own, condition=_choose_condition(record, own.node_id))
 
 
 def _choose_condition(record: VolumeRecord, node_id: NodeID) -> Condition:
-    """What the node has to find.  Whoever has asked for a rival did not ask for an empty volume."""
+    """Return what the node has to find.
+
+    A person who has asked for a rival copy did not ask for an empty volume.
+    """
     if record.requested_node != node_id:
         return Condition.NEW
     copy = record.find_copy(node_id)
@@ -188,43 +200,48 @@ def _choose_condition(record: VolumeRecord, node_id: NodeID) -> Condition:
 
 
 def request(record: VolumeRecord, node_id: NodeID) -> VolumeRecord:
-    """A person has named the node whose copy is to be the current one."""
+    """Record that a person has asked for this node's copy to become the current one."""
     return _change(record, requested_node=node_id)
 
 
 def withdraw(record: VolumeRecord, node_id: NodeID) -> VolumeRecord:
-    """A request for this node's copy no longer holds."""
+    """Withdraw the request for this node's copy, if there is one."""
     return _change(record, requested_node=NO_NODE) if record.requested_node == node_id else record
 
 
 def fill(
     record: VolumeRecord, node_id: NodeID, generation: int, stamp: Stamp | None
 ) -> VolumeRecord:
-    """A move, restore or import has filled the node's copy, and has written this stamp, if any."""
+    """Record that a move, restore or import has filled the node's copy, with this stamp if any."""
     if stamp and stamp.id == record.id:
         return _switch(record, node_id, stamp.generation, Condition.STAMPED)
     return _switch(record, node_id, generation, Condition.CHOSEN)
 
 
 def note_own_writes(record: VolumeRecord, node_id: NodeID) -> VolumeRecord:
-    """The node's old copy has writes that no other has, although a person has given them up."""
+    """Record that the node's old copy has writes that no other has, which were given up."""
     copies = (
-        replace(c, has_own_writes=c.has_own_writes or c.node_id == node_id) for c in record.copies
+        replace(copy, has_own_writes=copy.has_own_writes or copy.node_id == node_id)
+        for copy in record.copies
     )
     return _change(record, copies=tuple(copies))
 
 
 def accept_loss(record: VolumeRecord, generation: int) -> VolumeRecord:
-    """A person goes on with whatever is in the current copy's place, or without any copy.
+    """Continue with whatever is in the current copy's place, or without any copy.
 
-    The loss of a whole home leaves the record alone: the next task's `start_on` makes that copy old.
+    This is a person's choice.  The loss of a whole home does not change the record: the next task's
+    `start_on` makes that copy old.
     """
     condition = Condition.CHOSEN if record.node_id else Condition.NEW
     return _switch(record, record.node_id, generation, condition)
 
 
 def discard(record: VolumeRecord, node_id: NodeID) -> VolumeRecord:
-    """A person has removed this node's copy.  Without the current one, the next task starts empty."""
+    """Record that a person has removed this node's copy.
+
+    If it was the current one, the next task starts empty.
+    """
     record = withdraw(record, node_id)
     if node_id != record.node_id:
         return _change(record, copies=_without_copy(record, node_id))
@@ -232,16 +249,17 @@ def discard(record: VolumeRecord, node_id: NodeID) -> VolumeRecord:
 
 
 def release(record: VolumeRecord, *, has_own_writes: bool = False) -> VolumeRecord:
-    """The data goes on outside the swarm.  All copies are old, and no task starts without a choice.
+    """Record that the data continues outside the swarm.
 
-    With `has_own_writes`, the data that goes on lacks writes of the current copy.
+    All copies become old, and no task starts until a person chooses one.  With `has_own_writes`,
+    the data outside lacks some writes of the current copy.
     """
     released = _switch(record, NO_NODE, record.generation, Condition.REPLACED)
     return note_own_writes(released, record.node_id) if has_own_writes else released
 
 
 def take_over(record: VolumeRecord, node_id: NodeID, generation: int) -> VolumeRecord:
-    """The data comes into the swarm from outside, as whatever this node has."""
+    """Record that the data comes into the swarm from outside, as whatever this node has."""
     return _switch(record, node_id, generation, Condition.CHOSEN)
 
 
@@ -249,7 +267,7 @@ def take_over(record: VolumeRecord, node_id: NodeID, generation: int) -> VolumeR
 
 
 def confirm(record: VolumeRecord, stamp: Stamp) -> VolumeRecord:
-    """A task that expected this stamp has started, so the current copy has it."""
+    """Record that a task which expected this stamp has started, so the current copy has it."""
     is_awaited = record.condition.awaits_stamp and record.generation == stamp.generation
     return _change(record, condition=Condition.STAMPED) if is_awaited else record
 
@@ -257,9 +275,10 @@ def confirm(record: VolumeRecord, stamp: Stamp) -> VolumeRecord:
 def observe_current(
     record: VolumeRecord, sighting: Sighting | None, generation: int
 ) -> VolumeRecord:
-    """Apply what the current copy's node has found; None if it has no such volume.
+    """Apply what the node with the current copy has found.
 
-    `generation` is the number for a new one.
+    `sighting` is None if the node has no such volume.  `generation` is used if a new generation
+    begins.
     """
     found = sighting.stamp if sighting else None
     expected = record.expect(record.node_id).stamp
@@ -289,7 +308,7 @@ def observe_current(
 
 
 def observe_other(record: VolumeRecord, node_id: NodeID, stamp: Stamp) -> VolumeRecord:
-    """Apply a stamp that a node has found, which the record does not name as the current one's."""
+    """Apply a stamp that was found on a node which the record does not name as current."""
     old = [copy for copy in record.copies if not copy.is_rival]
     is_given_up = stamp.role is not CopyRole.CURRENT or stamp.generation < record.chosen_at
     is_old = is_given_up or any(
@@ -311,9 +330,10 @@ def observe_other(record: VolumeRecord, node_id: NodeID, stamp: Stamp) -> Volume
 
 
 def follow_claim(record: VolumeRecord, node_id: NodeID, *, can_stamp: bool) -> VolumeRecord:
-    """The node remembers being the slot's home, and no home contradicts it.
+    """Follow a node that remembers being the slot's home, when no home contradicts it.
 
-    If it can prove that with a stamp, it has to.  Otherwise its memory counts as a request.
+    If the node can prove its claim with a stamp, it has to.  Otherwise the claim counts as a
+    request.
     """
     if can_stamp and _needs_proof(record, node_id):
         return _relocate(record, node_id)
@@ -321,10 +341,11 @@ def follow_claim(record: VolumeRecord, node_id: NodeID, *, can_stamp: bool) -> V
 
 
 def lose_node(record: VolumeRecord, heir: NodeID, rivals: Sequence[NodeID]) -> VolumeRecord:
-    """The current copy's node was removed, and its host may be in the swarm as another node.
+    """Follow a removed node's host, which has the current copy and may have joined again.
 
-    That is the `heir`, which remembers being the home and can stamp; or else the only one of the
-    `rivals`, if it has shown the very same stamp.  Without either, the record goes on naming the node.
+    The host's new node is the `heir`, which remembers being the home and can stamp.  Otherwise it
+    is the only one of the `rivals`, if that has shown the very same stamp.  Without either, the
+    record continues to name the removed node.
     """
     if heir and _needs_proof(record, heir):
         return _relocate(record, heir)
@@ -342,10 +363,10 @@ def _needs_proof(record: VolumeRecord, node_id: NodeID) -> bool:
 
 
 def trim(record: VolumeRecord, is_member: Callable[[NodeID], bool]) -> VolumeRecord:
-    """Forget all but the last copies on removed nodes, whose hosts may join again."""
+    """Forget all but the last few copies on removed nodes, whose hosts may join again."""
     removed = [copy for copy in record.copies if not is_member(copy.node_id)]
     forgotten = removed[:-_MAX_REMOVED_COPIES]
-    return _change(record, copies=tuple(c for c in record.copies if c not in forgotten))
+    return _change(record, copies=tuple(copy for copy in record.copies if copy not in forgotten))
 
 
 # ---- the steps of which those events are made

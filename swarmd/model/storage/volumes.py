@@ -1,6 +1,6 @@
-"""The volumes of a spec, the setting of services that share some, and warnings about uses that lose data.
+"""The volumes of a spec, the settings for their data, and warnings about uses that lose data.
 
-It reads specs as Docker's JSON, because the command line checks stack files with it.
+This module reads specs as Docker's JSON, because the command line checks stack files with it.
 """
 
 import posixpath
@@ -22,11 +22,12 @@ FAILOVER_MAX_LOSS = "swarmd.failover-max-loss"
 MIRROR = "swarmd.mirror"
 #: Marks the services of a stack that `swarmd protect` covers; see `protection`.
 PROTECTED = "io.swarmd.protected"
-#: Marks a service that the take-over of a Docker swarm has made sticky.  A deployment keeps that.
+#: Marks a service that the take-over of a Docker swarm has made sticky.  A deployment keeps the
+#: label.
 KEPT_HOME = "io.swarmd.kept-home"
-#: Ends the source of a volume that each replica has for itself.  The first has the plain name.
+#: The suffix of a volume that each replica has for itself.  The first replica gets the plain name.
 REPLICA_SUFFIX = '{{if ne .Task.Slot "1"}}..{{.Task.Slot}}{{end}}'
-#: How the names that `swarmd up` gives anonymous volumes begin, after the stack's name.
+#: The prefix, after the stack's name, of the names that `swarmd up` gives anonymous volumes.
 UNNAMED = "at."
 _SHARED_HELP = "Keep all tasks at the home of this service's slot 1, and move them with it"
 _COVERS_HELP = (
@@ -44,18 +45,21 @@ SETTINGS = {
 
 
 def home_slot(labels: Mapping[str, str], service: str, slot: int) -> tuple[str, int]:
-    """The slot whose home is that of a sticky service's slot: itself, unless it shares one."""
+    """Return the slot whose home a sticky slot uses.  That is itself, unless it shares a home."""
     return (labels[SHARED_HOME], 1) if labels.get(SHARED_HOME) else (service, slot)
 
 
 def expand_slot(source: str, slot: int) -> str:
-    """A mount's source with the number of the slot.  Other templates stay."""
+    """Return a mount's source with the slot's number filled in.  Other templates stay."""
     source = source.replace(REPLICA_SUFFIX, f"..{slot}" if slot != 1 else "")
     return re.sub(r"\{\{\s*\.Task\.Slot\s*\}\}", str(slot), source)
 
 
 def clean_paths(declared: Iterable[str]) -> tuple[str, ...]:
-    """An image's `VOLUME`s as targets of mounts.  No mount can replace one that is relative."""
+    """Return an image's `VOLUME`s as mount targets.
+
+    Relative paths are left out, because no mount can replace them.
+    """
     usable = (path for path in declared if path.startswith("/") and "{{" not in path)
     return tuple(sorted({posixpath.normpath("/" + path.lstrip("/")) for path in usable} - {"/"}))
 
@@ -63,11 +67,11 @@ def clean_paths(declared: Iterable[str]) -> tuple[str, ...]:
 class Volume(NamedTuple):
     """A mount of a volume."""
 
-    #: before its templates are expanded; empty for an anonymous volume
+    #: the name before its templates are expanded; empty for an anonymous volume
     name: str
     target: str
     is_writable: bool
-    #: the engine's own driver keeps it on the node's disk, or binds a directory of the node
+    #: whether the engine's own driver keeps it on the node's disk, or binds a directory of the node
     is_local: bool
     #: the directory or share that the driver's options name
     device: str
@@ -80,7 +84,7 @@ class Volume(NamedTuple):
 
 
 def volumes(spec: Spec) -> Iterator[Volume]:
-    """The volumes that the spec mounts."""
+    """Yield the volumes that the spec mounts."""
     for mount in spec["TaskTemplate"].get("ContainerSpec", {}).get("Mounts") or ():
         if mount.get("Type", "volume") == "volume":
             driver = mount.get("VolumeOptions", {}).get("DriverConfig", {})
@@ -101,7 +105,7 @@ def replicas_share_data(labels: Mapping[str, str], replicas: int) -> bool:
 
 
 def two_writers(spec: Spec) -> Iterator[str]:
-    """A warning for each volume that two tasks would write to, though its user expects one."""
+    """Yield a warning for each volume that two tasks would write to, where one is expected."""
     orders = [spec.get(key, {}).get("Order") for key in ("UpdateConfig", "RollbackConfig")]
     replicas = spec.get("Mode", {}).get("Replicated", {}).get("Replicas") or 0
     is_shared = replicas_share_data(spec.get("Labels") or {}, replicas)

@@ -1,6 +1,7 @@
 """Decides which containers outside the swarm must not write to a task's data, and how to stop them.
 
-A *source* is the name of a volume, or an absolute path of the node.  The command line imports this.
+A *source* is the name of a volume, or an absolute path on the node.  The command line imports this
+module.
 """
 
 from __future__ import annotations
@@ -24,11 +25,34 @@ COMPOSE_SERVICE_LABEL = "com.docker.compose.service"
 #: The message of a task that its node does not start because of a foreign writer.
 WAITING_FOR_WRITER = "waiting for another container to stop"
 
-#: Paths that each host has its own of, and that hold no service's data.
-_SYSTEM_TREES = """/dev /proc /sys /lib/modules /var/lib/docker /run/dbus /run/udev /var/run/dbus
-    /usr/share/zoneinfo /etc/ssl/certs""".split()  # noqa: SIM905
-_SYSTEM_PATHS = """/ /run /var/run /var/log /etc/localtime /etc/timezone /etc/machine-id /etc/hosts
-    /etc/resolv.conf /etc/passwd /etc/group /etc/os-release""".split()  # noqa: SIM905
+#: Folders that belong to each host's system, and hold no service's data anywhere below them.
+_SYSTEM_TREES = (
+    "/dev",
+    "/proc",
+    "/sys",
+    "/lib/modules",
+    "/var/lib/docker",
+    "/run/dbus",
+    "/run/udev",
+    "/var/run/dbus",
+    "/usr/share/zoneinfo",
+    "/etc/ssl/certs",
+)
+#: Single paths of the host's system.  A path below one of these may hold data.
+_SYSTEM_PATHS = (
+    "/",
+    "/run",
+    "/var/run",
+    "/var/log",
+    "/etc/localtime",
+    "/etc/timezone",
+    "/etc/machine-id",
+    "/etc/hosts",
+    "/etc/resolv.conf",
+    "/etc/passwd",
+    "/etc/group",
+    "/etc/os-release",
+)
 #: Containers share these for their sockets.
 _SOCKET_TREES = ("/run", "/var/run", "/tmp/.X11-unix")  # noqa: S108
 
@@ -37,17 +61,17 @@ class Conflict(NamedTuple):
     """A running container outside the swarm that can write to a task's data."""
 
     foreign: Writer
-    #: as the task mounts it
+    #: the shared source, as the task mounts it
     source: str
 
 
 def is_within(path: str, folder: str) -> bool:
-    """Whether a normal path is the folder, or lies below it."""
+    """Whether a normalised path is the folder, or lies below it."""
     return f"{path}/".startswith(f"{folder.rstrip('/')}/")
 
 
 def is_system_path(path: str) -> bool:
-    """Whether a normal path is a socket or a part of the host's system."""
+    """Whether a normalised path is a socket or a part of the host's system."""
     is_system = path in _SYSTEM_PATHS or any(is_within(path, tree) for tree in _SYSTEM_TREES)
     return is_system or path.endswith(".sock")
 
@@ -58,7 +82,7 @@ def _holds_data(source: str) -> bool:
 
 
 def find_shared_source(own: Iterable[str], others: Collection[str]) -> str:
-    """The first of `own` that has files in common with one of `others`; empty if none has."""
+    """Return the first of `own` that has files in common with one of `others`, or ""."""
     for source in filter(_holds_data, own):
         for other in filter(_holds_data, others):
             if is_within(source, other) or is_within(other, source):
@@ -69,7 +93,8 @@ def find_shared_source(own: Iterable[str], others: Collection[str]) -> str:
 def excludes(labels: Mapping[str, str], project: str) -> bool:
     """Whether a service with these labels must not share data with a container of that project.
 
-    A service that is not sticky may, as in Swarm, but not with its own stack run by Docker Compose.
+    A service that is not sticky may share data, as in Swarm.  The exception is its own stack, run
+    by Docker Compose.
     """
     return is_sticky(labels) or (bool(project) and labels.get(NAMESPACE_LABEL) == project)
 
@@ -84,7 +109,10 @@ def needs_guard(spec: ServiceSpec) -> bool:
 def find_conflicts(
     own: Writer, labels: Mapping[str, str], writers: Sequence[Writer]
 ) -> Iterator[Conflict]:
-    """The conflicts of a task's container with the `writers` of its node.  `labels` are its service's."""
+    """Yield the conflicts of a task's container with the `writers` of its node.
+
+    `labels` are those of the task's service.
+    """
     for writer in (writer for writer in writers if writer.is_running and not writer.task_id):
         # A project's file may be deployed as a stack of another name.
         is_same_service = own.name.startswith(
@@ -96,15 +124,16 @@ def find_conflicts(
 
 
 def describe_source(source: str) -> str:
-    """`volume data`, or `/srv/data`."""
+    """Name a source in a message: `volume data`, or `/srv/data`."""
     return source if source.startswith("/") else f"volume {source}"
 
 
 def build_stop_command(foreign: Writer, writers: Sequence[Writer]) -> str:
-    """The command that stops a container for good, and removes nothing.
+    """Return the command that stops a container for good, and removes nothing.
 
-    It has the id, because another host may have a container of the same name.  A database that shuts
-    down writes its stale state over that of a task beside it, so it is killed in that case.
+    The command uses the id, because another host may have a container of the same name.  If a task
+    runs on the same data, the container is killed.  A database that shuts down in order would write
+    its stale state over the task's.
     """
     reference = shlex.quote(foreign.id[:12])
     command = f"docker update --restart=no {reference}"
@@ -118,7 +147,7 @@ def build_stop_command(foreign: Writer, writers: Sequence[Writer]) -> str:
 def describe_wait(
     container_id: str, labels: Mapping[str, str], writers: Sequence[Writer], hostname: str
 ) -> str:
-    """Why a task's container must not start yet, with the remedy; empty if it may start."""
+    """Return why a task's container must not start yet, with the remedy, or "" if it may."""
     for own in (writer for writer in writers if writer.id == container_id):
         for foreign, source in find_conflicts(own, labels, writers):
             return (
@@ -129,13 +158,16 @@ def describe_wait(
 
 
 def build_remove_command(containers: Sequence[str], host: str) -> str:
-    """The command that lets the engine remove the volumes of these containers.  It removes no volume."""
+    """Return the command that removes these containers, so that their volumes can be removed.
+
+    The command itself removes no volume.
+    """
     names = shlex.join(containers)
     return f"docker stop {names} && docker rm {names}  # on {quote_word(host)}"
 
 
 def describe_holders(containers: Sequence[str], host: str) -> str:
-    """Why a volume cannot be removed, and the remedy."""
+    """Explain why a volume cannot be removed, and what to do."""
     return (
         f"it is attached to {' and '.join(containers)}, outside the swarm. If that is no longer "
         f"needed, try again after: {build_remove_command(containers, host)}"
@@ -143,14 +175,17 @@ def describe_holders(containers: Sequence[str], host: str) -> str:
 
 
 def build_network_command(network: str, project: str) -> str:
-    """The command that frees the name of a Compose network.  `down` would orphan anonymous volumes."""
+    """Return the command that frees the name of a Compose network.
+
+    It avoids `down`, which would orphan anonymous volumes.
+    """
     return (
         f"docker compose -p {shlex.quote(project)} stop && docker network rm {shlex.quote(network)}"
     )
 
 
 def describe_taken_network(network: str, labels: Mapping[str, str]) -> str:
-    """Docker's refusal of a second network of this name, with a remedy if Compose made the first."""
+    """Return Docker's error for a network name in use, with a remedy if Compose made it."""
     text = f"network with name {network} already exists"
     if project := labels.get(COMPOSE_PROJECT_LABEL):
         command = build_network_command(network, project)

@@ -1,7 +1,7 @@
-"""What keeps strangers out in Traefik's labels, where `swarmd.route` leaves those unread.
+"""Finds the access restrictions in Traefik's labels that `swarmd.route` leaves unread.
 
 A *guard* is a middleware, which checks the requests of its router.  A *limit*, such as `ClientIP`,
-keeps requests from a router, and so protects nothing that another router serves to everybody.
+keeps requests away from a router, and so protects nothing that another router serves to everybody.
 """
 
 import re
@@ -33,7 +33,7 @@ _REPLACEMENTS = {
     "forwardauth": routes.FORWARD_AUTH,
     "plugin": "",
 }
-#: The same for the options of Traefik 1's frontends.
+#: An option of a frontend of Traefik 1 → the label that replaces it.
 _FRONTEND_REPLACEMENTS = {
     **dict.fromkeys(("whitelist.sourcerange", "whitelistsourcerange"), routes.ALLOW),
     **dict.fromkeys(("auth.basic", "auth.basic.users", "auth.basic.usersfile"), routes.AUTH),
@@ -43,7 +43,8 @@ _FRONTEND_REPLACEMENTS = {
 _ROUTER_LABEL = re.compile(r"traefik\.http\.routers\.([^.]+)\.(.+)")
 _FRONTEND_LABEL = re.compile(r"(traefik\.(?:[^.]+\.)?)frontend\.(.+)")
 
-# Only Traefik's own configuration defines entry points and TLS options, so their names must tell.
+# Entry points and TLS options are defined in Traefik's own configuration, so only their names hint
+# at what they are.
 _PUBLIC_ENTRY = re.compile(r"(web|https?|(in)?secured?|tls|ssl|public|external|80|443|[-_]){1,6}")
 _SECURE_ENTRY = re.compile(r"https|(?<!in)secure|tls|ssl|443")
 _PRIVATE_ENTRY = re.compile(
@@ -53,7 +54,7 @@ _CLIENT_CERTIFICATES = re.compile(r"mtls|mutual|client[-_]?(auth|cert|ca)")
 
 _CLIENT_IP = re.compile(r"\bClientIP\s*\(", re.IGNORECASE)
 _CONDITION = re.compile(r"!|\b(?:Headers?|Query|Method)(?:Regexp)?(?=\s*[(:])", re.IGNORECASE)
-#: A path that `Target` does not have in full: a pattern, or one of Traefik 1.
+#: Matches a path that `Target` does not have in full: a pattern, or a path of Traefik 1.
 _UNREAD_PATH = re.compile(r"\bPath(Regexp|\w{0,20}(:|\([^(){*]*[{*]))", re.IGNORECASE)
 
 
@@ -66,17 +67,17 @@ class RouterGuard(NamedTuple):
     replacement: str
     #: what to change in order to do without it
     waiver: str
-    #: it may well have another purpose, and so is only worth a warning
+    #: whether it may well have another purpose, and so is only worth a warning
     is_doubtful: bool = False
 
 
-class _Way(NamedTuple):
-    """One alternative of a router's rule."""
+class _Branch(NamedTuple):
+    """One alternative of a router's rule, with the guards and limits that apply to it."""
 
     target: Target
     port: int
     is_https: bool
-    #: it matches only some of its target's requests, whoever sends them
+    #: whether it matches only some of its target's requests, regardless of who sends them
     is_partial: bool
     guards: Sequence[RouterGuard]
     limits: Sequence[RouterGuard]
@@ -92,34 +93,37 @@ class _Way(NamedTuple):
 
 
 def find_router_guards(spec: ServiceSpec) -> Iterator[tuple[routes.Route, RouterGuard]]:
-    """Yield each route with the guards and limits that Traefik has before any of its pages."""
+    """Yield each route with each guard or limit that Traefik puts before any of its pages."""
     container = spec.task_template.container_spec
     written = {**(container.labels if container else {}), **spec.labels}
     labels = {label.lower(): value.strip() for label, value in written.items()}
     if is_disabled(labels.get("traefik.enable", "")):
         return
-    ways = [*_read_routers(replace(spec, labels=written), labels), *_read_frontends(labels)]
-    if not ways:
+    branches = [*_read_routers(replace(spec, labels=written), labels), *_read_frontends(labels)]
+    if not branches:
         return
     for route in routes.routes_of(spec):
         if not route.redirect_to:
-            selected = _select_ways(ways, route)
-            found = [*(guard for way in selected for guard in way.guards), *_find_limits(selected)]
+            selected = _select_branches(branches, route)
+            found = [
+                *(guard for branch in selected for guard in branch.guards),
+                *_find_limits(selected),
+            ]
             yield from ((route, guard) for guard in dict.fromkeys(found))
 
 
-def _read_routers(spec: ServiceSpec, labels: Mapping[str, str]) -> Iterator[_Way]:
+def _read_routers(spec: ServiceSpec, labels: Mapping[str, str]) -> Iterator[_Branch]:
     traefik = traefik_labels(spec)
     sections = _group_options(labels, _ROUTER_LABEL)
     for router in traefik.routers:
         if options := sections.get(router.name):
             prefix = f"traefik.http.routers.{router.name:.80}."
             guards = list(_find_middlewares(router, traefik.middlewares, prefix))
-            yield from _make_ways(prefix, options, router.port, guards)
+            yield from _make_branches(prefix, options, router.port, guards)
 
 
-def _read_frontends(labels: Mapping[str, str]) -> Iterator[_Way]:
-    """Read the labels of Traefik 1.  A segment inherits those that name no segment."""
+def _read_frontends(labels: Mapping[str, str]) -> Iterator[_Branch]:
+    """Read the labels of Traefik 1.  A segment inherits the labels that name no segment."""
     sections = _group_options(labels, _FRONTEND_LABEL)
     for prefix, own in sections.items():
         options = {**sections.get("traefik.", {}), **own}
@@ -129,7 +133,7 @@ def _read_frontends(labels: Mapping[str, str]) -> Iterator[_Way]:
             guards.append(RouterGuard(f"label {label}", _FRONTEND_REPLACEMENTS[key], "remove it"))
         text = labels.get(f"{prefix}port") or labels.get("traefik.port", "")
         port = int(text) if re.fullmatch("[0-9]{1,5}", text) else 0
-        yield from _make_ways(f"{prefix:.80}frontend.", options, port, guards)
+        yield from _make_branches(f"{prefix:.80}frontend.", options, port, guards)
 
 
 def _group_options(labels: Mapping[str, str], pattern: re.Pattern[str]) -> Section:
@@ -140,9 +144,9 @@ def _group_options(labels: Mapping[str, str], pattern: re.Pattern[str]) -> Secti
     return sections
 
 
-def _make_ways(
+def _make_branches(
     prefix: str, options: Mapping[str, str], port: int, guards: Sequence[RouterGuard]
-) -> Iterator[_Way]:
+) -> Iterator[_Branch]:
     rule = options.get("rule", "")
     names = listed(options.get("entrypoints", "").lower())
     is_https = has_tls(options) or any(map(_SECURE_ENTRY.search, names))
@@ -152,7 +156,7 @@ def _make_ways(
     # Without a rule, a router has the default one of Traefik's configuration.
     targets = targets_of(rule) if rule else (Target(),)
     for target in targets:
-        yield _Way(
+        yield _Branch(
             target=target,
             port=port,
             is_https=is_https,
@@ -175,8 +179,9 @@ def _find_middlewares(router: Router, middlewares: Section, prefix: str) -> Iter
         types = {option.partition(".")[0] for option in options}
         replacements = [label for kind, label in _REPLACEMENTS.items() if kind in types]
         waiver = f"take {outermost:.80} out of the label {prefix}middlewares"
-        variants = replacements if options else [""]
-        for replacement in variants:
+        if not options:  # it is defined elsewhere, so it may be a guard of any kind
+            replacements = [""]
+        for replacement in replacements:
             yield RouterGuard(f"middleware {name:.80}", replacement, waiver)
 
 
@@ -194,7 +199,7 @@ def _find_connection_limits(
 
 
 def _find_conditions(prefix: str, rule: str) -> Iterator[RouterGuard]:
-    """The rule's values stay out of the names, because a header may be a token."""
+    """Yield the limits in a rule.  Their names omit the values, because a header may be a token."""
     waiver = f"take it out of the label {prefix}rule"
     if _CLIENT_IP.search(rule):
         yield RouterGuard("matcher ClientIP", routes.ALLOW, waiver)
@@ -202,58 +207,73 @@ def _find_conditions(prefix: str, rule: str) -> Iterator[RouterGuard]:
         yield RouterGuard(f"condition `{match[0]}`", "", waiver, is_doubtful=True)
 
 
-def _select_ways(ways: Sequence[_Way], route: routes.Route) -> list[_Way]:
-    """Return the ways to the route's pages.  Under another host name, those are the same pages."""
-    ways = [way for way in ways if way.port in (0, route.port)]
-    of_host = [way for way in ways if _has_host(way.target, route.host)]
-    if any(covers(way.target.path, route.path) and not way.is_partial for way in of_host):
-        ways = of_host
-    ways = list(_drop_redirects(ways))
-    above = [way for way in ways if covers(way.target.path, route.path) and not way.is_partial]
+def _select_branches(branches: Sequence[_Branch], route: routes.Route) -> list[_Branch]:
+    """Return the branches that lead to the route's pages.
+
+    The pages under another host name count as the same.
+    """
+    branches = [branch for branch in branches if branch.port in (0, route.port)]
+    of_host = [branch for branch in branches if _has_host(branch.target, route.host)]
+    if any(covers(branch.target.path, route.path) and not branch.is_partial for branch in of_host):
+        branches = of_host
+    branches = list(_drop_redirects(branches))
+    above = [
+        branch
+        for branch in branches
+        if covers(branch.target.path, route.path) and not branch.is_partial
+    ]
     # The longest path gets the requests, but those that a limit turns away go to the next one.
-    longest = max(map(_measure_path, above), default=0)
-    longest_general = max((_measure_path(way) for way in above if way.is_general), default=0)
+    longest = max(map(_path_length, above), default=0)
+    longest_general = max(
+        (_path_length(branch) for branch in above if branch.is_general), default=0
+    )
     return [
-        way
-        for way in ways
-        if covers(route.path, way.target.path)
+        branch
+        for branch in branches
+        if covers(route.path, branch.target.path)
         or (
-            covers(way.target.path, route.path)
-            and _measure_path(way) >= (longest if way.is_limited else longest_general)
+            covers(branch.target.path, route.path)
+            and _path_length(branch) >= (longest if branch.is_limited else longest_general)
         )
     ]
 
 
-def _measure_path(way: _Way) -> int:
-    return len(path_key(way.target.path))
+def _path_length(branch: _Branch) -> int:
+    return len(path_key(branch.target.path))
 
 
-def _drop_redirects(ways: Sequence[_Way]) -> Iterator[_Way]:
-    """Beside a router for HTTPS, that for plain HTTP only redirects."""
-    secure = {way.target[:2] for way in ways if way.is_https and way.is_general}
-    perhaps_secure = {way.target[:2] for way in ways if way.is_https or way.limits}
-    for way in ways:
-        if way.is_https or way.target[:2] not in perhaps_secure:
-            yield way
-        elif way.target[:2] not in secure:
-            # A middleware from elsewhere may be the redirect.
-            is_plain = not way.limits
-            guards = [g._replace(is_doubtful=is_plain and not g.replacement) for g in way.guards]
-            yield way._replace(guards=guards)
+def _drop_redirects(branches: Sequence[_Branch]) -> Iterator[_Branch]:
+    """Leave out the branches for plain HTTP that only redirect to a router for HTTPS."""
+    secure = {branch.target[:2] for branch in branches if branch.is_https and branch.is_general}
+    perhaps_secure = {branch.target[:2] for branch in branches if branch.is_https or branch.limits}
+    for branch in branches:
+        if branch.is_https or branch.target[:2] not in perhaps_secure:
+            yield branch
+        elif branch.target[:2] not in secure:
+            # A middleware that is defined elsewhere may be the redirect.
+            is_plain = not branch.limits
+            guards = [
+                guard._replace(is_doubtful=is_plain and not guard.replacement)
+                for guard in branch.guards
+            ]
+            yield branch._replace(guards=guards)
 
 
-def _find_limits(ways: Sequence[_Way]) -> Iterator[RouterGuard]:
+def _find_limits(branches: Sequence[_Branch]) -> Iterator[RouterGuard]:
     """Yield the limits of the pages that no other router serves without one."""
     unlimited = {
-        (way.target.path, way.is_https) for way in ways if not way.limits and way.is_general
+        (branch.target.path, branch.is_https)
+        for branch in branches
+        if not branch.limits and branch.is_general
     }
-    for way in ways:
-        others = {is_https for path, is_https in unlimited if covers(path, way.target.path)}
-        if True in others:
+    for branch in branches:
+        # For each unlimited router that serves these pages too: whether it does so over HTTPS.
+        others = {is_https for path, is_https in unlimited if covers(path, branch.target.path)}
+        if any(others):
             continue
         # A router for plain HTTP may only redirect to this one.
-        is_doubtful = bool(others) and not way.is_https
-        for limit in way.limits:
+        is_doubtful = bool(others) and not branch.is_https
+        for limit in branch.limits:
             yield limit._replace(is_doubtful=limit.is_doubtful or is_doubtful)
 
 

@@ -1,4 +1,4 @@
-"""What a router's middlewares ask for.  A service may use those of any service in its stack."""
+"""Combines a router's middlewares into rules.  A service may use any middleware of its stack."""
 
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -16,7 +16,8 @@ _T = TypeVar("_T")
 
 #: A router with this many middlewares, counting those in chains, is closed.
 MAX_STEPS = 50
-#: Each is evaluated for every host of its router, whenever a manager lists the routes.
+#: Redirects are limited, because each is evaluated for every host of its router whenever a manager
+#: lists the routes.
 _MAX_REDIRECTS = 10
 #: Options of `headers` → the header, and its value if the option is a switch.  A later one wins.
 _HEADER_OPTIONS = {
@@ -30,8 +31,8 @@ _HEADER_OPTIONS = {
     "referrerpolicy": ("referrer-policy", ""),
     "permissionspolicy": ("permissions-policy", ""),
 }
-#: As in `routers`.
-_KNOWN = re.compile(
+#: Matches the `KEY=VALUE` of the options that are honoured, or that change no answer.
+_KNOWN_OPTIONS = re.compile(
     r"redirectscheme\.(scheme=https|permanent=.*|port=443)|basicauth\.(users|realm)=.*"
     r"|stripprefix\.(prefixes=.*|forceslash=.*)|ip(allow|white)list\.sourcerange=.*"
     r"|buffering\.(maxrequestbodybytes=[0-9]{1,18}|mem\w+=.*|retryexpression=.*)"
@@ -43,39 +44,40 @@ _KNOWN = re.compile(
     r"|chain\.middlewares=.*|(compress|retry)(\.\w+)?=.*",
     re.DOTALL,
 )
-#: Name → options; None if the services of a stack define it differently.
+#: Middleware name → its options, or None if the services of a stack define it differently.
 Defined = Mapping[str, Mapping[str, str] | None]
 
 
 class Rules(NamedTuple):
-    """The sum of a router's middlewares."""
+    """The combined effect of a router's middlewares."""
 
     redirects: bool = False
-    #: an htpasswd file; None = no password is asked
+    #: the text of an htpasswd file; None if no password is asked for
     users: str | None = None
-    #: networks, with commas; None = all
+    #: the allowed networks, separated by commas; None allows all
     allowed: str | None = None
-    #: prefixes, of which the first that matches is removed
+    #: path prefixes, separated by commas; the first one that matches is removed
     stripped: str | None = None
     max_body_bytes: int = 0
     response_headers: Headers = ()
     compressed_types: tuple[str, ...] = ()
-    #: as from `check_rate`
+    #: the result of `check_rate`
     rate: tuple[int, int] | None = None
-    #: with the headers that the task gets
+    #: the auth service's address, and the headers of its answer that the task gets
     forward_auth: tuple[AuthAddress, tuple[str, ...]] | None = None
-    #: those that are set after the forward auth, if there is one, and those before it
+    #: the request headers that are set after the forward auth, or all if there is none
     request_headers: Headers = ()
+    #: the request headers that are set before the forward auth
     auth_request_headers: Headers = ()
     regex_redirects: tuple[Redirect, ...] = ()
 
     def find_redirect(self, scheme: str, host: str) -> Redirect | None:
-        """The first that leads elsewhere.  Raises InvalidArgumentError."""
+        """Return the first redirect that leads elsewhere, or None.  Raises InvalidArgumentError."""
         origin = scheme, host
         return next((rule for rule in self.regex_redirects if rule.follow(*origin) != origin), None)
 
     def strips(self, path: str) -> bool:
-        """Whether the route with this path loses it.  Raises InvalidArgumentError."""
+        """Whether a route's path is stripped from its requests.  Raises InvalidArgumentError."""
         for prefix in listed(self.stripped or ""):
             if prefix.removesuffix("/") == stem(path):
                 return True
@@ -87,7 +89,7 @@ class Rules(NamedTuple):
 
 
 def merged(sections: Iterable[Section]) -> Defined:
-    """The middlewares of several services."""
+    """Merge the middlewares that several services define."""
     found: dict[str, Mapping[str, str] | None] = {}
     for section in sections:
         for name, options in section.items():
@@ -97,27 +99,34 @@ def merged(sections: Iterable[Section]) -> Defined:
 
 
 def rules_of(names: Sequence[str], defined: Defined) -> Rules:
-    """Raises InvalidArgumentError if one of them cannot be honoured."""
+    """Combine the named middlewares.
+
+    Raises InvalidArgumentError if one of them cannot be honoured.
+    """
     rules = Rules()
-    for options in _steps(names, defined):
+    for options in _walk_middlewares(names, defined):
         kinds = {key.partition(".")[0] for key in options}
         if "redirectscheme" in kinds:
             rules = rules._replace(redirects=True)
         if "basicauth" in kinds:
             users = "\n".join(listed(options.get("basicauth.users", "")))
-            rules = rules._replace(users=_only(rules.users, users, "basicauth"))
+            rules = rules._replace(users=_require_single(rules.users, users, "basicauth"))
         for kind in sorted(kinds & {"ipallowlist", "ipwhitelist"}):
             networks = options[f"{kind}.sourcerange"]
-            rules = rules._replace(allowed=_only(rules.allowed, networks, kind))
+            rules = rules._replace(allowed=_require_single(rules.allowed, networks, kind))
         if prefixes := options.get("stripprefix.prefixes"):
-            rules = rules._replace(stripped=_only(rules.stripped, prefixes, "stripprefix"))
+            rules = rules._replace(
+                stripped=_require_single(rules.stripped, prefixes, "stripprefix")
+            )
         if size := int(options.get("buffering.maxrequestbodybytes", 0)):
             rules = rules._replace(max_body_bytes=min(size, rules.max_body_bytes or size))
         if "forwardauth" in kinds:
-            auth = _only(rules.forward_auth, _read_forward_auth(options), "forwardauth")
+            auth = _require_single(rules.forward_auth, _read_forward_auth(options), "forwardauth")
             rules = rules._replace(forward_auth=auth)
         if int(options.get("ratelimit.average", 0)):
-            rules = rules._replace(rate=_only(rules.rate, _read_rate(options), "ratelimit"))
+            rules = rules._replace(
+                rate=_require_single(rules.rate, _read_rate(options), "ratelimit")
+            )
         if "redirectregex" in kinds:
             rules = _add_redirect(rules, options)
         rules = _add_request_headers(rules, options)
@@ -139,7 +148,10 @@ def _add_redirect(rules: Rules, options: Mapping[str, str]) -> Rules:
 
 
 def _add_request_headers(rules: Rules, options: Mapping[str, str]) -> Rules:
-    """`rules` are those of the later middlewares, whose headers win."""
+    """Add a middleware's request headers to `rules`.
+
+    These are the rules of the later middlewares, whose headers win.
+    """
     later = rules.auth_request_headers if rules.forward_auth else rules.request_headers
     pairs = _read_custom_headers(options, "request") | dict(later)
     headers = route_options.check_headers("headers", pairs.items())
@@ -157,7 +169,8 @@ def _read_headers(options: Mapping[str, str]) -> Iterator[tuple[str, str]]:
     yield from _read_custom_headers(options, "response").items()
     for key, (name, fixed_value) in _HEADER_OPTIONS.items():
         value = options.get(f"headers.{key}", "")
-        if is_true(value) if fixed_value else value:
+        is_set = is_true(value) if fixed_value else bool(value)
+        if is_set:
             yield name, fixed_value or " ".join(value.split())
     if seconds := int(options.get("headers.stsseconds", 0)):
         flags = ("includeSubDomains", "preload")
@@ -199,14 +212,14 @@ def _read_rate(options: Mapping[str, str]) -> tuple[int, int]:
     return route_options.check_rate("ratelimit", average, period_us, max(1, burst))
 
 
-def _only(earlier: _T | None, value: _T, kind: str) -> _T:
+def _require_single(earlier: _T | None, value: _T, kind: str) -> _T:
     if earlier is not None:
         raise InvalidArgumentError(f"it has two middlewares of the kind {kind}: join them")
     return value
 
 
-def _steps(names: Sequence[str], defined: Defined) -> Iterator[Mapping[str, str]]:
-    """The options of each middleware, and of those in its chain."""
+def _walk_middlewares(names: Sequence[str], defined: Defined) -> Iterator[Mapping[str, str]]:
+    """Yield the options of each middleware, including those in chains, from last to first."""
     waiting = list(names)
     for _ in range(MAX_STEPS):
         if not waiting:
@@ -220,7 +233,7 @@ def _steps(names: Sequence[str], defined: Defined) -> Iterator[Mapping[str, str]
             raise InvalidArgumentError(
                 f"services of its stack define the middleware {name:.80} differently: rename one"
             )
-        if problem := unknown_label(f"http.middlewares.{name}.", options, _KNOWN):
+        if problem := unknown_label(f"http.middlewares.{name}.", options, _KNOWN_OPTIONS):
             raise InvalidArgumentError(problem)
         waiting += listed(options.get("chain.middlewares", ""))
         yield options

@@ -1,6 +1,6 @@
-"""The usual forms of `redirectregex`, which change only the scheme or the host of a URL.
+"""Evaluates the usual forms of `redirectregex`, which change only a URL's scheme or host.
 
-They are evaluated here, once for each host.  No user's expression reaches the proxy.
+They are evaluated here, once for each host, so no user's expression reaches the proxy.
 """
 
 import re
@@ -11,7 +11,8 @@ from swarmd.errors import InvalidArgumentError
 from swarmd.lib.sites import is_host
 from swarmd.model.traefik.routers import is_true
 
-#: These mean the same in Go and in Python, name no path, and cannot take long to match.
+#: The accepted expressions.  They mean the same in Go and in Python, name no path, and cannot take
+#: long to match.
 _USUAL_REGEX = re.compile(
     r"\^?(http(s\??)?|\(https\?\)):(\\?/){2}(\((\?:)?www\\?\.\)\??)?"
     r"([a-z0-9-]|\\?\.){0,253}(\(\[\^/\][*+]\))?(\\?/\??)?(\(/?\.[*+]\)\$?)?"
@@ -19,23 +20,26 @@ _USUAL_REGEX = re.compile(
 _GROUP = re.compile(r"\$(?:\{([0-9])\}|([0-9])\b)")
 _SAMPLE_PATHS = ("/", "/path/?query")
 _MAX_REPLACEMENT_CHARS = 300
-#: A usual expression has no more: the scheme, `www.`, the host and the path.
+#: A usual expression has at most four groups: the scheme, `www.`, the host and the path.
 _MAX_GROUPS = 4
-_UNUSUAL = (
+_UNUSUAL_ERROR = (
     "its redirectregex may change only the host, or http to https: write it as "
     r"^https?://www\.(.+) and https://${1}, or let the application redirect"
 )
 
 
 class Redirect(NamedTuple):
-    """One middleware."""
+    """One `redirectregex` middleware."""
 
     regex: str
     replacement: str
     is_permanent: bool
 
     def follow(self, scheme: str, host: str) -> tuple[str, str]:
-        """The scheme and the host to which these lead.  Raises InvalidArgumentError."""
+        """Return the scheme and host to which these are redirected.
+
+        Raises InvalidArgumentError.
+        """
         origin = f"{scheme}://{host}"
         urls = [re.sub(self.regex, self._expand, origin + path) for path in _SAMPLE_PATHS]
         target = urls[0].removesuffix("/")
@@ -43,7 +47,7 @@ class Redirect(NamedTuple):
         keeps_path = urls == [target + path for path in _SAMPLE_PATHS]
         is_valid = new_scheme in (scheme, "https") and is_host(new_host) and "*" not in new_host
         if not (keeps_path and is_valid):
-            raise InvalidArgumentError(_UNUSUAL)
+            raise InvalidArgumentError(_UNUSUAL_ERROR)
         return new_scheme, new_host
 
     def _expand(self, match: re.Match[str]) -> str:
@@ -52,11 +56,11 @@ class Redirect(NamedTuple):
 
 
 def read_redirect(options: Mapping[str, str]) -> Redirect:
-    """Raises InvalidArgumentError."""
+    """Read a `redirectregex` middleware.  Raises InvalidArgumentError for an unusual one."""
     regex, replacement, permanent = (
         options.get(f"redirectregex.{key}", "") for key in ("regex", "replacement", "permanent")
     )
     is_short = len(replacement) <= _MAX_REPLACEMENT_CHARS and replacement.count("$") <= _MAX_GROUPS
     if not (is_short and _USUAL_REGEX.fullmatch(regex)):
-        raise InvalidArgumentError(_UNUSUAL)
+        raise InvalidArgumentError(_UNUSUAL_ERROR)
     return Redirect(regex, replacement, is_true(permanent))

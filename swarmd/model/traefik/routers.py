@@ -1,4 +1,4 @@
-"""The routers in a service's labels.  Keys and names count without their case, as keys do in Traefik."""
+"""Reads the routers in a service's labels.  Keys and names ignore case, as keys do in Traefik."""
 
 import re
 from collections.abc import Iterator, Mapping
@@ -16,20 +16,21 @@ Section = Mapping[str, Mapping[str, str]]
 _LAST_PORT = 65535
 _YES = ("true", "t", "1")
 _NO = ("false", "f", "0")
-#: Only Traefik's own configuration says what an entry point is.  Another one may be a private port.
-_PLAIN = frozenset(("web", "http"))
-_SECURE = frozenset(("websecure", "web-secure", "web-secured", "https", "secure"))
-_NAMED = re.compile(r"http\.(routers|services|middlewares)\.([^.]+)\.(.+)")
+#: The usual names of the entry points for plain HTTP and, below, for HTTPS.  Only Traefik's own
+#: configuration defines entry points, so one with another name may be a private port.
+_PLAIN_ENTRY_POINTS = frozenset(("web", "http"))
+_SECURE_ENTRY_POINTS = frozenset(("websecure", "web-secure", "web-secured", "https", "secure"))
+_SECTION_KEY = re.compile(r"http\.(routers|services|middlewares)\.([^.]+)\.(.+)")
 # Each of these matches the `KEY=VALUE` of the labels that are honoured, or that change no answer.
-_OF_ALL = re.compile(
+_KNOWN_GENERAL_OPTIONS = re.compile(
     r"enable=.*|(docker|swarm)\.(network|lbswarm)=.*|(constraint-label|tags)=(traefik-)?public"
 )
-_OF_ROUTER = re.compile(
+_KNOWN_ROUTER_OPTIONS = re.compile(
     r"(rule|rulesyntax|entrypoints|middlewares|service|tls|tls\.certresolver)=.*|priority=-?[0-9]{1,18}"
     r"|(tls\.domains\[[0-9]+\]\.(main|sans)|observability\.\w+)=.*|tls\.options=default",
     re.DOTALL,
 )
-_OF_SERVICE = re.compile(
+_KNOWN_SERVICE_OPTIONS = re.compile(
     r"loadbalancer\.(server\.port=.*|server\.scheme=(https?|h2c)|passhostheader=true"
     r"|strategy=(wrr|p2c)|serverstransport=.*"
     r"|responseforwarding\.flushinterval=.*|sticky(\.cookie(\.(httponly|secure|samesite))?)?=\w*"
@@ -38,31 +39,38 @@ _OF_SERVICE = re.compile(
 
 
 class Router(NamedTuple):
-    """One router, with what its service adds."""
+    """One router, together with the options of its Traefik service."""
 
     name: str
-    #: none if it has no rule for HTTP
+    #: empty if the router has no rule for HTTP
     targets: tuple[Target, ...] = ()
-    #: whether it answers HTTPS, and whether plain HTTP
+    #: whether the router answers HTTPS
     is_secure: bool = False
+    #: whether it answers plain HTTP
     is_plain: bool = False
     middlewares: tuple[str, ...] = ()
-    #: by default the length of the rule
+    #: the default is the length of the rule
     priority: int = 0
-    #: 0 = unknown
+    #: the port of the tasks; 0 if it is unknown
     port: int = 0
     is_h2c: bool = False
     cookie: str = ""
-    #: why it cannot be honoured
+    #: why the router cannot be honoured
     problem: str = ""
+    #: whether the tasks speak HTTPS
     is_tls: bool = False
     uses_least_connections: bool = False
 
     def choose_protocol(self, own: str) -> str:
-        """What the tasks speak.  `own` is the service's option, which wins unless it is the default."""
+        """Return the protocol that the tasks speak.
+
+        `own` is the service's own option, which wins unless it is the default.
+        """
         if own in ("h2c", "https"):
             return own
-        return "https" if self.is_tls else "h2c" if self.is_h2c else "http"
+        if self.is_tls:
+            return "https"
+        return "h2c" if self.is_h2c else "http"
 
 
 class TraefikLabels(NamedTuple):
@@ -73,12 +81,12 @@ class TraefikLabels(NamedTuple):
 
 
 def listed(text: str) -> tuple[str, ...]:
-    """The entries of a list with commas."""
+    """Split a comma-separated list into its entries."""
     return tuple(filter(None, map(str.strip, text.split(","))))
 
 
 def is_true(text: str) -> bool:
-    """Whether Traefik reads it so."""
+    """Whether Traefik reads the text as true."""
     return text.lower() in _YES
 
 
@@ -93,12 +101,15 @@ def has_tls(options: Mapping[str, str]) -> bool:
 
 
 def local_name(reference: str) -> str:
-    """A name without the provider, if that is the one of labels."""
+    """Return the name in lower case, without a provider that stands for labels."""
     return re.sub(r"@(docker|swarm)$", "", reference.lower())
 
 
 def unknown_label(prefix: str, options: Mapping[str, str], known: re.Pattern[str]) -> str:
-    """The problem of the first option that `known` does not match.  Values may be secret."""
+    """Return the problem of the first option that `known` does not match, or "".
+
+    The message omits the value, which may be secret.
+    """
     for key, value in options.items():
         if not known.fullmatch(f"{key}={value.lower()}"):
             remedy = "use --ready instead" if "healthcheck" in key else "remove it, or keep Traefik"
@@ -108,38 +119,38 @@ def unknown_label(prefix: str, options: Mapping[str, str], known: re.Pattern[str
 
 @Memo
 def traefik_labels(spec: "ServiceSpec") -> TraefikLabels:
-    """What a service's labels define, whether or not the swarm reads them."""
+    """Return what a service's labels define, whether or not the swarm reads them."""
     own: dict[str, str] = {}
-    twice = ""
+    contradiction = ""
     for label, value in sorted(spec.labels.items()):
         first, _, key = label.lower().partition(".")
         if first == "traefik" and own.setdefault(key, value.strip()) != value.strip():
-            twice = f"the label {label:.200} has two values: remove one"
+            contradiction = f"the label {label:.200} has two values: remove one"
     if not own or is_disabled(own.get("enable", "")):
         return TraefikLabels()
     sections: dict[str, dict[str, dict[str, str]]] = {"routers": {}, "services": {}}
     others = {}
     for key, value in own.items():
-        if named := _NAMED.fullmatch(key):
+        if named := _SECTION_KEY.fullmatch(key):
             sections.setdefault(named[1], {}).setdefault(named[2], {})[named[3]] = value
         elif not key.startswith(("tcp.", "udp.")):
             others[key] = value
-    problem = twice or unknown_label("", others, _OF_ALL)
+    problem = contradiction or unknown_label("", others, _KNOWN_GENERAL_OPTIONS)
     if not is_true(own.get("enable", "")):
         problem = problem or "its service lacks the label traefik.enable=true: add it"
     routers = [
-        _router(name, options, sections["services"], problem)
+        _read_router(name, options, sections["services"], problem)
         for name, options in sections["routers"].items()
     ]
-    routers += _other_routers(own)
+    routers += _read_unsupported_routers(own)
     if len({target for router in routers for target in router.targets}) > MOST_TARGETS:
-        many = f"its service has over {MOST_TARGETS} routes: split it"
-        routers = [Router(routers[0].name, (Target(problem=many),))]
+        too_many = f"its service has over {MOST_TARGETS} routes: split it"
+        routers = [Router(routers[0].name, (Target(problem=too_many),))]
     # Where labels contradict each other, no middleware is known.
-    return TraefikLabels(tuple(routers), {} if twice else sections.get("middlewares", {}))
+    return TraefikLabels(tuple(routers), {} if contradiction else sections.get("middlewares", {}))
 
 
-def _other_routers(labels: Mapping[str, str]) -> Iterator[Router]:
+def _read_unsupported_routers(labels: Mapping[str, str]) -> Iterator[Router]:
     for key, rule in labels.items():
         if found := re.fullmatch(r"(tcp|udp)\.routers\.([^.]+)\.entrypoints", key):
             yield Router(
@@ -151,18 +162,19 @@ def _other_routers(labels: Mapping[str, str]) -> Iterator[Router]:
             yield Router("frontend", targets, is_secure=True)
 
 
-def _router(name: str, options: Mapping[str, str], services: Section, problem: str) -> Router:
-    entrances = set(listed(options.get("entrypoints", "").lower()))
+def _read_router(name: str, options: Mapping[str, str], services: Section, problem: str) -> Router:
+    entry_points = set(listed(options.get("entrypoints", "").lower()))
     rule = options.get("rule", "")
-    problem = problem or unknown_label(f"http.routers.{name}.", options, _OF_ROUTER)
-    if other := sorted(entrances - _PLAIN - _SECURE):
+    problem = problem or unknown_label(f"http.routers.{name}.", options, _KNOWN_ROUTER_OPTIONS)
+    if other := sorted(entry_points - _PLAIN_ENTRY_POINTS - _SECURE_ENTRY_POINTS):
         problem = problem or f"the entry point {other[0]:.60} may be private: name web or websecure"
     priority = 0 if problem else int(options.get("priority", 0))
     router = Router(
         name,
         targets_of(rule) if rule else (),
-        is_secure=has_tls(options) or bool(entrances - _PLAIN),
-        is_plain=not has_tls(options) and (not entrances or bool(entrances & _PLAIN)),
+        is_secure=has_tls(options) or bool(entry_points - _PLAIN_ENTRY_POINTS),
+        is_plain=not has_tls(options)
+        and (not entry_points or bool(entry_points & _PLAIN_ENTRY_POINTS)),
         middlewares=listed(options.get("middlewares", "")),
         priority=priority or len(rule),
         problem=problem if rule else "it has no rule: add one",
@@ -175,7 +187,7 @@ def _with_service(router: Router, name: str, services: Section) -> Router:
     options = services.get(name, {})
     text = options.get("loadbalancer.server.port", "")
     port = int(text) if re.fullmatch("[0-9]{1,5}", text) and int(text) <= _LAST_PORT else 0
-    problem = unknown_label(f"http.services.{name}.", options, _OF_SERVICE)
+    problem = unknown_label(f"http.services.{name}.", options, _KNOWN_SERVICE_OPTIONS)
     if "@" in name:
         problem = f"only Traefik has the service {name:.60}: remove the router"
     elif services and not name:
@@ -198,9 +210,13 @@ def _with_service(router: Router, name: str, services: Section) -> Router:
 
 
 def leading_routers(spec: "ServiceSpec") -> dict[tuple[str, str], list[Router]]:
-    """The routers of each host and path.  The first one leads: that for HTTPS, if there is one."""
+    """Return the routers of each host and path, with the leading one first.
+
+    A router for HTTPS leads, and otherwise the one with the highest priority.
+    """
     found: dict[tuple[str, str], list[Router]] = {}
-    for router in sorted(traefik_labels(spec).routers, key=lambda r: (-r.is_secure, -r.priority)):
+    routers = traefik_labels(spec).routers
+    for router in sorted(routers, key=lambda router: (not router.is_secure, -router.priority)):
         for address in dict.fromkeys(
             (target.host, target.path) for target in router.targets if target.host
         ):

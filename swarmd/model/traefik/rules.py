@@ -1,4 +1,7 @@
-"""The hosts and paths that a rule such as ``Host(`a.example.com`) && PathPrefix(`/api`)`` names."""
+"""Parses a router's rule into the hosts and paths that it matches.
+
+An example of a rule is ``Host(`a.example.com`) && PathPrefix(`/api`)``.
+"""
 
 import re
 from collections import deque
@@ -7,8 +10,8 @@ from typing import NamedTuple
 from swarmd.lib.sites import ENDS, beginning_with, covers, is_host, is_path
 
 MOST_TARGETS = 100
-_MOST_CHARS = 16_384
-_DEEPEST = 20
+_MAX_RULE_CHARS = 16_384
+_MAX_DEPTH = 20
 _TOKEN = re.compile(r'`[^`]*`|"[^"\\]*"|\w+|&&|\|\||\S')
 _HOSTS = re.compile(r"\bHost(?:\(([^()]*)|:([^;]*))", re.IGNORECASE)
 _REMEDY = "use only Host, Path, PathPrefix, && and ||"
@@ -17,7 +20,7 @@ _REMEDY = "use only Host, Path, PathPrefix, && and ||"
 class Target(NamedTuple):
     """The requests that one alternative of a rule matches."""
 
-    #: empty = any
+    #: empty for any host
     host: str = ""
     path: str = ""
     #: what was not understood; the alternative then matches an unknown part of these requests
@@ -25,13 +28,13 @@ class Target(NamedTuple):
 
 
 def targets_of(rule: str) -> tuple[Target, ...]:
-    """Together they cover all that the rule matches, also if it cannot be read."""
-    is_cut = len(rule) > _MOST_CHARS
-    rule = rule[:_MOST_CHARS]
+    """Return targets that together cover all that the rule matches, even if it is unreadable."""
+    is_cut = len(rule) > _MAX_RULE_CHARS
+    rule = rule[:_MAX_RULE_CHARS]
     tokens = deque([*_TOKEN.findall(rule), ""])
     try:
-        found = _any_of(tokens, 0)
-        _take(tokens, "")
+        found = _parse_or(tokens, 0)
+        _expect(tokens, "")
     except (ValueError, IndexError):
         found = []
     if not found or is_cut:
@@ -40,44 +43,52 @@ def targets_of(rule: str) -> tuple[Target, ...]:
         found = [Target(host, "", f"its rule cannot be read: {_REMEDY}") for host in hosts]
     hostless = "its rule names no host: add Host(`NAME`)"
     return tuple(
-        dict.fromkeys(t if t.host or t.problem else t._replace(problem=hostless) for t in found)
+        dict.fromkeys(
+            target if target.host or target.problem else target._replace(problem=hostless)
+            for target in found
+        )
     )
 
 
-def _take(tokens: deque[str], wanted: str) -> None:
+def _expect(tokens: deque[str], wanted: str) -> None:
+    """Consume the next token, and raise ValueError unless it is the wanted one."""
     if tokens.popleft() != wanted:
         raise ValueError
 
 
-def _skips(tokens: deque[str], wanted: str) -> bool:
-    return tokens[0] == wanted and bool(tokens.popleft())
+def _accept(tokens: deque[str], wanted: str) -> bool:
+    """Consume the next token if it is the wanted one, and return whether it was."""
+    if tokens[0] != wanted:
+        return False
+    tokens.popleft()
+    return True
 
 
-def _any_of(tokens: deque[str], depth: int) -> list[Target]:
-    found = _all_of(tokens, depth)
-    while _skips(tokens, "||"):
-        found = _few(found + _all_of(tokens, depth))
+def _parse_or(tokens: deque[str], depth: int) -> list[Target]:
+    found = _parse_and(tokens, depth)
+    while _accept(tokens, "||"):
+        found = _check_count(found + _parse_and(tokens, depth))
     return found
 
 
-def _all_of(tokens: deque[str], depth: int) -> list[Target]:
-    found = _term(tokens, depth)
-    while _skips(tokens, "&&"):
-        others = _term(tokens, depth)
-        found = _few(
-            [both for target in found for other in others if (both := _both(target, other))]
+def _parse_and(tokens: deque[str], depth: int) -> list[Target]:
+    found = _parse_term(tokens, depth)
+    while _accept(tokens, "&&"):
+        others = _parse_term(tokens, depth)
+        found = _check_count(
+            [both for target in found for other in others if (both := _intersect(target, other))]
         )
     return found
 
 
-def _few(found: list[Target]) -> list[Target]:
+def _check_count(found: list[Target]) -> list[Target]:
     if len(found) > MOST_TARGETS:
         raise ValueError
     return found
 
 
-def _both(first: Target, other: Target) -> Target | None:
-    """What both match; None if nothing."""
+def _intersect(first: Target, other: Target) -> Target | None:
+    """Return the requests that both targets match, or None if there are none."""
     if first.host and other.host and first.host != other.host:
         return None
     for general, special in ((first.path, other.path), (other.path, first.path)):
@@ -86,25 +97,25 @@ def _both(first: Target, other: Target) -> Target | None:
     return None
 
 
-def _term(tokens: deque[str], depth: int) -> list[Target]:
-    if depth > _DEEPEST:
+def _parse_term(tokens: deque[str], depth: int) -> list[Target]:
+    if depth > _MAX_DEPTH:
         raise ValueError
-    if _skips(tokens, "!"):
-        _term(tokens, depth + 1)
+    if _accept(tokens, "!"):
+        _parse_term(tokens, depth + 1)
         return [Target(problem="its rule has a `!`: leave that part out, as the longest path wins")]
-    if _skips(tokens, "("):
-        found = _any_of(tokens, depth + 1)
+    if _accept(tokens, "("):
+        found = _parse_or(tokens, depth + 1)
     else:
         matcher = tokens.popleft()
-        _take(tokens, "(")
-        found = [_matched(matcher, tokens.popleft())]
-        while _skips(tokens, ","):
-            found.append(_matched(matcher, tokens.popleft()))
-    _take(tokens, ")")
-    return _few(found)
+        _expect(tokens, "(")
+        found = [_parse_matcher(matcher, tokens.popleft())]
+        while _accept(tokens, ","):
+            found.append(_parse_matcher(matcher, tokens.popleft()))
+    _expect(tokens, ")")
+    return _check_count(found)
 
 
-def _matched(matcher: str, quoted: str) -> Target:
+def _parse_matcher(matcher: str, quoted: str) -> Target:
     if not (matcher.isidentifier() and quoted[1:] and quoted[0] in '`"'):
         raise ValueError
     text = quoted[1:-1]
@@ -119,7 +130,7 @@ def _matched(matcher: str, quoted: str) -> Target:
     path = text + ENDS if kind == "path" else beginning_with(text)
     if is_path(path) and not re.search(r"[*$]", text):
         return Target(path=path)
-    # Up to its first pattern or odd character, the path still says which requests are meant.
+    # The part before the first pattern or unusual character still says which requests are meant.
     known = beginning_with(re.split(r"[^\w./~@+=-]", text, maxsplit=1, flags=re.ASCII)[0])
     problem = f"the path {text!r:.80} has more than letters, digits and ._~@+=-: shorten it"
     return Target(path=known if is_path(known) else "", problem=problem)

@@ -1,5 +1,8 @@
 """Checks of a spec: errors, limits, warnings and feature levels.
 
+A spec is checked before it is stored, so nothing is accepted and then ignored.  An update may keep
+what an older version had accepted, so an upgrade does not lock a service.
+
 Modules:
 
     validate      checks a spec, with Docker's messages

@@ -1,4 +1,4 @@
-"""The feature level that a node needs for a spec: a task runs only on nodes that support all of it."""
+"""The feature level that a node needs for a spec.  A task runs only on nodes with that level."""
 
 import re
 
@@ -23,12 +23,12 @@ from swarmd.model.settings import is_one_off
 from swarmd.model.spec import ServiceSpec
 
 _STRING = re.compile(r'"(?:\\.|[^"\\])*+"|`[^`]*+`')
-#: What follows `{{` in a template, up to its `}}`.
+#: Matches one action of a template, from `{{` up to its `}}`.
 _ACTION = re.compile(rf'\{{\{{(?:{_STRING.pattern}|[^"`}}]|\}}(?!\}}))*+')
 
 
 def feature_level_needed(spec: ServiceSpec) -> int:
-    """The lowest feature level that a node needs to run this spec's tasks."""
+    """Return the lowest feature level that a node needs to run this spec's tasks."""
     container = spec.task_template.container_spec
     has_files = container is not None and bool(container.secrets or container.configs)
     has_local = any(network.node_local for network in spec.task_template.networks)

@@ -19,34 +19,41 @@ from swarmd.model.storage.coverage import (
 from swarmd.model.storage.volumes import DUMP_COVERS, FAILOVER_MAX_LOSS, two_writers
 
 _PREFIX = "swarmd."
-_KNOWN = sorted(label.removeprefix(_PREFIX) for label in settings.SETTINGS)
-#: Targets beyond these are more likely percentages that lack their sign.
+_KNOWN_NAMES = sorted(label.removeprefix(_PREFIX) for label in settings.SETTINGS)
+#: A CPU target of at least this many cores is more likely a percentage that lacks its sign.
 _MANY_CORES = 20
+#: So is a memory target of fewer bytes than this.
 _FEW_BYTES = 1 << 16
 
 
 def pitfalls(spec: ServiceSpec) -> list[str]:
-    """The warnings for a spec that has passed validation."""
-    warnings = list(_constraints(spec))
+    """Return the warnings for a spec that has passed validation."""
+    warnings = list(_warn_of_constraints(spec))
     if spec.has_settings:
-        warnings = [*_labels(spec), *_autoscaling(spec), *warnings, *_ports(spec), *_backups(spec)]
+        warnings = [
+            *_warn_of_labels(spec),
+            *_warn_of_autoscaling(spec),
+            *warnings,
+            *_warn_of_ports(spec),
+            *_warn_of_backups(spec),
+        ]
     container = spec.task_template.container_spec
     if container and container.mounts:
         warnings += two_writers(msgspec.to_builtins(spec))
     return warnings
 
 
-def _labels(spec: ServiceSpec) -> Iterator[str]:
+def _warn_of_labels(spec: ServiceSpec) -> Iterator[str]:
     for label in spec.labels:
-        if label.startswith(_PREFIX) and (name := label.removeprefix(_PREFIX)) not in _KNOWN:
-            close = difflib.get_close_matches(name, _KNOWN, n=1)
+        if label.startswith(_PREFIX) and (name := label.removeprefix(_PREFIX)) not in _KNOWN_NAMES:
+            close = difflib.get_close_matches(name, _KNOWN_NAMES, n=1)
             advice = f"did you mean {_PREFIX}{close[0]}?" if close else "correct or remove it"
             yield f"label {label} is unknown and has no effect: {advice}"
     container = spec.task_template.container_spec
-    # People put them under `labels` in a Compose file.
+    # People put settings under `labels` in a Compose file, which makes them container labels.
     misplaced = set(container.labels if container else ()).difference(spec.labels)
     misplaced -= container_settings.SETTINGS.keys()
-    if names := misplaced and ", ".join(key for key in settings.SETTINGS if key in misplaced):
+    if misplaced and (names := ", ".join(key for key in settings.SETTINGS if key in misplaced)):
         yield f"these labels have no effect on a container: {names}. Use --label or deploy.labels"
     if settings.rebalance_moves(spec.labels) and not spec.mode.replicated:
         yield f"label {settings.REBALANCE} affects only replicated services: remove it"
@@ -56,7 +63,7 @@ def _labels(spec: ServiceSpec) -> Iterator[str]:
         yield f"label {settings.ONE_SHOT} needs the restart condition on-failure or none: set one"
 
 
-def _backups(spec: ServiceSpec) -> Iterator[str]:
+def _warn_of_backups(spec: ServiceSpec) -> Iterator[str]:
     labels = spec.labels
     if not (labels.get(settings.BACKUP) or labels.get(settings.BACKUP_COMMAND)):
         return
@@ -80,7 +87,7 @@ def _backups(spec: ServiceSpec) -> Iterator[str]:
     yield from describe_unsaved_mounts(spec)
 
 
-def _autoscaling(spec: ServiceSpec) -> Iterator[str]:
+def _warn_of_autoscaling(spec: ServiceSpec) -> Iterator[str]:
     labels = spec.labels
     policy = policy_of(spec)
     has_limit = labels.get(settings.MIN) or labels.get(settings.MAX)
@@ -93,7 +100,7 @@ def _autoscaling(spec: ServiceSpec) -> Iterator[str]:
         yield f"the autoscaling target is {size:g} bytes per task: add % or a unit such as M"
 
 
-def _ports(spec: ServiceSpec) -> Iterator[str]:
+def _warn_of_ports(spec: ServiceSpec) -> Iterator[str]:
     is_on_host = any(config.target == "host" for config in spec.task_template.networks)
     if is_on_host and (limited := host_bindings(spec)):
         yield (
@@ -102,7 +109,7 @@ def _ports(spec: ServiceSpec) -> Iterator[str]:
         )
 
 
-def _constraints(spec: ServiceSpec) -> Iterator[str]:
+def _warn_of_constraints(spec: ServiceSpec) -> Iterator[str]:
     for text in spec.constraints:
         if "||" in text and not (parsed := parse(text)).is_extended:
             yield (

@@ -15,7 +15,7 @@ from swarmd.model.spec import ServiceSpec
 
 
 def check_redirects(spec: ServiceSpec) -> None:
-    """Raises InvalidArgumentError if a redirect would lead nowhere, or hide a route."""
+    """Raise InvalidArgumentError if a redirect would lead nowhere, or hide a route."""
     if not (sources := option(spec.labels, REDIRECT_FROM)):
         return
     if not any(route.redirect_to for route in routes_of(spec)):
@@ -29,7 +29,7 @@ def check_redirects(spec: ServiceSpec) -> None:
 
 
 def check_canary_options(spec: ServiceSpec, share_label: str) -> None:
-    """Raises InvalidArgumentError if an option for canaries could have no effect."""
+    """Raise InvalidArgumentError if an option for canaries could have no effect."""
     labels = spec.labels
     for label in filter(labels.get, (CANARY_HEADER, CANARY_PREVIEW, CANARY_VERDICT)):
         if not labels.get(share_label):

@@ -1,7 +1,8 @@
 """The limits of one service's spec, each counted over the whole spec.
 
-The leader reads a spec between other work.  So these checks only count, and come before any other.
-Templates are counted while they run (`wire.templates`), and bytes when the spec is stored.
+The leader reads a spec between other work, so reading must be quick.  These checks only count, and
+come before any other.  Templates are counted while they run (`wire.templates`), and bytes when the
+spec is stored.
 """
 
 import msgspec
@@ -16,20 +17,21 @@ from swarmd.model.scheduling.constraints import (
 )
 from swarmd.model.spec import EndpointSpec, ServiceSpec
 
-#: Of a request.  Far more than a spec within the limits has, but refused without decoding.
+#: The limits of a request's body, which are checked without decoding it.  They are far above what a
+#: valid spec needs.
 _MAX_BODY_BYTES = 4 << 20
 _MAX_BODY_VALUES = 250_000
 #: Variables, labels, mounts, arguments and all other items of lists and mappings.
 MAX_ENTRIES = 5000
 #: Telephony and TURN servers publish ranges of 10,000 to 16,384.
 MAX_PORTS = 17_000
-#: Labels that begin with `swarmd.`, which are parsed again and again.
+#: The most labels that begin with `swarmd.`.  These are parsed often.
 MAX_SETTINGS = 100
 MAX_SETTINGS_CHARACTERS = 16_384
 
 
 def body_problem(body: bytes) -> str:
-    """Why a spec's JSON is not worth decoding; otherwise empty."""
+    """Return why a spec's JSON is too large to decode, or "" if it is not."""
     if len(body) <= _MAX_BODY_BYTES and sum(map(body.count, b"{[,")) <= _MAX_BODY_VALUES:
         return ""
     return (
@@ -39,14 +41,14 @@ def body_problem(body: bytes) -> str:
 
 
 def size_problem(spec: ServiceSpec, stored: ServiceSpec | None = None) -> str:
-    """Which limit a spec exceeds, and what to do; otherwise empty.
+    """Return which limit a spec exceeds and what to do, or "" if it exceeds none.
 
-    An update may keep the entries, ports and regular expressions of `stored`: an older version
-    accepted more.
+    An update may keep as many entries, ports and regular expressions as `stored` has, because an
+    older version accepted more.
     """
-    entries = _entries(spec)
+    entries = _count_entries(spec)
     ports = len(spec.ports)
-    if entries > MAX_ENTRIES and not (stored and entries <= _entries(stored)):
+    if entries > MAX_ENTRIES and not (stored and entries <= _count_entries(stored)):
         return (
             f"the spec has {entries} variables, labels, mounts and other entries; the limit is "
             f"{MAX_ENTRIES}: use a config for many values"
@@ -55,28 +57,28 @@ def size_problem(spec: ServiceSpec, stored: ServiceSpec | None = None) -> str:
         return f"the spec has {ports} ports; the limit is {MAX_PORTS}: use the host's network"
     if not (spec.task_template.placement or spec.has_settings):
         return ""
-    terms = _expressions(spec)
+    terms = _list_expressions(spec)
     return (
         placement_excess(terms, spread_keys(spec))
-        or pattern_excess(terms, pattern_characters(_expressions(stored)) if stored else 0)
+        or pattern_excess(terms, pattern_characters(_list_expressions(stored)) if stored else 0)
         or timetable_excess(spec.labels.get(settings.TIMETABLE, ""))
         or _settings_excess(spec)
     )
 
 
-def _expressions(spec: ServiceSpec) -> tuple[str, ...]:
-    """Constraints and weighted preferences."""
+def _list_expressions(spec: ServiceSpec) -> tuple[str, ...]:
+    """Return the spec's constraints and weighted preferences."""
     return (*spec.constraints, *filter(None, spec.labels.get(settings.PREFER, "").split(";")))
 
 
-def _entries(value: object) -> int:
+def _count_entries(value: object) -> int:
     if isinstance(value, (str, EndpointSpec)):
         return 0
     if isinstance(value, msgspec.Struct):
-        return sum(map(_entries, filter(None, msgspec.structs.astuple(value))))
+        return sum(map(_count_entries, filter(None, msgspec.structs.astuple(value))))
     if isinstance(value, tuple):
         is_flat = not value or isinstance(value[0], str) or len(value) > MAX_ENTRIES
-        return len(value) + (0 if is_flat else sum(map(_entries, value)))
+        return len(value) + (0 if is_flat else sum(map(_count_entries, value)))
     return len(value) if isinstance(value, dict) else 0
 
 

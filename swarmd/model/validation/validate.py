@@ -1,8 +1,8 @@
 """Validates a service's spec with Docker's messages, and normalises it.
 
-Only what can be told from the spec alone; whether its name is free, its networks exist and its
-ports are available is decided against the cluster's state.  What this version does not do is
-refused here, so that nothing is accepted and then ignored.
+This module checks only what can be told from the spec alone.  Whether its name is free, its
+networks exist and its ports are available is decided against the cluster's state.  What this
+version does not support is refused here, so that nothing is accepted and then ignored.
 
 Source: swarmkit manager/controlapi/service.go, moby daemon/cluster/convert/service.go.
 """
@@ -62,20 +62,20 @@ from swarmd.model.storage.volumes import SHARED_HOME, replicas_share_data
 from swarmd.model.validation.route_labels import check_canary_options, check_redirects
 from swarmd.model.validation.spec_size import size_problem
 
-#: The design size of a whole swarm.  A typo must not fill every manager's memory.
+#: The size that a whole swarm is designed for.  A typo must not fill every manager's memory.
 MAX_REPLICAS = 100_000
 _MIN_NANO_CPUS = 10**6
 _MAX_SWAPPINESS = 100
 #: The engine reads a limit as an int64.
 _MAX_BYTES = 2**63 - 1
 MIN_MEMORY = 4 << 20
-_MIN_HEALTH = 10**6
+_MIN_HEALTH_CHECK_NS = 10**6
 _MAX_PORT = 65535
 _PUBLISH_MODES = ("ingress", "host")
 _ENDPOINT_MODES = ("vip", "dnsrr")
 _SECCOMP_MODES = ("", "default", "unconfined", "custom")
 _APPARMOR_MODES = ("", "default", "disabled")
-#: Of Windows; Docker takes any other word for the first.
+#: These are for Windows.  Docker reads any other word as "default".
 _ISOLATIONS = ("default", "process", "hyperv")
 _PROPAGATIONS = ("", "private", "rprivate", "shared", "rshared", "slave", "rslave")
 _MOUNT_TYPES = ("bind", "volume", "tmpfs", "image")
@@ -86,76 +86,76 @@ _ONE_REPLICA = Replicated(replicas=1)
 
 
 def normalised(spec: ServiceSpec) -> ServiceSpec:
-    """The spec with Docker's default keywords, and deprecated `networks` moved to the template."""
+    """Return the spec with Docker's default keywords, and `networks` moved to the template."""
     template = spec.task_template
     return msgspec.structs.replace(
         spec,
         task_template=msgspec.structs.replace(
             template,
-            container_spec=_container(template.container_spec),
-            restart_policy=_restart_policy(template.restart_policy),
+            container_spec=_normalise_container(template.container_spec),
+            restart_policy=_normalise_restart_policy(template.restart_policy),
             networks=template.networks or spec.networks,
             runtime=template.runtime or "container",
         ),
         networks=(),
-        mode=_mode(spec.mode),
-        endpoint_spec=spec.endpoint_spec and _endpoint(spec.endpoint_spec),
-        update_config=_update(spec.update_config),
-        rollback_config=_update(spec.rollback_config),
+        mode=_normalise_mode(spec.mode),
+        endpoint_spec=spec.endpoint_spec and _normalise_endpoint(spec.endpoint_spec),
+        update_config=_normalise_update(spec.update_config),
+        rollback_config=_normalise_update(spec.rollback_config),
     )
 
 
-def _mode(mode: ServiceMode) -> ServiceMode:
+def _normalise_mode(mode: ServiceMode) -> ServiceMode:
     if mode.replicated is not None and mode.replicated.replicas is None:
         return msgspec.structs.replace(mode, replicated=_ONE_REPLICA)
     if mode.replicated_job is not None:
-        return msgspec.structs.replace(mode, replicated_job=_job(mode.replicated_job))
-    return mode if _modes(mode) else ServiceMode(replicated=_ONE_REPLICA)
+        return msgspec.structs.replace(mode, replicated_job=_normalise_job(mode.replicated_job))
+    return mode if _count_modes(mode) else ServiceMode(replicated=_ONE_REPLICA)
 
 
-def _job(job: ReplicatedJob) -> ReplicatedJob:
-    """One task at a time, and as many completions as run at once, unless said otherwise."""
+def _normalise_job(job: ReplicatedJob) -> ReplicatedJob:
+    """Fill in the defaults: one task at a time, and as many completions as run at once."""
     at_once = 1 if job.max_concurrent is None else job.max_concurrent
     total = at_once if job.total_completions is None else job.total_completions
     return ReplicatedJob(max_concurrent=at_once, total_completions=total)
 
 
-def _container(container: ContainerSpec | None) -> ContainerSpec | None:
+def _normalise_container(container: ContainerSpec | None) -> ContainerSpec | None:
     if container is None:
         return None
     isolation = container.isolation if container.isolation in _ISOLATIONS else "default"
     return msgspec.structs.replace(
-        container, isolation=isolation, mounts=tuple(map(_mount, container.mounts))
+        container, isolation=isolation, mounts=tuple(map(_normalise_mount, container.mounts))
     )
 
 
-def _mount(mount: Mount) -> Mount:
-    """Without options of a bind that are none."""
+def _normalise_mount(mount: Mount) -> Mount:
+    """Drop bind options that are all at their defaults."""
     if mount.bind_options != BindOptions():
         return mount
     return msgspec.structs.replace(mount, bind_options=None)
 
 
-def _restart_policy(policy: RestartPolicy | None) -> RestartPolicy | None:
+def _normalise_restart_policy(policy: RestartPolicy | None) -> RestartPolicy | None:
     if policy is None or policy.max_attempts is not None:
         return policy
     return msgspec.structs.replace(policy, max_attempts=0)
 
 
-def _update(config: UpdateConfig | None) -> UpdateConfig | None:
-    """To Docker a monitoring time of nothing is none given, which means the default."""
+def _normalise_update(config: UpdateConfig | None) -> UpdateConfig | None:
+    """Treat a monitoring time of 0 as absent, which selects the default, as Docker does."""
     if config is None or config.monitor != 0:
         return config
     return msgspec.structs.replace(config, monitor=None)
 
 
-def _endpoint(endpoint: EndpointSpec) -> EndpointSpec:
+def _normalise_endpoint(endpoint: EndpointSpec) -> EndpointSpec:
     return EndpointSpec(
-        mode=(endpoint.mode or "vip").lower(), ports=tuple(map(_port, endpoint.ports))
+        mode=(endpoint.mode or "vip").lower(), ports=tuple(map(_normalise_port, endpoint.ports))
     )
 
 
-def _port(port: PortConfig) -> PortConfig:
+def _normalise_port(port: PortConfig) -> PortConfig:
     return msgspec.structs.replace(
         port,
         protocol=(port.protocol or "tcp").lower(),
@@ -167,16 +167,16 @@ def _port(port: PortConfig) -> PortConfig:
 
 
 def check_service(spec: ServiceSpec, stored: ServiceSpec | None = None) -> None:
-    """Raise for the first problem of a spec in normal form.
+    """Raise an error for the first problem of a spec in normal form.
 
-    Raises BadRequestError for what Docker's front end refuses, InvalidArgumentError for what its
-    control API does, UnsupportedError for what this version does not do yet.
+    The error is BadRequestError for what Docker's front end refuses, InvalidArgumentError for what
+    its control API refuses, and UnsupportedError for what this version does not support yet.
     """
     if problem := size_problem(spec, stored):
         raise InvalidArgumentError(problem)
     _check_runtime(spec.task_template)
     _check_mode(spec.mode)
-    _check_words(spec)
+    _check_keywords(spec)
     _check_name(spec.name)
     if spec.has_settings:
         _check_labels(spec, stored)
@@ -192,7 +192,11 @@ def check_service(spec: ServiceSpec, stored: ServiceSpec | None = None) -> None:
 
 
 def _check_labels(spec: ServiceSpec, stored: ServiceSpec | None) -> None:
-    """A stored label may predate its meaning.  Then an update is judged by the labels it changes."""
+    """Check the settings.
+
+    A stored label may be older than its meaning, and invalid.  An update that keeps such a label is
+    judged only by the labels that it changes.
+    """
     if stored and _keeps_refused_zone(spec, stored):
         spec = _in_utc(spec)
         stored = _in_utc(stored)
@@ -266,8 +270,8 @@ def _check_runtime(template: TaskSpec) -> None:
         raise BadRequestError("mismatched Runtime and *Spec fields")
 
 
-def _modes(mode: ServiceMode) -> int:
-    """How many modes are set."""
+def _count_modes(mode: ServiceMode) -> int:
+    """Return how many modes are set."""
     parts = (mode.replicated, mode.global_, mode.replicated_job, mode.global_job)
     return sum(part is not None for part in parts)
 
@@ -296,21 +300,21 @@ def _check_stateful(spec: ServiceSpec) -> None:
 
 
 def _may_overlap(spec: ServiceSpec) -> bool:
-    """Whether a sticky service may start first.  It can also be scaled to zero then."""
+    """Whether a sticky service may use start-first.  Such a service may also be scaled to zero."""
     if spec.replicas == 0:
         return bool(spec.labels.get(SHARED_HOME)) and not is_autoscaled(spec.labels)
     return replicas_share_data(spec.labels, spec.replicas)
 
 
 def check_canary(spec: ServiceSpec) -> None:
-    """Raises InvalidArgumentError if the spec asks for a canary that it cannot have."""
+    """Raise InvalidArgumentError if the spec asks for a canary that it cannot have."""
     if spec.labels.get(CANARY) and (why := canary_obstacle(spec)):
         raise InvalidArgumentError(f"label {CANARY}: {why}. Remove the label")
     check_canary_options(spec, CANARY)
 
 
 def canary_obstacle(spec: ServiceSpec) -> str:
-    """Why the service can have no canary; empty if it can."""
+    """Return why the service cannot have a canary, or "" if it can."""
     if spec.runs_to_completion:
         return "a job or one-shot service has no connections to share"
     if spec.mode.kind is not ModeKind.REPLICATED or is_stateful(spec.labels):
@@ -321,7 +325,7 @@ def canary_obstacle(spec: ServiceSpec) -> str:
 
 
 def _check_mode(mode: ServiceMode) -> None:
-    if _modes(mode) > 1:
+    if _count_modes(mode) > 1:
         raise BadRequestError("must specify only one service mode")
     replicated = mode.replicated or Replicated()
     job = mode.replicated_job or ReplicatedJob()
@@ -336,7 +340,10 @@ def _check_mode(mode: ServiceMode) -> None:
 
 
 def _check_overlap(spec: ServiceSpec) -> None:
-    """Only the newest run gets new tasks, so an earlier one must have all of its own."""
+    """Check that overlapping runs start all their tasks at once.
+
+    Only the newest run gets new tasks, so an earlier one must already have all of its own.
+    """
     job = spec.mode.replicated_job
     if job and overlaps_runs(spec.labels) and (job.max_concurrent or 0) < (spec.slots or 0):
         raise InvalidArgumentError(
@@ -352,8 +359,8 @@ def _check_count(what: str, count: int) -> None:
         )
 
 
-def _check_words(spec: ServiceSpec) -> None:
-    """Words that Docker's front end translates, and refuses if it cannot."""
+def _check_keywords(spec: ServiceSpec) -> None:
+    """Check the keywords that Docker's front end translates, and refuses if it cannot."""
     endpoint = spec.endpoint_spec or EndpointSpec(mode="vip")
     if endpoint.mode not in _ENDPOINT_MODES:
         raise BadRequestError(f'invalid resolution mode: "{endpoint.mode}"')
@@ -394,7 +401,7 @@ def _check_task(template: TaskSpec) -> None:
 
 
 def _check_swap(template: TaskSpec, resources: ResourceRequirements) -> None:
-    """Docker leaves the ranges to each node's engine, where every task would fail."""
+    """Check the swap settings.  Docker leaves that to the engines, where every task would fail."""
     if not -1 <= (resources.memory_swappiness or 0) <= _MAX_SWAPPINESS:
         raise InvalidArgumentError(
             f"invalid memory swappiness {resources.memory_swappiness}: give 0 to {_MAX_SWAPPINESS}, "
@@ -441,9 +448,9 @@ def _check_container(container: ContainerSpec) -> None:
         )
     if container.privileges is not None:
         _check_privileges(container.privileges)
-    twice = _first_twice(mount.target for mount in container.mounts)
-    if twice is not None:
-        raise InvalidArgumentError(f"ContainerSpec: duplicate mount point: {twice}")
+    duplicate = _find_duplicate(mount.target for mount in container.mounts)
+    if duplicate is not None:
+        raise InvalidArgumentError(f"ContainerSpec: duplicate mount point: {duplicate}")
     if container.healthcheck is not None:
         _check_health(container.healthcheck)
     if container.dns_config is not None:
@@ -451,7 +458,11 @@ def _check_container(container: ContainerSpec) -> None:
 
 
 def _check_nameservers(config: DNSConfig) -> None:
-    """Clients since Docker 29 read addresses: one that is none would hide the list of all services."""
+    """Refuse a name server that is not an IP address.
+
+    Clients since Docker 29 parse these addresses, and one invalid address would make the list of
+    all services fail.
+    """
     for server in filter(None, config.nameservers):
         try:
             ipaddress.ip_address(server)
@@ -462,7 +473,7 @@ def _check_nameservers(config: DNSConfig) -> None:
 
 
 def _check_privileges(privileges: Privileges) -> None:
-    """Docker takes a word that it does not know for "default", and tells nobody."""
+    """Refuse unknown security modes, which Docker silently treats as "default"."""
     if privileges.credential_spec:
         raise UnsupportedError("credential specs are for Windows and not supported")
     seccomp = privileges.seccomp
@@ -480,7 +491,7 @@ def _check_health(check: Healthcheck) -> None:
         ("StartPeriod", check.start_period),
         ("StartInterval", check.start_interval),
     ):
-        if value and value < _MIN_HEALTH:
+        if value and value < _MIN_HEALTH_CHECK_NS:
             raise InvalidArgumentError(
                 f"ContainerSpec: {name} in HealthConfig cannot be less than 1ms"
             )
@@ -517,11 +528,11 @@ def _check_endpoint(endpoint: EndpointSpec) -> None:
             )
         if port.published_port:
             published.append(f"{port.published_port}/{port.protocol}")
-    if _first_twice(published) is not None:
+    if _find_duplicate(published) is not None:
         raise InvalidArgumentError("EndpointSpec: duplicate published ports provided")
 
 
-def _first_twice(items: Iterable[str]) -> str | None:
+def _find_duplicate(items: Iterable[str]) -> str | None:
     seen: set[str] = set()
     for item in items:
         if item in seen:
