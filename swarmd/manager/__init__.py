@@ -1,5 +1,12 @@
 """What a manager adds to a node: the replicated store, the CA, and the leader's loops.
 
+The invariant is that a manager changes the cluster only through the store, and only while it leads.
+`manager` starts the leader's loops when Raft elects it, and cancels them when it loses the lead.
+The loops keep their progress in records, so the next leader continues their work without anything
+from this one's memory.
+
+On every manager:
+
     role_watcher  starts and stops the manager as the node's role changes
     manager       Raft, the store, and the calls that only managers answer
     hooks         callbacks from each part to its owner
@@ -11,13 +18,13 @@
     _lease_relay  passes requests for leases on to the leader
     timekeeper    compares the managers' clocks, so that one cannot move cluster time
     _quorum_watch  tells the receivers that there is no leader, and that there is one again
-    export        its state for a backup, also without a leader
-    _unapplied    that state, with the entries that it has not applied yet
+    export        exports the manager's state for a backup, even without a leader
+    _unapplied    reads that state together with the entries that are not applied yet
     recovery      the effect of a recovery or restore on nodes
 
 Only on the leader:
 
-    leader_loops        lists and runs them all, also those of other packages
+    leader_loops        lists and runs all of these loops, and those of other packages
     raft_membership     keeps Raft's members in sync with the node records
     witness             hands the lead over if this manager is a witness
     root_rotation       completes a rotation of the root certificate
@@ -28,8 +35,8 @@ Only on the leader:
     following/          updates services whose tag has a new image
     canary_verdicts     reads the proxies' figures while a canary awaits its verdict
     release_verdicts    judges ordinary updates by the answers of their routes
-    atomic_deployments  watches them, and takes failed ones back
-    branch_following    has the new commits of git branches deployed
+    atomic_deployments  watches atomic deployments, and rolls failed ones back
+    branch_following    deploys the new commits of git branches
     stack_expiry        counts TTLs down, and removes expired stacks with their volumes
     _handovers          carries out take-overs and hand-backs
     stack_cleanup       deletes expired plans and the revisions of removed stacks

@@ -1,4 +1,7 @@
-"""The leader's loop that carries out take-overs and hand-backs.  The next leader needs only their records."""
+"""The leader's loop that carries out take-overs and hand-backs.
+
+All progress is in their records, so the next leader can continue them.
+"""
 
 import asyncio
 import contextlib
@@ -34,14 +37,15 @@ _RETRY_INTERVAL_S: Seconds = 0.5
 _PROGRESS_INTERVAL_S: Seconds = 5.0
 _CLEANUP_INTERVAL_S: Seconds = 600.0
 _MAX_ERROR_CHARS = 1000
-_GOALS = {
+#: The phase that a take-over's node must reach in each stage.
+_GOAL_PHASES = {
     Stage.COPYING: Phase.COPIED,
     Stage.STOPPING: Phase.STOPPED,
     Stage.SWITCHING: Phase.COMMITTED,
     Stage.STARTING: Phase.DEPLOYED,
     Stage.REVERTING: Phase.REVERTED,
 }
-_NEXT = {
+_NEXT_STAGES = {
     Stage.COPYING: Stage.STOPPING,
     Stage.SWITCHING: Stage.STARTING,
     Stage.STARTING: Stage.DONE,
@@ -65,12 +69,15 @@ async def run_handovers(store: Store, ports: Ports, calls: TakeOverCalls, forwar
                 if not await bell.wait(_CLEANUP_INTERVAL_S):
                     with contextlib.suppress(UnavailableError):
                         await store.write(
-                            Write(request_id=RequestID(""), principal="", decide=_forget)
+                            Write(request_id=RequestID(""), principal="", decide=_forget_ended)
                         )
 
 
-def _forget(view: View, now: Timestamp) -> list[Change]:
-    """A returned project is remembered for as long as the swarm has its revisions or volumes."""
+def _forget_ended(view: View, now: Timestamp) -> list[Change]:
+    """Delete the records of handovers that ended over an hour ago.
+
+    That of a returned project is kept for as long as the swarm has its revisions or volumes.
+    """
     known = {*view.stacks(), *(volume.stack for volume in view.volumes().values())}
     return [
         Delete(kind=Kind.HANDOVER, id=stack)
@@ -80,22 +87,22 @@ def _forget(view: View, now: Timestamp) -> list[Change]:
     ]
 
 
-def _complete(view: View, record: Handover, now: Timestamp) -> Sequence[Change]:
+def _complete_stage(view: View, record: Handover, now: Timestamp) -> Sequence[Change]:
     if record.order and record.stage is Stage.STOPPING:
         return handovers.claim_data(view, record, now)
     if not record.order and record.stage is Stage.SWITCHING:
         return handovers.commit_hand_back(view, record, now)
-    return handovers.enter(view, record, _NEXT[record.stage], now)
+    return handovers.enter(view, record, _NEXT_STAGES[record.stage], now)
 
 
 def _fail(error: str, view: View, record: Handover, now: Timestamp) -> Sequence[Change]:
     error = error[:_MAX_ERROR_CHARS]
     if record.stage is Stage.REVERTING:
-        return _complete(view, replace(record, revert_error=error), now)
-    if record.order and view.services_in(record.id):  # its tasks may have written
+        return _complete_stage(view, replace(record, revert_error=error), now)
+    if record.order and view.services_in(record.id):  # its tasks may have written, so it stays
         return handovers.enter(view, record, Stage.DONE, now)
     if record.stage is Stage.STARTING:
-        return _complete(view, replace(record, error=error), now)
+        return _complete_stage(view, replace(record, error=error), now)
     return handovers.revert(view, record, error, now)
 
 
@@ -109,24 +116,26 @@ def _record_step(step: Step, view: View, record: Handover, now: Timestamp) -> Se
     if step.error:
         return _fail(step.error, view, record, now)
     if step.is_done:
-        return _complete(view, record, now)
+        return _complete_stage(view, record, now)
     return [] if record == view.handovers()[record.id] else [PutHandover(record=record)]
 
 
 class _Driver:
-    """Takes one handover to its end."""
+    """Carries out one handover until it has ended."""
 
     def __init__(self, store: Store, ports: Ports, calls: TakeOverCalls, forward: Handler) -> None:
         self._store = store
         self._ports = ports
         self._calls = calls
         self._forward = forward
-        self._answered_at = self._reported_at = ports.clock.monotonic()
+        self._answered_at = ports.clock.monotonic()
+        self._reported_at = self._answered_at
 
     async def run(self, first: Handover) -> None:
-        while (
-            record := self._store.glance().handovers().get(first.id)
-        ) and record.run == first.run:
+        while True:
+            record = self._store.glance().handovers().get(first.id)
+            if record is None or record.run != first.run:
+                return
             if record.stage.has_ended:
                 log.info("a handover has ended", extra={"stack": record.id, "stage": record.stage})
                 return
@@ -146,7 +155,7 @@ class _Driver:
         self._answered_at = self._ports.clock.monotonic()
 
     async def _step(self, record: Handover) -> None:
-        # A deposed leader must not act on its old records.
+        # This empty write fails on a deposed leader, which must not act on its old records.
         await self._store.write(Write(request_id=RequestID(""), principal="", decide=nothing))
         view = self._store.view()
         assert view.cluster is not None
@@ -182,9 +191,9 @@ class _Driver:
         assert record.order is not None
         if record.stage is Stage.STARTING and not record.plan_id:
             return Step(is_done=True)
-        goal = _GOALS[record.stage]
+        goal = _GOAL_PHASES[record.stage]
         status = await self._calls.send(node, record.id, replace(record.order, goal=goal))
-        if status.phase is goal is Phase.COMMITTED and record.plan_id:
+        if goal is Phase.COMMITTED and status.phase is goal and record.plan_id:
             await self._deploy(view, record)
         return Step(
             is_done=status.phase is goal,

@@ -1,4 +1,4 @@
-"""Passes a node's request for its leases on to the leader, which it cannot reach itself."""
+"""Passes a node's lease renewal on to the leader, for a node that cannot reach it itself."""
 
 from collections.abc import Awaitable, Callable, Mapping
 
@@ -19,7 +19,10 @@ class _Relayed(Record, frozen=True, kw_only=True):
 
 
 class LeaseRelay:
-    """`renew` is the leader's own answer.  It and `find_leader` raise NoLeaderError."""
+    """Answers lease renewals on any manager, by relaying them unless this one leads.
+
+    `renew` is the leader's own handler.  Both it and `find_leader` raise NoLeaderError.
+    """
 
     def __init__(
         self,
@@ -34,7 +37,7 @@ class LeaseRelay:
         self._find_leader = find_leader
 
     def handlers(self) -> Mapping[str, Callable[[Peer, bytes], Awaitable[bytes]]]:
-        """The handlers by method."""
+        """Return the handlers by method."""
         return {methods.RENEW_LEASES: self._relay, methods.RELAY_RENEWAL: self._answer}
 
     async def _relay(self, peer: Peer, payload: bytes) -> bytes:

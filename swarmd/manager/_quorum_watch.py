@@ -1,7 +1,8 @@
-"""Tells the receivers that there is no leader, and that there is one again; runs on every manager.
+"""Tells the receivers that there is no leader, and later that there is one again.
 
-Nothing can be committed meanwhile, so the manager that has told a receiver notes that on its own disk,
-and sends the all-clear too.  Managers that reach each other take turns, and ask before they send.
+This runs on every manager.  Nothing can be committed without a leader, so the manager that has sent
+an alarm notes that on its own disk, and also sends the all-clear.  Managers that reach each other
+take turns, and ask the others before they send.
 """
 
 import asyncio
@@ -32,25 +33,25 @@ from swarmd.wire.packed import pack, unpack
 
 log = logging.getLogger(__name__)
 
-_FILE = "quorum-alarm"
+_STATE_FILE = "quorum-alarm"
 _INTERVAL_S: Seconds = 2.0
-_RETRY_S: Seconds = 30.0
+_RETRY_DELAY_S: Seconds = 30.0
 _CALL_TIMEOUT_S: Seconds = 3.0
 
-#: By the receiver's id: the incidents of which it has had no all-clear.
-_Told = dict[str, Mapping[str, Incident]]
+#: Receiver id → the incidents that were reported to it, and have had no all-clear.
+_OpenIncidents = dict[str, Mapping[str, Incident]]
 
 
-class _Standing(Record, frozen=True, kw_only=True):
-    """What a manager tells another that has no leader."""
+class _WatchStatus(Record, frozen=True, kw_only=True):
+    """A manager's answer to another manager that has no leader."""
 
     hears_leader: bool = False
-    #: the ids of the receivers that it has told
+    #: the ids of the receivers to which this manager has sent an alarm
     told: tuple[str, ...] = ()
 
 
 class QuorumWatch:
-    """One manager's watch for a leader."""
+    """Watches on one manager whether there is a leader, and notifies the receivers."""
 
     def __init__(self, store: Store, raft: RaftDriver, ports: Ports, links: ConnectionPool) -> None:
         self._store = store
@@ -58,18 +59,23 @@ class QuorumWatch:
         self._ports = ports
         self._links = links
         self._had_leader = True
-        #: when that last changed
+        #: when `_had_leader` last changed
         self._since: Timestamp = 0
-        #: the state during this outage, once it was needed
+        #: the cluster's state during this outage, which is read when it is first needed
         self._view: View | None = None
-        self._told: _Told = {}
+        self._open_incidents: _OpenIncidents = {}
 
     async def answer(self, _peer: Peer, _payload: bytes) -> bytes:
-        """Answer another manager with a `_Standing`."""
-        return pack(_Standing(hears_leader=self._raft.hears_leader, told=tuple(self._told)))
+        """Answer another manager with a `_WatchStatus`."""
+        return pack(
+            _WatchStatus(hears_leader=self._raft.hears_leader, told=tuple(self._open_incidents))
+        )
 
     async def find_problems(self) -> Found:
-        """The lost quorum and its effects.  Raises NoLeaderError unless this is a voter without one."""
+        """Return the lost quorum and its effects.
+
+        Raises NoLeaderError unless this manager is a voter that has no leader.
+        """
         status = self._raft.status()
         if self._had_leader or self._raft.hears_leader or not status.is_voter:
             raise NoLeaderError
@@ -85,15 +91,19 @@ class QuorumWatch:
         """Run until cancelled."""
         disk = self._ports.disk
         with contextlib.suppress(SwarmError):  # a damaged file costs one all-clear
-            stored = await disk.run(lambda: disk.read(_FILE))
-            self._told = unpack(stored, _Told) if stored else {}
+            stored = await disk.run(lambda: disk.read(_STATE_FILE))
+            self._open_incidents = unpack(stored, _OpenIncidents) if stored else {}
         self._since = self._store.now()
         async with asyncio.TaskGroup() as group:
             group.create_task(self._observe())
             while True:
                 await asyncio.sleep(_INTERVAL_S)
-                if not await (self._send_all_clears() if self._had_leader else self._send_alarms()):
-                    await asyncio.sleep(_RETRY_S)
+                if self._had_leader:
+                    has_succeeded = await self._send_all_clears()
+                else:
+                    has_succeeded = await self._send_alarms()
+                if not has_succeeded:
+                    await asyncio.sleep(_RETRY_DELAY_S)
 
     async def _observe(self) -> None:
         while True:
@@ -104,7 +114,7 @@ class QuorumWatch:
             await asyncio.sleep(_INTERVAL_S)
 
     async def _send_alarms(self) -> bool:
-        """Returns False if a message has failed."""
+        """Send the alarms that no manager has sent yet.  Return False if a message has failed."""
         status = self._raft.status()
         others = [
             member.id for member in status.members if member.is_connected and member.id != status.id
@@ -120,12 +130,12 @@ class QuorumWatch:
         alarms = [
             alarm
             for alarm in list_alarms(view, found, self._store.now())
-            if alarm.id not in self._told
+            if alarm.id not in self._open_incidents
         ]
-        standings = await self._ask_managers(view, others) if alarms else []
-        if any(standing.hears_leader for standing in standings):
+        answers = await self._ask_managers(view, others) if alarms else []
+        if any(answer.hears_leader for answer in answers):
             return True  # that leader reports this manager
-        told = {receiver_id for standing in standings for receiver_id in standing.told}
+        told = {receiver_id for answer in answers for receiver_id in answer.told}
         results = [
             await self._send(alarm, alarm.outbox, alarm.incidents)
             for alarm in alarms
@@ -134,35 +144,46 @@ class QuorumWatch:
         return all(results)
 
     async def _send_all_clears(self) -> bool:
-        """Returns False if a message has failed."""
+        """Send the all-clears that are due.  Return False if a message has failed."""
         now = self._store.now()
         results = []
         if now - self._since >= CALM:
-            for receiver_id, incidents in list(self._told.items()):
+            for receiver_id, incidents in list(self._open_incidents.items()):
                 receiver = self._store.glance().receivers().get(receiver_id)
                 if receiver is None:
-                    await self._note(receiver_id, {})
+                    await self._store_incidents(receiver_id, {})
                 elif now >= receiver.muted_until:
                     ends = [
-                        messages.all_clear(*pair, self._since, "") for pair in incidents.items()
+                        messages.all_clear(key, incident, self._since, "")
+                        for key, incident in incidents.items()
                     ]
                     results.append(await self._send(receiver, ends, {}))
         return all(results)
 
-    async def _ask_managers(self, view: View, raft_ids: Sequence[str]) -> list[_Standing]:
-        """One that is older than 0.5 does not answer, and tells nobody."""
-        standings = []
-        for place in (manager for manager in managers_of(view) if manager.raft_id in raft_ids):
+    async def _ask_managers(self, view: View, raft_ids: Sequence[str]) -> list[_WatchStatus]:
+        """Ask the other managers whom they have notified.
+
+        A manager before 0.5 does not answer, but it sends no alarms either.
+        """
+        answers = []
+        for manager_address in (
+            manager for manager in managers_of(view) if manager.raft_id in raft_ids
+        ):
             with contextlib.suppress(SwarmError, TimeoutError):
                 async with asyncio.timeout(_CALL_TIMEOUT_S):
-                    call = self._links.call(place.address, methods.QUORUM, b"", timeout_s=None)
-                    standings.append(unpack(await call, _Standing))
-        return standings
+                    call = self._links.call(
+                        manager_address.address, methods.QUORUM, b"", timeout_s=None
+                    )
+                    answers.append(unpack(await call, _WatchStatus))
+        return answers
 
     async def _send(
         self, receiver: Receiver, notices: Sequence[Notice], incidents: Mapping[str, Incident]
     ) -> bool:
-        """Returns whether the message has arrived.  `incidents` are those that are open afterwards."""
+        """Send notices, and return whether they have arrived.
+
+        `incidents` are those that stay open afterwards.
+        """
         message = messages.message(receiver, messages.next_notices(notices), {})
         try:
             sending = self._ports.notifier.send(address_of(self._ports.crypto, receiver), message)
@@ -172,16 +193,20 @@ class QuorumWatch:
             log.warning("could not send a notification", extra=extra)
             if not isinstance(error, PartlyDeliveredError):
                 return False
-        await self._note(receiver.id, incidents)
+        await self._store_incidents(receiver.id, incidents)
         return True
 
-    async def _note(self, receiver_id: str, incidents: Mapping[str, Incident]) -> None:
-        self._told = {
-            key: told for key, told in {**self._told, receiver_id: incidents}.items() if told
+    async def _store_incidents(self, receiver_id: str, incidents: Mapping[str, Incident]) -> None:
+        self._open_incidents = {
+            key: told
+            for key, told in {**self._open_incidents, receiver_id: incidents}.items()
+            if told
         }
         disk = self._ports.disk
-        data = pack(self._told) if self._told else b""
+        data = pack(self._open_incidents) if self._open_incidents else b""
         try:
-            await disk.run(lambda: disk.write(_FILE, data) if data else disk.delete(_FILE))
+            await disk.run(
+                lambda: disk.write(_STATE_FILE, data) if data else disk.delete(_STATE_FILE)
+            )
         except OSError as error:
             log.warning("a notification may be sent again", extra={"reason": str(error)})

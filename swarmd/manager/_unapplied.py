@@ -10,12 +10,15 @@ from swarmd.store.apply import snapshot
 from swarmd.store.store import Store
 from swarmd.store.view import View
 
-#: With a leader, waiting for writes in flight costs less than a copy of the store.
+#: How long to wait for writes in flight.  With a leader, that costs less than copying the store.
 _CATCH_UP_S: Seconds = 5.0
 
 
 async def read_latest(store: Store, raft: RaftDriver, clock: Clock) -> View:
-    """The state with the rest of the log.  Without a leader, that is replayed on a copy."""
+    """Return the state with the rest of the log applied.
+
+    Without a leader, those entries are applied to a copy of the store.
+    """
     view = store.view()
     unapplied = raft.unapplied()
     if not unapplied:

@@ -1,9 +1,9 @@
 """Sends the leader's address to nodes that have not found it after a recovery or restore.
 
 A worker knows only the old managers, which may be gone.  A former manager knows its former peers,
-and may be their leader.  So the leader calls each node until it connects.  Managers that joined
-after a backup have no record; the nodes that followed them report them.  If a leader of an earlier
-epoch announces itself to this one, it is told in return.
+and may be their leader.  So the leader calls each node until that node connects.  Managers that
+joined after a backup have no record, but the nodes that followed them report them.  If a leader of
+an earlier epoch announces itself to this one, it gets an announcement in return.
 """
 
 import asyncio
@@ -20,12 +20,13 @@ from swarmd.store.store import Store
 
 log = logging.getLogger(__name__)
 
+#: The interval between two rounds of announcements.
 AGAIN_S: Seconds = 2.0
 
-#: Maximum number of managers without a record that are told too.
+#: The most managers without a record that get the announcement too.
 MOST_UNKNOWN = 16
 
-#: Tells the node at a host.  Raises SwarmError or ConnectionError.
+#: Sends an announcement to the node at a host.  Raises SwarmError or ConnectionError.
 Announce = Callable[[str, LeaderAnnouncement], Awaitable[AnnouncementReply]]
 
 
@@ -38,8 +39,8 @@ class LeaderAnnouncer:
         self._store = store
         self._has_session = has_session
         self._announce = announce
-        #: hosts of managers that have no record, and have yet to be told
-        self._unknown: set[str] = set()
+        #: the hosts of managers that have no record, and have not got the announcement yet
+        self._unknown_hosts: set[str] = set()
 
     async def run(self) -> None:
         """Run until cancelled.  Does nothing in a swarm that was never recovered or restored."""
@@ -55,10 +56,10 @@ class LeaderAnnouncer:
             absent = {node.status.addr for node in nodes if not self._has_session(node.id)}
             known = {node.status.addr for node in nodes}
             async with asyncio.TaskGroup() as group:
-                for host in sorted((absent | self._unknown) - {""}):
-                    group.create_task(self._tell(host, announcement, known))
+                for host in sorted((absent | self._unknown_hosts) - {""}):
+                    group.create_task(self._announce_to(host, announcement, known))
 
-    async def _tell(
+    async def _announce_to(
         self, host: str, announcement: LeaderAnnouncement, known: Collection[str]
     ) -> None:
         try:
@@ -69,13 +70,13 @@ class LeaderAnnouncer:
                 extra={"host": host, "reason": str(error)},
             )
             return
-        self._unknown.discard(host)
+        self._unknown_hosts.discard(host)
         for manager in reply.managers:
             other = ip_in(manager.address)
             if other and other not in known:
                 self.hear_of(other)
 
     def hear_of(self, host: str) -> None:
-        """Also tell `host`, which is or was a leader in another epoch of the swarm."""
-        if len(self._unknown) < MOST_UNKNOWN:
-            self._unknown.add(host)
+        """Also announce to `host`, which is or was a leader in another epoch of the swarm."""
+        if len(self._unknown_hosts) < MOST_UNKNOWN:
+            self._unknown_hosts.add(host)

@@ -1,4 +1,7 @@
-"""The leader's loop around `api.writes.atomic`: it watches atomic deployments until they end."""
+"""The leader's loop that watches atomic deployments until they end.
+
+`api.writes.atomic` decides their outcome.
+"""
 
 import asyncio
 import logging
@@ -25,7 +28,7 @@ PERIOD_S: Seconds = 0.25
 
 
 class AtomicDeployments:
-    """Runs during one leadership term.  It has no timer while no deployment is open."""
+    """Watches deployments during one leadership term.  It has no timer while none is open."""
 
     def __init__(self, store: Store, is_silent: Callable[[NodeID], bool]) -> None:
         self._store = store
@@ -44,7 +47,7 @@ class AtomicDeployments:
                     await self._bell.wait()
                 await asyncio.sleep(PERIOD_S)
                 for stack in list(self._stacks):
-                    await self._look(stack)
+                    await self._check_deployment(stack)
         finally:
             unwatch()
 
@@ -57,7 +60,7 @@ class AtomicDeployments:
                 self._stacks[stack] = None
                 self._bell.ring()
 
-    async def _look(self, stack: str) -> None:
+    async def _check_deployment(self, stack: str) -> None:
         view = self._store.view()
         decide = partial(self._decide, stack)
         if open_deployment(view, stack) is None:

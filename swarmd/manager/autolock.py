@@ -25,6 +25,7 @@ from swarmd.wire.packed import unpack
 
 log = logging.getLogger(__name__)
 
+#: The pause before a failed change is tried again.
 AGAIN_S: Seconds = 1.0
 
 _replace = msgspec.structs.replace
@@ -44,7 +45,7 @@ class Autolock:
         self._manager = manager
         self._ports = ports
         self._identity = identity
-        self._keep = keep
+        self._save_identity = keep
         self._renew_certificate = renew_certificate
         self._bell = Bell()
 
@@ -56,7 +57,7 @@ class Autolock:
                 await self._bell.wait()
                 try:
                     await self._reseal()
-                    await self._follow()
+                    await self._apply_newest_lock()
                     await self._reseal()
                     if self._identity().is_key_to_change:
                         self._renew_certificate()
@@ -70,43 +71,44 @@ class Autolock:
                     await asyncio.sleep(AGAIN_S)
                     self._bell.ring()
 
-    async def _follow(self) -> None:
+    async def _apply_newest_lock(self) -> None:
         cluster = self._manager.store.glance().cluster
         if cluster is None or cluster.lock.number <= self._identity().lock.number:
             return
-        lock = await self._newest()
+        lock = await self._fetch_newest_lock()
         before = self._identity()
         if lock.number <= before.lock.number:
             return
-        lay_open = bool(lock.key) and not before.lock.key
+        was_unencrypted = bool(lock.key) and not before.lock.key
         changed = _replace(before, lock=lock)
-        if lay_open:
+        if was_unencrypted:
             key = self._ports.random.token(RAFT_KEY_BYTES)
             changed = _replace(
                 changed, raft_key=key, former_raft_key=before.raft_key, is_key_to_change=True
             )
-        await self._keep(changed)
+        await self._save_identity(changed)
         log.info(
             "rewrote the keys on this manager's disk",
             extra={"are_sealed": bool(lock.key), "lock": lock.number},
         )
 
-    async def _newest(self) -> Lock:
+    async def _fetch_newest_lock(self) -> Lock:
         manager = self._manager
         if manager.is_leader():
             return manager.authority.present_lock()
         return unpack(await manager.call_leader(methods.LOCK, b""), Lock)
 
     async def _reseal(self) -> None:
-        """Write the raft files anew if some may be under the former key."""
+        """Rewrite the Raft files if some may still be encrypted with the former key."""
         identity = self._identity()
         if not identity.former_raft_key:
             return
-        # A disk that was full may not have it yet, and a crash would leave files that nothing opens.
-        await self._keep(identity)
+        # Save the new key first.  If the disk was full, it may lack that key, and a crash would
+        # then leave files that no key opens.
+        await self._save_identity(identity)
         key = identity.raft_key
         former = identity.former_raft_key
         await self._manager.raft.reseal(KeySealer(self._ports.crypto, key, former))
-        now = self._identity()
-        if now.raft_key == key:
-            await self._keep(_replace(now, former_raft_key=b""))
+        current = self._identity()
+        if current.raft_key == key:
+            await self._save_identity(_replace(current, former_raft_key=b""))

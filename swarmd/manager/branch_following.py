@@ -31,7 +31,7 @@ log = logging.getLogger(__name__)
 _MAX_PROCESSES = 4
 _MAX_ERROR_CHARS = 1500
 _LOOKUP_TIMEOUT_S: Seconds = 90.0
-#: A deployment pulls its images first.
+#: This is long, because a deployment pulls its images first.
 _DEPLOY_TIMEOUT_S: Seconds = 1800.0
 _JUDGE_INTERVAL_S: Seconds = 1.0
 
@@ -53,7 +53,10 @@ async def follow_branches(store: Store, ports: Ports) -> None:
 
 
 def _list_active(view: View) -> dict[str, FollowedBranch]:
-    """The branches by the digest of their token, which changes whenever following starts anew."""
+    """Return the branches that are not suspended, by the digest of their token.
+
+    That digest changes whenever following starts anew.
+    """
     followed = list_followed(view.cluster)
     return {token.digest: branch for token, branch in followed if not branch.suspension}
 
@@ -72,6 +75,7 @@ class _Poller:
         check_at = 0.0
         while branch := self._get_branch():
             try:
+                # Judge the commit, without any other change.
                 await self._update(lambda _view, unchanged: unchanged)
                 if now() >= check_at:
                     await self._check(branch)
@@ -124,7 +128,7 @@ class _Poller:
         return unseal(self._ports.crypto, secret)
 
     async def _update(self, change: Callable[[View, FollowedBranch], FollowedBranch]) -> None:
-        """Apply a change, judge the commit, and store the result if it is news."""
+        """Apply a change, judge the commit, and store the result if it differs."""
 
         def decide(view: View, now: Timestamp) -> Sequence[Change]:
             assert view.cluster is not None
@@ -141,7 +145,7 @@ class _Poller:
 
 
 def _can_hold(view: View) -> bool:
-    """Whether all managers would remember a person's approval."""
+    """Whether a commit may be held for approval, which all managers must be able to store."""
     return level_of(view.cluster) >= PROJECTS_LEVEL
 
 
@@ -152,6 +156,6 @@ def _note_result(result: FollowerResult, view: View, branch: FollowedBranch) -> 
 
 
 def _shorten(text: str) -> str:
-    """Keep both ends of a long message, since its advice comes last."""
+    """Shorten a long message in the middle, because its advice comes last."""
     half = _MAX_ERROR_CHARS // 2
     return text if len(text) <= _MAX_ERROR_CHARS else f"{text[:half]}\n…\n{text[-half:]}"

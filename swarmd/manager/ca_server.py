@@ -1,8 +1,8 @@
-"""The CA's calls: handing out the root, admitting nodes, renewing certificates.
+"""The CA's calls, which hand out the root, admit nodes and renew certificates.
 
 Any manager returns the root.  The leader handles the other calls, because they write.  A join is
 identified by its certificate request, so repeating it yields the same node.  A joining host never
-chooses its id: only the invitation of a take-over leads to a given one.
+chooses its id.  Only the invitation of a take-over gives it a predetermined one.
 """
 
 import asyncio
@@ -37,12 +37,12 @@ from swarmd.store.store import Store
 from swarmd.store.view import View
 from swarmd.wire.packed import pack, unpack
 
-#: Pause between checks whether a certificate can be dated.
+#: The pause between checks whether a new certificate would be dated after the node's demotion.
 DATE_AGAIN_S: Seconds = 0.25
 
 
 class JoinCall(msgspec.Struct, frozen=True, kw_only=True):
-    """A node asks to be admitted."""
+    """A node's request to be admitted."""
 
     token: str
     request: str
@@ -53,7 +53,7 @@ class JoinCall(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class RenewCall(msgspec.Struct, frozen=True, kw_only=True):
-    """A node asks for a new certificate, in the role that was granted to it."""
+    """A node's request for a new certificate, in the role that was granted to it."""
 
     request: str
 
@@ -90,7 +90,7 @@ class Authority:
     ) -> None:
         self._store = store
         self._crypto = crypto
-        self._issuing = issuing
+        self._signer = issuing
         #: makes the same call at the leader: (method, payload)
         self._to_leader = to_leader
         self._is_leader = is_leader
@@ -107,12 +107,12 @@ class Authority:
         invited = find_invited(call.token, self._cluster(), self._store.view().nodes().values())
         role = invited.role if invited else role_of_token(call.token, self._cluster())
         node_id = invited.id if invited else NodeID(id_from("node", call.request))
-        # A node that was demoted since it first asked is a worker.  One that was promoted has to renew:
-        # that proves its key, which a repeated request does not.
+        # A node that was demoted since its first request stays a worker.  One that was promoted has
+        # to renew its certificate, because that proves its key, and a repeated request does not.
         if (before := self._store.view().node(node_id)) is not None and before.role is Role.WORKER:
             role = Role.WORKER
         now = self._store.now()
-        certificate, serial, end = await self._issue(call.request, node_id, role, now)
+        certificate, serial, expires_at = await self._issue(call.request, node_id, role, now)
 
         def decide(view: View, decided_at: Timestamp) -> Sequence[Change]:
             cluster = view.cluster or self._cluster()
@@ -122,9 +122,11 @@ class Authority:
                 spec=NodeSpec(labels={}, role=role, availability=availability),
                 status=NodeStatus(since=now),
                 role=role,
-                certificate_expires_at=end,
+                certificate_expires_at=expires_at,
             )
-            changes: list[Change] = [PutNode(record=_certified(node, serial, end, decided_at))]
+            changes: list[Change] = [
+                PutNode(record=_with_certificate(node, serial, expires_at, decided_at))
+            ]
             if invited:
                 changes.append(PutCluster(record=use_invitation(cluster, node_id, call.request)))
             return changes
@@ -132,7 +134,7 @@ class Authority:
         await self._store.write(
             Write(request_id=RequestID(""), principal=f"join:{node_id}", decide=decide)
         )
-        return pack(self._issued(node_id, role, certificate))
+        return pack(self._build_answer(node_id, role, certificate))
 
     async def renew(self, peer: Peer, payload: bytes) -> bytes:
         """Renew the caller's certificate: `RenewCall` → `Issued`."""
@@ -142,8 +144,8 @@ class Authority:
         node = self._store.view().node(peer.node_id)
         if node is None:
             raise NotFoundError("node", peer.node_id)
-        now = await self._now_to_date(node)
-        certificate, serial, end = await self._issue(call.request, node.id, node.role, now)
+        now = await self._wait_for_issue_time(node)
+        certificate, serial, expires_at = await self._issue(call.request, node.id, node.role, now)
 
         def decide(view: View, decided_at: Timestamp) -> Sequence[Change]:
             known = view.node(peer.node_id)
@@ -151,25 +153,25 @@ class Authority:
                 raise NotPermittedError(f"node {peer.node_id} {WAS_REMOVED}").with_code(
                     ErrorCode.NODE_REMOVED
                 )
-            if peer.expires_at:  # another call may have used the node's readmission up
+            if peer.expires_at:  # another call may have used up the node's readmission
                 cluster = view.cluster or self._cluster()
                 policy = access_policy(methods.RULES, cluster)
                 standing = read_standing(known, cluster, decided_at)
-                authorize(methods.RENEW, peer, policy, self._issuing.wall(), standing)
+                authorize(methods.RENEW, peer, policy, self._signer.wall(), standing)
             if known.role is not node.role:
-                # The certificate that was made would outlive the role by months.
+                # The certificate that was just signed would outlive the role by months.
                 raise UnavailableError("the node's role has changed meanwhile: ask again")
-            return [PutNode(record=_certified(known, serial, end, decided_at))]
+            return [PutNode(record=_with_certificate(known, serial, expires_at, decided_at))]
 
         await self._store.write(
             Write(request_id=RequestID(""), principal=peer.node_id, decide=decide)
         )
-        return pack(self._issued(node.id, node.role, certificate))
+        return pack(self._build_answer(node.id, node.role, certificate))
 
-    async def _now_to_date(self, node: Node) -> Timestamp:
-        """Cluster time, in a later second than the node's last demotion.
+    async def _wait_for_issue_time(self, node: Node) -> Timestamp:
+        """Wait until a later second than the node's last demotion, and return cluster time.
 
-        Certificates are dated to the second: one of the same second would count as a worker's.
+        Certificates are dated to the second, so one from the same second would count as a worker's.
         """
         while node.role is Role.MANAGER:
             now = to_logical_time(self._cluster(), self._store.now())
@@ -182,12 +184,12 @@ class Authority:
         self, request: str, node_id: NodeID, role: Role, now: Timestamp
     ) -> tuple[str, str, Timestamp]:
         cluster = self._cluster()
-        facts = facts_of_node(node_id, role, cluster, now, self._issuing.wall())
-        certificate = await self._issuing.issue(request, facts, cluster)
+        facts = facts_of_node(node_id, role, cluster, now, self._signer.wall())
+        certificate = await self._signer.issue(request, facts, cluster)
         issued = self._crypto.facts(certificate)
         return certificate, issued.serial, issued.not_after
 
-    def _issued(self, node_id: NodeID, role: Role, certificate: str) -> Issued:
+    def _build_answer(self, node_id: NodeID, role: Role, certificate: str) -> Issued:
         cluster = self._cluster()
         return Issued(
             node_id=node_id,
@@ -208,7 +210,7 @@ class Authority:
         return pack(self.present_lock())
 
     def present_lock(self) -> Lock:
-        """The cluster's autolock state; up to date only while this manager is the leader."""
+        """Return the cluster's autolock state.  It is up to date only on the leader."""
         return self._cluster().lock
 
     def _cluster(self) -> Cluster:
@@ -218,9 +220,12 @@ class Authority:
         return cluster
 
 
-def _certified(node: Node, serial: str, end: Timestamp, now: Timestamp) -> Node:
-    """With a new certificate.  An earlier one may live longer: the operator shortened their life."""
-    last = max(last_end(node, now), end)
+def _with_certificate(node: Node, serial: str, expires_at: Timestamp, now: Timestamp) -> Node:
+    """Return the node with a new certificate recorded.
+
+    An earlier certificate may expire later, if the operator has shortened their lifetime.
+    """
+    last = max(last_end(node, now), expires_at)
     return msgspec.structs.replace(
         node, certificate_serial=serial, certificate_expires_at=last, readmitted_until=0
     )

@@ -1,8 +1,12 @@
-"""The leader's loop around `api.writes.verdict`: it reads the proxies while a canary is on trial."""
+"""The leader's loop that reads the proxies' figures while a canary is on trial.
+
+`api.writes.verdict` decides on them.
+"""
 
 import asyncio
 import logging
 from collections.abc import Mapping, Sequence
+from typing import NamedTuple
 
 from swarmd.api.writes.verdict import is_on_trial, weigh
 from swarmd.errors import SwarmError
@@ -23,18 +27,23 @@ log = logging.getLogger(__name__)
 
 PERIOD_S: Seconds = 3.0
 
-#: A service, and the times at which its update began and was resumed: each begins a new trial.
-_Trial = tuple[ServiceID, Timestamp, Timestamp]
+
+class _Trial(NamedTuple):
+    """Identifies one trial.  Both starting and resuming an update begin a new one."""
+
+    service_id: ServiceID
+    started_at: Timestamp
+    resumed_at: Timestamp
 
 
 class CanaryVerdicts:
-    """Runs during one leadership term.  It has no timer while no canary is on trial."""
+    """Judges canaries during one leadership term.  It has no timer while none is on trial."""
 
     def __init__(self, store: Store, read: ReadSamples, windows: Windows | None = None) -> None:
         self._store = store
         self._read = read
         self._bell = Bell()
-        #: only these tell a 401 from another 4xx
+        #: only the windows can tell a 401 from another 4xx
         self._windows = windows
         #: services that may be on trial
         self._services: dict[ServiceID, None] = {}
@@ -48,7 +57,7 @@ class CanaryVerdicts:
             while True:
                 while not self._services:
                     await self._bell.wait()
-                await self._round()
+                await self._read_and_weigh()
                 await asyncio.sleep(PERIOD_S)
         finally:
             unwatch()
@@ -62,24 +71,29 @@ class CanaryVerdicts:
                 self._services[service_id] = None
                 self._bell.ring()
 
-    async def _round(self) -> None:
+    async def _read_and_weigh(self) -> None:
         view = self._store.view()
-        tried = [s for s in map(view.service, self._services) if s and is_on_trial(view, s)]
-        self._services = dict.fromkeys(service.id for service in tried)
+        on_trial = [
+            service
+            for service in map(view.service, self._services)
+            if service and is_on_trial(view, service)
+        ]
+        self._services = dict.fromkeys(service.id for service in on_trial)
         self._growths = {
-            trial: self._growths.get(trial) or Growth(trial[0]) for trial in map(_trial_of, tried)
+            trial: self._growths.get(trial) or Growth(trial.service_id)
+            for trial in map(_trial_of, on_trial)
         }
-        readings = await self._read(view, tuple(self._services)) if tried else {}
+        readings = await self._read(view, tuple(self._services)) if on_trial else {}
         for trial, growth in self._growths.items():
             await self._weigh(trial, growth.since_last(readings))
 
-    async def _weigh(self, trial: _Trial, grown: Mapping[str, Figures]) -> None:
+    async def _weigh(self, trial: _Trial, new_figures: Mapping[str, Figures]) -> None:
         def decide(view: View, now: Timestamp) -> Sequence[Change]:
-            service = view.service(trial[0])
+            service = view.service(trial.service_id)
             if service is None or _trial_of(service) != trial:
                 return ()
             is_login = self._windows is not None and may_ask_for_login(view, service, self._windows)
-            return weigh(view, service, grown, now, may_be_login=is_login)
+            return weigh(view, service, new_figures, now, may_be_login=is_login)
 
         if decide(self._store.view(), self._store.now()):
             try:
@@ -87,10 +101,12 @@ class CanaryVerdicts:
                     Write(request_id=RequestID(""), principal="canary verdict", decide=decide)
                 )
             except SwarmError as error:
-                extra = {"service": trial[0], "reason": str(error)}
+                extra = {"service": trial.service_id, "reason": str(error)}
                 log.warning("could not store the figures of a canary", extra=extra)
 
 
 def _trial_of(service: Service) -> _Trial:
     status = service.update_status
-    return (service.id, status.started_at, status.resumed_at) if status else (service.id, 0, 0)
+    if status is None:
+        return _Trial(service.id, 0, 0)
+    return _Trial(service.id, status.started_at, status.resumed_at)

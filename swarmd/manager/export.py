@@ -1,8 +1,8 @@
 """Exports a manager's state for a backup, including log entries that it has not applied yet.
 
 A restarted manager applies nothing after its snapshot until a leader tells it what is committed.
-Without a majority that never happens, and its store lacks up to thousands of acknowledged writes.
-So the backup replays the rest of the log on a copy, and holds what a recovery would keep.
+Without a majority that never happens, and its store may lack thousands of acknowledged writes.  So
+the export replays the rest of the log on a copy, and holds what a recovery would keep.
 """
 
 from __future__ import annotations
@@ -19,8 +19,11 @@ if TYPE_CHECKING:
 
 
 async def export(manager: Manager, clock: Clock) -> State:
-    """The manager's state.  Raises NoLeaderError if it has none, StateError if it is unreadable."""
-    from swarmd.manager import _unapplied  # noqa: PLC0415 - a worker does without it
+    """Return the manager's state.
+
+    Raises NoLeaderError if it has none, and StateError if it is unreadable.
+    """
+    from swarmd.manager import _unapplied  # noqa: PLC0415 - a worker does not need it
 
     view = await _unapplied.read_latest(manager.store, manager.raft, clock)
     if view.cluster is None:

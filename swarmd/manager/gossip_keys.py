@@ -30,13 +30,13 @@ from swarmd.store.view import View
 log = logging.getLogger(__name__)
 
 PERIOD: Timestamp = GOSSIP_KEY_LIFE // MOST_KEYS
-#: The wait before each rotation, in which all nodes get the keys of the one before.
+#: The wait before each rotation, during which all nodes get the keys of the previous one.
 SPREAD_S: Seconds = 60.0
 PRINCIPAL = "gossip keys"
 
 
 def due_at(cluster: Cluster) -> Timestamp:
-    """When the next rotation is due: one period after the last one was due."""
+    """Return when the next rotation is due, which is one period after the last one was due."""
     return (cluster.gossip_keys_since or cluster.meta.created_at) + PERIOD
 
 
@@ -53,21 +53,22 @@ class GossipKeys:
         with self._store.ringing(Kind.CLUSTER, self._bell.ring):
             while True:
                 cluster = self._store.view().cluster
-                left = None if cluster is None else due_at(cluster) - self._store.now()
-                if left is None or left > 0:
-                    await self._bell.wait(None if left is None else left / 1e9)
+                if cluster is None:
+                    await self._bell.wait(None)
+                elif (remaining_ns := due_at(cluster) - self._store.now()) > 0:
+                    await self._bell.wait(remaining_ns / 1e9)
                 else:
                     await asyncio.sleep(SPREAD_S)
                     await self._rotate()
 
     async def _rotate(self) -> None:
-        new = self._random.token(KEY_BYTES)
+        new_key = self._random.token(KEY_BYTES)
 
         def decide(view: View, now: Timestamp) -> Sequence[Change]:
             cluster = view.cluster
             if cluster is None or now < due_at(cluster):
                 return ()
-            keys = rotated(cluster.gossip_keys, new)
+            keys = rotated(cluster.gossip_keys, new_key)
             due = max(due_at(cluster), now - GOSSIP_KEY_LIFE + PERIOD)
             return [
                 PutCluster(

@@ -54,7 +54,7 @@ class RoleWatcherHooks(msgspec.Struct, frozen=True, kw_only=True):
     offer_on: OfferOn
     #: the leader's loop that keeps the images that no registry has on several nodes
     keep_built: Callable[[Store], Awaitable[None]]
-    #: replaces a key that was on the disk unsealed
+    #: renews the certificate, to replace a key that was stored unencrypted
     renew_certificate: Callable[[], None]
     on_change: Callable[[], None]
     writers: CollectWriters | None = None

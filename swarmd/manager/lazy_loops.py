@@ -22,7 +22,7 @@ _REPOSITORIES = "repository probes"
 
 
 class LazyLoop:
-    """Stands in for one of those loops."""
+    """Stands in for a loop whose code is not imported yet."""
 
     def __init__(self, run: Callable[[], Awaitable[None]]) -> None:
         self._run = run
@@ -86,7 +86,10 @@ def make_lazy_loops(
 
 
 def list_needed_loops(view: View, touched: Sequence[Touched] | None) -> Iterator[str]:
-    """Yield the names of the loops that these changes give work.  None stands for all records."""
+    """Yield the names of the loops that have work after these changes.
+
+    None stands for all records.
+    """
     if touches(touched, Kind.CLUSTER):
         if any(list_followed(view.cluster)):
             yield _BRANCHES

@@ -63,21 +63,23 @@ class LeaderLoops:
         self._raft = raft
         self._membership = Membership(store, raft)
         self._gossip_keys = GossipKeys(store, ports.random)
-        self._rotating = RootRotation(store, ports.random, ports.crypto)
+        self._root_rotation = RootRotation(store, ports.random, ports.crypto)
         self.announcer = LeaderAnnouncer(store, self.dispatcher.has_session, node.announce)
         self.autoscaling = Autoscaler(store, node.usage, ports.prometheus)
         self.pre_pulls = PrePulls(store, node.pull_on, ports.crypto)
-        self._renewal = Renewal(store, ports)
+        self._login_renewal = Renewal(store, ports)
         contact = Contact(store.now(), self.dispatcher.is_silent)
         self._lazy = make_lazy_loops(store, ports, contact, node.volumes, node)
         self.operations = Operations(store, ports.crypto, contact, advance_saves)
         #: rung when a loop that has not started may have work
-        self._need = Bell()
-        self.routes = RouteFeed(store, ports.crypto, self._need.ring)
+        self._need_bell = Bell()
+        self.routes = RouteFeed(store, ports.crypto, self._need_bell.ring)
         self.traffic = TrafficMonitor(store, self.routes, node.proxies)
-        self._verdicts = CanaryVerdicts(store, node.samples, self.traffic.windows)
-        self._releases = ReleaseVerdicts(store, self.traffic.windows)
-        self._ordering = Ordering(store, ports, self.routes.take_certificates, self._need.ring)
+        self._canary_verdicts = CanaryVerdicts(store, node.samples, self.traffic.windows)
+        self._release_verdicts = ReleaseVerdicts(store, self.traffic.windows)
+        self._certificate_orders = Ordering(
+            store, ports, self.routes.take_certificates, self._need_bell.ring
+        )
         self.survey = Survey(
             store,
             raft,
@@ -92,12 +94,12 @@ class LeaderLoops:
 
     async def run(self) -> None:
         """Run the leader's loops until cancelled, restarting any that fails."""
-        logins = self._store.ringing(Kind.LOGIN, self._need.ring)
-        receivers = self._store.ringing(Kind.RECEIVER, self._need.ring)
+        logins = self._store.ringing(Kind.LOGIN, self._need_bell.ring)
+        receivers = self._store.ringing(Kind.RECEIVER, self._need_bell.ring)
         unwatch = self._store.watch(self._mark_needed)
         try:
             self._mark_needed(None)
-            with self.routes.watching(), self._ordering.watching(), logins, receivers:
+            with self.routes.watching(), self._certificate_orders.watching(), logins, receivers:
                 await self._run()
         finally:
             unwatch()
@@ -106,7 +108,7 @@ class LeaderLoops:
         for name in list_needed_loops(self._store.glance(), touched):
             if not self._lazy[name].is_needed:
                 self._lazy[name].is_needed = True
-                self._need.ring()
+                self._need_bell.ring()
 
     async def _run(self) -> None:
         async with asyncio.TaskGroup() as group:
@@ -117,11 +119,11 @@ class LeaderLoops:
                 ("membership", self._membership.run),
                 ("witness", lambda: give_lead_away(self._store, self._raft)),
                 ("gossip keys", self._gossip_keys.run),
-                ("root rotation", self._rotating.run),
+                ("root rotation", self._root_rotation.run),
                 ("stack cleanup", lambda: clean_up(self._store)),
                 ("atomic deployments", self._deployments.run),
-                ("verdicts on canaries", self._verdicts.run),
-                ("verdicts on releases", self._releases.run),
+                ("verdicts on canaries", self._canary_verdicts.run),
+                ("verdicts on releases", self._release_verdicts.run),
                 ("summons", self.announcer.run),
                 ("autoscaling", self.autoscaling.run),
                 ("pre-pulls", self.pre_pulls.run),
@@ -132,16 +134,16 @@ class LeaderLoops:
             await self._start_when_needed(group)
 
     async def _start_when_needed(self, group: asyncio.TaskGroup) -> None:
-        """Most swarms never have work for these loops."""
+        """Start each of the optional loops once it has work, which in most swarms it never has."""
         idle: dict[str, _OnDemand] = {
-            "certificates": self._ordering,
-            "registry logins": self._renewal,
+            "certificates": self._certificate_orders,
+            "registry logins": self._login_renewal,
             **self._lazy,
             "traffic of routes": self.traffic,
             "notifications": self._notifications,
         }
-        self._need.ring()
+        self._need_bell.ring()
         while idle:
-            await self._need.wait()
+            await self._need_bell.wait()
             for name in [name for name, loop in idle.items() if loop.is_needed]:
                 group.create_task(self._supervise(name, idle.pop(name).run))

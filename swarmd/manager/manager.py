@@ -53,6 +53,7 @@ from swarmd.wire.packed import pack, unpack
 
 log = logging.getLogger(__name__)
 
+#: The timeout of a call that is forwarded to the leader.
 FORWARD_S = 20.0
 
 
@@ -63,30 +64,30 @@ class RaftLog:
         self._raft = raft
 
     async def propose(self, command: bytes) -> bytes:
-        """As `store.Log.propose`."""
+        """Implement `store.Log.propose`."""
         try:
             return await self._raft.propose(command)
         except RefusedError as error:
-            raise _in_docker_s_words(error) from error
+            raise _to_api_error(error) from error
 
     async def barrier(self) -> int:
-        """As `store.Log.barrier`."""
+        """Implement `store.Log.barrier`."""
         try:
             return await self._raft.barrier()
         except RefusedError as error:
-            raise _in_docker_s_words(error) from error
+            raise _to_api_error(error) from error
 
     def leading_term(self) -> int | None:
-        """As `store.Log.leading_term`."""
+        """Implement `store.Log.leading_term`."""
         return self._raft.leading_term()
 
 
-def _in_docker_s_words(error: RefusedError) -> SwarmError:
+def _to_api_error(error: RefusedError) -> SwarmError:
     return NoLeaderError() if isinstance(error, NotLeaderError) else error
 
 
 class Manager:
-    """The manager half of a node; runs until the node is no manager any more."""
+    """The manager half of a node.  It runs until the node stops being a manager."""
 
     def __init__(
         self,
@@ -121,23 +122,24 @@ class Manager:
         self.authority = Authority(
             self.store, ports.crypto, self.issuing, self.call_leader, self.is_leader
         )
-        self.store.watch(self._follow_settings)
+        self.store.watch(self._apply_raft_settings)
         self.leading: LeaderLoops | None = None
         self._changed = asyncio.Event()
-        #: who led when that was last heard
+        #: the leader, as of the last change in Raft
         self._known_leader: RaftID | None = None
-        #: the term in which this manager led then, if it did
+        #: the term in which this manager was leading at that time, if it was
         self._known_term: int | None = None
-        #: no former manager may speak for a member before the records say that it is one no more
-        self._is_closed = identity.is_beginning_anew
+        #: whether Raft connections are refused, because no former manager may speak for a member
+        #: before the records show its demotion
+        self._is_recovering = identity.is_beginning_anew
         #: the calls that only managers answer
-        self.handlers = self._handlers()
+        self.handlers = self._build_handlers()
 
     # ---- running
 
     async def run(self) -> None:
         """Run the manager until cancelled.  Fatal errors of the Raft member propagate."""
-        self.raft.subscribe(self._on_raft)
+        self.raft.subscribe(self._on_raft_change)
         async with asyncio.TaskGroup() as group:
             group.create_task(self.raft.run())
             group.create_task(
@@ -151,29 +153,32 @@ class Manager:
 
     async def _lead(self) -> None:
         while True:
-            term = await self._until_leading()
+            term = await self._wait_until_leading()
             log.info("this manager is now the leader", extra={"term": term})
             async with asyncio.TaskGroup() as group:
-                # Everything that earlier leaders acknowledged is here before anything is decided.
-                if not await self._has_caught_up(term):
+                # Apply all that earlier leaders have acknowledged before deciding anything.
+                if not await self._catch_up(term):
                     continue
                 node = self._hooks.node
                 resets = self.store.resets
                 leading = LeaderLoops(self.store, self.raft, self._ports, term, node)
-                await self._begin_anew()
+                await self._record_recovery()
                 self.leading = leading
                 self._hooks.node.on_change()
                 task = group.create_task(leading.run())
                 try:
-                    await self._until_deposed(term, resets)
+                    await self._wait_until_deposed(term, resets)
                 finally:
                     self.leading = None
                     leading.dispatcher.end()
                     task.cancel()
             log.info("this manager is no longer the leader", extra={"term": term})
 
-    async def _has_caught_up(self, term: int) -> bool:
-        """False if the term ended before; while no majority answers it is asked again."""
+    async def _catch_up(self, term: int) -> bool:
+        """Apply the log and synchronize the time.  Return False if the term ends before that.
+
+        While no majority answers, this keeps trying.
+        """
         while self.raft.leading_term() == term:
             try:
                 await self.raft.barrier()
@@ -187,9 +192,9 @@ class Manager:
                 return self.raft.leading_term() == term
         return False
 
-    async def _begin_anew(self) -> None:
-        """If that is what this manager does: before anything else is decided."""
-        if not self._is_closed:
+    async def _record_recovery(self) -> None:
+        """If this manager is recovering the swarm, record that before anything else is decided."""
+        if not self._is_recovering:
             return
         write = Write(
             request_id=RequestID(""),
@@ -198,38 +203,44 @@ class Manager:
         )
         await self.store.write(write)
         await self._hooks.on_begun()
-        self._is_closed = False
+        self._is_recovering = False
         log.warning("this manager recovered the swarm: all other managers are workers now")
 
-    async def _until_leading(self) -> int:
+    async def _wait_until_leading(self) -> int:
         while (term := self.raft.leading_term()) is None:
             self._changed.clear()
             await self._changed.wait()
         return term
 
-    async def _until_deposed(self, term: int, resets: int) -> None:
-        """A reset of cluster time ends the loops too, because they keep times in memory."""
+    async def _wait_until_deposed(self, term: int, resets: int) -> None:
+        """Wait until the term ends, or cluster time is reset.
+
+        A reset ends the loops too, because they keep times in memory.
+        """
         with self.store.ringing(Kind.CLUSTER, self._changed.set):
             while self.raft.leading_term() == term and self.store.resets == resets:
                 self._changed.clear()
                 await self._changed.wait()
 
-    def _on_raft(self) -> None:
-        """Calls at a deposed leader are given up for the new one: its host may have no power."""
+    def _on_raft_change(self) -> None:
+        """Wake the waiters, and drop the connections to a deposed leader.
+
+        Its host may have lost power, so the calls to it are given up in favour of the new leader.
+        """
         term = self.raft.leading_term()
-        if term is None or term != self._known_term:  # not for each commit of a leader
+        if term is None or term != self._known_term:  # so a leader's commits wake nobody
             self._known_term = term
             self._changed.set()
         leader = self.raft.leader
         if leader is not None and leader != self._known_leader:
-            old = self._place_of(self._known_leader) if self._known_leader else None
+            old = self._find_manager(self._known_leader) if self._known_leader else None
             if old is not None:
                 self._links.drop(old.address)
             self._known_leader = leader
         self._hooks.node.on_change()
 
-    def _follow_settings(self, touched: Sequence[Touched] | None) -> None:
-        """The operator's settings of Raft; the times of elections hold from start to end."""
+    def _apply_raft_settings(self, touched: Sequence[Touched] | None) -> None:
+        """Apply the operator's Raft settings.  The election times stay fixed while it runs."""
         cluster = self.store.glance().cluster
         if cluster is None or not touches(touched, Kind.CLUSTER):
             return
@@ -251,7 +262,7 @@ class Manager:
         return self.raft.hears_leader
 
     def list_statuses(self) -> Mapping[NodeID, ManagerStatus]:
-        """The voters as this manager sees them."""
+        """Return the status of each voter, as this manager sees it."""
         status = self.raft.status()
         members = {member.id: member for member in status.members}
         statuses = {}
@@ -267,16 +278,16 @@ class Manager:
         return statuses
 
     def choose_successor(self) -> RaftID | None:
-        """The manager to hand over to, other than a witness; None leaves the choice to Raft."""
+        """Return a manager to hand over to that is not a witness, or None to let Raft choose."""
         return choose_successor(self.store.glance(), self.raft.status())
 
     def leader_address(self) -> str:
-        """Where the leader listens.  Raises NoLeaderError."""
+        """Return the address at which the leader listens.  Raises NoLeaderError."""
         leader = self.raft.leader
-        place = self._place_of(leader) if leader else None
-        if place is None:
+        manager = self._find_manager(leader) if leader else None
+        if manager is None:
             raise NoLeaderError
-        return place.address
+        return manager.address
 
     async def call_leader(self, method: str, payload: bytes) -> bytes:
         """Forward a call to the leader.  Raises NoLeaderError, or the leader's error."""
@@ -288,38 +299,39 @@ class Manager:
 
     # ---- raft's connections
 
-    def _place_of(self, raft_id: str) -> ManagerAddress | None:
-        """Whose disk it is, and where; None if neither the records nor the last session tell."""
-        places = (*managers_of(self.store.glance()), *self._hooks.known_managers())
-        return next((place for place in places if place.raft_id == raft_id), None)
+    def _find_manager(self, raft_id: str) -> ManagerAddress | None:
+        """Return a Raft member's node and address, from the records or the last session."""
+        managers = (*managers_of(self.store.glance()), *self._hooks.known_managers())
+        return next((manager for manager in managers if manager.raft_id == raft_id), None)
 
     async def _dial(self, raft_id: RaftID) -> Connection:
-        place = self._place_of(raft_id)
-        if place is None:
+        manager = self._find_manager(raft_id)
+        if manager is None:
             raise NotFoundError("raft member", raft_id)
-        connection = await self._links.dial(place.address, methods.RAFT, node_id=place.node_id)
+        connection = await self._links.dial(manager.address, methods.RAFT, node_id=manager.node_id)
         connection.send(self._identity.raft_id.encode())
         return connection
 
     async def attach(self, connection: Connection, claimed: str) -> None:
-        """Serve a peer's Raft connection.  Raises NotPermittedError if `claimed` is another's.
+        """Serve a peer's Raft connection.  `claimed` is the member id that the peer has sent.
 
-        An unknown member id is accepted.  A lagging follower does not know the new id of a node
-        that was promoted again, and may have to learn it from that node.
+        Raises NotPermittedError if that id belongs to another node.  An unknown id is accepted.  A
+        lagging follower does not know the new id of a node that was promoted again, and may have to
+        learn it from that node.
         """
-        if self._is_closed:
+        if self._is_recovering:
             raise NotPermittedError("this manager is recovering the swarm as its only manager")
-        place = self._place_of(claimed)
+        manager = self._find_manager(claimed)
         node_id = connection.peer.node_id
-        if place is not None and place.node_id != node_id:
+        if manager is not None and manager.node_id != node_id:
             raise NotPermittedError(
-                f"node {node_id} claims to be raft member {claimed}, which is {place.node_id}"
+                f"node {node_id} claims to be raft member {claimed}, which is {manager.node_id}"
             )
         await self.raft.attach(RaftID(claimed), connection)
 
     # ---- calls
 
-    def _handlers(self) -> Mapping[str, Handler]:
+    def _build_handlers(self) -> Mapping[str, Handler]:
         mailboxes = Mailboxes()
         relay = LeaseRelay(self._links, self.is_leader, self.leader_address, self._renew_leases)
         return {
@@ -337,67 +349,75 @@ class Manager:
             methods.POLL_MAILBOX: mailboxes.poll,
             methods.WAKE: self._wake,
             methods.ROUTES: self._routes,
-            methods.ORDER: self._operate(Operations.order),
-            methods.REPORT_OPERATION: self._operate(Operations.report),
-            methods.REPORT_ROUND: self._operate(Operations.report_round),
-            methods.REPORT_IMAGES: self._operate(Operations.report_images),
-            methods.REPORT_STAMPS: self._operate(Operations.report_stamps),
-            methods.REPORT_LOST_SAVES: self._operate(Operations.report_lost_saves),
-            methods.DEPART: self._operate(Operations.depart),
-            methods.EVACUATE: self._operate(Operations.evacuate),
+            methods.ORDER: self._operations_call(Operations.order),
+            methods.REPORT_OPERATION: self._operations_call(Operations.report),
+            methods.REPORT_ROUND: self._operations_call(Operations.report_round),
+            methods.REPORT_IMAGES: self._operations_call(Operations.report_images),
+            methods.REPORT_STAMPS: self._operations_call(Operations.report_stamps),
+            methods.REPORT_LOST_SAVES: self._operations_call(Operations.report_lost_saves),
+            methods.DEPART: self._operations_call(Operations.depart),
+            methods.EVACUATE: self._operations_call(Operations.evacuate),
             methods.NEEDED_IMAGES: self._needed_images,
             methods.COPY_IMAGE: self._copy_image,
             methods.FIND_IMAGE: self._find_image,
             methods.PRE_PULL_NODES: self._pre_pull_nodes,
-            methods.HEARTBEAT: self._call(Dispatcher.heartbeat),
-            methods.GOODBYE: self._call(Dispatcher.goodbye),
-            methods.DESCRIBE: self._call(Dispatcher.describe),
-            methods.PAYLOAD: self._call(Dispatcher.payload),
-            methods.REPORT: self._call(Dispatcher.report),
-            methods.ATTACH: self._call(Dispatcher.attach),
-            methods.CONTAINERS: self._call(Dispatcher.containers),
-            methods.PUBLISH_LOGS: self._call(Dispatcher.publish_logs),
-            methods.SESSION: self._stream(self._session),
-            methods.ASSIGNMENTS: self._stream(Dispatcher.assignments),
-            methods.DATA_PLANE: self._stream(Dispatcher.data_plane),
-            methods.RESUME_PLANE: self._stream(Dispatcher.resume_plane),
-            methods.LOG_SUBSCRIPTIONS: self._stream(Dispatcher.log_subscriptions),
+            methods.HEARTBEAT: self._dispatcher_call(Dispatcher.heartbeat),
+            methods.GOODBYE: self._dispatcher_call(Dispatcher.goodbye),
+            methods.DESCRIBE: self._dispatcher_call(Dispatcher.describe),
+            methods.PAYLOAD: self._dispatcher_call(Dispatcher.payload),
+            methods.REPORT: self._dispatcher_call(Dispatcher.report),
+            methods.ATTACH: self._dispatcher_call(Dispatcher.attach),
+            methods.CONTAINERS: self._dispatcher_call(Dispatcher.containers),
+            methods.PUBLISH_LOGS: self._dispatcher_call(Dispatcher.publish_logs),
+            methods.SESSION: self._dispatcher_stream(self._session),
+            methods.ASSIGNMENTS: self._dispatcher_stream(Dispatcher.assignments),
+            methods.DATA_PLANE: self._dispatcher_stream(Dispatcher.data_plane),
+            methods.RESUME_PLANE: self._dispatcher_stream(Dispatcher.resume_plane),
+            methods.LOG_SUBSCRIPTIONS: self._dispatcher_stream(Dispatcher.log_subscriptions),
         }
 
     def _session(
         self, dispatcher: Dispatcher, peer: Peer, payload: bytes
     ) -> AsyncGenerator[bytes, None]:
-        """This manager's own agent comes by a way of its own where others need a public address."""
+        """Open a session.
+
+        This manager's own agent connects locally, so it is recorded with the host's public address,
+        which other nodes need.
+        """
         own = self._identity
         if peer.node_id == own.node_id and not own.is_address_own:
             peer = msgspec.structs.replace(peer, host=own.host)
         return dispatcher.session(peer, payload)
 
-    def _loops(self) -> LeaderLoops:
-        """Those of the present term.  Raises NoLeaderError if this manager does not lead."""
+    def _require_loops(self) -> LeaderLoops:
+        """Return the current term's loops.  Raises NoLeaderError unless this manager leads."""
         if self.leading is None:
             raise NoLeaderError
         return self.leading
 
-    def _call(self, answer: Callable[[Dispatcher, Peer, bytes], Awaitable[bytes]]) -> Handler:
-        """A call that the present term's dispatcher answers."""
+    def _dispatcher_call(
+        self, answer: Callable[[Dispatcher, Peer, bytes], Awaitable[bytes]]
+    ) -> Handler:
+        """Return a handler that passes a call to the current term's dispatcher."""
 
         def handler(peer: Peer, payload: bytes) -> Awaitable[bytes]:
-            return answer(self._loops().dispatcher, peer, payload)
+            return answer(self._require_loops().dispatcher, peer, payload)
 
         return handler
 
-    def _operate(self, answer: Callable[[Operations, Peer, bytes], Awaitable[bytes]]) -> Handler:
-        """A call that the present term's volume operations answer."""
-        return lambda peer, payload: answer(self._loops().operations, peer, payload)
+    def _operations_call(
+        self, answer: Callable[[Operations, Peer, bytes], Awaitable[bytes]]
+    ) -> Handler:
+        """Return a handler that passes a call to the current term's volume operations."""
+        return lambda peer, payload: answer(self._require_loops().operations, peer, payload)
 
-    def _stream(
+    def _dispatcher_stream(
         self, start: Callable[[Dispatcher, Peer, bytes], AsyncGenerator[bytes, None]]
     ) -> Handler:
-        """A stream of the present leader's; it ends with the term."""
+        """Return a handler for a stream of the current dispatcher.  It ends with the term."""
 
         async def handler(peer: Peer, payload: bytes) -> AsyncGenerator[bytes, None]:
-            items = start(self._loops().dispatcher, peer, payload)
+            items = start(self._require_loops().dispatcher, peer, payload)
             try:
                 async for item in items:
                     yield item
@@ -414,14 +434,14 @@ class Manager:
         return pack(Directory(leader=leader, managers=managers_of(self.store.view())))
 
     async def _wake(self, _peer: Peer, payload: bytes) -> bytes:
-        await self._loops().autoscaling.wake(payload.decode("ascii", "replace"))
+        await self._require_loops().autoscaling.wake(payload.decode("ascii", "replace"))
         return b""
 
     async def _routes(self, peer: Peer, payload: bytes) -> bytes:
-        return await self._loops().routes.answer(peer, payload)
+        return await self._require_loops().routes.answer(peer, payload)
 
     async def _renew_leases(self, node_id: NodeID, payload: bytes) -> bytes:
-        return await self._loops().operations.renew_leases(node_id, payload)
+        return await self._require_loops().operations.renew_leases(node_id, payload)
 
     async def _needed_images(self, _peer: Peer, payload: bytes) -> bytes:
         if self.leading is None:
@@ -432,7 +452,7 @@ class Manager:
         view = self.store.view()
         find_copy = self._hooks.node.find_copy
         return send_image(
-            self._ports.engine, view, self._planned, peer, payload, find_copy=find_copy
+            self._ports.engine, view, self._list_pre_pull_nodes, peer, payload, find_copy=find_copy
         )
 
     async def _find_image(self, peer: Peer, payload: bytes) -> bytes:
@@ -440,13 +460,15 @@ class Manager:
         search = unpack(payload, Search)
         offer_on = self._hooks.node.offer_on
         random = self._ports.random
-        source = await find_source(view, self._planned, offer_on, random, peer.node_id, search)
+        source = await find_source(
+            view, self._list_pre_pull_nodes, offer_on, random, peer.node_id, search
+        )
         return pack(source) if source else b""
 
     async def _pre_pull_nodes(self, _peer: Peer, payload: bytes) -> bytes:
-        return pack(self._loops().pre_pulls.planned(unpack(payload, Search).version))
+        return pack(self._require_loops().pre_pulls.planned(unpack(payload, Search).version))
 
-    async def _planned(self, key: SpecKey) -> Sequence[str]:
+    async def _list_pre_pull_nodes(self, key: SpecKey) -> Sequence[str]:
         if self.leading is not None:
             return self.leading.pre_pulls.planned(key)
         view = self.store.view()
@@ -472,7 +494,7 @@ class Manager:
             node = view.node(node_id)
             if node is None:
                 raise NotFoundError("node", node_id)
-            if node.role is not Role.MANAGER:  # demoted, and has not heard of it
+            if node.role is not Role.MANAGER:  # it was demoted, and does not know that yet
                 raise NotPermittedError(f"node {node_id} is no longer a manager")
             demand_level(view, node_id, call.feature_level)
             member = enlisted_member(node.member, call)
@@ -489,7 +511,7 @@ class Manager:
         return member is not None and enlisted_member(member, call) == member
 
     async def _retire(self, peer: Peer, _payload: bytes) -> bytes:
-        """The node has left: its member goes at once, and its tasks move."""
+        """Handle a node's leave: remove its Raft member at once, and let its tasks move."""
         if self.leading is None:
             raise NoLeaderError
         node_id = NodeID(peer.node_id)

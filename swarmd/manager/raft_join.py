@@ -13,12 +13,15 @@ class EnlistCall(msgspec.Struct, frozen=True, kw_only=True):
 
     raft_id: str
     address: str
-    #: the newest records and fields that its swarmd understands
+    #: the feature level of its swarmd, which says which records and fields it understands
     feature_level: int
 
 
 def enlisted_member(known: Member | None, call: EnlistCall) -> Member:
-    """The member to record: a known Raft id keeps its vote, and a new one starts as a learner."""
+    """Return the member to record.
+
+    A known Raft id keeps its vote, and a new one starts as a learner.
+    """
     if known is not None and known.raft_id == call.raft_id:
         return msgspec.structs.replace(
             known, address=call.address, feature_level=call.feature_level
@@ -32,7 +35,10 @@ def enlisted_member(known: Member | None, call: EnlistCall) -> Member:
 
 
 def demand_level(view: View, node_id: str, level: int) -> None:
-    """A manager that cannot read the log would stop at its first entry."""
+    """Raise NotPermittedError if the node's swarmd is too old to be a manager.
+
+    A manager that cannot read the log would stop at its first entry.
+    """
     needed = level_of(view.cluster)
     if level < needed:
         raise NotPermittedError(

@@ -1,4 +1,4 @@
-"""The loop that makes the raft members follow the nodes' records; runs while this manager leads."""
+"""The leader's loop that keeps Raft's members in line with the nodes' records."""
 
 import asyncio
 import logging
@@ -50,32 +50,33 @@ class Membership:
     def __init__(self, store: Store, raft: Raft) -> None:
         self._store = store
         self._raft = raft
-        #: rung when a node's record changed, or the settings did; the members change by this loop alone
+        #: rung when a node's record or the settings have changed; Raft's members need no watch,
+        #: because only this loop changes them
         self._bell = Bell()
 
     async def run(self) -> None:
         """Make one membership change at a time, until cancelled."""
         with (
             self._store.ringing(Kind.NODE, self._bell.ring),
-            self._store.ringing(Kind.CLUSTER, self._ring_if_kept),
+            self._store.ringing(Kind.CLUSTER, self._on_cluster_change),
         ):
             while True:
-                change = self._next()
+                change = self._choose_change()
                 if change is None:
-                    await self._bell.wait(LOOK_S if self._is_kept() else None)
-                elif not await self._is_made(change):
+                    await self._bell.wait(LOOK_S if self._replaces_lost_managers() else None)
+                elif not await self._try_change(change):
                     await asyncio.sleep(AGAIN_S)
 
-    def _is_kept(self) -> bool:
-        """Lost managers are replaced."""
+    def _replaces_lost_managers(self) -> bool:
+        """Whether the swarm is set to replace lost managers automatically."""
         cluster = self._store.glance().cluster
         return cluster is not None and wanted_managers(cluster.spec.labels) > 0
 
-    def _ring_if_kept(self) -> None:
-        if self._is_kept():
+    def _on_cluster_change(self) -> None:
+        if self._replaces_lost_managers():
             self._bell.ring()
 
-    async def _is_made(self, change: RoleChange | Succeed) -> bool:
+    async def _try_change(self, change: RoleChange | Succeed) -> bool:
         try:
             await self._carry_out(change)
         except NotCaughtUpError:
@@ -88,29 +89,29 @@ class Membership:
             return False
         return True
 
-    def _next(self) -> RoleChange | Succeed | None:
+    def _choose_change(self) -> RoleChange | Succeed | None:
         status = self._raft.status()
         voters = [member.id for member in status.members if member.is_voter]
         learners = [member.id for member in status.members if not member.is_voter]
         view = self._store.view()
         change = roles(view, voters, learners, status.id)
-        if change is None and self._is_kept():
-            return succession(view, self._heard(), self._store.now())
+        if change is None and self._replaces_lost_managers():
+            return succession(view, self._list_connected_members(), self._store.now())
         return change
 
-    def _heard(self) -> Collection[str]:
+    def _list_connected_members(self) -> Collection[str]:
         return [member.id for member in self._raft.status().members if member.is_connected]
 
     async def _carry_out(self, change: RoleChange | Succeed) -> None:
         match change:
             case Grant(node_id=node_id, role=role):
-                await self._write(node_id, role=role)
+                await self._write_node(node_id, role=role)
             case AddLearner(raft_id=raft_id):
                 await self._raft.add_learner(RaftID(raft_id))
             case Promote(raft_id=raft_id):
                 await self._raft.promote(RaftID(raft_id))
             case NoteVote(node_id=node_id):
-                await self._write(node_id, is_learner=False)
+                await self._write_node(node_id, is_learner=False)
             case Remove(raft_id=raft_id):
                 await self._raft.remove(RaftID(raft_id))
             case StepDown():
@@ -118,25 +119,25 @@ class Membership:
             case RaiseLevel():
                 await self._raise_level()
             case Succeed():
-                await self._succeed()
+                await self._replace_lost_manager()
             case _:
                 assert_never(change)
         log.info("changed the set of managers", extra={"change": str(change)})
 
-    async def _write(
+    async def _write_node(
         self, node_id: str, *, role: Role | None = None, is_learner: bool | None = None
     ) -> None:
         def decide(view: View, now: Timestamp) -> Sequence[Change]:
             node = view.node(node_id)
             if node is None:
                 return ()
-            return remembering(view, (PutNode(record=_changed(node, role, is_learner)),), now)
+            return remembering(view, (PutNode(record=_update_node(node, role, is_learner)),), now)
 
         await self._store.write(Write(request_id=RequestID(""), principal=PRINCIPAL, decide=decide))
 
     async def _raise_level(self) -> None:
         def decide(view: View, _: Timestamp) -> Sequence[Change]:
-            # An older manager may have enlisted since this was looked at.
+            # An older manager may have enlisted since the change was chosen.
             change = raise_level(view)
             if change is None or view.cluster is None:
                 return ()
@@ -149,25 +150,25 @@ class Membership:
     async def _rewrite_nodes(self) -> None:
         """Replicate the nodes' records again, now that all managers can read all of their fields.
 
-        A node describes itself whatever the level.  An older manager dropped the fields that it did
-        not know.  As a leader, it would later act on their absence.
+        A node describes itself in full at any feature level, and an older manager has dropped the
+        fields that it did not know.  As a leader, it would later act on their absence.
         """
         for node_id in list(self._store.view().nodes()):
-            decide = partial(_unchanged, node_id)
+            decide = partial(_rewrite_node, node_id)
             await self._store.write(
                 Write(request_id=RequestID(""), principal=PRINCIPAL, decide=decide)
             )
 
-    async def _succeed(self) -> None:
+    async def _replace_lost_manager(self) -> None:
         def decide(view: View, now: Timestamp) -> Sequence[Change]:
-            # The lost one may be back since this was looked at.
-            step = succession(view, self._heard(), now)
+            # The lost manager may have returned since the change was chosen.
+            step = succession(view, self._list_connected_members(), now)
             return changes(view, step) if step is not None else ()
 
         await self._store.write(Write(request_id=RequestID(""), principal=PRINCIPAL, decide=decide))
 
 
-def _unchanged(node_id: str, view: View, _now: Timestamp) -> Sequence[Change]:
+def _rewrite_node(node_id: str, view: View, _now: Timestamp) -> Sequence[Change]:
     node = view.node(node_id)
     return () if node is None else (PutNode(record=node),)
 
@@ -176,8 +177,10 @@ def remembering(view: View, changes: Sequence[Change], now: Timestamp) -> Sequen
     """Extend `changes` so that the cluster's record lists each manager that they demote."""
     cluster = view.cluster
     for change in changes:
-        before = view.node(change.record.id) if isinstance(change, PutNode) else None
-        if cluster is None or before is None or not isinstance(change, PutNode):
+        if cluster is None or not isinstance(change, PutNode):
+            continue
+        before = view.node(change.record.id)
+        if before is None:
             continue
         if (before.role, change.record.role) == (Role.MANAGER, Role.WORKER):
             cluster = with_demoted(cluster, before, now)
@@ -186,7 +189,7 @@ def remembering(view: View, changes: Sequence[Change], now: Timestamp) -> Sequen
     return (*changes, PutCluster(record=cluster))
 
 
-def _changed(node: Node, role: Role | None, is_learner: bool | None) -> Node:
+def _update_node(node: Node, role: Role | None, is_learner: bool | None) -> Node:
     if role is not None:
         member = None if role is Role.WORKER else node.member
         return msgspec.structs.replace(node, role=role, member=member)

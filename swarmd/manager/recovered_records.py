@@ -16,30 +16,31 @@ from swarmd.store.view import View
 
 
 def first_changes(view: View, identity: Identity, now: Timestamp) -> Sequence[Change]:
-    """The changes that record a recovery or restore; empty if it is recorded already."""
+    """Return the changes that record a recovery or restore, or none if it is recorded."""
     cluster = view.cluster
     if cluster is None or cluster.begun_at >= identity.begun_at:
         return ()
     cluster = replace(cluster, former_epochs=(*cluster.former_epochs, cluster.begun_at))
-    # There is no other manager that would have to understand it.
+    # The level can be raised at once, because there is no other manager that would have to know it.
     cluster = replace(cluster, begun_at=identity.begun_at, feature_level=FEATURE_LEVEL)
-    # The records may lack a rollback or a failed commit, and volumes may not be back yet.
+    # Stop following branches.  The records may lack a rollback or a failed commit, and volumes may
+    # not be back yet.
     cluster = suspend_all(cluster, "the swarm was restored or recovered")
-    ends = facts_of_node(identity.node_id, Role.MANAGER, cluster, now).not_after
-    own = view.node(identity.node_id) or _new(identity, now)
-    changes: list[Change] = [PutNode(record=_as_manager(own, identity, ends))]
+    expires_at = facts_of_node(identity.node_id, Role.MANAGER, cluster, now).not_after
+    own = view.node(identity.node_id) or _make_own_node(identity, now)
+    changes: list[Change] = [PutNode(record=_as_manager(own, identity, expires_at))]
     for node in view.nodes().values():
         if node.id != own.id and (
             Role.MANAGER in (node.role, node.spec.role) or node.member is not None
         ):
-            former = _as_worker(node, ends)
+            former = _as_worker(node, expires_at)
             cluster = with_demoted(cluster, former, now)
             changes.append(PutNode(record=former))
     return (*changes, *placed_again(view, now), PutCluster(record=cluster))
 
 
-def _new(identity: Identity, now: Timestamp) -> Node:
-    """On a host that never was a node of the swarm."""
+def _make_own_node(identity: Identity, now: Timestamp) -> Node:
+    """Return the record for a host that never was a node of the swarm."""
     return Node(
         id=identity.node_id,
         spec=NodeSpec(labels={}, role=Role.MANAGER, availability=identity.availability),
@@ -47,24 +48,29 @@ def _new(identity: Identity, now: Timestamp) -> Node:
     )
 
 
-def _as_manager(node: Node, identity: Identity, certificate_ends: Timestamp) -> Node:
+def _as_manager(node: Node, identity: Identity, certificate_expires_at: Timestamp) -> Node:
     member = Member(
         raft_id=identity.raft_id,
         address=identity.advertise_address,
         feature_level=FEATURE_LEVEL,
     )
     spec = replace(node.spec, role=Role.MANAGER)
-    ends = max(node.certificate_expires_at, certificate_ends)
-    return replace(node, spec=spec, role=Role.MANAGER, member=member, certificate_expires_at=ends)
+    expires_at = max(node.certificate_expires_at, certificate_expires_at)
+    return replace(
+        node, spec=spec, role=Role.MANAGER, member=member, certificate_expires_at=expires_at
+    )
 
 
-def _as_worker(node: Node, certificates_end: Timestamp) -> Node:
-    """What is known of its certificates may be old: it was given others since."""
+def _as_worker(node: Node, certificates_expire_at: Timestamp) -> Node:
+    """Return a former manager as a worker.
+
+    Its record may be outdated, because it may have got newer certificates since.
+    """
     return replace(
         node,
         spec=replace(node.spec, role=Role.WORKER),
         role=Role.WORKER,
         member=None,
         certificate_serial="",
-        certificate_expires_at=max(node.certificate_expires_at, certificates_end),
+        certificate_expires_at=max(node.certificate_expires_at, certificates_expire_at),
     )

@@ -1,8 +1,9 @@
 """The effect of a recovery or restore ("beginning anew") on nodes.
 
-The records stay: services, networks, secrets, nodes, the root of trust.  The other managers become
-workers.  No node trusts them as managers any more, and they discard their Raft state when they
-learn of the recovery.  `Cluster.begun_at` identifies each epoch of a swarm, and the later epoch wins.
+The records stay: services, networks, secrets, nodes and the root of trust.  The other managers
+become workers.  No node trusts them as managers any more, and they discard their Raft state when
+they learn of the recovery.  `Cluster.begun_at` identifies each epoch of a swarm, and the later
+epoch wins.
 """
 
 import msgspec
@@ -40,31 +41,34 @@ class AnnouncementReply(Record, frozen=True, kw_only=True):
 
 
 def alone(identity: Identity, now: Timestamp) -> Identity:
-    """The identity of a manager that recovers or restores the swarm as its only manager."""
+    """Return the identity of a manager that recovers or restores the swarm on its own."""
     return _replace(
         identity,
         managers=(own_address(identity),),
-        # Also if the clock was set back since the last time.
+        # The new epoch must be later, even if the clock was set back since the last one began.
         begun_at=max(now, identity.begun_at + 1),
         is_beginning_anew=True,
-        lock=_of_former_life(identity.lock),
+        lock=_mark_outdated(identity.lock),
     )
 
 
-def _of_former_life(lock: Lock) -> Lock:
-    """Older than whatever the records of the new epoch have, which may have missed some changes."""
+def _mark_outdated(lock: Lock) -> Lock:
+    """Return the lock numbered below any in the new epoch's records, so that those win.
+
+    The records may have missed some changes, so the numbers cannot be compared.
+    """
     return _replace(lock, number=-1)
 
 
 def own_address(identity: Identity) -> ManagerAddress:
-    """This manager's entry in a list of managers."""
+    """Return this manager's entry in a list of managers."""
     return ManagerAddress(
         node_id=identity.node_id, raft_id=identity.raft_id, address=identity.advertise_address
     )
 
 
 def first_term(identity: Identity) -> int:
-    """The first Raft term after this manager recovers or restores the swarm.
+    """Return the first Raft term after this manager recovers or restores the swarm.
 
     It is the time of the recovery in seconds.  Elections happen less than once a second, so the
     terms of the earlier swarm never reach it.
@@ -83,16 +87,16 @@ def is_of_former_life(identity: Identity, certificate: CertificateFacts) -> bool
 
 
 def following(identity: Identity, announcement: LeaderAnnouncement, key: bytes) -> Identity:
-    """The identity of a node after it learns of a later recovery or restore.
+    """Return the identity of a node after it learns of a later recovery or restore.
 
-    The node gives up its Raft membership.  `key` is the Raft key for a future one.
+    The node gives up its Raft membership.  `key` is the Raft key for a future membership.
     """
     return _replace(
         identity,
         managers=announcement.managers or identity.managers,
         begun_at=announcement.begun_at,
         is_beginning_anew=False,
-        lock=_of_former_life(identity.lock),
+        lock=_mark_outdated(identity.lock),
         raft_id="",
         raft_key=key,
         former_raft_key=b"",

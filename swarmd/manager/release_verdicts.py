@@ -1,4 +1,7 @@
-"""The leader's loop around `routes.release_watch`.  It stores a verdict only when that changes."""
+"""The leader's loop that judges updates by their HTTP answers, with `routes.release_watch`.
+
+It stores a verdict only when that has changed.
+"""
 
 import logging
 from collections.abc import Sequence
@@ -27,19 +30,24 @@ _INTERVAL_S: Seconds = 1.0
 
 @dataclass(slots=True)
 class _Watched:
+    """The watch of one version of a service."""
+
     version: Version
     watch: ReleaseWatch
     read_at: Timestamp
 
 
 class ReleaseVerdicts:
-    """Runs during one leadership term.  It has no timer while all routed services are proven."""
+    """Judges updates during one leadership term.
+
+    It has no timer while all routed services are proven.
+    """
 
     def __init__(self, store: Store, windows: Windows) -> None:
         self._store = store
         self._windows = windows
         self._bell = Bell()
-        #: None while the service has no traffic
+        #: the watched services, each with None while it has no traffic
         self._services: dict[ServiceID, _Watched | None] = {}
 
     async def run(self) -> None:
@@ -70,7 +78,8 @@ class ReleaseVerdicts:
         if service is None or not is_watched(view, service):
             del self._services[service_id]
             return
-        watched = self._services[service_id] = self._find_watch(view, service)
+        watched = self._find_watch(view, service)
+        self._services[service_id] = watched
         if watched is None:
             return
         if watched.read_at and watched.read_at != read_at:
@@ -79,7 +88,11 @@ class ReleaseVerdicts:
         await self._record(service, view.current(service).answers, watched.watch.check)
 
     def _find_watch(self, view: View, service: Service) -> _Watched | None:
-        """A new one if a user has changed or resumed the service, or the last write has failed."""
+        """Return the service's watch, or None while it has no traffic.
+
+        The watch is a new one if a user has changed or resumed the service, or the last write has
+        failed.
+        """
         known = self._services[service.id]
         stored = view.current(service).answers
         is_same = known is not None and known.version == service.spec_version

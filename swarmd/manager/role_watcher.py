@@ -34,7 +34,9 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
+#: The interval between checks that this manager is a Raft member.
 ENLIST_AGAIN_S = 0.5
+#: The timeout of a request to become one.
 ENLIST_CALL_S = 10.0
 #: Retry interval while the disk is full.
 KEEP_AGAIN_S = 1.0
@@ -53,7 +55,7 @@ class RoleWatcher:
         config: RaftConfig,
     ) -> None:
         self._identity = identity
-        self._keep = keep
+        self._save_identity = keep
         self._ports = ports
         self._links = links
         self._hooks = hooks
@@ -62,12 +64,12 @@ class RoleWatcher:
         self.changed = asyncio.Event()
 
     async def run(self, on_manager: Callable[[Manager | None], None]) -> None:
-        """Follow the node's role until cancelled, and tell of each manager's start and end.
+        """Follow the node's role until cancelled, and report each manager's start and end.
 
         Raises fatal Raft errors and disk OSErrors.
         """
         if self._identity().role is Role.WORKER:
-            await self._retire()  # demoted, and then the process ended
+            await self._retire()  # the last process may have ended right after a demotion
         while True:
             identity = await self._await_manager_role()
             manager = self._new_manager(identity)
@@ -77,9 +79,9 @@ class RoleWatcher:
                     tasks = [
                         group.create_task(manager.run()),
                         group.create_task(self._enlist(manager, identity)),
-                        group.create_task(self._autolock(manager).run()),
+                        group.create_task(self._new_autolock(manager).run()),
                     ]
-                    await self._until(partial(_is_over, identity.raft_id))
+                    await self._wait_until(partial(_has_membership_ended, identity.raft_id))
                     for task in tasks:
                         task.cancel()
             finally:
@@ -89,12 +91,12 @@ class RoleWatcher:
     async def _await_manager_role(self) -> Identity:
         """Wait for the role, then load the manager's code and prepare its disk.
 
-        A promoted worker goes on as a worker for as long as its disk is full.
+        A promoted worker continues as a worker for as long as its disk is full.
         """
         is_promotion = self._identity().role is Role.WORKER
         has_failed = False
         while True:
-            await self._until(lambda own: own.role is Role.MANAGER)
+            await self._wait_until(lambda own: own.role is Role.MANAGER)
             try:
                 await self._ports.load_manager_code()
                 return await self._prepare(self._identity())
@@ -105,7 +107,7 @@ class RoleWatcher:
                     log.warning("this node cannot be a manager yet", extra={"reason": str(error)})
                 has_failed = True
             await asyncio.sleep(KEEP_AGAIN_S)
-            await self._retire()  # what the attempt has left
+            await self._retire()  # remove what the attempt has left
 
     def _new_manager(self, identity: Identity) -> Manager:
         from swarmd.manager.manager import Manager  # noqa: PLC0415 - manager code
@@ -113,16 +115,17 @@ class RoleWatcher:
         hooks = ManagerHooks(
             node=self._hooks,
             credentials=lambda: self._identity().credentials,
-            known_managers=self._known,
-            on_begun=self._begun,
+            known_managers=self._list_known_managers,
+            on_begun=self._on_recovery_recorded,
         )
         return Manager(identity, self._ports, self._links, hooks, self._config)
 
     async def _retire(self) -> None:
-        """End the disk's life as a raft member: another promotion begins another one.
+        """Give up this node's Raft membership, and delete its Raft files.
 
-        The id goes first: what is left of the files then speaks for nobody.  Their key goes with it:
-        nothing that the node still has opens what a disk keeps of deleted files, or a copy of them.
+        A later promotion begins a new membership.  The id is removed first, so that any files which
+        remain belong to no member.  Their key is replaced at the same time, so that the node cannot
+        open what the disk retains of deleted files, or a copy of them.
         """
         disk = self._ports.disk
         has_files = await disk.run(lambda: bool(disk.list(raft_identity.FOLDER)))
@@ -133,43 +136,44 @@ class RoleWatcher:
             key = self._ports.random.token(RAFT_KEY_BYTES)
             own = msgspec.structs.replace(own, raft_id="", raft_key=key, former_raft_key=b"")
         try:
-            # Also if the id is gone from memory: the disk may still name it.
-            await self._keep(own)
+            # Save even if the id is gone from memory, because the disk may still name it.
+            await self._save_identity(own)
         except OSError as error:
             log.warning(
                 "removing this node's manager files to free disk space for its identity",
                 extra={"reason": str(error)},
             )
             await disk.run(lambda: raft_identity.retire(disk))
-            await self._until_kept()
+            await self._save_identity_when_possible()
         await disk.run(lambda: raft_identity.wipe(disk))
 
-    async def _until_kept(self) -> None:
-        """Returns when the disk had room for the identity."""
+    async def _save_identity_when_possible(self) -> None:
+        """Save the identity, retrying until the disk has room for it."""
         while True:
             try:
-                await self._keep(self._identity())
+                await self._save_identity(self._identity())
             except OSError:
                 await asyncio.sleep(KEEP_AGAIN_S)
             else:
                 return
 
-    def _autolock(self, manager: Manager) -> Autolock:
+    def _new_autolock(self, manager: Manager) -> Autolock:
         from swarmd.manager.autolock import Autolock  # noqa: PLC0415 - manager code
 
         return Autolock(
-            manager, self._identity, self._keep, self._ports, self._hooks.renew_certificate
+            manager, self._identity, self._save_identity, self._ports, self._hooks.renew_certificate
         )
 
-    async def _until(self, holds: Callable[[Identity], bool]) -> None:
-        while not holds(self._identity()):
+    async def _wait_until(self, condition: Callable[[Identity], bool]) -> None:
+        while not condition(self._identity()):
             self.changed.clear()
             await self.changed.wait()
 
     async def _prepare(self, identity: Identity) -> Identity:
-        """The identity with its raft id: a disk that joins has one that was never used before.
+        """Prepare the Raft files, and return the identity with its Raft id.
 
-        Raises CorruptError if the disk that the id belongs to has lost its files.
+        A node that joins Raft gets an id that was never used before.  Raises CorruptError if the
+        node has an id, but has lost the files that belong to it.
         """
         ports = self._ports
         retired = await ports.disk.run(lambda: raft_identity.retired_id(ports.disk))
@@ -180,33 +184,35 @@ class RoleWatcher:
             if identity.is_beginning_anew:
                 await go_on_alone(identity, ports, self._config)
             return identity
-        # Of a life that is over, or of one that was about to begin.
+        # Remove the files of a membership that has ended, or that was about to begin.
         await self._retire()
         identity = self._identity()
         sealer = KeySealer(ports.crypto, identity.raft_key)
         raft_id = await ports.disk.run(
             lambda: raft_identity.join(ports.disk, sealer, ports.random, self._config)
         )
-        # It may have changed meanwhile: another certificate has come.
+        # Read the identity again, because a new certificate may have arrived meanwhile.
         identity = msgspec.structs.replace(
             self._identity(), raft_id=raft_id, raft_key=identity.raft_key
         )
-        await self._keep(identity)
+        await self._save_identity(identity)
         return identity
 
-    async def _begun(self) -> None:
-        """The records say that the swarm was begun anew."""
-        await self._keep(msgspec.structs.replace(self._identity(), is_beginning_anew=False))
+    async def _on_recovery_recorded(self) -> None:
+        """Note in the identity that the recovery or restore is now in the records."""
+        await self._save_identity(
+            msgspec.structs.replace(self._identity(), is_beginning_anew=False)
+        )
 
-    def _known(self) -> Sequence[ManagerAddress]:
+    def _list_known_managers(self) -> Sequence[ManagerAddress]:
         return self._identity().managers
 
     async def _enlist(self, manager: Manager, identity: Identity) -> None:
-        """Ask until a leader has this disk among its members, and again when it has it no more.
+        """Ask the leader to make this node a Raft member, whenever its record is not current.
 
-        A node may be demoted and promoted before it hears of either: it never ceased to be a
-        manager for itself, but its member is gone; or another swarmd than before may run on it; or
-        its machine has another address.  To ask in vain changes nothing.
+        That can happen at any time.  The node may be demoted and promoted again before it hears of
+        either, and so lose its member without noticing.  It may also run another version of swarmd
+        than before, or have another address.  A needless request changes nothing.
         """
         while True:
             call = EnlistCall(
@@ -223,17 +229,17 @@ class RoleWatcher:
         if manager.is_leader():
             await self._try_to_enlist("", manager.enlist(self._identity().node_id, call))
             return
-        for address in self._others():
-            asking = self._links.call(
+        for address in self._list_other_addresses():
+            request = self._links.call(
                 address, methods.ENLIST, pack(call), timeout_s=ENLIST_CALL_S, is_write=True
             )
-            if await self._try_to_enlist(address, asking):
+            if await self._try_to_enlist(address, request):
                 return
 
     @staticmethod
-    async def _try_to_enlist(address: str, asking: Awaitable[object]) -> bool:
+    async def _try_to_enlist(address: str, request: Awaitable[object]) -> bool:
         try:
-            await asking
+            await request
         except SwarmError as error:
             log.debug(
                 "could not join the managers through this address",
@@ -243,20 +249,20 @@ class RoleWatcher:
         return True
 
     def _is_listed(self, raft_id: str) -> bool:
-        """Whether the leader heard last counts this member among the managers."""
+        """Whether this member is in the last list of managers that a leader has sent."""
         return any(manager.raft_id == raft_id for manager in self._identity().managers)
 
-    def _others(self) -> Sequence[str]:
+    def _list_other_addresses(self) -> Sequence[str]:
         own = self._identity()
-        return [m.address for m in own.managers if m.node_id != own.node_id]
+        return [manager.address for manager in own.managers if manager.node_id != own.node_id]
 
 
 def _is_temporary(error: Exception) -> bool:
     return not isinstance(error, OSError) or error.errno in (errno.ENOSPC, errno.EDQUOT)
 
 
-def _is_over(raft_id: str, own: Identity) -> bool:
-    """Whether the disk's life as this raft member has ended."""
+def _has_membership_ended(raft_id: str, own: Identity) -> bool:
+    """Whether the node is no longer the Raft member with this id."""
     return own.role is Role.WORKER or own.raft_id != raft_id
 
 

@@ -36,12 +36,12 @@ class RootRotation:
         ring = self._bell.ring
         with self._store.ringing(Kind.CLUSTER, ring), self._store.ringing(Kind.NODE, ring):
             while True:
-                if self._ending(self._store.view()) is not None:
+                if self._find_finished_rotation(self._store.view()) is not None:
                     await self._finish()
                 await self._bell.wait()
 
-    def _ending(self, view: View) -> Cluster | None:
-        """The cluster whose rotation can end: every node has a certificate of the next root."""
+    def _find_finished_rotation(self, view: View) -> Cluster | None:
+        """Return the cluster if its rotation can end, because all nodes use the next root."""
         cluster = view.cluster
         if cluster is None or cluster.rotation is None:
             return None
@@ -49,14 +49,16 @@ class RootRotation:
         return None if laggards(view.nodes().values(), issuer) else cluster
 
     async def _finish(self) -> None:
-        worker, manager = (new_secret(self._random.token(SECRET_BYTES)) for _ in range(2))
-        secrets = JoinSecrets(worker=worker, manager=manager)
+        secrets = JoinSecrets(
+            worker=new_secret(self._random.token(SECRET_BYTES)),
+            manager=new_secret(self._random.token(SECRET_BYTES)),
+        )
 
         def decide(view: View, now: Timestamp) -> Sequence[Change]:
-            cluster = self._ending(view)
+            cluster = self._find_finished_rotation(view)
             if cluster is None:
                 return ()
-            # Whoever had the former root's key could get the gossip keys until now.
+            # Replace the gossip keys too, because whoever had the former root's key could get them.
             return [PutCluster(record=finished(cluster, secrets).with_expired_gossip_keys(now))]
 
         write = Write(request_id=RequestID(""), principal=PRINCIPAL, decide=decide)

@@ -18,9 +18,10 @@ from swarmd.store.store import Store
 
 log = logging.getLogger(__name__)
 
-#: Removals within this time share one write; also the pause after a disk error.
+#: Removals within this time share one write.  It is also the pause after a disk error.
 PAUSE_S: Seconds = 2.0
-#: Interval of checks without a change: a secret whose write was lost may have left its key here.
+#: The interval of checks when nothing has changed.  A secret whose write was lost may have left its
+#: key here.
 LOOK_AGAIN_S: Seconds = 60.0
 
 
@@ -31,7 +32,7 @@ class SecretKeys:
         self._store = store
         self._raft = raft
         self._bell = Bell()
-        self._bell.ring()  # for what an earlier process did not get to
+        self._bell.ring()  # an earlier process may have left keys behind
 
     async def run(self) -> None:
         """Destroy unused keys until cancelled."""

@@ -33,8 +33,8 @@ class Signer:
         self._crypto = ports.crypto
         self._signers = ports.signers
         self.wall = ports.clock.wall
-        #: what external CAs are shown
-        self._shown = shown
+        #: returns the credentials that this manager presents to external CAs
+        self._get_credentials = shown
 
     async def issue(self, request: str, facts: CertificateFacts, cluster: Cluster) -> str:
         """Return the signed certificate, with its chain to each trusted root.
@@ -50,9 +50,11 @@ class Signer:
             return issue(request, facts, cluster, self._crypto)
         # An external CA may copy names and extensions, such as the right to sign, from the request.
         self._crypto.check_request(request)
-        return await self._ask(urls, request, facts, root) + cluster.chain
+        return await self._ask_external_cas(urls, request, facts, root) + cluster.chain
 
-    async def _ask(self, urls: list[str], request: str, facts: CertificateFacts, root: str) -> str:
+    async def _ask_external_cas(
+        self, urls: list[str], request: str, facts: CertificateFacts, root: str
+    ) -> str:
         body = sign_request(request, facts)
         for url in urls:
             try:
@@ -64,32 +66,35 @@ class Signer:
                     "the external CA issued no usable certificate",
                     extra={"url": printable_url(url), "reason": str(error)},
                 )
-                last = error
+                last_error = error
             else:
                 return certificate
-        raise last
+        raise last_error
 
     def shown_to(self, root: str) -> Credentials:
-        """The TLS credentials for calling an external CA whose certificate `root` signed."""
-        return msgspec.structs.replace(self._shown(), trusted=root)
+        """Return the TLS credentials for calling an external CA whose certificate `root` signed."""
+        return msgspec.structs.replace(self._get_credentials(), trusted=root)
 
     def _check(self, certificate: str, facts: CertificateFacts, root: str) -> None:
-        """It is for this node, and of the swarm's root: others would refuse it."""
+        """Raise UnavailableError unless the certificate is for this node, and from the swarm's root.
+
+        Other nodes would refuse any other certificate.
+        """
         if self._crypto.issuer(certificate, root) is None:
             raise UnavailableError("the certificate is not signed by the swarm's root")
-        # A node would replace its working certificate with one that cuts it off.
+        # Otherwise a node would replace its working certificate with one that cuts it off.
         if problem := self._crypto.profile_problem(certificate, is_ca=False):
             raise UnavailableError(
                 f"the external CA's certificates do not suit nodes: {problem} in its default "
                 "signing profile"
             )
         found = self._crypto.facts(certificate)
-        if _said(found) != _said(facts):
+        if _summarize(found) != _summarize(facts):
             raise UnavailableError(
-                f"the certificate says {_said(found)}, but should say {_said(facts)}"
+                f"the certificate says {_summarize(found)}, but should say {_summarize(facts)}"
             )
 
 
-def _said(facts: CertificateFacts) -> tuple[str, str, str, int]:
+def _summarize(facts: CertificateFacts) -> tuple[str, str, str, int]:
     since = facts.not_before // SECOND
     return facts.node_id, facts.organizational_unit, facts.cluster_id, since

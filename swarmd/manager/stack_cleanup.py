@@ -1,4 +1,7 @@
-"""The leader's loop around `api.writes.cleanup`: expired plans, removed stacks, retired networks."""
+"""The leader's loop that deletes expired plans, removed stacks and retired networks.
+
+`api.writes.cleanup` decides which.
+"""
 
 import asyncio
 import logging

@@ -1,4 +1,7 @@
-"""The leader's loop that removes expired stacks.  The next leader needs only their records."""
+"""The leader's loop that removes expired stacks.
+
+All progress is in their records, so the next leader can continue.
+"""
 
 import asyncio
 import logging
@@ -28,7 +31,7 @@ from swarmd.volumes.report import VolumeReports
 log = logging.getLogger(__name__)
 
 _POLL_INTERVAL_S: Seconds = 2.0
-#: Each attempt asks all nodes, and one may be away for days.
+#: Attempts back off to this interval, because each asks all nodes, and one may be away for days.
 _MAX_RETRY_INTERVAL_S: Seconds = 60.0
 
 
@@ -72,7 +75,8 @@ class ExpiryLoop:
                 await self._sweep(expired)
 
     async def _sweep(self, expired: Sequence[Expiry]) -> None:
-        # First, because the last snapshot of an ended mirror becomes a volume.
+        # Collect these before the volumes, because the last snapshot of an ended mirror becomes a
+        # volume.
         slots = await self._volumes.collect_snapshot_slots(self._store.view())
         listed, _ = await self._volumes.collect(self._store.view(), with_sizes=False)
         inventory = {node_id: volumes for node_id, volumes in listed.items() if node_id in slots}
@@ -88,7 +92,8 @@ class ExpiryLoop:
     async def _delete(self, expiry: Expiry, node_id: NodeID, volume: Volume) -> None:
         extra = {"stack": expiry.id, "volume": volume.name, "node": node_id}
         try:
-            await self._write(nothing)  # a deposed leader must not act on its old records
+            # This empty write fails on a deposed leader, which must not act on its old records.
+            await self._write(nothing)
             view = self._store.view()
             if view.expiries().get(expiry.id) == expiry and (node := view.node(node_id)):
                 await self._volumes.remove(node, volume.name)
@@ -98,7 +103,11 @@ class ExpiryLoop:
             log.info("could not delete a volume of an expired stack, trying again", extra=extra)
 
     async def _delete_backups(self, expiry: Expiry, inventory: Inventory) -> None:
-        """A repository that cannot be reached does not keep the stack's name taken."""
+        """Delete the stack's backups.
+
+        A failure is only logged, so that an unreachable repository does not keep the stack's name
+        in use.
+        """
         for service in list_disposable_backups(self._store.view(), expiry, inventory):
             try:
                 await self._write(nothing)

@@ -1,7 +1,7 @@
 """Keeps one manager's wrong clock from moving cluster time.
 
-A follower takes the leader's time.  A manager that leads before it has followed asks the others
-first.  The leader slews towards the median of all managers' clocks.
+A follower takes the leader's time.  A manager that becomes the leader before it has followed one
+asks the others first.  The leader slews cluster time towards the median of all managers' clocks.
 """
 
 import asyncio
@@ -27,7 +27,7 @@ log = logging.getLogger(__name__)
 
 _POLL_INTERVAL_S: Seconds = 10.0
 _RETRY_INTERVAL_S: Seconds = 0.5
-#: It also bounds the error of a reading, so smaller differences are left alone.
+#: This timeout also bounds the error of a reading, so smaller differences are not corrected.
 _CALL_TIMEOUT_S: Seconds = 1.0
 _MAX_START_ATTEMPTS = 3
 
@@ -36,7 +36,7 @@ class ClockReading(Record, frozen=True, kw_only=True):
     """A manager's clocks."""
 
     wall: Timestamp
-    #: None until it has led, or taken the time of a manager that has
+    #: None until the manager has led, or has taken the time of a manager that has
     cluster_time: Timestamp | None = None
     #: how many resets of cluster time it has applied
     resets: int = 0
@@ -50,7 +50,7 @@ class Timekeeper:
         self._raft = raft
         self._clock = clock
         self._links = links
-        #: of the other managers, each with the monotonic time at which it was taken
+        #: the other managers' readings, each with the monotonic time at which it was taken
         self._readings: Sequence[tuple[ClockReading, Seconds]] = ()
 
     async def answer(self, _peer: Peer, _payload: bytes) -> bytes:
@@ -72,7 +72,7 @@ class Timekeeper:
             await asyncio.sleep(_RETRY_INTERVAL_S if is_urgent else _POLL_INTERVAL_S)
 
     async def synchronize(self) -> None:
-        """As `TimeSource.synchronize`."""
+        """Implement `TimeSource.synchronize`."""
         if self._store.time.is_synchronized:
             return
         peers = self._list_peers()
@@ -83,18 +83,23 @@ class Timekeeper:
             if self._is_time_known() or len(self._readings) == len(peers):
                 break
         if not self._store.time.is_synchronized:
-            kept = self._list_cluster_times()
-            self._adopt(choose_start(kept or self._list_walls(), self._store.glance().time))
-            self._store.time.cold_start_at = 0 if kept else self._store.now()
+            cluster_times = self._list_cluster_times()
+            self._adopt(
+                choose_start(cluster_times or self._list_walls(), self._store.glance().time)
+            )
+            self._store.time.cold_start_at = 0 if cluster_times else self._store.now()
 
     def read_reference(self) -> Timestamp:
-        """As `TimeSource.read_reference`."""
+        """Implement `TimeSource.read_reference`."""
         if self._raft.has_one_voter:
             return self._clock.wall()
         return self._store.now() + find_median_offset(self._list_offsets(), self._count_voters())
 
     async def measure_offset(self) -> int:
-        """By how much most managers' clocks are ahead of cluster time.  Raises PreconditionError."""
+        """Return how far most managers' clocks are ahead of cluster time.
+
+        Raises PreconditionError if no majority agrees.
+        """
         await self._poll(self._list_peers())
         offset = find_agreed_offset(self._list_offsets(), self._count_voters())
         if offset is None:
@@ -150,7 +155,10 @@ class Timekeeper:
         return level_of(self._store.glance().cluster) >= CLOCKS_LEVEL
 
     def _list_peers(self) -> list[str]:
-        """The addresses of the other voters.  In a recovery, the records still have the lost ones."""
+        """Return the addresses of the other voters.
+
+        Raft says who they are, because in a recovery the records still have the lost managers.
+        """
         status = self._raft.status()
         voters = {member.id for member in status.members if member.is_voter} - {status.id}
         managers = managers_of(self._store.glance())
@@ -165,18 +173,20 @@ class Timekeeper:
 
     def _list_cluster_times(self) -> list[Timestamp]:
         return [
-            reading.cluster_time + self._measure_age(at)
-            for reading, at in self._readings
+            reading.cluster_time + self._measure_age(taken_at)
+            for reading, taken_at in self._readings
             if reading.cluster_time is not None and reading.resets == self._store.resets
         ]
 
     def _list_walls(self) -> list[Timestamp]:
-        others = (reading.wall + self._measure_age(at) for reading, at in self._readings)
+        others = (
+            reading.wall + self._measure_age(taken_at) for reading, taken_at in self._readings
+        )
         return [self._clock.wall(), *others]
 
     def _list_offsets(self) -> list[int]:
         now = self._store.now()
         return [wall - now for wall in self._list_walls()]
 
-    def _measure_age(self, at: Seconds) -> int:
-        return int((self._clock.monotonic() - at) * SECOND)
+    def _measure_age(self, taken_at: Seconds) -> int:
+        return int((self._clock.monotonic() - taken_at) * SECOND)

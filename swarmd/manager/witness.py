@@ -14,12 +14,15 @@ from swarmd.store.view import View
 log = logging.getLogger(__name__)
 
 _INTERVAL_S: Seconds = 2.0
-#: No write is accepted while a transfer is tried.
+#: The long pause after a failed transfer, because no write is accepted while one is tried.
 _RETRY_S: Seconds = 60.0
 
 
 def choose_successor(view: View, status: Status) -> RaftID | None:
-    """The most up-to-date other voter that is no witness; None if there is none, or no witness."""
+    """Return the most up-to-date other voter that is not a witness.
+
+    The result is None if there is no such voter, or if the swarm has no witness.
+    """
     witnesses = _list_witnesses(view)
     members = status.members if witnesses else ()
     others = (

@@ -1,7 +1,7 @@
-"""When a registry is asked about a followed tag, and what its answer changes.  Pure.
+"""Decides when a registry is asked about a followed tag, and what its answer changes.
 
 A check that finds nothing new writes nothing.  So a new leader cannot know whether the last check
-was made, and repeats it if its window is still open.
+was made, and repeats it if its window is still open.  This module does no I/O.
 """
 
 from msgspec.structs import replace
@@ -22,7 +22,7 @@ from swarmd.store.entry import Change, PutService, level_of
 from swarmd.store.view import View
 
 MINUTE = 60 * SECOND
-#: An update is taken up only this soon after its scheduled time, which may be a maintenance window.
+#: An update begins only this soon after its scheduled time, which may be a maintenance window.
 WINDOW = HOUR
 _RETRY_INTERVAL = 10 * MINUTE
 #: Bounds for a registry's `Retry-After`.
@@ -38,12 +38,12 @@ def is_followed(view: View, service: Service) -> bool:
 
 
 def expand_tag(tag: str) -> str:
-    """`HOST/REPOSITORY:TAG`, which all spellings of a tag share."""
-    return tag and f"{repository_of(tag)}:{tag.rpartition(':')[2]}"
+    """Return the tag as `HOST/REPOSITORY:TAG`, which all its spellings share."""
+    return f"{repository_of(tag)}:{tag.rpartition(':')[2]}" if tag else ""
 
 
 def put_state(service: Service, state: Following | None, news: str = "") -> list[Change]:
-    """The change that stores the state, if that differs.  `news` goes into the history."""
+    """Return the change that stores the state, if it differs.  `news` goes into the history."""
     if state == service.following:
         return []
     reason = Reason(Cause.IMAGE, news) if news else None
@@ -56,7 +56,7 @@ def append_digests(digests: tuple[str, ...], *added: str) -> tuple[str, ...]:
 
 
 def track_spec(view: View, service: Service, now: Timestamp) -> list[Change]:
-    """Bring the state in line with the spec, whoever has changed that.
+    """Bring the state in line with the service's spec, whoever has changed the spec.
 
     A return to an earlier image rejects the later ones.  That one rule covers failed updates,
     aborted canaries, and rollbacks of the service or its stack.
@@ -96,7 +96,7 @@ def _describe_rejection(digest: str) -> str:
 
 
 def _find_open_window(view: View, service: Service, state: Following, now: Timestamp) -> Timestamp:
-    """The scheduled time whose window is open; 0 if there is none."""
+    """Return the scheduled time whose window is open, or 0 if there is none."""
     schedule = backup_schedule(view.spec(service).labels, FOLLOW_IMAGE)
     due_at = schedule.last_due(now) if schedule else 0
     return due_at if due_at > max(state.since, now - WINDOW) else 0
@@ -105,7 +105,8 @@ def _find_open_window(view: View, service: Service, state: Following, now: Times
 def is_due(view: View, service: Service, checked_at: Timestamp, now: Timestamp) -> bool:
     """Whether to ask the registry.  `checked_at` is when this leader last did, or 0.
 
-    A new setting is checked at once, so that a missing login shows before the first night.
+    A new setting is checked at once, so that a missing login shows before the first scheduled
+    check.
     """
     state = service.following
     if state is None or not state.tag or service.is_stopped or now < state.retry_at:
@@ -132,7 +133,7 @@ def record_digest(
     if comparison.is_same(digest, view.current(service).image_digest) or digest in old.rejected:
         return put_state(service, state.without_offer(), news)
     has_moved = not comparison.is_same(digest, old.latest)
-    # If the tag has not moved, a user has left its image for an older one.
+    # If the tag has not moved, then a user has gone back from its image to an older one.
     was_left = not (has_moved or old.is_offered) and comparison.is_among(digest, old.deployed)
     if was_left or comparison.is_among(digest, old.rejected):
         state = replace(state.without_offer(), rejected=append_digests(old.rejected, digest))
@@ -155,7 +156,7 @@ def record_digest(
 
 
 def record_error(service: Service, error: RegistryError, now: Timestamp) -> list[Change]:
-    """Store why the registry gave no digest, and how long it wants to be left alone."""
+    """Store why the registry gave no digest, and how long it asks clients to wait."""
     old = service.following
     retry_at = 0
     assert old is not None

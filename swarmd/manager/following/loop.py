@@ -1,4 +1,4 @@
-"""The leader's loop that asks registries about followed tags, and writes what follows."""
+"""The leader's loop that asks registries about followed tags, and writes the decisions."""
 
 import asyncio
 import logging
@@ -40,7 +40,10 @@ _Decide = Callable[[View, Service, Timestamp], Sequence[Change]]
 
 
 class _Source(NamedTuple):
-    """A registry as one account sees it.  Neither answers nor limits carry over to another."""
+    """A registry as one account sees it.
+
+    Neither its answers nor its rate limits apply to another account.
+    """
 
     host: str
     #: values of X-Registry-Auth, in the order in which a node tries them
@@ -51,14 +54,17 @@ class _Source(NamedTuple):
 
 
 class _Answer(NamedTuple):
-    """The digest of a tag, and the indexes that its services had yet to read."""
+    """The digest of a tag, and the indexes that its services had not read yet."""
 
     digest: str
     indexes: Indexes
 
 
 class ImageFollower:
-    """Runs during one leadership term.  Without a `puller`, each task pulls for itself."""
+    """Follows tags during one leadership term.
+
+    Without a `puller`, each task pulls its image for itself.
+    """
 
     def __init__(
         self, store: Store, ports: Ports, contact: Contact, puller: Puller | None = None
@@ -68,8 +74,9 @@ class ImageFollower:
         self._contact = contact
         self._puller = puller
         self._checked_at: dict[ServiceID, Timestamp] = {}
-        #: each is asked one question at a time, and a slow one delays no other
-        self._busy: set[_Source] = set()
+        #: the sources with a request in progress; each gets one at a time, and a slow one delays no
+        #: other
+        self._busy_sources: set[_Source] = set()
 
     async def run(self) -> None:
         """Run until cancelled."""
@@ -82,7 +89,7 @@ class ImageFollower:
                         self._puller.reconcile(group, self._list_services())
                     now = self._store.now()
                     for source, images in self._collect_due(now).items():
-                        self._busy.add(source)
+                        self._busy_sources.add(source)
                         group.create_task(self._check(source, images))
                     await asyncio.sleep(_POLL_INTERVAL_S)
                     if self._is_idle():
@@ -92,7 +99,7 @@ class ImageFollower:
                         await bell.wait(max(0, delay) / SECOND)
 
     async def _advance_all(self) -> None:
-        """Give each service its turn.  The members of a release that waits share one."""
+        """Advance each service by one step.  The members of a waiting release are checked once."""
         waiting = set[ServiceID]()
         for service in self._list_services():
             state = service.following
@@ -120,24 +127,29 @@ class ImageFollower:
 
     def _is_idle(self) -> bool:
         is_in_progress = partial(updates.is_in_progress, self._store.glance())
-        return not (self._busy or any(map(is_in_progress, self._list_services())))
+        return not (self._busy_sources or any(map(is_in_progress, self._list_services())))
 
     def _collect_due(self, now: Timestamp) -> dict[_Source, dict[str, list[Service]]]:
-        """The services whose check is due, by source and by the full name of their image."""
+        """Return the services whose check is due, by source and by their image's full name."""
         view = self._store.glance()
         # A time in the future is from before a reset of the clock.
         self._checked_at = {
-            key: at for key, at in self._checked_at.items() if at <= now and view.service(key)
+            service_id: checked_at
+            for service_id, checked_at in self._checked_at.items()
+            if checked_at <= now and view.service(service_id)
         }
         due: dict[_Source, dict[str, list[Service]]] = {}
         for service in self._list_services():
             if checks.is_due(view, service, self._checked_at.get(service.id, 0), now):
                 assert service.following is not None
                 image = checks.expand_tag(service.following.tag)
-                if not checks.track_spec(view, service, now):  # else the login may be another tag's
+                # While the state lags behind the spec, the spec's login may be for another tag.
+                if not checks.track_spec(view, service, now):
                     images = due.setdefault(self._find_source(service), {})
                     images.setdefault(image, []).append(service)
-        return {source: images for source, images in due.items() if source not in self._busy}
+        return {
+            source: images for source, images in due.items() if source not in self._busy_sources
+        }
 
     def _find_source(self, service: Service) -> _Source:
         view = self._store.glance()
@@ -145,8 +157,8 @@ class ImageFollower:
         logins = (header(self._ports.crypto, login_of(view, image)), credentials(view, service))
         return _Source(registry_of(image), tuple(filter(None, logins)) or ("",))
 
-    def _find_limited(self, source: _Source) -> Following | None:
-        """The state of a service for which this source has asked for a pause that still lasts."""
+    def _find_rate_limit(self, source: _Source) -> Following | None:
+        """Return the state of a service for which this source has asked for a pause that lasts."""
         for service in self._list_services():
             state = service.following
             if (
@@ -161,12 +173,12 @@ class ImageFollower:
         try:
             for image, services in images.items():
                 asked_at = self._store.now()
-                answer = self._find_limited(source) or await self._ask(source, image, services)
+                answer = self._find_rate_limit(source) or await self._ask(source, image, services)
                 for service in services:
                     if await self._write(service.id, partial(_record_answer, service, answer)):
                         self._checked_at[service.id] = asked_at
         finally:
-            self._busy.discard(source)
+            self._busy_sources.discard(source)
 
     async def _ask(
         self, source: _Source, image: str, services: Sequence[Service]
@@ -179,13 +191,15 @@ class ImageFollower:
         view = self._store.view()
         indexes = dict[str, Sequence[Manifest]]()
         current = filter(None, (view.service(service.id) for service in services))
-        for digest in dict.fromkeys(d for s in current for d in list_unread(view, s, latest)):
+        unread = (digest for service in current for digest in list_unread(view, service, latest))
+        for digest in dict.fromkeys(unread):
             read = partial(
                 self._look_up, source, registries.fetch_manifests, f"{repository}@{digest}"
             )
             index = await read()
             if isinstance(index, RegistryError) and digest != latest and not index.retry_after_s:
-                await asyncio.sleep(_POLL_INTERVAL_S)  # registries word a deletion in many ways
+                # Registries report a deleted image in many ways, so only a second error counts.
+                await asyncio.sleep(_POLL_INTERVAL_S)
                 index = await read()
             if not isinstance(index, RegistryError):
                 indexes[digest] = index
@@ -240,7 +254,8 @@ def _record_answer(
 ) -> Sequence[Change]:
     """Store a digest, an error, or another service's pause.
 
-    The answer is dropped if the service has another image by now, which may be newer than it.
+    The answer is dropped if the service has another image by now, because that may be newer than
+    the answer.
     """
     before = asked.following
     state = service.following

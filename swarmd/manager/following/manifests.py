@@ -1,6 +1,7 @@
-"""Compares the images of a tag by the manifests that a service's nodes would pull.  Pure.
+"""Compares the images of a tag by the manifests that a service's nodes would pull.
 
-An index gets a new digest with each architecture's build, and with each attestation.
+Comparing digests is not enough, because an index gets a new digest with each architecture's build,
+and with each attestation.  This module does no I/O.
 """
 
 from collections.abc import Mapping, Sequence
@@ -26,10 +27,11 @@ Indexes = Mapping[str, Sequence[Manifest]]
 
 
 def list_nodes(view: View, service: Service) -> list[Node]:
-    """The nodes on which the service can run, now or when they are back."""
+    """Return the nodes on which the service can run, now or when they are back."""
     spec = view.scaled_spec(service)
     if is_sticky(spec.labels) and spec.slots:
-        homes = [homes_of(view, label_of(view, service, n + 1)) for n in range(spec.slots)]
+        slots = range(1, spec.slots + 1)
+        homes = [homes_of(view, label_of(view, service, slot)) for slot in slots]
         if all(homes):
             return list({node.id: node for nodes in homes for node in nodes}.values())
     return [
@@ -47,22 +49,26 @@ def _list_architectures(view: View, service: Service) -> list[str]:
 
 
 def list_unread(view: View, service: Service, latest: str) -> list[str]:
-    """The digests whose manifests have to be fetched before `latest` can be judged."""
+    """Return the digests whose manifests have to be fetched before `latest` can be judged."""
     state = service.following
     needed = set(_list_architectures(view, service))
     if state is None or level_of(view.cluster) < MANIFESTS_LEVEL:
         return []
     digests = map(pinned_digest, (latest, view.current(service).image_digest, *state.rejected))
-    return [d for d in digests if d and not needed.issubset(state.manifests.get(d, ()))]
+    return [
+        digest
+        for digest in digests
+        if digest and not needed.issubset(state.manifests.get(digest, ()))
+    ]
 
 
 def add_manifests(
     view: View, service: Service, state: Following, latest: str, indexes: Indexes
 ) -> Following:
-    """Keep what the service needs of the indexes: a registry may delete those without a tag."""
+    """Store what the service needs of the indexes, because a registry may delete untagged ones."""
     needed = _list_architectures(view, service)
     added = {
-        digest: {name: _hash_choice(indexes[digest], name) for name in needed}
+        digest: {name: _hash_manifests(indexes[digest], name) for name in needed}
         for digest in list_unread(view, service, latest)
         if digest in indexes
     }
@@ -70,13 +76,19 @@ def add_manifests(
 
 
 def drop_unused(state: Following, latest: str) -> Following:
-    """Forget the manifests of images that were neither deployed nor are offered any more."""
+    """Forget the manifests of images that are not the latest, deployed or rejected."""
     used = {latest, *state.deployed, *state.rejected}
-    return replace(state, manifests={d: found for d, found in state.manifests.items() if d in used})
+    return replace(
+        state,
+        manifests={digest: found for digest, found in state.manifests.items() if digest in used},
+    )
 
 
-def _hash_choice(index: Sequence[Manifest], architecture: str) -> str:
-    """An index may have several manifests for one platform, and the engine chooses among them."""
+def _hash_manifests(index: Sequence[Manifest], architecture: str) -> str:
+    """Hash an index's manifests for one architecture, or return "" if it has none.
+
+    There may be several for one platform, and the engine chooses among them.
+    """
     for platform in list_platforms(architecture):
         if digests := {entry.digest for entry in index if entry.platform in (platform, "")}:
             return digest_of(" ".join(sorted(digests)).encode())[-_HASH_DIGITS:]
@@ -84,34 +96,46 @@ def _hash_choice(index: Sequence[Manifest], architecture: str) -> str:
 
 
 class Comparison:
-    """Judges digests for one service.  One whose manifests are unknown equals only itself."""
+    """Compares digests for one service.
+
+    A digest whose manifests are unknown equals only itself.
+    """
 
     def __init__(self, view: View, service: Service, state: Following) -> None:
         self._state = state
         self._current = view.current(service).image_digest
         supported = state.manifests.get(self._current, {})
-        self._needed = [a for a in _list_architectures(view, service) if supported.get(a) != ""]
+        self._architectures = [
+            architecture
+            for architecture in _list_architectures(view, service)
+            if supported.get(architecture) != ""
+        ]
 
     def is_same(self, first: str, second: str) -> bool:
-        """Whether each of its nodes gets the same image from both."""
-        pairs = [(self._choose(first, name), self._choose(second, name)) for name in self._needed]
-        return all(ours == theirs for ours, theirs in pairs or [(first, second)])
+        """Whether each of the service's nodes gets the same image from both digests."""
+        pairs = [
+            (self._identify_image(first, name), self._identify_image(second, name))
+            for name in self._architectures
+        ]
+        if not pairs:
+            return first == second
+        return all(ours == theirs for ours, theirs in pairs)
 
     def is_among(self, digest: str, others: Sequence[str]) -> bool:
-        """Whether it is the same as one of the others."""
+        """Whether the digest is the same image as one of the others."""
         return any(self.is_same(digest, other) for other in others)
 
     def explain_obstacle(self, digest: str) -> str:
-        """Why some of its nodes must not get this image; empty if all may."""
-        for name in self._needed:
-            image = self._choose(digest, name)
+        """Return why some of the service's nodes must not get this image, or "" if all may."""
+        for name in self._architectures:
+            image = self._identify_image(digest, name)
             platform = platform_of(name)
             if not image:
                 return f"the tag has no image for {platform} now: wait until it has one"
-            rejected = {self._choose(old, name) for old in self._state.rejected}
-            if image in rejected - {self._choose(self._current, name)}:
+            rejected = {self._identify_image(old, name) for old in self._state.rejected}
+            if image in rejected - {self._identify_image(self._current, name)}:
                 return f"the tag's image for {platform} was taken back: wait for the next one"
         return ""
 
-    def _choose(self, digest: str, architecture: str) -> str:
+    def _identify_image(self, digest: str, architecture: str) -> str:
         return self._state.manifests.get(digest, {}).get(architecture, digest)

@@ -1,4 +1,4 @@
-"""Has nodes pull a followed tag's new image before anything changes, and asks for its volumes.
+"""Makes nodes pull a followed tag's new image before an update, and asks for its volumes.
 
 The results are not stored.  A new leader asks again, and the nodes have the image by then.
 """
@@ -34,16 +34,17 @@ from swarmd.store.view import View
 
 log = logging.getLogger(__name__)
 
-_AT_ONCE = 16
+_MAX_PARALLEL_PULLS = 16
 _TIMEOUT_S: Seconds = 1800.0
-_ERROR_CHARS = 400
+_MAX_ERROR_CHARS = 400
 
-#: the service's id and version, the digest, and since when its update is being prepared
+#: Identifies an attempt by the service's id and version, the digest, and the time since which the
+#: update is being prepared.
 _Attempt = tuple[ServiceID, int, str, Timestamp]
 
 
 class Puller:
-    """The pulls of one leadership term."""
+    """Runs the pulls during one leadership term."""
 
     def __init__(self, store: Store, crypto: Crypto, pull_on: PullOn, ensure_on: EnsureOn) -> None:
         self._store = store
@@ -54,7 +55,7 @@ class Puller:
 
     def reconcile(self, group: asyncio.TaskGroup, services: Sequence[Service]) -> None:
         """Pull for those of the services whose update is being prepared, and for no others."""
-        wanted = {key: service for service in services if (key := _identify(service))}
+        wanted = {key: service for service in services if (key := _identify_attempt(service))}
         for key in [key for key in self._attempts if key not in wanted]:
             self._attempts.pop(key).cancel()
         for key, service in wanted.items():
@@ -62,13 +63,15 @@ class Puller:
                 self._attempts[key] = group.create_task(self._attempt(self._store.view(), service))
 
     def collect_results(self, view: View) -> dict[str, PullResult]:
-        """By service id, of the pulls that have ended and still apply."""
-        return {
-            service.id: task.result()
-            for key, task in self._attempts.items()
-            if task.done() and (service := view.service(key[0]))
-            if _identify(service) == key
-        }
+        """Return the results of the pulls that have ended and still apply, by service id."""
+        results = {}
+        for key, task in self._attempts.items():
+            if not task.done():
+                continue
+            service = view.service(key[0])
+            if service and _identify_attempt(service) == key:
+                results[str(service.id)] = task.result()
+        return results
 
     async def _attempt(self, view: View, service: Service) -> PullResult:
         try:
@@ -95,17 +98,17 @@ class Puller:
         errors = await self._pull_on_all(nodes, pull)
         if errors and (len(errors) == len(nodes) or not shares_image(current.spec.labels)):
             return PullResult(f"the image could not be pulled on {min(errors)}")
-        # Nodes of 0.3 name no volumes, so `up` keeps none of an image's there either.
+        # Nodes of 0.3 report no volumes of images, so `up` does not keep any there either.
         is_old = bool(nodes) and all(node.feature_level < IMAGE_VOLUMES_LEVEL for node in nodes)
         if is_old or not is_compose(current.spec):
             return PullResult()
-        look = replace(pull, policy=PullPolicy.NEVER)
-        volumes = await self._read_volumes(nodes, look)
+        lookup = replace(pull, policy=PullPolicy.NEVER)
+        volumes = await self._read_volumes(nodes, lookup)
         if volumes is None:
             return PullResult(
                 f"no node of {service.name} could name the image's volumes: see `swarmd node ls`"
             )
-        former = await self._read_volumes(ready, replace(look, image=next(references(current))))
+        former = await self._read_volumes(ready, replace(lookup, image=next(references(current))))
         return PullResult(volumes=volumes, former_volumes=former or ())
 
     async def _pull_on_all(self, nodes: Sequence[Node], pull: Pull) -> list[str]:
@@ -117,25 +120,25 @@ class Puller:
             for node in remaining:
                 try:
                     if error := await self._pull_on(node, pull):
-                        errors.append(one_line(f"{node.hostname}: {error}")[:_ERROR_CHARS])
+                        errors.append(one_line(f"{node.hostname}: {error}")[:_MAX_ERROR_CHARS])
                 except SwarmError as failure:
                     extra = {"image": pull.image, "node": node.id, "reason": str(failure)}
                     log.warning("skipping a node in the pull of a followed tag", extra=extra)
 
         async with asyncio.TaskGroup() as group:
-            for _ in range(_AT_ONCE):
+            for _ in range(_MAX_PARALLEL_PULLS):
                 group.create_task(work())
         return errors
 
-    async def _read_volumes(self, nodes: Sequence[Node], look: Pull) -> tuple[str, ...] | None:
-        """The paths that the image declares; None if none of the nodes says that it has it."""
+    async def _read_volumes(self, nodes: Sequence[Node], lookup: Pull) -> tuple[str, ...] | None:
+        """Return the volumes that the image declares, or None if none of the nodes has it."""
         for node in nodes:
-            if (answer := await self._ensure_on(node, look)).image_id:
+            if (answer := await self._ensure_on(node, lookup)).image_id:
                 return answer.volumes
         return None
 
 
-def _identify(service: Service) -> _Attempt | None:
+def _identify_attempt(service: Service) -> _Attempt | None:
     state = service.following
     if not (state and state.pending_since):
         return None

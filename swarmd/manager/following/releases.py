@@ -1,7 +1,7 @@
-"""Which services take a tag's new image together, and what keeps them from it.  Pure.
+"""Decides which services get a tag's new image together, and what prevents that.
 
-The services of a stack that follow one tag get it in one write.  Their dependencies then put a
-migration first, as in any deployment.
+The services of a stack that follow one tag get its image in one write.  Their dependencies then run
+a migration first, as in any deployment.  This module does no I/O.
 """
 
 from collections.abc import Mapping, Sequence
@@ -29,17 +29,18 @@ from swarmd.store.view import View
 
 
 class PullResult(NamedTuple):
-    """What a service's nodes have said of its new image."""
+    """What a service's nodes have reported about its new image."""
 
-    #: why it is not to be deployed
+    #: why the image must not be deployed
     problem: str = ""
-    #: of a project's service: the paths that the new and the current image declare with `VOLUME`
+    #: for a project's service, the paths that the new image declares with `VOLUME`
     volumes: tuple[str, ...] = ()
+    #: the same paths of the current image
     former_volumes: tuple[str, ...] = ()
 
 
 def decide_image(view: View, service: Service, now: Timestamp) -> Sequence[Change]:
-    """What `service update --image` writes for the tag's latest image."""
+    """Return the changes that `service update --image` would write for the latest image."""
     spec = view.spec(service)
     state = service.following
     assert state is not None
@@ -53,7 +54,7 @@ class Release:
     """The update of a service to the latest image of its tag.
 
     Attributes:
-        members: that service and those that go with it, by name.
+        members: that service and those that are updated with it, sorted by name.
     """
 
     def __init__(self, view: View, service: Service, state: Following) -> None:
@@ -63,28 +64,29 @@ class Release:
         others = self._list_others(service, expand_tag(state.tag))
         self._migrations = {
             name.lower()
-            for waiter in (service, *others)
-            for name, until in dependencies(view.spec(waiter)).items()
-            if waiter.following and until is Condition.COMPLETED
+            for dependent in (service, *others)
+            for name, condition in dependencies(view.spec(dependent)).items()
+            if dependent.following and condition is Condition.COMPLETED
         }
         members = [service]
         for other in others:
             comparison = Comparison(view, other, other.following or state)
-            has_it = comparison.is_same(view.current(other).image_digest, state.latest)
-            if not has_it and (other.following or other.name.lower() in self._migrations):
+            has_image = comparison.is_same(view.current(other).image_digest, state.latest)
+            if not has_image and (other.following or other.name.lower() in self._migrations):
                 members.append(other)
         self.members = sorted(members, key=lambda member: member.name)
 
     def _list_others(self, service: Service, tag: str) -> list[Service]:
         if not self.stack or is_one_off(self._view.spec(service).labels):
             return []
-        return [
-            other
-            for other in self._view.services_in(self.stack)
-            if other.id != service.id
-            and not is_one_off((spec := self._view.spec(other)).labels)
-            and expand_tag(tag_of(spec.image)) == tag
-        ]
+        others = []
+        for other in self._view.services_in(self.stack):
+            if other.id == service.id:
+                continue
+            spec = self._view.spec(other)
+            if not is_one_off(spec.labels) and expand_tag(tag_of(spec.image)) == tag:
+                others.append(other)
+        return others
 
     def check(self) -> None:
         """Raise PreconditionError if a member cannot be updated, however long the others wait."""
@@ -120,7 +122,7 @@ class Release:
         return Comparison(self._view, member, state).explain_obstacle(self._digest)
 
     def describe_straggler(self) -> str:
-        """A member whose own check has not made this update due yet; empty if there is none."""
+        """Describe a member whose own check has not made this update due yet, or return ""."""
         for member in self.members:
             state = member.following
             if state and state.problem:
@@ -132,7 +134,8 @@ class Release:
     def check_pulls(self, results: Mapping[str, PullResult]) -> None:
         """Raise PreconditionError unless each member has the image, and would keep its data.
 
-        Naming a volume takes what only `up` has: the project's files, and the nodes' volumes.
+        A new volume cannot be named here.  That needs the project's files and the nodes' volumes,
+        which only `up` has.
         """
         view = self._view
         specs = dict[str, api.ServiceSpec]()
@@ -145,7 +148,9 @@ class Release:
             if not result.volumes:
                 continue
             services = view.services_in(self.stack)
-            specs = specs or {s.name: msgspec.to_builtins(view.spec(s)) for s in services}
+            specs = specs or {
+                service.name: msgspec.to_builtins(view.spec(service)) for service in services
+            }
             if paths := list_lost_paths(name, specs, declared, result.former_volumes):
                 names = " ".join(short_name(view.spec(other)) for other in self.members)
                 raise PreconditionError(

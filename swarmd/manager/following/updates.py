@@ -1,6 +1,7 @@
-"""Takes a service to the new image of its tag: the backup, the update, and the way back.  Pure.
+"""Decides the steps to a tag's new image: the backup, the update, and its rollback.
 
-Each step follows from the records and the nodes' pulls, so the next leader continues it.
+Each step follows from the records and the nodes' pulls, so the next leader can continue.  This
+module does no I/O.
 """
 
 from collections.abc import Mapping, Sequence
@@ -44,12 +45,14 @@ _BACKUP_ACTIONS = (Action.BACKUP, Action.TRIAL, Action.PRUNE)
 def advance(
     view: View, service: Service, now: Timestamp, pulls: Mapping[str, PullResult] | None = None
 ) -> Sequence[Change]:
-    """The service's next step; none while it has to wait.
+    """Return the changes of the service's next step, or none while it has to wait.
 
-    `pulls` are those that have ended, by service id.  With None, no update waits for its pulls.
+    `pulls` has the results of the pulls that have ended, by service id.  If it is None, no update
+    waits for pulls.
     """
     state = service.following
-    if (tracked := track_spec(view, service, now)) or state is None:
+    tracked = track_spec(view, service, now)
+    if tracked or state is None:
         return tracked
     if state.is_watched and (verdict := _judge_update(view, service, state, now)):
         return verdict
@@ -65,8 +68,8 @@ def advance(
 
 
 def _give_up(release: Release, own: Following, reason: str) -> list[Change]:
-    """End the update of all members that are waiting for it."""
-    if release.members[1:]:
+    """Give up the update for all members that are waiting for it."""
+    if len(release.members) > 1:
         names = ", ".join(member.name for member in release.members)
         reason = f"{names} are updated only together, and {reason}"
     changes: list[Change] = []
@@ -78,7 +81,7 @@ def _give_up(release: Release, own: Following, reason: str) -> list[Change]:
 
 
 def is_in_progress(view: View, service: Service) -> bool:
-    """Whether its next step depends on tasks, backups or time, and not only on its own record."""
+    """Whether the next step depends on tasks, backups or time, and not only on the record."""
     state = service.following
     has_tasks = view.scaled_spec(service).slots != 0
     return bool(state and (state.pending_since or (state.is_watched and has_tasks)))
@@ -91,10 +94,16 @@ def _pursue_update(
     now: Timestamp,
     pulls: Mapping[str, PullResult] | None,
 ) -> Sequence[Change]:
-    """Raises SwarmError with the reason if the update is off until the next scheduled check."""
+    """Return the next changes towards the update, or none while it has to wait.
+
+    Raises SwarmError with the reason if the update is off until the next scheduled check.
+    """
     members = release.members
     release.check()
-    waits = (release.describe_straggler(), *(_describe_activity(view, m) for m in members))
+    waits = (
+        release.describe_straggler(),
+        *(_describe_activity(view, member) for member in members),
+    )
     if wait := next(filter(None, waits), ""):
         if now - state.pending_since < WINDOW:
             return ()
@@ -107,14 +116,16 @@ def _pursue_update(
     for member in members:
         if (backups := _back_up(view, member, since, now)) is not None:
             return backups
-    starting = next(filter(None, (_describe_start(view, member, now) for member in members)), "")
+    starting = next(
+        filter(None, (_describe_unready_service(view, member, now) for member in members)), ""
+    )
     if now - max(since, *(_find_last_backup_end(view, member) for member in members)) >= WINDOW:
         raise PreconditionError(starting or "it could not begin within an hour of its time")
     return () if starting else _update(view, release, state, now)
 
 
 def _describe_activity(view: View, service: Service) -> str:
-    """What an update has to wait for; empty if nothing."""
+    """Describe what an update has to wait for, or return "" if there is nothing."""
     status = service.update_status
     owner = _get_home_owner(view, service).name
     if service.order or (status and status.state.is_under_way) or _is_deploying(view, service):
@@ -128,8 +139,11 @@ def _describe_activity(view: View, service: Service) -> str:
     return ""
 
 
-def _describe_start(view: View, service: Service, now: Timestamp) -> str:
-    """A backup may have stopped its database too, and a good image would fail without that."""
+def _describe_unready_service(view: View, service: Service, now: Timestamp) -> str:
+    """Describe a service at the same home that is still starting, or return "".
+
+    A backup may have stopped the database too, and a good image would fail without it.
+    """
     judge = Judge(view, now, excused=view.services())  # the new image may end a crash loop
     for member in sharers(view, _get_home_owner(view, service), 1):
         is_server = not view.spec(member).runs_to_completion
@@ -144,13 +158,16 @@ def _is_deploying(view: View, service: Service) -> bool:
 
 
 def _get_home_owner(view: View, service: Service) -> Service:
-    """The service whose backups have this one's data."""
+    """Return the service whose backups have this one's data."""
     name = view.spec(service).labels.get(SHARED_HOME)
     return (view.service_named(name) if name else None) or service
 
 
 def _back_up(view: View, service: Service, since: Timestamp, now: Timestamp) -> list[Change] | None:
-    """Queue the backups that are missing; None once all are made.  Raises PreconditionError."""
+    """Return the changes that queue the missing backups, or None once all are made.
+
+    Raises PreconditionError.
+    """
     owner = _get_home_owner(view, service)
     if not view.spec(owner).labels.get(BACKUP):
         return None
@@ -180,16 +197,24 @@ def _find_last_backup_end(view: View, service: Service) -> Timestamp:
     key = (_get_home_owner(view, service).name, Action.BACKUP)
     operations = view.operations()
     return max(
-        (op.since for op in operations.values() if (op.service, op.action) == key), default=0
+        (
+            operation.since
+            for operation in operations.values()
+            if (operation.service, operation.action) == key
+        ),
+        default=0,
     )
 
 
 def _update(view: View, release: Release, state: Following, now: Timestamp) -> Sequence[Change]:
-    """One revision of the stack.  For several services it is a deployment like that of `up`."""
+    """Return the update as one revision of the stack.
+
+    For several services, it is a deployment like that of `up`.
+    """
     changes = [change for member in release.members for change in _update_one(view, member, now)]
     names = ", ".join(member.name for member in release.members)
     images = f"{short_image(state.tag)} to {short_image(state.latest)}"
-    if not release.members[1:]:
+    if len(release.members) == 1:
         return recorded(view, changes, now, Author(PRINCIPAL, message=f"{names} follows {images}"))
     author = Author(
         PRINCIPAL,
@@ -209,16 +234,17 @@ def _update_one(view: View, service: Service, now: Timestamp) -> list[Change]:
         deployed=append_digests(state.deployed, view.current(service).image_digest, state.latest),
         is_watched=service.job is None,
     )
-    return [
-        PutService(record=replace(change.record, following=state))
-        if isinstance(change, PutService)
-        else change
-        for change in decide_image(view, service, now)
-    ]
+    changes: list[Change] = []
+    for change in decide_image(view, service, now):
+        if isinstance(change, PutService):
+            changes.append(PutService(record=replace(change.record, following=state)))
+        else:
+            changes.append(change)
+    return changes
 
 
 def _judge_update(view: View, service: Service, state: Following, now: Timestamp) -> list[Change]:
-    """Take a failed update back even if it would only pause: nobody is there to do that."""
+    """Roll a failed update back, even if it is set to pause, because nobody is watching it."""
     current = view.current(service)
     target = way_back(view, service)
     action = update_config(current.spec, is_rollback=False).failure_action
@@ -246,12 +272,14 @@ def _judge_update(view: View, service: Service, state: Following, now: Timestamp
 
 
 def _find_release(view: View, service: Service) -> StackRevision | None:
-    """The revision in which the service got its version together with others, if it did."""
+    """Return the revision in which the service got its version together with others, if any."""
     stack = view.spec(service).labels.get(NAMESPACE_LABEL, "")
     for revision in revisions(view, stack):
         if revision.deployment and PRINCIPAL in revision.principals:
             written = filter(None, (member.service for member in changed_in(view, revision)))
-            if (service.id, service.spec_version) in ((s.service_id, s.version) for s in written):
+            if (service.id, service.spec_version) in (
+                (stored.service_id, stored.version) for stored in written
+            ):
                 return revision
     return None
 
@@ -259,7 +287,7 @@ def _find_release(view: View, service: Service) -> StackRevision | None:
 def _judge_release(
     view: View, service: Service, state: Following, cause: str, now: Timestamp
 ) -> list[Change]:
-    """What a service's failure means for those that came with it; nothing if it goes back alone."""
+    """Apply a service's failure to its whole release.  Return nothing if it rolls back alone."""
     revision = _find_release(view, service)
     spec = view.spec(service)
     if revision is None or (revision.atomic and not revision.atomic.failed_at):

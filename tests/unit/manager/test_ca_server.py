@@ -259,7 +259,7 @@ def test_a_follower_passes_a_join_on_and_renews_nothing(scene: Scene) -> None:
             return b"its answer"
 
         store = ca.authority._store
-        follower = Authority(store, ca.crypto, ca.authority._issuing, to_leader, lambda: False)
+        follower = Authority(store, ca.crypto, ca.authority._signer, to_leader, lambda: False)
         assert await follower.join(NOBODY, b"call") == b"its answer"
         assert asked == [("ca.join", b"call")]
         with pytest.raises(UnavailableError):

@@ -111,7 +111,7 @@ def test_an_update_on_a_single_manager_sets_no_timer_and_skips_needless_work(sce
         needless = (
             TimedEvent.cancel_timer,
             Timeouts._set_timer,
-            Manager._until_deposed,
+            Manager._wait_until_deposed,
             KeyFile._write_shards,
             status_of,
             Storage._new_salt,

@@ -4,7 +4,7 @@ import pytest
 
 from swarmd.health.problem import Problem, Topic
 from swarmd.health.services import Examiner
-from swarmd.manager.following.updates import _describe_start
+from swarmd.manager.following.updates import _describe_unready_service
 from swarmd.model.deployment.branch import BranchSpec, Commit, CommitState, FollowedBranch
 from swarmd.model.spec import SECOND
 from swarmd.model.task import TaskState
@@ -187,4 +187,4 @@ def test_a_commit_fails_only_for_its_own_loop(shop: Shop, base: int, state: Comm
 def test_a_loop_does_not_keep_out_the_followed_image_that_may_end_it() -> None:
     scene = Scene(WEB)
     crash(scene, 100, 100, 100)
-    assert not _describe_start(scene.tables, scene.service(), scene.now)
+    assert not _describe_unready_service(scene.tables, scene.service(), scene.now)
