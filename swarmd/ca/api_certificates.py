@@ -1,7 +1,8 @@
 """The certificates of the remote API.  None of them can pass as a node's.
 
-A server's is signed by the swarm's root, but names no swarm and no role, and serves only as a
-server's.  A client's is signed by its own key: a manager accepts it because the records list it.
+A server's certificate is signed by the swarm's root, but names no swarm and no role, and is valid
+only for a server.  A client's certificate is signed by its own key, and a manager accepts it
+because the records list it.
 """
 
 import ipaddress
@@ -19,52 +20,55 @@ from swarmd.ca.own_root import MALFORMED, extension
 from swarmd.errors import BadRequestError, InvalidArgumentError
 from swarmd.lib.api_tokens import SERVER_NAME
 
-#: A manager makes a new one every day.
+#: The lifetime of a server's certificate.  A manager makes a new one every day.
 SERVER_LIFE = timedelta(days=30)
-#: For clients whose clock is behind.
+#: Certificates are dated back for clients whose clock is behind.
 _BACK_DATE = timedelta(days=1)
 _PEM = serialization.Encoding.PEM
-_MOST_CLIENT_CHARS = 4096
+_MAX_CLIENT_CHARS = 4096
 
 
 def server_certificate(
     root: tuple[str, str], names: Iterable[str], now: datetime
 ) -> tuple[str, str]:
-    """(certificate, key) for these host names and addresses; `root` is (certificate, key)."""
+    """Return (certificate, key) for these names and addresses.  `root` is such a pair too."""
     key = ec.generate_private_key(ec.SECP256R1())
     issuer = x509.load_pem_x509_certificate(root[0].encode())
     issuer_key = serialization.load_pem_private_key(root[1].encode(), None)
     assert isinstance(issuer_key, ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey)
-    builder = _builder(SERVER_NAME, key, ExtendedKeyUsageOID.SERVER_AUTH, now, SERVER_LIFE)
-    alternatives = [_alternative(name) for name in dict.fromkeys((SERVER_NAME, *names))]
+    builder = _new_builder(SERVER_NAME, key, ExtendedKeyUsageOID.SERVER_AUTH, now, SERVER_LIFE)
+    alternatives = [_alternative_name(name) for name in dict.fromkeys((SERVER_NAME, *names))]
     builder = builder.add_extension(x509.SubjectAlternativeName(alternatives), critical=False)
     if identifier := extension(issuer, x509.SubjectKeyIdentifier):
         authority = x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(identifier)
         builder = builder.add_extension(authority, critical=False)
-    return _texts(builder.issuer_name(issuer.subject).sign(issuer_key, SHA256()), key)
+    return _to_pem(builder.issuer_name(issuer.subject).sign(issuer_key, SHA256()), key)
 
 
 def client_certificate(name: str, now: datetime, lifetime: timedelta) -> tuple[str, str]:
-    """(certificate, key) of a new client.  OpenSSL finds it by `name`, which must be unique."""
+    """Return (certificate, key) for a new client.
+
+    OpenSSL finds it by `name`, which must be unique.
+    """
     key = ec.generate_private_key(ec.SECP256R1())
-    builder = _builder(name, key, ExtendedKeyUsageOID.CLIENT_AUTH, now, lifetime)
-    return _texts(builder.issuer_name(_subject(name)).sign(key, SHA256()), key)
+    builder = _new_builder(name, key, ExtendedKeyUsageOID.CLIENT_AUTH, now, lifetime)
+    return _to_pem(builder.issuer_name(_subject(name)).sign(key, SHA256()), key)
 
 
 def client_digest(text: str) -> str:
-    """The SHA-256 of a client's certificate.  Raises BadRequestError."""
+    """Return the SHA-256 of a client's certificate.  Raises BadRequestError."""
     try:
         (certificate,) = x509.load_pem_x509_certificates(text.encode())
         is_alone = certificate.public_bytes(_PEM).decode().split() == text.split()
     except MALFORMED:
         is_alone = False
-    if not is_alone or len(text) > _MOST_CLIENT_CHARS:
+    if not is_alone or len(text) > _MAX_CLIENT_CHARS:
         raise BadRequestError("Certificate must be one certificate as PEM, without its key")
     return certificate.fingerprint(SHA256()).hex()
 
 
 def own_certificate(data: bytes, what: str) -> tuple[str, str]:
-    """(chain, key) of an operator's file that has both.  Raises InvalidArgumentError."""
+    """Return (chain, key) from an operator's file that has both.  Raises InvalidArgumentError."""
     try:
         chain = x509.load_pem_x509_certificates(data)
         key = serialization.load_pem_private_key(data, None)
@@ -76,10 +80,12 @@ def own_certificate(data: bytes, what: str) -> tuple[str, str]:
             f"{what} must hold the server's certificate, then its chain and its unencrypted key, "
             "as PEM: cat fullchain.pem privkey.pem"
         )
-    return "".join(certificate.public_bytes(_PEM).decode() for certificate in chain), _key_text(key)
+    return "".join(certificate.public_bytes(_PEM).decode() for certificate in chain), _key_to_pem(
+        key
+    )
 
 
-def _builder(
+def _new_builder(
     name: str,
     key: ec.EllipticCurvePrivateKey,
     use: ObjectIdentifier,
@@ -102,18 +108,18 @@ def _subject(name: str) -> x509.Name:
     return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
 
 
-def _alternative(name: str) -> x509.GeneralName:
+def _alternative_name(name: str) -> x509.GeneralName:
     try:
         return x509.IPAddress(ipaddress.ip_address(name))
     except ValueError:
         return x509.DNSName(name)
 
 
-def _texts(certificate: x509.Certificate, key: ec.EllipticCurvePrivateKey) -> tuple[str, str]:
-    return certificate.public_bytes(_PEM).decode(), _key_text(key)
+def _to_pem(certificate: x509.Certificate, key: ec.EllipticCurvePrivateKey) -> tuple[str, str]:
+    return certificate.public_bytes(_PEM).decode(), _key_to_pem(key)
 
 
-def _key_text(key: PrivateKeyTypes) -> str:
+def _key_to_pem(key: PrivateKeyTypes) -> str:
     form = serialization.PrivateFormat.PKCS8
     plain = serialization.NoEncryption()
     return key.private_bytes(_PEM, form, plain).decode()

@@ -1,4 +1,4 @@
-"""Who may call what between nodes.
+"""Decides which nodes may call which methods of other nodes.
 
 A server accepts connections with and without a certificate, so every call is authorised.  A method
 without a rule is refused.  TLS has verified the certificate against the root.  This module checks
@@ -32,7 +32,7 @@ READMITTED_WITHIN: Timestamp = 24 * HOUR
 class Access(enum.Enum):
     """Who may call a method."""
 
-    #: also without a certificate: reading the root, asking to join
+    #: even callers without a certificate, which read the root or ask to join
     ANYBODY = "anybody"
     #: managers and workers
     NODES = "nodes"
@@ -48,8 +48,8 @@ _ROLES: Mapping[Access, frozenset[str]] = {
 }
 
 
-#: Of a method that does not exist: its name is any text.
-_SHOWN_CHARS = 64
+#: How much of an unknown method's name an error shows, because the caller can send any text.
+_SHOWN_METHOD_CHARS = 64
 
 
 class AccessPolicy(msgspec.Struct, frozen=True, kw_only=True):
@@ -73,12 +73,12 @@ class Standing(msgspec.Struct, frozen=True, kw_only=True):
     role: str
     #: logical time of the newest entry in that copy
     as_of: Timestamp
-    #: an administrator lets it renew an expired certificate
+    #: whether an administrator lets the node renew an expired certificate
     is_readmitted: bool = False
 
 
 def read_standing(node: Node | None, cluster: Cluster | None, now: Timestamp) -> Standing:
-    """What a node's record, if it has one, says at the cluster time `now`."""
+    """Return what a node's record, if it has one, says at the cluster time `now`."""
     return Standing(
         role=node.role.value if node else "",
         as_of=to_logical_time(cluster, now),
@@ -106,19 +106,19 @@ def authorize(
     now: Timestamp,
     standing: Standing | None = None,
 ) -> None:
-    """Returns if `peer` may call `method`; raises NotPermittedError with the reason if not.
+    """Raise NotPermittedError with the reason unless `peer` may call `method`.
 
-    `standing` is what the records say of the peer; None where there are none.
+    `standing` is what the records say of the peer.  It is None on a node that has no records.
     """
     access = policy.rules.get(method)
     if access is None:
-        raise NotPermittedError(f"nobody may call {method[:_SHOWN_CHARS]}").with_code(
+        raise NotPermittedError(f"nobody may call {method[:_SHOWN_METHOD_CHARS]}").with_code(
             ErrorCode.UNKNOWN_CALL
         )
     if access is Access.ANYBODY:
         return
-    is_late = access is Access.RETURNING and _is_readmitted(policy, now, standing)
-    _check_member(peer, policy, now, standing, may_have_ended=is_late)
+    may_be_expired = access is Access.RETURNING and _is_readmitted(policy, now, standing)
+    _check_member(peer, policy, now, standing, may_be_expired=may_be_expired)
     if peer.role not in _ROLES[access]:
         role = peer.role or "node without a role"
         raise NotPermittedError(f"a {role} may not call {method}: only {access.value} may")
@@ -150,7 +150,7 @@ def is_manager(peer: Peer, policy: AccessPolicy, standing: Standing | None) -> b
     """Whether the peer has a manager's certificate and was not demoted after it was issued."""
     if peer.role != "manager" or is_former_manager(peer.node_id, issued_at(peer), policy.demoted):
         return False
-    return standing is None or standing.role == "manager" or _is_newer(peer, standing)
+    return standing is None or standing.role == "manager" or _is_newer_than_record(peer, standing)
 
 
 def has_ended(
@@ -176,7 +176,7 @@ def _is_expired(peer: Peer, now: Timestamp) -> bool:
     return 0 < peer.expires_at <= now
 
 
-def _is_newer(peer: Peer, standing: Standing) -> bool:
+def _is_newer_than_record(peer: Peer, standing: Standing) -> bool:
     return issued_at(peer) + WRITTEN_WITHIN > standing.as_of
 
 
@@ -186,7 +186,7 @@ def _check_member(
     now: Timestamp,
     standing: Standing | None,
     *,
-    may_have_ended: bool = False,
+    may_be_expired: bool = False,
 ) -> None:
     if not peer.node_id:
         raise NotPermittedError(f"{peer.host} shows no certificate: join the swarm first")
@@ -196,7 +196,7 @@ def _check_member(
         raise NotPermittedError(f"node {peer.node_id} {WAS_REMOVED}").with_code(
             ErrorCode.NODE_REMOVED
         )
-    if _is_expired(peer, now) and not may_have_ended:
+    if _is_expired(peer, now) and not may_be_expired:
         raise NotPermittedError(f"the certificate of node {peer.node_id} has expired")
-    if standing is not None and not standing.role and not _is_newer(peer, standing):
+    if standing is not None and not standing.role and not _is_newer_than_record(peer, standing):
         raise NotPermittedError(f"node {peer.node_id} is not in the swarm any more: join it again")

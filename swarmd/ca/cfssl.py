@@ -21,7 +21,7 @@ _SECOND = 1_000_000_000
 
 
 def sign_request(request: str, facts: CertificateFacts) -> bytes:
-    """The request body for signing a node's certificate.
+    """Return the request body for signing a node's certificate.
 
     The CA sets the validity dates itself, so the intended start time is sent as a host name.
     """
@@ -41,7 +41,7 @@ def sign_request(request: str, facts: CertificateFacts) -> bytes:
 
 
 def cross_sign_request(request: str, common_name: str, organization: str) -> bytes:
-    """The request body for cross-signing another root's name and key."""
+    """Return the request body for cross-signing another root's name and key."""
     return msgspec.json.encode(
         {
             "certificate_request": request,
@@ -53,17 +53,23 @@ def cross_sign_request(request: str, common_name: str, organization: str) -> byt
 
 
 def certificate_in(answer: bytes) -> str:
-    """The PEM certificate in the CA's response.  Raises UnavailableError with the CA's errors."""
+    """Return the PEM certificate in the CA's response.
+
+    Raises UnavailableError with the CA's errors.
+    """
     try:
-        said: Any = msgspec.json.decode(answer)
-        certificate = said["result"]["certificate"] if said["success"] else None
-        errors = list(said.get("errors") or ())
+        response: Any = msgspec.json.decode(answer)
+        certificate = response["result"]["certificate"] if response["success"] else None
+        errors = list(response.get("errors") or ())
     except (*UNREADABLE, KeyError, TypeError, AttributeError):
         certificate = None
         errors = []
     if isinstance(certificate, str) and certificate.strip():
         return certificate.strip() + "\n"
-    reasons = "; ".join(str(e.get("message", e)) if isinstance(e, dict) else str(e) for e in errors)
+    reasons = "; ".join(
+        str(error.get("message", error)) if isinstance(error, dict) else str(error)
+        for error in errors
+    )
     raise UnavailableError(
         f"the external CA has not signed: {reasons or 'its answer has no certificate'}"
     )

@@ -42,7 +42,7 @@ class X509Crypto:
     """The production implementation of `ports.Crypto`."""
 
     def new_root(self, cluster_id: str, now: Timestamp, title: str = ROOT_NAME) -> tuple[str, str]:
-        """(certificate PEM, key PEM) of a self-signed root: CN swarm-ca, 20 years."""
+        """Return (certificate, key) in PEM of a self-signed root that is valid for 20 years."""
         key = ec.generate_private_key(ec.SECP256R1())
         name = _name({NameOID.ORGANIZATION_NAME: cluster_id, NameOID.COMMON_NAME: title})
         identifier = x509.SubjectKeyIdentifier.from_public_key(key.public_key())
@@ -54,17 +54,21 @@ class X509Crypto:
             .serial_number(x509.random_serial_number())
             .not_valid_before(_datetime(now - BACK_DATE))
             .not_valid_after(_datetime(now) + ROOT_LIFE)
-            # One level below it: a rotation cross-signs the next root as an intermediate.
+            # Allow one level below the root, because a rotation cross-signs the next root as an
+            # intermediate.
             .add_extension(x509.BasicConstraints(ca=True, path_length=1), critical=True)
             .add_extension(_key_usage(signs_certificates=True), critical=True)
             .add_extension(identifier, critical=False)
-            .add_extension(_issued_by(identifier), critical=False)
+            .add_extension(_authority_identifier(identifier), critical=False)
             .sign(key, SHA256())
         )
         return _pem(certificate), _key_pem(key)
 
     def new_request(self) -> tuple[str, str]:
-        """(request PEM, key PEM).  The issuer alone decides the names, so the request has none."""
+        """Return (request, key) in PEM.
+
+        The request has no names, because the issuer decides them.
+        """
         key = ec.generate_private_key(ec.SECP256R1())
         request = (
             x509.CertificateSigningRequestBuilder().subject_name(_name({})).sign(key, SHA256())
@@ -72,19 +76,19 @@ class X509Crypto:
         return request.public_bytes(Encoding.PEM).decode(), _key_pem(key)
 
     def check_request(self, request: str) -> None:
-        """As `Crypto.check_request`."""
+        """Implement `Crypto.check_request`."""
         _requested_key(request)
         parsed = x509.load_pem_x509_csr(request.encode())
         try:
             has_more = len(parsed.subject) > 0 or len(parsed.attributes) > 0
         except MALFORMED:  # these are parsed only now
             has_more = True
-        # Of a text with several requests, another parser may read another one.
+        # If the text has several requests, another parser might read a different one.
         if has_more or parsed.public_bytes(Encoding.PEM).decode() != request:
             raise InvalidArgumentError("the certificate request holds more than a key")
 
     def issue(self, request: str, root: tuple[str, str], facts: CertificateFacts) -> str:
-        """Certificate PEM for a CSR, with a fresh serial number; `root` = (certificate, key).
+        """Sign a CSR with a fresh serial number, and return the PEM.  `root` is (certificate, key).
 
         Names, role and validity come from `facts`, whatever the request asks for.  Raises
         InvalidArgumentError if the CSR does not verify or has no P-256 key.
@@ -92,7 +96,7 @@ class X509Crypto:
         public_key = _requested_key(request)
         issuer = x509.load_pem_x509_certificate(root[0].encode())
         issuer_key = _private_key(root[1])
-        identifier = _identifier(issuer)
+        identifier = _key_identifier(issuer)
         certificate = (
             x509.CertificateBuilder()
             .subject_name(_subject(facts))
@@ -103,9 +107,9 @@ class X509Crypto:
             .not_valid_after(_datetime(facts.not_after))
             .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
             .add_extension(_key_usage(signs_certificates=False), critical=True)
-            .add_extension(_both_ends(), critical=False)
+            .add_extension(_server_and_client_usage(), critical=False)
             .add_extension(x509.SubjectKeyIdentifier.from_public_key(public_key), critical=False)
-            .add_extension(_issued_by(identifier), critical=False)
+            .add_extension(_authority_identifier(identifier), critical=False)
             .add_extension(_alternative_names(facts), critical=False)
             .sign(issuer_key, SHA256())
         )
@@ -115,34 +119,34 @@ class X509Crypto:
         """Parse the first certificate of a PEM text, without verifying it.
 
         `issuer_public_key` is known for a self-signed certificate only, and empty otherwise.
-        Raises InvalidArgumentError if it is no certificate.
+        Raises InvalidArgumentError if the text is not a certificate.
         """
         try:
-            return _facts(x509.load_pem_x509_certificate(certificate.encode()))
+            return _read_facts(x509.load_pem_x509_certificate(certificate.encode()))
         except MALFORMED as error:
             raise InvalidArgumentError(f"not a certificate: {error}") from error
 
     def own_root(self, certificate: str, key: str, now: Timestamp) -> tuple[str, str]:
-        """As `Crypto.own_root`."""
+        """Implement `Crypto.own_root`."""
         return own_root.checked(certificate, key, _datetime(now))
 
     def issuer(self, certificate: str, trusted: str) -> CertificateFacts | None:
-        """As `Crypto.issuer`."""
-        return _issuer(certificate, trusted)
+        """Implement `Crypto.issuer`."""
+        return _find_issuer(certificate, trusted)
 
     def root_name(self, certificate: str) -> tuple[str, str]:
-        """As `Crypto.root_name`."""
+        """Implement `Crypto.root_name`."""
         subject = x509.load_pem_x509_certificate(certificate.encode()).subject
         return _field(subject, NameOID.COMMON_NAME), _field(subject, NameOID.ORGANIZATION_NAME)
 
     def root_request(self, root: tuple[str, str]) -> str:
-        """As `Crypto.root_request`."""
+        """Implement `Crypto.root_request`."""
         subject = x509.load_pem_x509_certificate(root[0].encode()).subject
         built = x509.CertificateSigningRequestBuilder().subject_name(subject)
         return built.sign(_private_key(root[1]), SHA256()).public_bytes(Encoding.PEM).decode()
 
     def cross_sign(self, certificate: str, root: tuple[str, str], now: Timestamp) -> str:
-        """As `Crypto.cross_sign`: an intermediate certificate that expires with the root."""
+        """Implement `Crypto.cross_sign` with an intermediate that expires with the root."""
         subject = x509.load_pem_x509_certificate(certificate.encode())
         issuer = x509.load_pem_x509_certificate(root[0].encode())
         key = _private_key(root[1])
@@ -156,24 +160,24 @@ class X509Crypto:
             .not_valid_after(issuer.not_valid_after_utc)
             .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
             .add_extension(_key_usage(signs_certificates=True), critical=True)
-            .add_extension(_identifier(subject), critical=False)
-            .add_extension(_issued_by(_identifier(issuer)), critical=False)
+            .add_extension(_key_identifier(subject), critical=False)
+            .add_extension(_authority_identifier(_key_identifier(issuer)), critical=False)
             .sign(key, SHA256())
         )
 
     def can_sign_as(self, certificate: str, root: str) -> bool:
-        """As `Crypto.can_sign_as`."""
+        """Implement `Crypto.can_sign_as`."""
         own, other = (x509.load_pem_x509_certificate(pem.encode()) for pem in (certificate, root))
         # OpenSSL finds an issuer by its key identifier, if it has one.
         identifier = own_root.extension(own, x509.SubjectKeyIdentifier)
         return (
             _is_ca(own)
             and (own.subject, _public_der(own)) == (other.subject, _public_der(other))
-            and identifier in (None, _identifier(other))
+            and identifier in (None, _key_identifier(other))
         )
 
     def profile_problem(self, certificate: str, *, is_ca: bool) -> str:
-        """As `Crypto.profile_problem`."""
+        """Implement `Crypto.profile_problem`."""
         parsed = x509.load_pem_x509_certificate(certificate.encode())
         try:
             if _is_ca(parsed) is not is_ca:
@@ -181,22 +185,22 @@ class X509Crypto:
             missing = " and ".join(f'"{name}"' for name in _missing_usages(parsed))
         except MALFORMED as error:
             return f"correct the extensions ({error})"
-        return missing and f"add the usages {missing}"
+        return f"add the usages {missing}" if missing else ""
 
     def new_site_root(self, cluster_id: str, now: Timestamp) -> tuple[str, str]:
-        """As `Crypto.new_site_root`."""
+        """Implement `Crypto.new_site_root`."""
         return self.new_root(cluster_id, now, "swarmd routes")
 
     def issue_site(self, host: str, root: tuple[str, str], now: Timestamp, until: Timestamp) -> str:
-        """As `Crypto.issue_site`."""
+        """Implement `Crypto.issue_site`."""
         return sites.issue(host, root, _datetime(now - BACK_DATE), _datetime(until))
 
     def site_facts(self, text: str) -> SiteFacts:
-        """As `Crypto.site_facts`."""
+        """Implement `Crypto.site_facts`."""
         return sites.facts(text)
 
     def seal(self, key: bytes, nonce: bytes, data: bytes) -> bytes:
-        """AES-256-GCM; 16 bytes longer than `data`.  A nonce (12 bytes) is used once per key."""
+        """Encrypt with AES-256-GCM, which adds 16 bytes.  Use a nonce (12 bytes) once per key."""
         return _cipher(key).encrypt(nonce, data, None)
 
     def unseal(self, key: bytes, nonce: bytes, data: bytes) -> bytes:
@@ -207,16 +211,17 @@ class X509Crypto:
             raise WireError(DECRYPTION_FAILED) from error
 
 
-# Three gossip keys, a disk key and a few spare; a key's schedule costs more than a datagram's seal.
+# Setting up a key costs more than sealing a datagram.  The cache holds three gossip keys, a disk
+# key and a few more.
 @functools.lru_cache(maxsize=8)
 def _cipher(key: bytes) -> AESGCM:
     assert len(key) == 32, "AES-256 has keys of 32 bytes"
     return AESGCM(key)
 
 
-# The agent describes its node for each container that it creates.
+# This is cached, because the agent describes its node for each container that it creates.
 @functools.lru_cache(maxsize=8)
-def _issuer(certificate: str, trusted: str) -> CertificateFacts | None:
+def _find_issuer(certificate: str, trusted: str) -> CertificateFacts | None:
     try:
         signed = x509.load_pem_x509_certificate(certificate.encode())
     except MALFORMED:
@@ -236,7 +241,7 @@ def _is_ca(certificate: x509.Certificate) -> bool:
 
 
 def _missing_usages(certificate: x509.Certificate) -> Iterator[str]:
-    """The usages without which TLS between nodes fails.  An absent extension allows all."""
+    """Yield the missing usages that TLS between nodes needs.  An absent extension allows all."""
     if usage := own_root.extension(certificate, x509.KeyUsage):
         if _is_ca(certificate) and not usage.key_cert_sign:
             yield "cert sign"
@@ -249,15 +254,15 @@ def _missing_usages(certificate: x509.Certificate) -> Iterator[str]:
             yield "client auth"
 
 
-def _facts(parsed: x509.Certificate) -> CertificateFacts:
-    """Raises one of `MALFORMED`."""
+def _read_facts(parsed: x509.Certificate) -> CertificateFacts:
+    """Read a certificate's facts.  Raises one of `MALFORMED`."""
     is_root = parsed.subject == parsed.issuer
     return CertificateFacts(
         node_id="" if is_root else _field(parsed.subject, NameOID.COMMON_NAME),
         organizational_unit=_field(parsed.subject, NameOID.ORGANIZATIONAL_UNIT_NAME),
         cluster_id=_field(parsed.subject, NameOID.ORGANIZATION_NAME),
         serial=format(parsed.serial_number, "x"),
-        not_before=_since(parsed) or _timestamp(parsed.not_valid_before_utc),
+        not_before=_read_start_time(parsed) or _timestamp(parsed.not_valid_before_utc),
         not_after=_timestamp(parsed.not_valid_after_utc),
         issuer_subject=parsed.issuer.public_bytes(),
         issuer_public_key=_public_der(parsed) if is_root else b"",
@@ -287,8 +292,8 @@ def _private_key(pem: str) -> ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey:
     return key
 
 
-def _identifier(certificate: x509.Certificate) -> x509.SubjectKeyIdentifier:
-    """As it says; of one that says nothing, what it would have said."""
+def _key_identifier(certificate: x509.Certificate) -> x509.SubjectKeyIdentifier:
+    """Return the certificate's key identifier, or derive one from its key if it has none."""
     try:
         return certificate.extensions.get_extension_for_class(x509.SubjectKeyIdentifier).value
     except x509.ExtensionNotFound:
@@ -321,8 +326,8 @@ def _alternative_names(facts: CertificateFacts) -> x509.SubjectAlternativeName:
     return x509.SubjectAlternativeName([x509.DNSName(name) for name in names])
 
 
-def _since(certificate: x509.Certificate) -> Timestamp:
-    """What an external CA was told to write among the names; 0 = nothing."""
+def _read_start_time(certificate: x509.Certificate) -> Timestamp:
+    """Return the start time that an external CA was told to write among the names, or 0."""
     try:
         names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     except x509.ExtensionNotFound:
@@ -333,11 +338,11 @@ def _since(certificate: x509.Certificate) -> Timestamp:
     return 0
 
 
-def _both_ends() -> x509.ExtendedKeyUsage:
+def _server_and_client_usage() -> x509.ExtendedKeyUsage:
     return x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH])
 
 
-def _issued_by(identifier: x509.SubjectKeyIdentifier) -> x509.AuthorityKeyIdentifier:
+def _authority_identifier(identifier: x509.SubjectKeyIdentifier) -> x509.AuthorityKeyIdentifier:
     return x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(identifier)
 
 

@@ -19,39 +19,41 @@ from swarmd.ports import Peer, Timestamp
 
 #: Assumed certificate lifetime of a node whose record shows no certificate.
 UNKNOWN_LIFE: Timestamp = 90 * 24 * HOUR
-#: So many entries outlast their time.  Cluster time may be far ahead, and peers check a certificate's
-#: expiry by their own clocks.
+#: The newest entries are kept even after they have expired, up to this number.  Cluster time may be
+#: far ahead, and peers check a certificate's expiry by their own clocks.
 _ALWAYS_KEPT = 50
 
 _Entry = TypeVar("_Entry", Removed, Demoted)
 
 
 def last_end(node: Node, now: Timestamp) -> Timestamp:
-    """The time by which all of the node's certificates will have expired."""
+    """Return the time by which all of the node's certificates will have expired."""
     return node.certificate_expires_at or now + UNKNOWN_LIFE
 
 
 def with_removed(cluster: Cluster, node: Node, now: Timestamp) -> Cluster:
-    """The cluster's record with the node listed as removed."""
-    still = _prune(cluster.removed, now)
+    """Return the cluster's record with the node listed as removed."""
+    kept = _prune(cluster.removed, now)
     new = Removed(node_id=node.id, until=last_end(node, now))
-    return msgspec.structs.replace(cluster, removed=(*still, new))
+    return msgspec.structs.replace(cluster, removed=(*kept, new))
 
 
 def with_demoted(cluster: Cluster, node: Node, now: Timestamp) -> Cluster:
-    """The cluster's record with the node listed as demoted."""
-    still = _prune([entry for entry in cluster.demoted if entry.node_id != node.id], now)
+    """Return the cluster's record with the node listed as demoted."""
+    kept = _prune([entry for entry in cluster.demoted if entry.node_id != node.id], now)
     new = Demoted(node_id=node.id, at=to_logical_time(cluster, now), until=last_end(node, now))
-    return msgspec.structs.replace(cluster, demoted=(*still, new))
+    return msgspec.structs.replace(cluster, demoted=(*kept, new))
 
 
 def _prune(entries: Sequence[_Entry], now: Timestamp) -> list[_Entry]:
     first_kept = len(entries) - _ALWAYS_KEPT
-    return [e for index, e in enumerate(entries) if index >= first_kept or e.until > now]
+    return [
+        entry for index, entry in enumerate(entries) if index >= first_kept or entry.until > now
+    ]
 
 
 def issued_at(peer: Peer) -> Timestamp:
-    """When the peer's certificate was issued, in whole seconds."""
+    """Return when the peer's certificate was issued, in whole seconds."""
     return peer.valid_from + BACK_DATE
 
 

@@ -27,7 +27,10 @@ _UNITS = {Role.MANAGER: "swarm-manager", Role.WORKER: "swarm-worker"}
 
 
 def role_of_token(token: str, cluster: Cluster) -> Role:
-    """The role that a join token grants.  Raises InvalidArgumentError with Docker's message."""
+    """Return the role that a join token grants.
+
+    Raises InvalidArgumentError with Docker's message.
+    """
     secrets = cluster.join_secrets
     for role, secret in (
         (Role.MANAGER, secrets.manager),
@@ -46,14 +49,17 @@ def _refuse_token() -> SwarmError:
 
 
 def make_invitation(cluster: Cluster, node_id: NodeID) -> str:
-    """The join token by which a host becomes this node of an arriving Docker swarm."""
+    """Return the join token by which a host becomes this node of an arriving Docker swarm."""
     key = cluster.join_secrets.manager.encode()
     digest = hmac.digest(key, f"invitation {node_id}".encode(), "sha256")
     return join_token(cluster.root_certificate, new_secret(digest[:SECRET_BYTES]))
 
 
 def find_invited(token: str, cluster: Cluster, nodes: Iterable[Node]) -> Node | None:
-    """The node that a token invites.  That lasts until its host has reported, or the arrival ends."""
+    """Return the node that a token invites, or None.
+
+    An invitation is valid until its host has reported, or the arrival ends.
+    """
     if not cluster.is_arriving:
         return None
     for node in nodes:
@@ -67,7 +73,7 @@ def find_invited(token: str, cluster: Cluster, nodes: Iterable[Node]) -> Node | 
 def use_invitation(cluster: Cluster, node_id: NodeID, request: str) -> Cluster:
     """Bind a node's invitation to one certificate request, which a host may repeat.
 
-    Raises InvalidArgumentError if another has used it, or if the arrival has ended.
+    Raises InvalidArgumentError if another request has used it, or if the arrival has ended.
     """
     digest = hashlib.sha256(request.encode()).hexdigest()
     if not cluster.is_arriving or cluster.used_invitations.get(node_id, digest) != digest:
@@ -86,7 +92,7 @@ def issue(request: str, facts: CertificateFacts, cluster: Cluster, crypto: Crypt
 def facts_of_node(
     node_id: NodeID, role: Role, cluster: Cluster, now: Timestamp, wall: Timestamp = 0
 ) -> CertificateFacts:
-    """The content of a certificate that is issued to this node now.
+    """Return the content of a certificate that is issued to this node now.
 
     The start of validity is based on cluster time (`now`).  That can lag far behind a wall clock
     that was set forward, so the expiry counts from the later of `now` and `wall`.

@@ -1,6 +1,7 @@
 """Autolock: when the unlock key changes, and its text format.
 
-`SWMKEY-1-<base64 of 32 bytes, without padding>`.
+The format is `SWMKEY-1-<base64 of 32 bytes, without padding>`.
+
 Source: swarmkit manager/encryption (HumanReadableKey), manager/controlapi/cluster.go.
 """
 
@@ -15,14 +16,17 @@ _PREFIX = "SWMKEY-1-"
 
 
 def next_lock(lock: Lock, *, is_wanted: bool, is_rotated: bool, new_key: bytes) -> Lock:
-    """The lock after autolock is switched or its key rotated; `lock` itself if nothing changes."""
+    """Return the lock after autolock is switched or its key rotated.
+
+    If nothing changes, the result is `lock` itself.
+    """
     if is_wanted == bool(lock.key) and not (is_wanted and is_rotated):
         return lock
     return Lock(key=new_key if is_wanted else b"", number=lock.number + 1)
 
 
 def unlock_key(lock: Lock) -> str:
-    """The unlock key as users see it; empty if autolock is off."""
+    """Return the unlock key as users see it, or "" if autolock is off."""
     if not lock.key:
         return ""
     return _PREFIX + base64.b64encode(lock.key).decode().rstrip("=")

@@ -35,7 +35,7 @@ MALFORMED = (
 SHORTEST_LIFE = timedelta(days=365)
 _CURVES = frozenset({"secp256r1", "secp384r1", "secp521r1"})
 _NO_CERTIFICATE = 'invalid root certificates: {"code":1003,"message":"Failed to parse certificate"}'
-_LEAST_RSA_BITS = 2048
+_MIN_RSA_BITS = 2048
 #: A node is both a TLS server and a TLS client.
 _NODE_USAGES = (ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH)
 #: OpenSSL refuses a chain in which any other extension is critical.
@@ -50,7 +50,8 @@ _MAY_BE_CRITICAL = (
     x509.PolicyConstraints,
     x509.SubjectAlternativeName,
 )
-#: The same, for those that `cryptography` does not parse: policyMappings and nsCertType.
+#: More extensions that may be critical, which `cryptography` does not parse: policyMappings and
+#: nsCertType.
 _MAY_BE_CRITICAL_OIDS = ("2.5.29.33", "2.16.840.1.113730.1.1")
 
 
@@ -59,7 +60,7 @@ def checked(certificate: str, key: str, now: datetime) -> tuple[str, str]:
 
     An empty key stays empty.  Raises InvalidArgumentError.
     """
-    root = _root(certificate)
+    root = _parse_root(certificate)
     _check_key(root)
     _check_self_signed(root)
     if root.not_valid_after_utc < now + SHORTEST_LIFE:
@@ -69,13 +70,14 @@ def checked(certificate: str, key: str, now: datetime) -> tuple[str, str]:
     _check_use(root)
     _check_limits(root)
     pem = root.public_bytes(Encoding.PEM).decode()
-    return pem, _kept_key(root, key) if key else ""
+    return pem, _normalize_key(root, key) if key else ""
 
 
-def _root(text: str) -> x509.Certificate:
+def _parse_root(text: str) -> x509.Certificate:
     try:
         found = x509.load_pem_x509_certificates(text.encode())
         for certificate in found:
+            # Reading these parses them, which raises if they are malformed.
             _ = certificate.public_key(), certificate.subject, certificate.extensions
     except MALFORMED as error:
         raise InvalidArgumentError(_NO_CERTIFICATE) from error
@@ -89,7 +91,7 @@ def _root(text: str) -> x509.Certificate:
 def _check_key(root: x509.Certificate) -> None:
     key = root.public_key()
     if isinstance(key, rsa.RSAPublicKey):
-        if key.key_size < _LEAST_RSA_BITS:
+        if key.key_size < _MIN_RSA_BITS:
             raise InvalidArgumentError("unsupported RSA key parameters")
     elif isinstance(key, ec.EllipticCurvePublicKey):
         if key.curve.name not in _CURVES:
@@ -108,7 +110,7 @@ def _check_self_signed(root: x509.Certificate) -> None:
 
 
 def _check_use(root: x509.Certificate) -> None:
-    """It may sign certificates, and during the next rotation another root below it."""
+    """Refuse a root that cannot sign certificates, or cross-sign the next root in a rotation."""
     constraints = extension(root, x509.BasicConstraints)
     if constraints is None or not constraints.ca:
         raise InvalidArgumentError("certificate not a CA")
@@ -149,22 +151,27 @@ def _check_limits(root: x509.Certificate) -> None:
 
 
 def _forbids_nodes(names: x509.NameConstraints) -> bool:
-    """A node's certificate has a subject and DNS names.  An empty DNS name matches every name."""
+    """Whether the constraints forbid a node's certificate, with its subject and DNS names.
+
+    An empty DNS name matches every name.
+    """
     kinds = (x509.DNSName, x509.DirectoryName)
     permitted = [name for name in names.permitted_subtrees or () if isinstance(name, kinds)]
     everything = x509.DNSName("")
-    return everything in (names.excluded_subtrees or ()) or any(n != everything for n in permitted)
+    return everything in (names.excluded_subtrees or ()) or any(
+        name != everything for name in permitted
+    )
 
 
 def extension(certificate: x509.Certificate, kind: type[E]) -> E | None:
-    """A certificate's extension of this kind, if it has one."""
+    """Return a certificate's extension of this kind, or None."""
     try:
         return certificate.extensions.get_extension_for_class(kind).value
     except x509.ExtensionNotFound:
         return None
 
 
-def _kept_key(root: x509.Certificate, text: str) -> str:
+def _normalize_key(root: x509.Certificate, text: str) -> str:
     try:
         key = load_pem_private_key(text.encode(), None)
     except TypeError as error:
@@ -176,11 +183,11 @@ def _kept_key(root: x509.Certificate, text: str) -> str:
         raise InvalidArgumentError("malformed private key") from error
     if not isinstance(key, ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey):
         raise InvalidArgumentError("certificate key mismatch")
-    if _public(key.public_key()) != _public(root.public_key()):
+    if _public_der(key.public_key()) != _public_der(root.public_key()):
         raise InvalidArgumentError("certificate key mismatch")
     return key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()).decode()
 
 
-def _public(key: object) -> bytes:
+def _public_der(key: object) -> bytes:
     assert isinstance(key, ec.EllipticCurvePublicKey | rsa.RSAPublicKey)
     return key.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)

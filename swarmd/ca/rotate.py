@@ -25,10 +25,10 @@ _replace = msgspec.structs.replace
 class Wish(msgspec.Struct, frozen=True, kw_only=True):
     """An operator's requested change of the root certificate."""
 
-    #: the user's own root certificate, PEM; empty = none was given
+    #: the user's own root certificate in PEM; empty if none was given
     certificate: str = ""
     key: str = ""
-    #: rotate even if no root was given
+    #: whether to rotate even if no root was given
     is_forced: bool = False
     #: `certificate`, cross-signed by the current root; set if only an external CA can sign it
     cross_signed: str = ""
@@ -38,7 +38,7 @@ class Wish(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def with_wish(cluster: Cluster, wish: Wish, crypto: Crypto, now: Timestamp) -> Cluster:
-    """The cluster's record with the requested root change; unchanged if there is none.
+    """Return the cluster's record with the requested change of the root, if there is one.
 
     A new rotation replaces one in progress.  Requesting the current root cancels the rotation.
     Raises InvalidArgumentError with Docker's message.
@@ -46,27 +46,26 @@ def with_wish(cluster: Cluster, wish: Wish, crypto: Crypto, now: Timestamp) -> C
     if wish.key and not wish.certificate:
         raise InvalidArgumentError(KEY_ALONE)
     if not wish.certificate:
-        return (
-            _begun(cluster, crypto.new_root(cluster.id, now), crypto, now)
-            if wish.is_forced
-            else cluster
-        )
-    root = crypto.own_root(wish.certificate, wish.key, now)
-    if root[0] == cluster.root_certificate:
-        return _replace(cluster, root_key=root[1], rotation=None)
-    if _public_key(root[0], crypto) == _public_key(cluster.root_certificate, crypto):
+        if wish.is_forced:
+            return _begin_rotation(cluster, crypto.new_root(cluster.id, now), crypto, now)
+        return cluster
+    certificate, key = crypto.own_root(wish.certificate, wish.key, now)
+    if certificate == cluster.root_certificate:
+        return _replace(cluster, root_key=key, rotation=None)
+    if _public_key(certificate, crypto) == _public_key(cluster.root_certificate, crypto):
         raise InvalidArgumentError("Cannot update to a cert with an identical key")
-    if cluster.rotation is not None and root[0] == cluster.rotation.certificate:
-        return _replace(cluster, rotation=_replace(cluster.rotation, key=root[1]))
-    return _begun(cluster, root, crypto, now, wish.cross_signed)
+    if cluster.rotation is not None and certificate == cluster.rotation.certificate:
+        return _replace(cluster, rotation=_replace(cluster.rotation, key=key))
+    return _begin_rotation(cluster, (certificate, key), crypto, now, wish.cross_signed)
 
 
-def _begun(
+def _begin_rotation(
     cluster: Cluster, root: tuple[str, str], crypto: Crypto, now: Timestamp, cross_signed: str = ""
 ) -> Cluster:
-    present = (cluster.root_certificate, cluster.root_key)
-    cross_signed = cross_signed or crypto.cross_sign(root[0], present, now)
-    rotation = RootRotation(certificate=root[0], key=root[1], cross_signed=cross_signed)
+    certificate, key = root
+    current_root = (cluster.root_certificate, cluster.root_key)
+    cross_signed = cross_signed or crypto.cross_sign(certificate, current_root, now)
+    rotation = RootRotation(certificate=certificate, key=key, cross_signed=cross_signed)
     return _replace(cluster, rotation=rotation)
 
 
@@ -75,9 +74,10 @@ def _public_key(root: str, crypto: Crypto) -> bytes:
 
 
 def finished(cluster: Cluster, secrets: JoinSecrets) -> Cluster:
-    """The cluster's record after a rotation, with the new root and new join secrets.
+    """Return the cluster's record after a rotation, with the new root and new join secrets.
 
-    Join tokens identify the root, and a holder of the old key may know the old secrets.
+    The secrets change too, because join tokens identify the root, and a holder of the old key may
+    know the old secrets.
     """
     assert cluster.rotation is not None
     return _replace(
@@ -90,18 +90,21 @@ def finished(cluster: Cluster, secrets: JoinSecrets) -> Cluster:
 
 
 def laggards(nodes: Iterable[Node], issuer: CertificateFacts) -> list[Node]:
-    """The nodes that a rotation waits for: they have not reported a certificate from `issuer`."""
+    """Return the nodes that a rotation waits for, which report no certificate from `issuer`."""
     wanted = TLSInfo.of("", issuer)
     return [node for node in nodes if not _is_issued_by(node, wanted)]
 
 
 def _is_issued_by(node: Node, issuer: TLSInfo) -> bool:
-    said = node.description.tls_info if node.description else None
-    return said is not None and msgspec.structs.replace(said, trust_root="") == issuer
+    reported = node.description.tls_info if node.description else None
+    return reported is not None and msgspec.structs.replace(reported, trust_root="") == issuer
 
 
 def external_urls(cluster: Cluster, root: str) -> list[str]:
-    """The URLs of the external CAs for `root`.  A CA that names no root has the current one."""
+    """Return the URLs of the external CAs for `root`.
+
+    A CA that names no root has the current one.
+    """
     return [
         external.url
         for external in cluster.spec.ca_config.external_cas

@@ -21,18 +21,18 @@ from swarmd.ca.own_root import MALFORMED, extension
 from swarmd.errors import InvalidArgumentError
 from swarmd.ports.crypto import SiteFacts
 
-_LEAST_RSA_BITS = 2048
-_MOST_RSA_BITS = 8192
+_MIN_RSA_BITS = 2048
+_MAX_RSA_BITS = 8192
 #: A chain with its key has about 6 KiB, and the largest key 6.3 KiB.
-_MOST_KIB = 64
-_MOST_KEY_KIB = 8
-_OTHER_KEY = f"use an ECDSA key, or an RSA key of {_LEAST_RSA_BITS} to {_MOST_RSA_BITS} bits"
+_MAX_KIB = 64
+_MAX_KEY_KIB = 8
+_UNSUPPORTED_KEY = f"use an ECDSA key, or an RSA key of {_MIN_RSA_BITS} to {_MAX_RSA_BITS} bits"
 _BLOCK = re.compile(r"-----BEGIN ([A-Z ]{1,40})-----[^-]*-----END \1-----")
 
 
 def issue(host: str, root: tuple[str, str], not_before: datetime, not_after: datetime) -> str:
-    """As `Crypto.issue_site`."""
-    issuer, signer = _root(root)
+    """Implement `Crypto.issue_site`."""
+    issuer, signer = _load_root(root)
     key = ec.generate_private_key(ec.SECP256R1())
     # A common name has at most 64 characters, and clients ignore it.
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, host[-64:])])
@@ -55,40 +55,43 @@ def issue(host: str, root: tuple[str, str], not_before: datetime, not_after: dat
 
 
 @functools.lru_cache(maxsize=1)
-def _root(root: tuple[str, str]) -> tuple[x509.Certificate, ec.EllipticCurvePrivateKey]:
+def _load_root(root: tuple[str, str]) -> tuple[x509.Certificate, ec.EllipticCurvePrivateKey]:
     key = load_pem_private_key(root[1].encode(), None)
     assert isinstance(key, ec.EllipticCurvePrivateKey)
     return x509.load_pem_x509_certificate(root[0].encode()), key
 
 
 def facts(text: str) -> SiteFacts:
-    """As `Crypto.site_facts`."""
-    if len(text) > _MOST_KIB << 10:
+    """Implement `Crypto.site_facts`."""
+    if len(text) > _MAX_KIB << 10:
         raise InvalidArgumentError(
-            f"it has over {_MOST_KIB} KiB: keep only the certificate, its chain and its key"
+            f"it has over {_MAX_KIB} KiB: keep only the certificate, its chain and its key"
         )
-    if isinstance(found := _facts_or_fault(text), str):
-        raise InvalidArgumentError(found)
-    return found
+    result = _read_facts_or_error(text)
+    if isinstance(result, str):
+        raise InvalidArgumentError(result)
+    return result
 
 
-# Each change of a service asks for all of them.
+# Errors are cached too, because each change of a service asks for all certificates.
 @functools.lru_cache(maxsize=2048)
-def _facts_or_fault(text: str) -> SiteFacts | str:
+def _read_facts_or_error(text: str) -> SiteFacts | str:
     try:
-        return _read(text)
+        return _read_facts(text)
     except InvalidArgumentError as error:
         return str(error)
 
 
-def _read(text: str) -> SiteFacts:
+def _read_facts(text: str) -> SiteFacts:
     blocks = [(found[1], found[0].encode()) for found in _BLOCK.finditer(text)]
     keys = [block for kind, block in blocks if kind.endswith("PRIVATE KEY")]
     if len(keys) != 1 or not any(kind == "CERTIFICATE" for kind, _ in blocks):
         raise InvalidArgumentError("put a certificate and one private key into the secret, as PEM")
     try:
-        chain = [x509.load_pem_x509_certificate(b) for kind, b in blocks if kind == "CERTIFICATE"]
-        key = _key_of(chain[0], keys[0])
+        chain = [
+            x509.load_pem_x509_certificate(block) for kind, block in blocks if kind == "CERTIFICATE"
+        ]
+        key = _load_key(chain[0], keys[0])
         names = extension(chain[0], x509.SubjectAlternativeName)
     except MALFORMED:
         raise InvalidArgumentError(
@@ -101,30 +104,32 @@ def _read(text: str) -> SiteFacts:
     )
 
 
-def _key_of(
+def _load_key(
     certificate: x509.Certificate, pem: bytes
 ) -> ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey:
-    if len(pem) > _MOST_KEY_KIB << 10:
-        raise InvalidArgumentError(_OTHER_KEY)
+    if len(pem) > _MAX_KEY_KIB << 10:
+        raise InvalidArgumentError(_UNSUPPORTED_KEY)
     key = load_pem_private_key(pem, None, unsafe_skip_rsa_key_validation=True)
-    public = (Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
-    if certificate.public_key().public_bytes(*public) != key.public_key().public_bytes(*public):
+    certified = certificate.public_key().public_bytes(
+        Encoding.DER, PublicFormat.SubjectPublicKeyInfo
+    )
+    actual = key.public_key().public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
+    if certified != actual:
         raise InvalidArgumentError("the key is not that of the first certificate: replace it")
     if isinstance(key, ec.EllipticCurvePrivateKey):
         return key
-    if not (
-        isinstance(key, rsa.RSAPrivateKey) and _LEAST_RSA_BITS <= key.key_size <= _MOST_RSA_BITS
-    ):
-        raise InvalidArgumentError(_OTHER_KEY)
+    if not (isinstance(key, rsa.RSAPrivateKey) and _MIN_RSA_BITS <= key.key_size <= _MAX_RSA_BITS):
+        raise InvalidArgumentError(_UNSUPPORTED_KEY)
     if not _is_consistent(key.private_numbers()):
         raise ValueError("the key's numbers do not belong together")
     return key
 
 
 def _is_consistent(key: rsa.RSAPrivateNumbers) -> bool:
-    """OpenSSL's validation without the test of the primes, which takes up to seconds.
+    """Validate a key as OpenSSL does, but without testing its primes, which takes up to seconds.
 
-    A new leader reads all keys at once.  With a false prime, only that host's handshakes fail.
+    A new leader reads all keys at once.  A key with a false prime only makes its own host's
+    handshakes fail.
     """
     p = key.p
     q = key.q

@@ -1,9 +1,12 @@
 """Join tokens: `SWMTKN-1-<root>-<secret>`.
 
-`root` is the SHA-256 of the root certificate's PEM in base36, 50 digits: with it a node that knows
-nothing else recognises the cluster that it was invited to, before it tells anybody the secret.
-`secret` is 128 bits in base36, 25 digits: one for workers, one for managers.
-Source: swarmkit ca/config.go (ParseJoinToken, GenerateJoinToken); the refusals are its words.
+`root` is the SHA-256 of the root certificate's PEM, in 50 digits of base 36.  With it, a node that
+knows nothing else recognises the cluster that it was invited to, before it tells anybody the
+secret.  `secret` has 128 bits, in 25 digits of base 36.  There is one for workers, and one for
+managers.
+
+Source: swarmkit ca/config.go (ParseJoinToken, GenerateJoinToken), which also has the error
+messages.
 """
 
 import hashlib
@@ -55,7 +58,7 @@ def parse_token(text: str) -> JoinToken:
 
 
 def check_root(token: JoinToken, root_certificate: str) -> None:
-    """Raises BadRequestError if this is not the root that the token was made for."""
+    """Raise BadRequestError if this is not the root that the token was made for."""
     if hashlib.sha256(root_certificate.encode()).hexdigest() != token.fingerprint:
         raise BadRequestError(
             f"remote CA does not match fingerprint. Expected: {token.fingerprint}"
