@@ -3,7 +3,7 @@
 `tests/unit/routes/test_dns_hazards.py` names all others.
 """
 
-#: They parse the whole zone and write it back, which loses what they do not understand.
+#: These providers parse the whole zone and write it back, which loses what they do not understand.
 REWRITES_ZONE = {
     "joker": "can change the zone's other TXT records",
     "localzone": "loses the comments and directives of the zone's file",
@@ -11,7 +11,8 @@ REWRITES_ZONE = {
     "online": "can lose records that it does not convert",
     "valuedomain": "loses MX records, and all others with a space in their value",
 }
-#: A name has one TXT value at a time.  At DuckDNS, all names of a domain have the same one.
+#: At these providers, a name has one TXT value at a time.  At DuckDNS, all names of a domain share
+#: that value.
 SINGLE_VALUE = frozenset({"duckdns", "flexibleengine", "zonomi"})
 #: Adding a value twice, or removing one that is gone, destroys the name's other values.
 NOT_REPEATABLE = frozenset(
@@ -20,7 +21,7 @@ NOT_REPEATABLE = frozenset(
 
 
 def explain_refusal(provider: str, domain: str) -> str:
-    """Why swarmd never calls this provider, and what to do; empty if it does."""
+    """Return why swarmd never calls this provider and what to do, or "" if the provider is safe."""
     if provider not in REWRITES_ZONE:
         return ""
     return (
@@ -31,5 +32,8 @@ def explain_refusal(provider: str, domain: str) -> str:
 
 
 def locate_value(provider: str, name: str) -> str:
-    """Two challenges for which this is equal would share their TXT values."""
+    """Return where the provider keeps a name's TXT value.
+
+    Challenges with the same result share their values.
+    """
     return ".".join(name.split(".")[-3:]) if provider == "duckdns" else name

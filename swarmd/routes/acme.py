@@ -15,12 +15,12 @@ from swarmd.ports.acme import CHALLENGE_PATH, Account
 from swarmd.routes.dns_zones import LexiconZones
 
 T = TypeVar("T")
-_CHECK_S: Seconds = 5.0
+_PROBE_TIMEOUT_S: Seconds = 5.0
 _MAX_ADDRESSES = 16
 
 
 class AcmeClient:
-    """See `Acme`.  Only tests have another `http_port`."""
+    """Implements `Acme`.  Only tests pass another `http_port`."""
 
     def __init__(self, http_port: int = 80) -> None:
         self._port = http_port
@@ -54,7 +54,8 @@ class AcmeClient:
 
     async def check(self, host: str, thumbprint: str, address: str = "") -> str:
         """See `Acme`.  A silent address may be a node that is down, so one good answer is enough."""
-        if not (addresses := [address] if address else await _addresses(host)):
+        addresses = [address] if address else await _resolve_addresses(host)
+        if not addresses:
             return "its name has no address"
         answers = (await self._probe(host, thumbprint, addresses)).values()
         if False in answers:
@@ -63,7 +64,7 @@ class AcmeClient:
 
     async def find_silent_addresses(self, host: str) -> list[str]:
         """See `Acme`."""
-        answers = await self._probe(host, "", await _addresses(host))
+        answers = await self._probe(host, "", await _resolve_addresses(host))
         return [address for address, answer in answers.items() if answer is None]
 
     async def _probe(
@@ -77,36 +78,42 @@ class AcmeClient:
         return {address: probe.result() for address, probe in probes.items()}
 
     async def _is_ours(self, host: str, thumbprint: str, address: str) -> bool | None:
-        """None without an answer.  It follows only the redirect to HTTPS of a load balancer."""
+        """Return whether this swarm answers a challenge at the address, or None if nothing answers.
+
+        The only redirect that is followed is a load balancer's redirect to HTTPS.
+        """
         token = secrets.token_urlsafe()
         path = CHALLENGE_PATH + token
-        owed = f"{token}.{thumbprint}".encode()
-        place = f"[{address}]" if ":" in address else address
-        timeout = aiohttp.ClientTimeout(total=_CHECK_S)
+        expected = f"{token}.{thumbprint}".encode()
+        url_host = f"[{address}]" if ":" in address else address
+        timeout = aiohttp.ClientTimeout(total=_PROBE_TIMEOUT_S)
         try:
             async with aiohttp.ClientSession(timeout=timeout, headers={"Host": host}) as session:
-                url = f"http://{place}:{self._port}{path}"
+                url = f"http://{url_host}:{self._port}{path}"
                 async with session.get(url, allow_redirects=False) as answer:
-                    secure = [f"https://{host}{port}{path}" for port in ("", ":443")]
-                    if answer.headers.get("Location") not in secure:
-                        return await _has_body(answer, owed)
+                    https_urls = [f"https://{host}{port}{path}" for port in ("", ":443")]
+                    if answer.headers.get("Location") not in https_urls:
+                        return await _has_body(answer, expected)
                 # The CA does not verify that certificate either.
                 async with session.get(
-                    f"https://{place}{path}", allow_redirects=False, ssl=False, server_hostname=host
+                    f"https://{url_host}{path}",
+                    allow_redirects=False,
+                    ssl=False,
+                    server_hostname=host,
                 ) as answer:
-                    return await _has_body(answer, owed)
+                    return await _has_body(answer, expected)
         except (aiohttp.ClientError, OSError):
             return None
 
 
-async def _has_body(answer: aiohttp.ClientResponse, owed: bytes) -> bool:
+async def _has_body(answer: aiohttp.ClientResponse, expected: bytes) -> bool:
     try:
-        return answer.status == 200 and await answer.content.readexactly(len(owed)) == owed
+        return answer.status == 200 and await answer.content.readexactly(len(expected)) == expected
     except asyncio.IncompleteReadError:
         return False
 
 
-async def _addresses(host: str) -> list[str]:
+async def _resolve_addresses(host: str) -> list[str]:
     try:
         found = await asyncio.get_running_loop().getaddrinfo(host, None, type=socket.SOCK_STREAM)
     except OSError:

@@ -31,22 +31,29 @@ from swarmd.ports.acme import Account, AcmeError
 
 log = logging.getLogger(__name__)
 
-_ANSWER_S = 30
+_REQUEST_TIMEOUT_S = 30
 #: How long `finish` waits for the CA's work.
-_FINISH_S: Seconds = 90.0
+_FINISH_TIMEOUT_S: Seconds = 90.0
 #: The pauses before a request that got 404 is sent again.
 _NOT_FOUND_PAUSES_S = (0.5, 1.0, 2.0, 4.0, 8.0)
-_TEXT_CHARS = 300
+_MAX_ERROR_CHARS = 300
 #: What the library raises for an answer that is not ACME.
-_MALFORMED = (errors.Error, JoseError, ValueError, KeyError, TypeError, AttributeError)
-#: The account or the connection is at fault, not the host.
-_OF_ACCOUNT = ("accountDoesNotExist", "badNonce", "serverInternal", "userActionRequired")
+_MALFORMED_ANSWER_ERRORS = (
+    errors.Error,
+    JoseError,
+    ValueError,
+    KeyError,
+    TypeError,
+    AttributeError,
+)
+#: With these codes, the account or the connection is at fault, not the host.
+_ACCOUNT_ERROR_CODES = ("accountDoesNotExist", "badNonce", "serverInternal", "userActionRequired")
 
 
 class _Network(ClientNetwork):
-    """Waits for a new object: Let's Encrypt answers 404 until its replicas have it."""
+    """Retries after a 404, which Let's Encrypt answers until its replicas have a new object."""
 
-    #: the library's errors lack the status and the headers
+    #: The latest response is kept because the library's errors lack the status and the headers.
     last_response: requests.Response | None = None
 
     def record(self, response: requests.Response, **_: object) -> None:
@@ -74,35 +81,38 @@ def new_key() -> tuple[str, str]:
 
 def register(account: Account) -> str:
     """As `Acme.register`."""
-    with _client(account) as client:
-        if known := _known_account(client, account.email):
+    with _open_client(account) as client:
+        if known := _find_account_url(client, account.email):
             return known
         binding = None
         if account.binding:
-            public = JWK.load(account.key.encode()).public_key()
+            public_key = JWK.load(account.key.encode()).public_key()
             binding = messages.ExternalAccountBinding.from_data(
-                public, *account.binding, client.directory
+                public_key, *account.binding, client.directory
             )
         elif client.external_account_required():
             text = "the CA wants an external account: name its secret with --acme-binding"
             raise AcmeError(text, is_down=True)
-        asked = messages.NewRegistration.from_data(
+        registration = messages.NewRegistration.from_data(
             email=account.email, terms_of_service_agreed=True, external_account_binding=binding
         )
         try:
-            return str(client.new_account(asked).uri)
+            return str(client.new_account(registration).uri)
         except errors.ConflictError as made:
             return made.location
 
 
-def _known_account(client: ClientV2, email: str) -> str:
-    """The URL of the key's account, if it has one.  A CA may refuse a binding that was used."""
-    nobody = messages.RegistrationResource(body=messages.Registration())
+def _find_account_url(client: ClientV2, email: str) -> str:
+    """Return the URL of the key's account, or "" if the key has none.
+
+    Registering again is no alternative, because a CA may refuse a binding that was already used.
+    """
+    empty_registration = messages.RegistrationResource(body=messages.Registration())
     try:
-        known = client.query_registration(nobody)
+        known = client.query_registration(empty_registration)
     except messages.Error:
         return ""
-    # Let's Encrypt keeps no addresses.
+    # Let's Encrypt stores no email addresses.
     if known.body.emails and email not in known.body.emails:
         try:
             client.update_registration(known, messages.Registration.from_data(email=email))
@@ -115,13 +125,13 @@ def _known_account(client: ClientV2, email: str) -> str:
 
 def order(account: Account, host: str, key: str) -> str:
     """As `Acme.order`."""
-    with _client(account) as client:
+    with _open_client(account) as client:
         return str(client.new_order(crypto_util.make_csr(key.encode(), [host])).uri)
 
 
 def fetch_dns_value(account: Account, url: str) -> str:
     """As `Acme.fetch_dns_value`.  An order has one name, and so one authorization."""
-    with _client(account) as client:
+    with _open_client(account) as client:
         body = messages.Order.from_json(_read(client, url).json())
         if body.status != messages.STATUS_PENDING:
             return ""
@@ -136,18 +146,19 @@ def finish(
 ) -> tuple[str, str]:
     """As `Acme.finish`.  The order's state says what is left to do."""
     request = crypto_util.make_csr(key.encode(), [host])
-    with _client(account) as client:
+    with _open_client(account) as client:
         waited_s = 0.0
         is_finalized = False
         answered: set[str] = set()
-        while waited_s < _FINISH_S:
+        while waited_s < _FINISH_TIMEOUT_S:
             answer = _read(client, url)
             body = messages.Order.from_json(answer.json())
             if body.status == messages.STATUS_VALID:
                 chain = _read(client, body.certificate).text
-                return chain, _issuer(chain)
+                return chain, _read_issuer(chain)
             if body.status == messages.STATUS_READY:
-                # A replica that lags still says so, and a second request would fail the order.
+                # A lagging replica still reports "ready", and a second request would fail the
+                # order.
                 ready = messages.OrderResource(body=body, csr_pem=request)
                 is_finalized = is_finalized or _finalize(client, ready)
             elif body.status != messages.STATUS_PROCESSING:
@@ -155,26 +166,33 @@ def finish(
                     _authorize(client, authorization, answered, by_dns)
                 if body.status != messages.STATUS_PENDING:
                     raise AcmeError(f"the CA has given up the order: {_describe_error(body.error)}")
-            # The header says when it will have issued.  ZeroSSL names a day if it cannot verify.
+            # Retry-After says when the CA will have issued the certificate.  ZeroSSL names a whole
+            # day if it cannot verify the name.
             pause_s = max(
                 1.0, 0 if body.status == messages.STATUS_PENDING else _retry_after(answer)
             )
-            if (waited_s := waited_s + pause_s) < _FINISH_S:
+            waited_s += pause_s
+            if waited_s < _FINISH_TIMEOUT_S:
                 time.sleep(pause_s)
         if body.status == messages.STATUS_PENDING:
-            raise AcmeError(f"the CA has not verified its name within {_FINISH_S:g} seconds")
+            raise AcmeError(
+                f"the CA has not verified its name within {_FINISH_TIMEOUT_S:g} seconds"
+            )
         raise AcmeError("the CA is slow to issue it", is_down=True, wait_s=pause_s)
 
 
 def hint(account: Account, chain: str) -> tuple[Seconds | None, Seconds]:
     """As `Acme.hint`."""
-    with _client(account) as client:
+    with _open_client(account) as client:
         renew_at, ask_at = client.renewal_time(chain.encode())
-    return (_until(renew_at) if renew_at else None), _until(ask_at)
+    return (_seconds_until(renew_at) if renew_at else None), _seconds_until(ask_at)
 
 
 def _finalize(client: ClientV2, ready: messages.OrderResource) -> bool:
-    """Whether the CA has accepted it.  Its replicas may disagree on whether the order is ready."""
+    """Ask the CA to issue the certificate, and return whether it accepted the request.
+
+    The CA's replicas may disagree on whether the order is ready.
+    """
     try:
         client.begin_finalization(ready)
     except messages.Error as error:
@@ -201,9 +219,10 @@ def _get_challenge(authorization: messages.Authorization, by_dns: bool) -> messa
 
 
 def _authorize(client: ClientV2, url: str, answered: set[str], by_dns: bool) -> None:
-    """Tell the CA to fetch the challenge, unless it has.  Raises AcmeError if that has failed.
+    """Tell the CA to fetch the challenge, unless it has already been told.
 
-    At Let's Encrypt a challenge stays pending meanwhile, so `answered` collects the URLs.
+    At Let's Encrypt a challenge stays pending while it is verified, so `answered` collects the URLs
+    that were answered.  Raises AcmeError if the verification has failed.
     """
     body = _read_authorization(client, url)
     if body.status == messages.STATUS_VALID:
@@ -225,8 +244,8 @@ def _read(client: ClientV2, url: str) -> requests.Response:
 
 
 @contextlib.contextmanager
-def _client(account: Account) -> Iterator[ClientV2]:
-    """Turns every failure within into an AcmeError."""
+def _open_client(account: Account) -> Iterator[ClientV2]:
+    """Yield a client for the account, and turn every failure in the block into an AcmeError."""
     with tempfile.NamedTemporaryFile("w") as roots:
         roots.write(account.roots)
         roots.flush()
@@ -238,17 +257,17 @@ def _client(account: Account) -> Iterator[ClientV2]:
             ES256,
             verify_ssl=trusted or True,
             user_agent=f"swarmd/{__version__}",
-            timeout=_ANSWER_S,
+            timeout=_REQUEST_TIMEOUT_S,
         )
         net.session.hooks["response"].append(net.record)
         try:
             with net.session:
                 yield ClientV2(ClientV2.get_directory(account.directory, net), net)
-        except (OSError, x509.ExtensionNotFound, *_MALFORMED) as error:
-            raise _failure(account, error, net.last_response) from error
+        except (OSError, x509.ExtensionNotFound, *_MALFORMED_ANSWER_ERRORS) as error:
+            raise _convert_error(account, error, net.last_response) from error
 
 
-def _failure(account: Account, error: Exception, last: requests.Response | None) -> AcmeError:
+def _convert_error(account: Account, error: Exception, last: requests.Response | None) -> AcmeError:
     ca = f"the CA at {urlsplit(account.directory).netloc}"
     if isinstance(error, requests.exceptions.SSLError):
         text = f"the TLS of {ca} is not trusted: name a secret with its root in --acme-ca"
@@ -263,30 +282,37 @@ def _failure(account: Account, error: Exception, last: requests.Response | None)
         return AcmeError(
             f"{ca} limits this swarm: {_describe_error(error)}", wait_s=wait_s or 3600.0
         )
-    is_down = last.status_code >= 500 or error.code in _OF_ACCOUNT
+    is_down = last.status_code >= 500 or error.code in _ACCOUNT_ERROR_CODES
     return AcmeError(f"{ca} refuses: {_describe_error(error)}", is_down=is_down, wait_s=wait_s)
 
 
 def _describe_error(error: messages.Error | None) -> str:
     text = (error.detail or error.typ) if error else "it names no reason"
-    return one_line(str(text)[:_TEXT_CHARS]).rstrip(". ")
+    return one_line(str(text)[:_MAX_ERROR_CHARS]).rstrip(". ")
 
 
 def _retry_after(answer: requests.Response) -> Seconds:
-    """0 without a valid header.  The library misreads a date outside of UTC."""
+    """Return the wait that Retry-After asks for, or 0 without a valid header.
+
+    The library's own parser misreads a date that is not in UTC.
+    """
     text = answer.headers.get("Retry-After", "0")
     try:
-        return float(text[:9]) if text.isdecimal() else max(0, _until(parsedate_to_datetime(text)))
+        return (
+            float(text[:9])
+            if text.isdecimal()
+            else max(0, _seconds_until(parsedate_to_datetime(text)))
+        )
     except (ValueError, OverflowError):
         return 0.0
 
 
-def _until(moment: datetime) -> Seconds:
-    """A moment without a zone is in the host's, as the library makes them."""
+def _seconds_until(moment: datetime) -> Seconds:
+    """Return the seconds until `moment`.  The library's naive datetimes are in local time."""
     return (moment.astimezone(UTC) - datetime.now(UTC)).total_seconds()  # noqa: TID251
 
 
-def _issuer(chain: str) -> str:
+def _read_issuer(chain: str) -> str:
     name = x509.load_pem_x509_certificate(chain.encode()).issuer
     kinds = (NameOID.ORGANIZATION_NAME, NameOID.COMMON_NAME)
     found = (

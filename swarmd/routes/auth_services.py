@@ -18,7 +18,10 @@ from swarmd.store.view import View
 def find_auth_route(
     view: View, guarded: Service, auth: ForwardAuth, served: Mapping[str, Sequence[ProxyRoute]]
 ) -> RouteKey:
-    """For a route of `guarded`.  `served` is by service id.  Raises InvalidArgumentError."""
+    """Return the key of the route that leads to the auth service of a route of `guarded`.
+
+    `served` holds the routes by service id.  Raises InvalidArgumentError.
+    """
     service = _find_service(view, view.spec(guarded).labels.get(NAMESPACE_LABEL, ""), auth.service)
     _check_port(view.spec(service), auth.port)
     if _is_off(view, service) and not _is_off(view, guarded):
@@ -33,7 +36,7 @@ def find_auth_route(
 
 
 def describe_auth_problem(view: View, spec: ServiceSpec) -> str:
-    """Why the service's own forward auth would close its routes now; empty if it would not."""
+    """Return why the service's forward auth would close its routes now, or "" if it would not."""
     if not (address := settings.value(spec.labels, routes.FORWARD_AUTH)):
         return ""
     try:
@@ -45,7 +48,7 @@ def describe_auth_problem(view: View, spec: ServiceSpec) -> str:
 
 
 def _is_off(view: View, service: Service) -> bool:
-    """Whether it is meant to have no task, and no request would start one."""
+    """Return whether the service is meant to have no task, and no request would start one."""
     policy = policy_of(view.spec(service))
     is_at_zero = view.scaled_spec(service).slots == 0
     return service.is_stopped or (is_at_zero and not (policy and policy.wakes))
@@ -61,14 +64,18 @@ def _describe_off(view: View, service: Service) -> str:
 
 
 def _check_port(spec: ServiceSpec, port: int) -> None:
-    """Only a route brings tasks into the proxy's network, and opens their port there."""
+    """Raise InvalidArgumentError unless the auth service has a route to this port.
+
+    Only a route brings tasks into the proxy's network, and opens their port there.
+    """
     ports = {route.port for route in routes.routes_of(spec)}
     if port in ports:
         return
-    # No CA is asked for this domain. A host belongs to one stack, so it has the service's name.
+    # No CA is asked for a certificate below .localhost.  A host can belong to only one stack, so
+    # the suggested host contains the service's name.
     host = f"{re.sub('[^a-z0-9]+', '.', spec.name.lower())}.localhost"
     if ports:
-        # An allow-list would also lock its login page.
+        # Suggest no allow-list here, because it would also lock the service's login page.
         remedy = f"name its port {min(ports)} instead, or add a route to those that it has"
     elif NAMESPACE_LABEL in spec.labels:
         labels = f"`{routes.ROUTE}: {host}:{port}` and `{routes.ALLOW}: 127.0.0.1`"
@@ -84,7 +91,11 @@ def _check_port(spec: ServiceSpec, port: int) -> None:
 
 
 def _find_service(view: View, stack: str, name: str) -> Service:
-    """A question bypasses the rules of the service's routes, so another stack needs its consent."""
+    """Return the auth service that `name` means in `stack`.
+
+    Raises InvalidArgumentError.  An auth request bypasses the rules of the auth service's routes,
+    so a service of another stack must consent with a label.
+    """
     own = view.service_named(f"{stack}_{name}") if stack else None
     if own and view.spec(own).labels.get(NAMESPACE_LABEL) == stack:
         return own
@@ -92,7 +103,8 @@ def _find_service(view: View, stack: str, name: str) -> Service:
         spec = view.spec(service)
         if spec.labels.get(NAMESPACE_LABEL, "") == stack or admits_stack(spec, stack):
             return service
-    # One text for both, because the reader may not see the services of other stacks.
+    # A missing and a forbidden service get the same message, because the reader may not be allowed
+    # to see the services of other stacks.
     raise InvalidArgumentError(
         f"its auth service {name} does not exist in its stack: create it, or write the full name "
         f"of one that has the label {routes.FORWARD_AUTH_FOR}={stack or '*'}"

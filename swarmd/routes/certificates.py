@@ -1,4 +1,7 @@
-"""Which hosts get a certificate by ACME, and when.  All that a new leader needs is in the records."""
+"""Decides which hosts get a certificate by ACME, and when.
+
+The stored records hold all that a new leader needs to continue.
+"""
 
 import re
 from collections.abc import Collection, Iterator, Mapping
@@ -31,28 +34,30 @@ from swarmd.wire.times import rfc3339
 ACCOUNT = ""
 #: Let's Encrypt issues five certificates a week for one name, so an unused one stays that long.
 KEEP_UNUSED: Timestamp = 7 * 24 * HOUR
-#: (first, longest) pause after the CA has refused a host.  It allows five failures an hour.
-_REFUSED = 300 * SECOND, 24 * HOUR
-#: The same while the CA is down.
-_DOWN = 15 * SECOND, HOUR // 2
-#: After a limit, other hosts wait so long: the limit may be the whole account's.
-_LIMITED: Timestamp = 60 * SECOND
+#: The first and the longest pause after the CA has refused a host.  The CA allows five failures an
+#: hour.
+_REFUSAL_PAUSES = 300 * SECOND, 24 * HOUR
+#: The first and the longest pause while the CA is down.
+_OUTAGE_PAUSES = 15 * SECOND, HOUR // 2
+#: After one host hits a rate limit, the others wait this long, because the limit may apply to the
+#: whole account.
+_RATE_LIMIT_PAUSE: Timestamp = 60 * SECOND
 _LONGEST_WAIT: Timestamp = 8 * 24 * HOUR
 #: No public CA verifies a name that ends in one of these.
-_PRIVATE = re.compile(
+_PRIVATE_NAME = re.compile(
     r"[^.]+|.*\.(alt|arpa|corp|example|home|internal|invalid|lan|local|localdomain|localhost|test)"
 )
 
-#: By the name in the certificate.
+#: The stored records, by the name in the certificate.
 Records = Mapping[str, Certificate]
 
 
 class Keys(msgspec.Struct, frozen=True, kw_only=True):
-    """What a record has sealed."""
+    """The secrets that a record stores in encrypted form."""
 
-    #: the chain, then its key
+    #: The certificate chain, followed by its private key.
     pem: str = ""
-    #: of the order under way, or of the account
+    #: The private key of the pending order, or of the account.
     key: str = ""
 
     def __repr__(self) -> str:
@@ -60,16 +65,19 @@ class Keys(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Wish(msgspec.Struct, frozen=True, kw_only=True):
-    """What the operator has set."""
+    """The ACME settings that the operator has chosen."""
 
-    #: without its key and URL
+    #: The account, without its key and URL.
     account: Account
     checks: bool = True
     dns: DnsSettings = DnsSettings()
 
     @property
     def digest(self) -> str:
-        """A pause ends when this changes, because the operator may have mended its cause."""
+        """A hash of the settings.
+
+        A pause ends when it changes, because the operator may have mended the cause.
+        """
         return blake2b(pack(self), digest_size=8).hexdigest()
 
     def uses_dns(self, host: str) -> bool:
@@ -77,7 +85,7 @@ class Wish(msgspec.Struct, frozen=True, kw_only=True):
         return bool(self.dns.find_domain(host))
 
     def name_for(self, host: str) -> str:
-        """The name to order: below a domain of DNS-01, the wildcard that matches the host.
+        """Return the name to order for a host, which below a DNS-01 domain is the matching wildcard.
 
         A challenge for the host itself would hide it from a wildcard A record meanwhile.
         """
@@ -89,13 +97,16 @@ class Wish(msgspec.Struct, frozen=True, kw_only=True):
             return False
         if host.rpartition(".")[2] == "localhost":
             return False
-        place = urlsplit(self.account.directory).hostname or ""
-        is_private = self.account.roots or not is_host(place) or _PRIVATE.fullmatch(place)
-        return bool(is_private or not _PRIVATE.fullmatch(host))
+        ca_host = urlsplit(self.account.directory).hostname or ""
+        is_private = self.account.roots or not is_host(ca_host) or _PRIVATE_NAME.fullmatch(ca_host)
+        return bool(is_private or not _PRIVATE_NAME.fullmatch(host))
 
 
 def wish_in(view: View, crypto: Crypto, labels: Mapping[str, str]) -> Wish | None:
-    """None if the labels do not ask for certificates.  Raises InvalidArgumentError."""
+    """Return the ACME settings in the labels, or None if they do not ask for certificates.
+
+    Raises InvalidArgumentError.
+    """
     if not (email := option(labels, routes.ACME_EMAIL)):
         return None
     roots = ""
@@ -117,7 +128,7 @@ def wish_in(view: View, crypto: Crypto, labels: Mapping[str, str]) -> Wish | Non
 
 
 def wish_of(view: View, crypto: Crypto) -> tuple[Wish | None, str]:
-    """The swarm's wish, or why its settings cannot be used."""
+    """Return the swarm's ACME settings, if any, and the reason if they cannot be used."""
     if view.cluster is None or level_of(view.cluster) < ROUTES_LEVEL:
         return None, ""
     try:
@@ -127,7 +138,10 @@ def wish_of(view: View, crypto: Crypto) -> tuple[Wish | None, str]:
 
 
 def records_of(view: View) -> dict[str, Certificate]:
-    """By host.  One whose key was destroyed, such as in a copy of a disk, counts as absent."""
+    """Return the records by host.
+
+    A record whose key was destroyed, as in a copy of a disk, counts as absent.
+    """
     return {
         certificate.host: certificate
         for certificate in view.certificates().values()
@@ -136,7 +150,7 @@ def records_of(view: View) -> dict[str, Certificate]:
 
 
 def hosts_of(found: Routes) -> dict[str, str]:
-    """Each served host without a certificate of its own → the id of its oldest service."""
+    """Map each served host that has no certificate of its own to the id of its oldest service."""
     hosts: dict[str, str] = {}
     for entry in found.entries:
         if entry.is_served and entry.route.host not in found.certificates:
@@ -145,7 +159,7 @@ def hosts_of(found: Routes) -> dict[str, str]:
 
 
 def names_to_order(hosts: Mapping[str, str], wish: Wish | None) -> dict[str, str]:
-    """`hosts_of`, by the names of their certificates."""
+    """Return the result of `hosts_of`, keyed by the names of the hosts' certificates."""
     names: dict[str, str] = {}
     for host, service_id in hosts.items():
         names.setdefault(wish.name_for(host) if wish else host, service_id)
@@ -153,7 +167,10 @@ def names_to_order(hosts: Mapping[str, str], wish: Wish | None) -> dict[str, str
 
 
 def find_issued(host: str, records: Records, wish: Wish | None) -> Certificate | None:
-    """The certificate that serves a host.  After a change of the settings, the former one goes on."""
+    """Return the issued certificate that serves a host, if there is one.
+
+    After a change of the settings, the former certificate serves until the new one is issued.
+    """
     names = (host, wildcard_for(host))
     issued = [records[name] for name in names if name in records and records[name].expires_at]
     wanted = wish.name_for(host) if wish else None
@@ -161,77 +178,97 @@ def find_issued(host: str, records: Records, wish: Wish | None) -> Certificate |
 
 
 def opened(crypto: Crypto, record: Certificate) -> Keys:
-    """The record's sealed part."""
+    """Decrypt and return the record's keys."""
     return unpack(crypto.unseal(record.key, NONCE, record.sealed), Keys)
 
 
 def sealed(crypto: Crypto, record: Certificate, keys: Keys, random: bytes) -> Certificate:
-    """The record with another sealed part.  Its key and id are 44 `random` bytes."""
+    """Return the record with `keys` encrypted into it.
+
+    `random` must have 44 bytes, which become the record's encryption key and its id.
+    """
     key = random[:32]
     identity = random[32:].hex()
     return replace(record, id=identity, key=key, sealed=seal(crypto, key, pack(keys)))
 
 
 def account_of(records: Records, wish: Wish) -> Certificate | None:
-    """The account's record, unless it is for another directory, and binding or else address.
+    """Return the account's record, or None if it does not match the settings.
+
+    The directory must match, and so must the binding or, without a binding, the email address.
 
     A CA may accept a binding only once, so an account with one outlasts a change of the address.
     """
     found = records.get(ACCOUNT)
-    asked = wish.account
-    if not found or found.directory != asked.directory:
+    wanted = wish.account
+    if not found or found.directory != wanted.directory:
         return None
-    is_same = found.binding_id == asked.binding[0] if asked.binding else found.email == asked.email
+    is_same = (
+        found.binding_id == wanted.binding[0] if wanted.binding else found.email == wanted.email
+    )
     return found if is_same else None
 
 
 def due_at(record: Certificate | None, wish: Wish) -> Timestamp:
-    """From when on the host needs a new certificate."""
+    """Return the time from which the host needs a new certificate."""
     return record.renew_at if record and record.directory == wish.account.directory else 0
 
 
 def due(hosts: Collection[str], records: Records, wish: Wish, now: Timestamp) -> list[str]:
-    """The hosts that need a new certificate.  The proxies answer only their challenges."""
+    """Return the hosts that need a new certificate.  The proxies answer only their challenges."""
     return [host for host in hosts if wish.covers(host) and due_at(records.get(host), wish) <= now]
 
 
 def paused_until(record: Certificate | None, wish: Wish) -> Timestamp:
-    """When the pause after its last failure ends."""
+    """Return when the pause after the record's last failure ends, or 0 if the settings changed."""
     return record.retry_at if record and record.settings == wish.digest else 0
 
 
 def renewal(record: Certificate, account: Certificate, hint: Timestamp | None = None) -> Timestamp:
-    """When to renew: at the CA's hint, else after two thirds of the lifetime."""
-    life = record.expires_at - record.issued_at
-    at = record.issued_at + life * 2 // 3 if hint is None else min(hint, record.expires_at)
-    if life > 24 * HOUR:
+    """Return when to renew: at the CA's hint, or else after two thirds of the lifetime."""
+    lifetime = record.expires_at - record.issued_at
+    renew_at = (
+        record.issued_at + lifetime * 2 // 3 if hint is None else min(hint, record.expires_at)
+    )
+    if lifetime > 24 * HOUR:
         # Renewals of one hour share their reloads of the proxies.  Each account has its own moment
         # in the hour, because CAs are busiest at its start.
-        own = int.from_bytes(blake2b(account.thumbprint.encode(), digest_size=8).digest())
-        at -= (at - own) % HOUR
-    # A wrong hint or a tiny lifetime must not make it order without end.
-    return max(at, record.issued_at + max(10 * SECOND, min(HOUR, life // 3)))
+        offset = int.from_bytes(blake2b(account.thumbprint.encode(), digest_size=8).digest())
+        renew_at -= (renew_at - offset) % HOUR
+    # A wrong hint or a tiny lifetime must not cause an endless series of orders.
+    return max(renew_at, record.issued_at + max(10 * SECOND, min(HOUR, lifetime // 3)))
 
 
 def failed(record: Certificate, wish: Wish, error: AcmeError, now: Timestamp) -> Certificate:
-    """A host's record after a failure.  While the CA is down, only the account counts failures."""
+    """Return a host's record after a failure.
+
+    While the CA is down, only the account counts failures.
+    """
     if error.is_down:
-        return _paused(record, wish, str(error), now)
-    after = _record_backoff(record, wish, error, now, _REFUSED)
+        return _pause_until(record, wish, str(error), now)
+    after = _record_backoff(record, wish, error, now, _REFUSAL_PAUSES)
     return replace(after, url="")
 
 
 def account_failed(
     account: Certificate, wish: Wish, error: AcmeError, now: Timestamp
 ) -> Certificate:
-    """The account's record after a failure.  It registers again, in case the CA has lost it."""
+    """Return the account's record after a failure.
+
+    If the CA is down, the URL is cleared so that the account registers again, in case the CA has
+    lost it.
+    """
     if error.is_down or not account.url:
-        return replace(_record_backoff(account, wish, error, now, _DOWN), url="")
-    return _paused(account, wish, "", now + _LIMITED) if error.wait_s else mended(account)
+        return replace(_record_backoff(account, wish, error, now, _OUTAGE_PAUSES), url="")
+    return (
+        _pause_until(account, wish, "", now + _RATE_LIMIT_PAUSE)
+        if error.wait_s
+        else mended(account)
+    )
 
 
 def mended(record: Certificate) -> Certificate:
-    """Without its failures."""
+    """Return the record with its failures and its pause cleared."""
     return replace(record, problem="", failures=0, retry_at=0, settings="")
 
 
@@ -239,29 +276,33 @@ def _record_backoff(
     record: Certificate, wish: Wish, error: AcmeError, now: Timestamp, pauses: tuple[int, int]
 ) -> Certificate:
     failures = record.failures if record.settings == wish.digest else 0
-    asked = min(int(error.wait_s * SECOND), _LONGEST_WAIT)
-    pause = max(asked, min(pauses[0] << min(failures, 20), pauses[1]))
-    return replace(_paused(record, wish, str(error), now + pause), failures=failures + 1)
+    requested_pause = min(int(error.wait_s * SECOND), _LONGEST_WAIT)
+    first_pause, longest_pause = pauses
+    pause = max(requested_pause, min(first_pause << min(failures, 20), longest_pause))
+    return replace(_pause_until(record, wish, str(error), now + pause), failures=failures + 1)
 
 
-def _paused(record: Certificate, wish: Wish, problem: str, until: Timestamp) -> Certificate:
+def _pause_until(record: Certificate, wish: Wish, problem: str, until: Timestamp) -> Certificate:
     return replace(record, problem=problem, retry_at=until, settings=wish.digest)
 
 
 def tidied(
     view: View, hosts: Collection[str], wish: Wish | None, now: Timestamp
 ) -> Iterator[tuple[Certificate, Certificate | None]]:
-    """(record, what replaces it) where its use has begun or ended; None removes it."""
-    is_on = bool(view.cluster and view.cluster.spec.labels.get(routes.ACME_EMAIL))
+    """Yield (record, replacement) for each record that has come into use or gone out of use.
+
+    A replacement of None removes the record.
+    """
+    is_acme_enabled = bool(view.cluster and view.cluster.spec.labels.get(routes.ACME_EMAIL))
     records = records_of(view)
     names = {wish.name_for(host) if wish else host for host in hosts}
     names |= {issued.host for host in hosts if (issued := find_issued(host, records, wish))}
     for certificate in view.certificates().values():
         # Without renewals, a certificate serves until it expires.
-        is_wanted = is_on and (wish is None or wish.covers(certificate.host))
+        is_wanted = is_acme_enabled and (wish is None or wish.covers(certificate.host))
         is_used = certificate.host in names and (is_wanted or now < certificate.expires_at)
         if not certificate.key or certificate.host == ACCOUNT:
-            if not (certificate.key and is_on):
+            if not (certificate.key and is_acme_enabled):
                 yield certificate, None
         elif is_used or certificate.challenges:
             if certificate.unused_since:
@@ -275,16 +316,20 @@ def tidied(
 
 
 def problem_of(host: str, records: Records, wish: Wish, now: Timestamp) -> str:
-    """Why a host that needs a certificate has not got it; empty if nothing has failed."""
+    """Return why a host that needs a certificate has not got it, or "" if nothing has failed."""
     name = wish.name_for(host)
     record = records.get(name)
     account = account_of(records, wish)
     failing = [entry for entry in (record, account) if entry and entry.problem]
     if not (failing and due([name], records, wish, now)):
         return ""
-    what = "it has no certificate from the CA yet"
+    summary = "it has no certificate from the CA yet"
     if issued := find_issued(host, records, wish):
-        what = "its certificate " + ("is not renewed" if now < issued.expires_at else "has expired")
+        summary = "its certificate " + (
+            "is not renewed" if now < issued.expires_at else "has expired"
+        )
     until = max(paused_until(certificate, wish) for certificate in failing)
-    again = f"; the next attempt is at {rfc3339(until - until % SECOND)}" if until > now else ""
-    return f"{what}: {failing[0].problem}{again}"
+    next_attempt = (
+        f"; the next attempt is at {rfc3339(until - until % SECOND)}" if until > now else ""
+    )
+    return f"{summary}: {failing[0].problem}{next_attempt}"

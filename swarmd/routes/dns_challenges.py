@@ -28,8 +28,9 @@ from swarmd.store.store import Store
 log = logging.getLogger(__name__)
 
 _MAX_CNAMES = 8
-#: After the first, a record that a server lacks is a problem.  After the second, its order fails.
+#: A record that a server still lacks after this time is reported as a problem.
 _USUAL_PROPAGATION = 120 * SECOND
+#: If a server still lacks the record after this time, the order fails.
 _MAX_PROPAGATION = HOUR // 2
 _MIN_REMOVAL_PAUSE = 15 * SECOND
 _MAX_REMOVAL_PAUSE = HOUR
@@ -41,7 +42,8 @@ _CACHE_LIFETIME = 60 * SECOND
 class _Progress:
     """What this leader has done with a record."""
 
-    #: the account of the last call, in case the settings drop it before the removal
+    #: The provider account of the last call.  It is kept in case the settings drop it before the
+    #: record is removed.
     provider: DnsProvider | None
     #: None until the provider has confirmed the record, and again once its removal begins
     added_at: Timestamp | None = None
@@ -65,7 +67,10 @@ class NameInUseError(NotReadyError):
 
 
 class DnsChallenges:
-    """For one leadership term.  `put(old, new)` replaces a stored certificate."""
+    """Manages the TXT records for one leadership term.
+
+    `put(old, new)` replaces a stored certificate.
+    """
 
     def __init__(
         self,
@@ -81,7 +86,10 @@ class DnsChallenges:
         self._removed_at: dict[TxtRecord, Timestamp] = {}
 
     async def prepare(self, record: Certificate, account: Account, settings: DnsSettings) -> None:
-        """Return if the CA can verify the record's order now.  Raises NotReadyError, AcmeError."""
+        """Return only if the CA can verify the record's order now.
+
+        Otherwise take the next step, and raise NotReadyError.  Raises AcmeError if the order fails.
+        """
         if settings.problem:
             raise NotReadyError(settings.problem)
         challenge = record.open_challenge
@@ -93,9 +101,13 @@ class DnsChallenges:
                 return
             challenge = DnsChallenge(order=record.url, zone=zone, name=name, value=value)
             # A CA may ask again for a value that still awaits its removal.
-            others = (other for other in record.challenges if _txt(other) != _txt(challenge))
+            others = (
+                other
+                for other in record.challenges
+                if _to_txt_record(other) != _to_txt_record(challenge)
+            )
             await self._put(record, replace(record, challenges=(challenge, *others)))
-        txt = _txt(challenge)
+        txt = _to_txt_record(challenge)
         if (provider := settings.find_provider(txt.name)) is None:
             raise AcmeError(f"{txt.zone} has lost its provider during the order")
         if refusal := explain_refusal(provider.name, settings.find_domain(txt.name)):
@@ -124,7 +136,10 @@ class DnsChallenges:
         return any(locate_value(provider.name, other) == place for other in names)
 
     async def locate(self, host: str, settings: DnsSettings) -> tuple[str, str]:
-        """(zone, name) of the TXT record that the CA will look for.  Raises NotReadyError."""
+        """Return the zone and name of the TXT record that the CA will look for.
+
+        Raises NotReadyError.
+        """
         if settings.problem:
             raise NotReadyError(settings.problem)
         try:
@@ -178,7 +193,10 @@ class DnsChallenges:
         raise NotReadyError(problem if waited >= _USUAL_PROPAGATION else "")
 
     async def remove_unused(self, wanted: Collection[str], settings: DnsSettings) -> Timestamp:
-        """Remove all but those of the open orders for `wanted`.  Returns when to call it again."""
+        """Remove all TXT records except those of the open orders for `wanted`.
+
+        Returns the time at which to call this method again.
+        """
         wake_at = self._store.now() + HOUR
         for name, record in records_of(self._store.view()).items():
             for challenge in record.challenges:
@@ -187,7 +205,7 @@ class DnsChallenges:
         return wake_at
 
     async def _remove(self, name: str, challenge: DnsChallenge, settings: DnsSettings) -> Timestamp:
-        txt = _txt(challenge)
+        txt = _to_txt_record(challenge)
         now = self._store.now()
         progress = self._progress.setdefault(txt, _Progress(None))
         provider = settings.find_provider(txt.name) or progress.provider
@@ -221,7 +239,7 @@ class DnsChallenges:
 
     async def _forget(self, name: str, txt: TxtRecord) -> None:
         record = records_of(self._store.view())[name]
-        others = tuple(other for other in record.challenges if _txt(other) != txt)
+        others = tuple(other for other in record.challenges if _to_txt_record(other) != txt)
         await self._put(record, replace(record, challenges=others))
         self._progress.pop(txt, None)
         now = self._store.now()
@@ -229,7 +247,7 @@ class DnsChallenges:
         self._removed_at = recent | {txt: now}
 
     async def _try_removal(self, txt: TxtRecord, provider: DnsProvider | None) -> str:
-        """Why it has failed; empty if it has not."""
+        """Ask the provider to remove the record.  Return the reason for a failure, or ""."""
         if provider is None:
             return "the swarm has no credentials for its zone"
         if provider.name in REWRITES_ZONE:
@@ -241,7 +259,7 @@ class DnsChallenges:
         return ""
 
     async def _is_served(self, txt: TxtRecord, settings: DnsSettings) -> bool | None:
-        """None if the zone's servers do not answer."""
+        """Return whether any of the zone's servers has the record, or None if they do not answer."""
         with contextlib.suppress(AcmeError):
             poll = self._acme.dns.poll(txt, settings.resolvers)
             return any((await convert_bugs(poll, AcmeError, AcmeError)).values())
@@ -251,7 +269,10 @@ class DnsChallenges:
 def _judge_removal(
     *, error: str, is_served: bool | None, has_domain: bool, waited: int
 ) -> _Verdict:
-    """`waited` is the time since the first attempt.  `is_served` is None if no server answers."""
+    """Decide whether a record may be forgotten after an attempt to remove it.
+
+    `waited` is the time since the first attempt.  `is_served` is None if no server answers.
+    """
     # A success alone proves nothing: lexicon also reports one if it has not found the record.
     if not (error or is_served):
         return _Verdict(may_forget=True)
@@ -265,5 +286,5 @@ def _judge_removal(
     return _Verdict(may_forget=is_served is None and not has_domain, problem=problem)
 
 
-def _txt(challenge: DnsChallenge) -> TxtRecord:
+def _to_txt_record(challenge: DnsChallenge) -> TxtRecord:
     return TxtRecord(zone=challenge.zone, name=challenge.name, value=challenge.value)

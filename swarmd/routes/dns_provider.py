@@ -1,7 +1,8 @@
 """`swarmd dns-provider`: the process that makes one call to a DNS provider, by dns-lexicon.
 
-It reads a `ProviderCall` as JSON.  If that fails, it prints why and exits with 1.  It never prints
-a provider's own words, which may quote a URL with the password, or a token derived from it.
+The process reads a `ProviderCall` as JSON.  If the call fails, it prints why and exits with 1.  It
+never prints a provider's own words, which may quote a URL with the password, or a token derived
+from the password.
 """
 
 import argparse
@@ -42,12 +43,12 @@ _OUTAGES = (
 )
 #: A CA's resolver should forget a name's old values before a failed order is repeated.
 _SHORT_TTL_S = 120
-#: The others keep lexicon's hour, because some of them refuse less.
+#: Other providers keep lexicon's TTL of one hour, because some of them refuse less.
 _SHORT_TTL_PROVIDERS = ("cloudflare", "ddns", "digitalocean", "hetzner", "ovh", "powerdns")
 
 
 def main() -> None:
-    """Run as the process."""
+    """Read one call from standard input, and make it."""
     call = msgspec.json.decode(sys.stdin.buffer.read(), type=ProviderCall)
     if trusted := find_roots():  # else requests uses a list of its own
         os.environ["REQUESTS_CA_BUNDLE"] = trusted
@@ -101,7 +102,7 @@ def _run(call: ProviderCall) -> None:
 
 
 def _check_installed(name: str) -> None:
-    """Raises AcmeError."""
+    """Raise AcmeError unless this swarmd has the provider and the libraries that it needs."""
     has_libraries = find_providers()
     by_cname = (
         "lead _acme-challenge by a CNAME record to a zone at another provider, and write "
@@ -126,7 +127,8 @@ def _read_options(
 ) -> dict[str, object]:
     options = dict(defaults)
     for variable, text in provider.variables.items():
-        match defaults[option := names[variable]]:
+        option = names[variable]
+        match defaults[option]:
             case bool():
                 options[option] = text.lower() in ("1", "true", "yes")
             case int() | float():
@@ -162,7 +164,11 @@ def _execute(client: Client, call: ProviderCall) -> None:
 
 
 def _needs_change(operations: Any, call: ProviderCall) -> bool:
-    """The leader repeats calls, which not all providers bear.  Raises AcmeError."""
+    """Return whether the call must be made.
+
+    Raises AcmeError.  The leader repeats calls, which some providers do not tolerate, so their
+    records are read first.
+    """
     name = call.provider.name
     record = call.record
     if name not in NOT_REPEATABLE:
@@ -179,7 +185,10 @@ def _needs_change(operations: Any, call: ProviderCall) -> bool:
 
 
 def _remove_at_godaddy(godaddy: Any, record: TxtRecord) -> None:
-    """Lexicon would replace all TXT records of the zone by those of one earlier listing."""
+    """Remove one value through GoDaddy's API.
+
+    Lexicon would replace all TXT records of the zone with those of an earlier listing.
+    """
     name = godaddy._relative_name(record.name)  # noqa: SLF001
     path = f"/domains/{godaddy.get_root_domain_name()}/records/TXT/{name}"
     found = godaddy._get(path)  # noqa: SLF001
@@ -193,12 +202,15 @@ def _remove_at_godaddy(godaddy: Any, record: TxtRecord) -> None:
 
 
 def _send_empty_update(ddns: Any) -> None:
-    """RFC 2136 has no login.  This tries the key, also one that may change only some names."""
+    """Test the key with an empty update, because RFC 2136 has no login.
+
+    This also works with a key that may change only some names.
+    """
     ddns._run_query(dns.update.UpdateMessage(ddns.zone, keyring=ddns.keyring))  # noqa: SLF001
 
 
 def _check_update_responses(ddns: Any) -> None:
-    """Lexicon's `ddns` takes a refused update for a success."""
+    """Make a refused update raise an error.  Lexicon's `ddns` would take it for a success."""
     send = ddns._run_query  # noqa: SLF001
 
     def send_and_check(update: dns.message.Message) -> None:
@@ -212,7 +224,7 @@ def _check_update_responses(ddns: Any) -> None:
 
 
 def _find_cause(error: BaseException) -> BaseException:
-    """The failure of the request, which a provider may have wrapped or failed to parse."""
+    """Return the request's own error, which a provider may have wrapped or failed to parse."""
     cause: BaseException | None = error
     while cause and not isinstance(cause, (requests.HTTPError, ssl.SSLError, *_OUTAGES)):
         cause = cause.__context__
@@ -220,7 +232,7 @@ def _find_cause(error: BaseException) -> BaseException:
 
 
 def _explain(error: BaseException, zone: str, variables: str) -> str:
-    """What has happened and what to do, from nothing but the error's class and HTTP status."""
+    """Return what happened and what to do, using only the error's class and HTTP status."""
     response = error.response if isinstance(error, requests.HTTPError) else None
     status = 0 if response is None else response.status_code
     if isinstance(error, dns.tsig.PeerBadTime | dns.tsig.BadTime):

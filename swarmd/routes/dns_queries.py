@@ -45,12 +45,12 @@ def inspect(zone: str, name: str, resolvers: Sequence[str]) -> NameFacts:
         return _ask_all({server: servers[server]}, name, kind)[server]
 
     def is_from_wildcard(name: str) -> bool:
-        # No wildcard matches this below a name that exists, not even its own (RFC 4592, 2.2.1).
+        # If `name` exists, no wildcard matches this query, not even `*.name` (RFC 4592, 2.2.1).
         return any(ask(f"x.*.{name}", kind) for kind in ("CNAME", "A", "AAAA"))
 
     if aliases[server] and aliases[server] != ask(f"*.{parent}", "CNAME"):
         return NameFacts(alias=aliases[server][0].lower().removesuffix("."))
-    # A server that matches it even below the apex has wildcards that nothing hides.
+    # If a server answers that query even for the zone's apex, no record hides its wildcards.
     is_hidden = parent.endswith(f".{zone}") and is_from_wildcard(parent)
     return NameFacts(hides_parent=is_hidden and not is_from_wildcard(zone))
 
@@ -62,7 +62,7 @@ def poll(record: TxtRecord, resolvers: Sequence[str]) -> dict[str, bool]:
 
 
 def _find_servers(zone: str, resolvers: Sequence[str]) -> dict[str, list[str]]:
-    """Each server's name → an address of each family."""
+    """Map the name of each of the zone's servers to one address of each family."""
     servers: dict[str, list[str]] = {}
     for name in sorted(_resolve(zone, "NS", resolvers))[:_MAX_SERVERS]:
         for kind in ("A", "AAAA"):
@@ -87,7 +87,10 @@ def _resolve(name: str, kind: str, resolvers: Sequence[str]) -> list[str]:
 
 
 def _ask_all(servers: dict[str, list[str]], name: str, kind: str) -> dict[str, list[str]]:
-    """The values at each server that answers with authority.  Raises AcmeError if none does."""
+    """Return the values at each server that answers with authority.
+
+    Raises AcmeError if none does.
+    """
     with ThreadPoolExecutor(len(servers)) as pool:
         responses = list(pool.map(lambda server: _ask(servers[server], name, kind), servers))
     answers = {
@@ -119,7 +122,7 @@ def _ask(addresses: Sequence[str], name: str, kind: str) -> dns.message.Message 
 
 
 def _read_values(response: dns.message.Message) -> list[str]:
-    """The values of the name that was asked for, without those of a CNAME's target."""
+    """Return the values of the name that was asked for, without those of a CNAME's target."""
     question = response.question[0]
     found = response.get_rrset(response.answer, question.name, question.rdclass, question.rdtype)
     return [value.to_text() for value in found or ()]

@@ -32,27 +32,30 @@ _KEY_VARIABLES = (
 
 
 class DnsSettings(msgspec.Struct, frozen=True, kw_only=True):
-    """Empty in a swarm that uses only HTTP-01."""
+    """The settings for DNS-01, which are empty in a swarm that uses only HTTP-01."""
 
-    #: by domain; None without credentials
+    #: The provider account of each domain, or None for a domain without credentials.
     providers: Mapping[str, DnsProvider | None] = {}
     resolvers: tuple[str, ...] = ()
-    #: why the secret cannot be used; that holds up only the hosts of these domains
+    #: Why the secret cannot be used.  A problem holds up only the hosts of these domains.
     problem: str = ""
 
     def find_domain(self, name: str) -> str:
-        """The longest domain that contains the name; empty if none does."""
+        """Return the longest domain that contains the name, or "" if none does."""
         while name and name not in self.providers:
             name = name.partition(".")[2]
         return name
 
     def find_provider(self, name: str) -> DnsProvider | None:
-        """The account that can change the name's records."""
+        """Return the provider account that can change the name's records."""
         return self.providers.get(self.find_domain(name))
 
 
 def read_dns_settings(view: View, crypto: Crypto, labels: Mapping[str, str]) -> DnsSettings:
-    """Raises InvalidArgumentError for an invalid label, but not for an invalid secret."""
+    """Return the settings in the labels.
+
+    An invalid label raises InvalidArgumentError.  An invalid secret is reported in `problem`.
+    """
     if level_of(view.cluster) < DNS_CHALLENGE_LEVEL or not labels.get(routes.ACME_DNS):
         return DnsSettings()
     domains: dict[str, str] = routes.option(labels, routes.ACME_DNS)
@@ -71,12 +74,15 @@ def read_dns_settings(view: View, crypto: Crypto, labels: Mapping[str, str]) -> 
 
 
 def list_provider_names(domains: Mapping[str, str]) -> list[str]:
-    """The providers that a value of `ACME_DNS` names."""
+    """Return the providers that a value of `ACME_DNS` names."""
     return sorted(set(domains.values()) - {_CNAME_ONLY})
 
 
 def find_refusals(labels: Mapping[str, str]) -> dict[str, str]:
-    """By domain, why its provider is never called.  Raises InvalidArgumentError."""
+    """Map each domain whose provider is never called to the reason.
+
+    Raises InvalidArgumentError.
+    """
     domains = routes.option(labels, routes.ACME_DNS) if labels.get(routes.ACME_DNS) else {}
     refusals = {domain: explain_refusal(name, domain) for domain, name in domains.items()}
     return {domain: refusal for domain, refusal in refusals.items() if refusal}
@@ -85,7 +91,7 @@ def find_refusals(labels: Mapping[str, str]) -> dict[str, str]:
 def _read_accounts(
     view: View, crypto: Crypto, secret: str | None, domains: Mapping[str, str]
 ) -> dict[str, DnsProvider]:
-    """By provider.  Each gets only its own variables."""
+    """Return the accounts by provider name.  Each gets only its own variables from the secret."""
     if not (names := list_provider_names(domains)):
         raise InvalidArgumentError(
             "no zone has a provider: add --acme-dns ZONE=PROVIDER for the zone of the CNAME's target"
@@ -98,7 +104,8 @@ def _read_accounts(
     accounts = {}
     for name in names:
         prefix = f"LEXICON_{name.upper()}_"
-        if not (own := {key: text for key, text in variables.items() if key.startswith(prefix)}):
+        own = {key: text for key, text in variables.items() if key.startswith(prefix)}
+        if not own:
             raise InvalidArgumentError(
                 f"secret {secret} has no credentials for {name}: check that provider's name, or "
                 f"add a line such as {prefix}AUTH_TOKEN=…"
@@ -109,7 +116,7 @@ def _read_accounts(
 
 
 def _check_variables(variables: Mapping[str, str], domains: Sequence[str], secret: str) -> None:
-    """Refuse what passes a provider's login, and fails later."""
+    """Refuse variables that would pass a provider's login and fail later."""
     top = min(domains, key=len)
     has_several_zones = any(not f".{domain}".endswith(f".{top}") for domain in domains)
     for variable, text in variables.items():
@@ -139,7 +146,7 @@ def _parse_variables(text: str, secret: str) -> dict[str, str]:
 
 
 def _parse_value(text: str) -> str:
-    """Empty if there is none, or if its quotes do not match."""
+    """Return a variable's value, or "" if it has none or its quotes do not match."""
     if text.lstrip().startswith(("'", '"')):
         quoted = _QUOTED.fullmatch(text.lstrip())
         return quoted[2] if quoted else ""

@@ -37,7 +37,7 @@ class ProviderCall(msgspec.Struct, frozen=True):
 
     action: Literal["find", "login", "add", "remove"]
     provider: DnsProvider
-    #: a login uses only its zone, and `find` none of it
+    #: "login" uses only the record's zone, and "find" ignores the record.
     record: TxtRecord
 
 
@@ -85,7 +85,7 @@ async def _query(call: Callable[[ModuleType], _T]) -> _T:
 
 
 async def _call_provider(call: ProviderCall) -> None:
-    """The process's standard error is dropped, because it may quote credentials."""
+    """Make the call in a new process, whose standard error is dropped as it may quote credentials."""
     lines = list[bytes]()
     try:
         with programs.in_memory(msgspec.json.encode(call)) as request:

@@ -16,33 +16,38 @@ from swarmd.ports.traffic import Tally
 from swarmd.routes.outages import count_waiting, find_silence, is_one_clients_fault, is_suspect
 from swarmd.routes.windows import RECENT, Step, Windows
 
-#: Of the first ejection of a task, of the second, and of all later ones.
+#: How long a task's first ejection lasts, its second, and all later ones.
 _DURATIONS = (30 * SECOND, 60 * SECOND, 90 * SECOND)
-#: For this long after its return, less evidence ejects a task again.
+#: For this long after a task's return, less evidence suffices to eject it again.
 _PROBATION = 120 * SECOND
-#: (least errors, readings with errors, standard deviations from its peers)
+#: The evidence for a first ejection: the minimum number of errors, of readings with errors, and of
+#: standard deviations between the task and its peers.
 _FIRST_EVIDENCE = (5, 3, 3.5)
+#: The same three minimums for a task on probation.
 _PROBATION_EVIDENCE = (2, 1, 2.0)
-#: The least share of errors, and how many times its peers' share that must be.
+#: At least this share of a task's requests must fail.
 _MIN_SHARE = 0.1
+#: The task's share of errors must be at least this many times that of its peers.
 _MIN_FACTOR = 10
-#: With a cookie, all errors of one user meet one task, whose other users would lose their sessions.
+#: The minimum share with a sticky cookie.  All errors of one user then hit one task, and ejecting
+#: that task would cost its other users their sessions.
 _MIN_STICKY_SHARE = 0.9
 
 
 class Ejection(msgspec.Struct, frozen=True, kw_only=True):
     """A task that gets no requests, or is on probation after that."""
 
-    #: of its first ejection in a row
+    #: When the first of its consecutive ejections began.
     since: Timestamp
     began_at: Timestamp
     ends_at: Timestamp
-    #: how often in a row it was ejected
+    #: The number of consecutive ejections.
     count: int
-    #: what led to it
+    #: The errors that led to the ejection.
     errors: int
+    #: The requests among which those errors occurred.
     requests: int
-    #: it has answered well since its return
+    #: True if the task has answered well since its return.
     has_recovered: bool = False
 
 
@@ -51,11 +56,11 @@ class Ejections:
 
     def __init__(self, windows: Windows) -> None:
         self._windows = windows
-        #: by service id, then by task id
+        #: The ejections by service id, then by task id.
         self.current: dict[str, dict[str, Ejection]] = {}
 
     def list_ejected(self) -> list[str]:
-        """The ids of the tasks that should get no requests now."""
+        """Return the ids of the tasks that should get no requests now."""
         return [
             task_id
             for ejections in self.current.values()
@@ -66,7 +71,11 @@ class Ejections:
     def update(
         self, service_id: str, groups: Mapping[str, int], timeout_s: int, *, is_sticky: bool = False
     ) -> None:
-        """Judge a service.  `groups` has the tasks that may be ejected; peers share a number."""
+        """Update a service's ejections after a reading.
+
+        `groups` maps each task that may be ejected to a number.  Tasks with the same number are
+        peers.
+        """
         now = self._windows.read_at
         ejections = {
             task_id: self._check_recovery(service_id, task_id, ejection)
@@ -76,7 +85,8 @@ class Ejections:
         ejected = {task_id for task_id, ejection in ejections.items() if ejection.ends_at > now}
         latest = self._windows.sum_by_task(service_id, now - 1)
         suspects = [key for key in groups if key in latest and is_suspect(latest[key])]
-        # One in each reading, so that a large service that fails everywhere costs little.
+        # Judge only the worst suspect in each reading, so that a large service that fails
+        # everywhere costs little.
         task_id = max(
             (key for key in suspects if key not in ejected),
             key=lambda key: (
@@ -133,7 +143,10 @@ class Ejections:
 
 
 def remove_ejected(tasks: Tasks, is_ejected: Callable[[str], bool]) -> Tasks:
-    """A node keeps at least half, because peers may have left since the leader's decision."""
+    """Return the tasks without the ejected ones.
+
+    At least half of the regular tasks stay, because peers may have left since the leader decided.
+    """
     regular = [address for address, share in tasks.items() if share is None]
     ejected = set(sorted(filter(is_ejected, regular))[: len(regular) // 2])
     return {address: share for address, share in tasks.items() if address not in ejected}
@@ -142,7 +155,7 @@ def remove_ejected(tasks: Tasks, is_ejected: Callable[[str], bool]) -> Tasks:
 def _count_failures(
     steps: Sequence[Step], task_id: str, since: Timestamp, timeout_s: int
 ) -> tuple[Tally, list[Timestamp]]:
-    """The task's attempts from its first failure on, and the readings that had failures."""
+    """Return the task's attempts since its first failure, and the times of readings with failures."""
     series = [
         (time, summary.tasks[task_id])
         for time, summary in steps
@@ -157,19 +170,28 @@ def _count_failures(
 
 
 def _keep_reached(tally: Tally) -> Tally:
-    """HAProxy tries another task if it cannot connect, so that fails no client."""
+    """Drop failed connections from the tally.
+
+    HAProxy retries them at another task, so they fail no client.
+    """
     errors = max(0, tally.errors - tally.unreachable)
     return Tally(requests=errors + tally.successes, errors=errors)
 
 
 def _sum_better_half(peers: Sequence[Tally]) -> Tally:
-    """Just over half of them, so that two bad tasks of many do not excuse each other."""
+    """Sum just over half of the peers, choosing those that fail least.
+
+    That way two bad tasks among many do not excuse each other.
+    """
     ranked = sorted(peers, key=lambda tally: tally.errors / max(1, tally.requests))
     return sum(ranked[: len(ranked) // 2 + 1], Tally())
 
 
 def _is_outlier(own: Tally, others: Tally, deviations: float) -> bool:
-    """The z-test of two proportions, for a difference that is large too."""
+    """Return whether the task's error rate is both significantly and much higher than its peers'.
+
+    Significance is decided by the two-proportion z-test.
+    """
     if not others.successes:
         return False
     own_share = own.errors / own.requests

@@ -43,15 +43,16 @@ class FailureRow(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     """One failed request, as the API shows it."""
 
     time: str
-    #: whose proxy got it
+    #: The node whose proxy got the request.
     node: str
     service: str
     host: str
     method: str
     path: str
-    #: 0 if the client got none
+    #: The HTTP status, or 0 if the client got none.
     status: int
-    #: such as "web.2"; empty if there was none, or its record is gone
+    #: A name such as "web.2".  It is empty if no task got the request, or the task's record is
+    #: gone.
     task: str
     task_id: str = msgspec.field(name="TaskID")
     duration_ms: int
@@ -68,9 +69,9 @@ async def gather_failures(
     tail: int,
     now: Callable[[], Timestamp],
 ) -> tuple[list[FailureRow], list[str]]:
-    """The last failures of these routes, oldest first, and a sentence for each node that is missing.
+    """Return these routes' last failures, oldest first, and a warning for each missing node.
 
-    `host` selects among the names that a wildcard serves; empty for all.
+    `host` selects one of the names that a wildcard serves.  An empty `host` selects all.
     """
     node_ids = proxy_nodes(view)
     service_ids = {service_id for service_id, _ in keys}
@@ -92,7 +93,10 @@ async def gather_failures(
 
 
 def _correct_time(failure: FailedRequest, now_ms: int) -> FailedRequest:
-    """A node's wrong clock must push out neither the requests of other nodes nor its own."""
+    """Correct a request's time by the age that its node reports.
+
+    Otherwise a node's wrong clock would push its own requests, or those of others, out of the list.
+    """
     request = failure.request
     time_ms = min(request.time_ms, now_ms - failure.min_age_ms - request.duration_ms)
     if failure.max_age_ms is not None:

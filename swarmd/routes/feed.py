@@ -1,7 +1,7 @@
 """The leader gives the table of routes to the nodes that answer them.
 
-A node names the table that it has, and gets an answer when that changes.  Only nodes whose data
-plane has a routed service ask, so a swarm without routes computes nothing.
+A node sends the digest of the table that it has, and gets an answer when the table changes.  Only
+nodes whose data plane has a routed service ask, so a swarm without routes computes nothing.
 """
 
 import asyncio
@@ -43,14 +43,14 @@ from swarmd.store.view import View
 from swarmd.wire.packed import pack
 
 #: The table is computed at most this often.
-_GATHER_S: Seconds = 0.1
+_REBUILD_INTERVAL_S: Seconds = 0.1
 _DAY = 86_400 * 10**9
 #: Certificates of the swarm's CA are valid for 90 days, and all are renewed after 60.
-_LIFE = 90 * _DAY
-_RENEWAL = 60 * _DAY
+_CERTIFICATE_LIFETIME = 90 * _DAY
+_RENEWAL_INTERVAL = 60 * _DAY
 #: The name in the default certificate, which must not tell a scanner the swarm's hosts.
 _DEFAULT_HOST = "default.invalid"
-_KINDS = frozenset((Kind.SERVICE, Kind.SPEC, Kind.SECRET, Kind.CLUSTER, Kind.NODE))
+_WATCHED_KINDS = frozenset((Kind.SERVICE, Kind.SPEC, Kind.SECRET, Kind.CLUSTER, Kind.NODE))
 
 
 class _ClaimedPort(NamedTuple):
@@ -58,7 +58,7 @@ class _ClaimedPort(NamedTuple):
 
     port: int
     service: str
-    #: the service is meant to have tasks now
+    #: True if the service is meant to have tasks now.
     is_needed: bool
 
 
@@ -74,22 +74,24 @@ class RouteFeed:
         self._changed = Broadcast()
         self._building = asyncio.Lock()
         self._is_stale = True
-        #: the nodes that get the table, and its routes
+        #: The nodes that get the table.
         self.node_ids: frozenset[NodeID] = frozenset()
+        #: The routes of the published table.
         self.served: Mapping[RouteKey, ProxyRoute] = {}
         self._published = Published()
         self._packed = pack(self._published)
-        #: for the nodes that have such ports
+        #: The claimed ports of each node that has any.
         self._claimed: Mapping[NodeID, Sequence[_ClaimedPort]] = {}
-        #: by host; a new leader issues its own
+        #: The certificates from the swarm's CA, by host.  A new leader issues its own.
         self._issued: dict[str, str] = {}
         self._renew_at: Timestamp = 0
-        #: the records of ACME as they were at one moment, so that new ones share a reload
-        self._ordered: tuple[Records, Timestamp] | None = None
+        #: The ACME records and the time at which they were read.  They are read only on request, so
+        #: that several new certificates share one reload.
+        self._acme_snapshot: tuple[Records, Timestamp] | None = None
 
     @contextlib.contextmanager
     def watching(self) -> Iterator[None]:
-        """Follow the store meanwhile."""
+        """Watch the store for changes while the block runs."""
         unwatch = self._store.watch(self._on_change)
         try:
             self._on_change(None)
@@ -98,7 +100,7 @@ class RouteFeed:
             unwatch()
 
     async def answer(self, peer: Peer, digest: bytes) -> bytes:
-        """`Published`, once it differs from `digest`; empty if it has not after `POLL_S`."""
+        """Return the packed `Published` once its digest differs, or b"" after `POLL_S`."""
         ends_at = asyncio.get_running_loop().time() + POLL_S
         while True:
             await self.refresh()
@@ -109,12 +111,15 @@ class RouteFeed:
                 async with asyncio.timeout_at(ends_at):
                     if not self._is_stale:
                         await self._changed.wait()
-                    await asyncio.sleep(_GATHER_S)
+                    await asyncio.sleep(_REBUILD_INTERVAL_S)
                     continue
             return b""
 
     def _select_for(self, node_id: NodeID) -> Published:
-        """A node's claimed ports are part of its digest, so they disturb no other node."""
+        """Return what one node gets.
+
+        Its claimed ports change only its own digest, so they disturb no other node.
+        """
         if node_id not in self.node_ids:
             return Published()
         if not (claimed := self._claimed.get(node_id)):
@@ -130,11 +135,11 @@ class RouteFeed:
 
     def take_certificates(self) -> None:
         """Serve the certificates that are stored now, and the challenges of the hosts that are due."""
-        self._ordered = records_of(self._store.view()), self._store.now()
+        self._acme_snapshot = records_of(self._store.view()), self._store.now()
         self._on_change(None)
 
     def _on_change(self, touched: Sequence[Touched] | None) -> None:
-        if touched is None or any(change.kind in _KINDS for change in touched):
+        if touched is None or any(change.kind in _WATCHED_KINDS for change in touched):
             self._is_stale = True
             self._changed.notify()
 
@@ -143,7 +148,7 @@ class RouteFeed:
         async with self._building:
             if self._store.now() >= self._renew_at:
                 self._issued = {}
-                self._renew_at = self._store.now() + _RENEWAL
+                self._renew_at = self._store.now() + _RENEWAL_INTERVAL
             elif not self._is_stale:
                 return
             self._is_stale = False
@@ -159,7 +164,7 @@ class RouteFeed:
         found = all_routes(view, self._crypto)
         served = tuple(entry.route for entry in found.entries if entry.is_served)
         hosts = dict.fromkeys(route.host for route in served)
-        ca = await self._ca() if hosts else None
+        ca = await self._ensure_ca() if hosts else None
         labels = view.cluster.spec.labels if view.cluster else {}
         table = ProxyTable(
             trusted=trusted_proxies(view),
@@ -170,15 +175,15 @@ class RouteFeed:
         if ca is not None:
             kept = {*hosts, _DEFAULT_HOST}
             self._issued = {host: pem for host, pem in self._issued.items() if host in kept}
-            self._ordered = self._ordered or (records_of(view), self._store.now())
-            records, at = self._ordered
+            self._acme_snapshot = self._acme_snapshot or (records_of(view), self._store.now())
+            records, read_at = self._acme_snapshot
             wish, _ = wish_of(view, self._crypto)
             certificates = tuple(
-                [await self._certificate(host, found, records, wish, ca) for host in hosts]
+                [await self._choose_certificate(host, found, records, wish, ca) for host in hosts]
             )
             by_http = [host for host in hosts_of(found) if wish and not wish.uses_dns(host)]
             account = account_of(records, wish) if wish else None
-            if wish and account and (waiting := tuple(due(by_http, records, wish, at))):
+            if wish and account and (waiting := tuple(due(by_http, records, wish, read_at))):
                 thumbprint = account.thumbprint
                 table = msgspec.structs.replace(table, challenged=waiting, thumbprint=thumbprint)
             default = await self._issue(_DEFAULT_HOST, ca)
@@ -194,10 +199,10 @@ class RouteFeed:
             self.served = {route.key: route for route in table.routes}
             self._on_table()
 
-    async def _certificate(
+    async def _choose_certificate(
         self, host: str, found: Routes, records: Records, wish: Wish | None, ca: RouteCA
     ) -> SiteCertificate:
-        """The best one that the swarm has for a host."""
+        """Return the host's own certificate, or else one from ACME, or else one from the swarm's CA."""
         if own := found.certificates.get(host):
             return SiteCertificate(host=host, pem=own.facts.pem, is_own=True)
         if record := find_issued(host, records, wish):
@@ -208,12 +213,17 @@ class RouteFeed:
         if host not in self._issued:
             now = self._store.now()
             root = (ca.certificate, ca.key)
-            self._issued[host] = self._crypto.issue_site(host, root, now, now + _LIFE)
-            await asyncio.sleep(0)  # there may be thousands
+            self._issued[host] = self._crypto.issue_site(
+                host, root, now, now + _CERTIFICATE_LIFETIME
+            )
+            await asyncio.sleep(0)  # Let other tasks run, because there may be thousands of hosts.
         return SiteCertificate(host=host, pem=self._issued[host])
 
-    async def _ca(self) -> RouteCA | None:
-        """The CA of the routes, which the first route creates.  None while a manager is too old."""
+    async def _ensure_ca(self) -> RouteCA | None:
+        """Return the routes' CA, and create it for the first route.
+
+        Returns None while a manager is too old to store it.
+        """
         cluster = self._store.view().cluster
         if cluster is None or level_of(cluster) < ROUTES_LEVEL:
             return None

@@ -44,16 +44,17 @@ from swarmd.wire.packed import pack, unpack
 
 log = logging.getLogger(__name__)
 
-#: How often it checks that the proxy runs, and whether a port has become free.
+#: How often the loop checks that the proxy runs, and whether a port has become free.
 LOOK_S: Seconds = 1.0
-#: The pause after a failed start, and after a failed call to the leader.
+#: The pause after a failed start of the proxy.
 RETRY_S = 5.0
+#: The pause after a failed call to the leader.
 AGAIN_S = 0.5
-#: So many hangs within so many minutes are a problem, although each was mended.
+#: This many hangs within `_HANG_MINUTES` are reported, although the proxy was replaced each time.
 _MAX_HANGS = 3
 _HANG_MINUTES = 10
-#: A task waits so long for the proxy to give up its port, and looks so often.
-_RELEASE_S: Seconds = 15.0
+#: How long a task waits for the proxy to give up its port.
+_RELEASE_TIMEOUT_S: Seconds = 15.0
 _RELEASE_POLL_S: Seconds = 0.1
 
 
@@ -67,54 +68,56 @@ class ProxyLoop:
         self._bell = Bell()
         self._poll_bell = Bell()
         self._settled = Settled()
-        #: for `_follow_tasks`, which must leave the other rings to the next round
+        #: `_follow_tasks` has a bell of its own, so that it does not consume the rings meant for
+        #: the next round.
         self._tasks_bell = Bell()
         self._leader = ""
-        #: whether `run` and `poll` have had work; most swarms have no route
+        #: True once `run` and `poll` have had work.  Most swarms have no route.
         self.is_needed = False
         self.is_draining = False
-        #: the node's part in the floating address, for `report`
+        #: These two give `report` the node's part in the floating address.
         self.holds_address: Callable[[], bool] = lambda: False
         self.may_hand_over: Callable[[], bool] = lambda: False
-        #: a round has found out whether a proxy runs
+        #: True once a round has found out whether a proxy runs.
         self._has_looked = False
         self._wants_restart = False
         self._plane: DataPlane | None = None
-        #: of the routed services; replaced, never changed
+        #: The tasks of the routed services.  The mapping is replaced, never changed in place.
         self._servers: Servers = {}
         #: the version of each of their tasks, by service id and address
         self._versions: dict[str, dict[str, int]] = {}
         self._published: Published | None = None
-        #: it is known that no proxy runs, and none is wanted
+        #: True if it is known that no proxy runs and none is wanted.
         self._is_idle = False
         self._serving: Serving | None = None
-        #: what the proxy does not accept, and why
+        #: The routes and certificates that the proxy refuses, each with the reason.
         self._refused: dict[TableItem, str] = {}
-        #: identifies the program that has refused them
+        #: The identity of the program that has refused them.
         self._refused_by = ""
-        #: (what failed to start, when to try that again)
-        self._failed: tuple[Serving, Seconds] | None = None
+        #: What failed to start, and when to try it again.
+        self._failed_start: tuple[Serving, Seconds] | None = None
         self._problem = ""
         #: when a hung proxy was killed, within the last `_HANG_MINUTES`
-        self._hangs: list[Seconds] = []
-        #: why the proxy cannot have a port, and what frees it
-        self._taken: dict[int, str] = {}
-        #: the same for the ports that it may keep only until their service needs them
-        self._borrowed: dict[int, str] = {}
+        self._hang_times: list[Seconds] = []
+        #: For each port that the proxy cannot have: why, and how to free it.
+        self._blocked_ports: dict[int, str] = {}
+        #: The same text for each port that the proxy may keep only until its service needs it.
+        self._borrowed_ports: dict[int, str] = {}
         self._program_warnings: Sequence[str] = ()
         self._table_warnings: Sequence[str] = ()
         self.traffic = TrafficMeter(proxy, lambda: self._routes)
         self._counts = SharedReading(self._read_counts)
-        #: each reading pauses all threads of the proxy, and any node may ask for one
+        #: Readings are shared, because each pauses all threads of the proxy, and any node may ask
+        #: for one.
         self._busy_addresses = SharedReading(self._proxy.list_busy_addresses)
-        #: for the managers' calls, by method
+        #: The handlers of the managers' calls, by method.
         self.handlers = {
             methods.PROXY: self.answer,
             methods.SAMPLES: self.answer_samples,
             **self.traffic.handlers,
         }
 
-    # ---- what the node tells it
+    # ---- input from the node
 
     def on_session(self, leader: str) -> None:
         """Ask this leader for the table from now on."""
@@ -124,8 +127,8 @@ class ProxyLoop:
     def follow(self, plane: DataPlane) -> None:
         """Take the newest data plane, without the backends that no longer serve."""
         before, after = changed_services(self._plane or DataPlane(), plane)
-        gone = _servers_in(before)
-        come = _servers_in(after)
+        old_servers = _servers_in(before)
+        new_servers = _servers_in(after)
         versions = _versions_in(after)
         self.traffic.note_tasks(after)
         if self._table.trusted and self._plane and has_new_sources(self._plane, plane):
@@ -133,13 +136,20 @@ class ProxyLoop:
             self._bell.ring()
         is_first = self._plane is None
         self._plane = plane
-        is_same = gone == come and _versions_in(before) == versions
+        is_same = old_servers == new_servers and _versions_in(before) == versions
         if is_same and not (is_first and self._proxy.may_run()):
             return
         self.is_needed = True
         had_routes = bool(self._servers)
-        self._servers = {i: servers for i, servers in self._servers.items() if i not in gone} | come
-        self._versions = {i: versions.get(i, self._versions.get(i, {})) for i in self._servers}
+        self._servers = {
+            service_id: servers
+            for service_id, servers in self._servers.items()
+            if service_id not in old_servers
+        } | new_servers
+        self._versions = {
+            service_id: versions.get(service_id, self._versions.get(service_id, {}))
+            for service_id in self._servers
+        }
         self._update_targets()
         if had_routes != bool(self._servers):
             self._published = None
@@ -165,7 +175,7 @@ class ProxyLoop:
             self._bell.ring()
 
     def close_kept_connections(self) -> None:
-        """Have each open connection closed after its next answer, as a new process does."""
+        """Restart the proxy, so that each open connection is closed after its next answer."""
         self._wants_restart = True
         self._bell.ring()
 
@@ -181,12 +191,13 @@ class ProxyLoop:
     async def await_release(self, spec: ServiceSpec) -> None:
         """Wait until the proxy has none of the spec's host ports, but not for ever.
 
-        The leader tells of the claim and of the task at the same time, and the task may be faster.
+        The leader announces the port's claim and the task at the same time, and the task may start
+        before the proxy has given up the port.
         """
         own = (port for port in spec.ports if not port.is_ingress and port.protocol == "tcp")
         wanted = {port.published_port for port in own}
-        with contextlib.suppress(TimeoutError):  # then the task fails with the engine's words
-            async with asyncio.timeout(_RELEASE_S):
+        with contextlib.suppress(TimeoutError):  # Then the task fails with the engine's error.
+            async with asyncio.timeout(_RELEASE_TIMEOUT_S):
                 while self._serving and wanted.intersection(self._serving.ports):  # noqa: ASYNC110
                     await asyncio.sleep(_RELEASE_POLL_S)
 
@@ -194,7 +205,7 @@ class ProxyLoop:
         """End the proxy, because the node has left.  Raises OSError."""
         await self._proxy.stop()
 
-    # ---- what it tells
+    # ---- reports to the node and the managers
 
     @property
     def is_answering(self) -> bool | None:
@@ -203,33 +214,33 @@ class ProxyLoop:
             return True
         if self._proxy.is_stalled():
             return False
-        return (self._serving is not None and not self._taken) if self._has_looked else None
+        return (self._serving is not None and not self._blocked_ports) if self._has_looked else None
 
     @property
     def problems(self) -> tuple[str, ...]:
         """Why this node does not answer routes, or not on both ports."""
-        taken = map(self._describe_taken, self._taken)
+        taken = map(self._describe_blocked_port, self._blocked_ports)
         problem = self._describe_failure()
         return (*([f"the proxy of routes fails: {problem}"] if problem else []), *taken)
 
     def _describe_failure(self) -> str:
-        if not self._problem and len(self._hangs) >= _MAX_HANGS:
+        if not self._problem and len(self._hang_times) >= _MAX_HANGS:
             return (
-                f"it hung {len(self._hangs)} times in {_HANG_MINUTES} minutes, and was replaced "
+                f"it hung {len(self._hang_times)} times in {_HANG_MINUTES} minutes, and was replaced "
                 "each time. Look for the cause in the system's log, and upgrade HAProxy"
             )
         return self._problem
 
     def list_faults(self) -> Iterator[Fault]:
-        """The problems and refusals, for the leader."""
+        """Yield the problems and refusals as faults, for the leader."""
         if problem := self._describe_failure():
             yield Fault(
                 kind=FaultKind.PROXY if self._problem else FaultKind.PROXY_HANGS, detail=problem
             )
-        for port in self._taken:
-            detail = self._describe_taken(port)
+        for port in self._blocked_ports:
+            detail = self._describe_blocked_port(port)
             yield Fault(kind=FaultKind.PROXY_PORT, subject=str(port), detail=detail)
-        for port, obstacle in self._borrowed.items():
+        for port, obstacle in self._borrowed_ports.items():
             detail = (
                 f"routes lose port {port} at the next reboot, or when a task needs it: {obstacle}, "
                 "or remove the service"
@@ -241,16 +252,16 @@ class ProxyLoop:
                 if route in self._refused or route.host in hosts:
                     yield Fault(kind=FaultKind.REFUSED_ROUTE, subject=route.service_id)
 
-    def _describe_taken(self, port: int) -> str:
+    def _describe_blocked_port(self, port: int) -> str:
         return (
-            f"routes are not answered on port {port}: {self._taken[port]}, or set "
+            f"routes are not answered on port {port}: {self._blocked_ports[port]}, or set "
             "the node label swarmd.proxy=no"
         )
 
     @property
     def warnings(self) -> tuple[str, ...]:
-        """For `docker info` and `doctor`."""
-        refused = (f"route {host}: {text}" for host, text in self._refusals().items())
+        """The warnings for `docker info` and `doctor`."""
+        refused = (f"route {host}: {text}" for host, text in self._list_refusals().items())
         limits = (*self._program_warnings, *self._table_warnings) if self._serving else ()
         return tuple(f"WARNING: {text}" for text in (*self.problems, *refused, *limits))
 
@@ -259,11 +270,11 @@ class ProxyLoop:
         return pack(await self.report())
 
     async def report(self) -> ProxyReport:
-        """The state of the proxy, and its counters."""
+        """Return the state of the proxy and its counters."""
         counts = await self._counts.read()
         return ProxyReport(
             problems=self.problems,
-            refusals=self._refusals(),
+            refusals=self._list_refusals(),
             counts=counts,
             holds_address=self.holds_address(),
             may_hand_over=self.may_hand_over(),
@@ -282,21 +293,24 @@ class ProxyLoop:
         return pack(await self.samples(unpack(payload, tuple[str, ...])))
 
     async def samples(self, services: Collection[str]) -> Sequence[Sample]:
-        """The counters for the tasks of these services; none if the proxy does not answer."""
+        """Return the counters for these services' tasks, or none if the proxy does not answer."""
         try:
             return await self._proxy.samples(services)
         except OSError:  # `run` reports that
             return ()
 
     async def list_busy_addresses(self) -> set[str]:
-        """The tasks with open requests; none if the proxy does not answer."""
+        """Return the addresses of tasks with open requests, or none if the proxy does not answer."""
         try:
             return await self._busy_addresses.read() if self.is_needed else set()
         except OSError:  # `run` reports that
             return set()
 
     async def requests(self) -> Mapping[ServiceID, int]:
-        """The requests for each service so far; none while no proxy counts.  Raises OSError."""
+        """Return each service's requests so far, or nothing while no proxy runs.
+
+        Raises OSError.
+        """
         if self._serving is None:
             return {}
         totals: Counter[ServiceID] = Counter()
@@ -305,7 +319,10 @@ class ProxyLoop:
         return totals
 
     async def waiting(self) -> Mapping[ServiceID, int]:
-        """For each service at zero, a number that grows while a request waits.  Raises OSError."""
+        """Return, for each service at zero replicas, a number that grows while a request waits.
+
+        Raises OSError.
+        """
         asleep = [
             route
             for route in self._routes
@@ -324,8 +341,8 @@ class ProxyLoop:
     def _routes(self) -> Sequence[ProxyRoute]:
         return self._table.routes
 
-    def _refusals(self) -> dict[str, str]:
-        """By a route's address, or a certificate's host."""
+    def _list_refusals(self) -> dict[str, str]:
+        """Return the reason for each refusal, by a route's address or a certificate's host."""
         return {
             (item.key[1] if isinstance(item, ProxyRoute) else item.host): text
             for item, text in self._refused.items()
@@ -337,11 +354,11 @@ class ProxyLoop:
         """Follow the leader's table until cancelled.  A new session cancels the old call."""
         while True:
             async with asyncio.TaskGroup() as group:
-                asking = group.create_task(self._ask())
+                asking = group.create_task(self._fetch_tables())
                 await self._poll_bell.wait()
                 asking.cancel()
 
-    async def _ask(self) -> None:
+    async def _fetch_tables(self) -> None:
         while self._servers and self._leader:
             digest = self._published.digest.encode() if self._published else b""
             try:
@@ -362,15 +379,18 @@ class ProxyLoop:
             await self._run_rounds()
 
     async def _watch_for_hangs(self) -> None:
-        """Runs beside the rounds, because a hung proxy holds those up."""
+        """Kill a proxy that hangs.
+
+        This runs beside the rounds, because a hung proxy blocks them.
+        """
         while True:
             await asyncio.sleep(LOOK_S)
             now = asyncio.get_running_loop().time()
-            self._hangs = [at for at in self._hangs if now - at < 60 * _HANG_MINUTES]
+            self._hang_times = [at for at in self._hang_times if now - at < 60 * _HANG_MINUTES]
             if await self._proxy.kill_if_hung():
                 log.warning("the proxy of routes hung, and was killed: starting another")
-                self._hangs.append(now)
-                self._failed = None
+                self._hang_times.append(now)
+                self._failed_start = None
                 self._bell.ring()
 
     async def _run_rounds(self) -> None:
@@ -378,7 +398,7 @@ class ProxyLoop:
             if self.is_needed:
                 number = self._settled.begin()
                 try:
-                    await self._round(number)
+                    await self._run_round(number)
                 except (OSError, ProgramError) as error:
                     problem = str(error) or "it does not answer"
                     if problem != self._problem:
@@ -388,16 +408,16 @@ class ProxyLoop:
                     self._problem = problem
             await self._bell.wait(None if self._is_idle else LOOK_S)
 
-    async def _round(self, number: int) -> None:
+    async def _run_round(self, number: int) -> None:
         servers = self._servers
         published = self._published
         if not servers or (published and not published.table.routes):
             if not self._is_idle:
                 await self._proxy.stop()
                 self._problem = ""
-                self._taken = {}
+                self._blocked_ports = {}
                 self._refused = {}
-                self._borrowed = {}
+                self._borrowed_ports = {}
             self._is_idle = True
             self._serving = None
             self._settled.end(number)
@@ -412,7 +432,7 @@ class ProxyLoop:
             return
         if self._refused and await self._proxy.identify_program() != self._refused_by:
             self._refused = {}
-        ports = await self._free_ports(published)
+        ports = await self._find_usable_ports(published)
         if self._serving and not ports:
             await self._proxy.stop()
             self._serving = None
@@ -420,25 +440,32 @@ class ProxyLoop:
         wanted = Serving(digest, ports, bool(self._refused), self._find_source_address())
         now = asyncio.get_running_loop().time()
         if (wanted != self._serving or not has_room or self._wants_restart) and wanted.ports:
-            if self._failed and self._failed[0] == wanted and now < self._failed[1]:
+            if (
+                self._failed_start
+                and self._failed_start[0] == wanted
+                and now < self._failed_start[1]
+            ):
                 return
-            self._failed = (wanted, now + RETRY_S)
+            self._failed_start = (wanted, now + RETRY_S)
             self._wants_restart = False
             await self._start_while_following(published.table, wanted)
         if self._serving:
             self._program_warnings = await self._proxy.list_warnings()
         self._problem = ""
-        self._failed = None
+        self._failed_start = None
 
     def _find_source_address(self) -> str:
-        """The node's address in the ingress network.  From loopback, no request leaves the host."""
+        """Return the node's address in the ingress network, from which the proxy connects to tasks.
+
+        Without one, return the previous address or loopback, from which no request leaves the host.
+        """
         plane = self._plane or DataPlane()
         addresses = plane.ingress.node_addresses(plane.node_id) if plane.ingress else ()
         last = self._serving.source_address if self._serving else ""
         return next((address for address in addresses if ":" not in address), last or "127.0.0.1")
 
     async def _start_while_following(self, table: ProxyTable, wanted: Serving) -> None:
-        """A start may take many seconds, in which tasks come and go."""
+        """Start the proxy, and keep its servers up to date during the seconds that this may take."""
         failure: OSError | ProgramError | None = None
         async with asyncio.TaskGroup() as group:
             following = group.create_task(self._follow_tasks())
@@ -451,7 +478,7 @@ class ProxyLoop:
             raise failure
 
     async def _follow_tasks(self) -> None:
-        """Until cancelled.  The next round reports a proxy that goes on failing."""
+        """Update the proxy's servers until cancelled.  The next round reports a lasting failure."""
         while True:
             await self._tasks_bell.wait(LOOK_S)
             number = self._settled.begin()
@@ -460,11 +487,11 @@ class ProxyLoop:
                 await self._proxy.set_servers(self.traffic.remove_ejected(self._servers))
                 self._settled.end(number)
 
-    async def _free_ports(self, published: Published) -> tuple[int, ...]:
+    async def _find_usable_ports(self, published: Published) -> tuple[int, ...]:
         """Return the ports that the proxy may keep, or can take.
 
-        It keeps one whose service has no replicas.  An older proxy has taken such ports, and an
-        upgrade must not end the routes for a service that nobody means to start again.
+        The proxy keeps a port whose service has no replicas.  An older proxy has taken such ports,
+        and an upgrade must not end the routes for a service that nobody means to start again.
         """
         claimed = dict(published.claimed)
         own = self._serving.ports if self._serving else ()
@@ -472,16 +499,20 @@ class ProxyLoop:
         for port in (HTTP_PORT, HTTPS_PORT):
             if obstacle := await self._find_obstacle(port, claimed):
                 taken[port] = obstacle
-        self._borrowed = {
+        self._borrowed_ports = {
             port: taken.pop(port)
             for port in published.unused
             if port in own and port in taken and not self._find_mesh_publisher(port)
         }
-        self._taken = taken
+        self._blocked_ports = taken
         return tuple(port for port in (HTTP_PORT, HTTPS_PORT) if port not in taken)
 
     async def _find_obstacle(self, port: int, claimed: Mapping[int, str]) -> str:
-        """A service's port is its own even if the proxy has it.  Another program's is not."""
+        """Return why the proxy cannot have the port, or "" if it can.
+
+        A service's claim counts even if the proxy already has the port.  Other programs count only
+        if it does not.
+        """
         if publisher := self._find_mesh_publisher(port):
             return f"service {publisher} publishes it. Free the port"
         if port in claimed:
@@ -495,7 +526,7 @@ class ProxyLoop:
         return f"{users[0]} has it. Free the port" if users else ""
 
     def _find_mesh_publisher(self, port: int) -> str:
-        """Return the name of the service to which this node's rules send the port; else empty."""
+        """Return the name of the service to which this node's rules send the port, or ""."""
         for service in (self._plane or DataPlane()).services:
             for config in service.ports:
                 if (config.protocol, config.published_port) == ("tcp", port):

@@ -19,11 +19,11 @@ class Published(msgspec.Struct, frozen=True, kw_only=True):
 
     digest: str = "none"
     table: ProxyTable = ProxyTable()
-    #: the positions of the routes that are closed only for a node that does not know this field
+    #: The indexes of the routes that are closed only for nodes too old to know this field.
     gated: tuple[int, ...] = ()
-    #: the proxy's ports that services claim on this node, each with the name of one of them
+    #: The proxy's ports that services claim on this node, each with the name of one such service.
     claimed: tuple[tuple[int, str], ...] = ()
-    #: those of them that only services without replicas claim; a proxy that has one keeps it
+    #: The claimed ports whose services have no replicas.  A proxy that has such a port keeps it.
     unused: tuple[int, ...] = ()
 
     @property
@@ -32,7 +32,11 @@ class Published(msgspec.Struct, frozen=True, kw_only=True):
         return self.digest.partition("-")[0]
 
     def close_for_old_nodes(self) -> "Published":
-        """As it is sent.  No record of a node's version is needed, which could be out of date."""
+        """Return the form that is sent, in which the routes that need a new proxy are closed.
+
+        A new node calls `reopen`.  The leader thus needs no record of a node's version, which could
+        be out of date.
+        """
         gated = (index for index, route in enumerate(self.table.routes) if route.needs_new_proxy)
         return self._set_closed(tuple(gated), is_closed=True)
 
@@ -49,19 +53,19 @@ class Published(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ProxyReport(msgspec.Struct, frozen=True, kw_only=True):
-    """One node's proxy."""
+    """What one node reports about its proxy."""
 
     problems: tuple[str, ...] = ()
-    #: by a route's address, or a certificate's host
+    #: Why the proxy refuses an item, by a route's address or a certificate's host.
     refusals: Mapping[str, str] = {}
     #: (requests, errors) by a route's address
     counts: Mapping[str, tuple[int, int]] = {}
     #: the node has the floating address
     holds_address: bool = False
-    #: it is a candidate for that address, and has not finished giving way to the others
+    #: The node is a candidate for that address, and has not finished giving way to the others.
     may_hand_over: bool = False
 
 
 def proxy_nodes(view: View) -> frozenset[NodeID]:
-    """The nodes that answer routes, and so get their keys."""
+    """Return the nodes that answer routes, and therefore get the routes' private keys."""
     return frozenset(node.id for node in select_proxies(view.nodes().values()))

@@ -22,14 +22,16 @@ from swarmd.routes.shared_reading import SharedReading
 from swarmd.routes.windows import Cause, Summary, pop_report
 from swarmd.wire.packed import pack, unpack
 
-#: That a node keeps of one route, and of all.  A route is sure of an equal share.
+#: The most failures that a node keeps of one route.
 MAX_FAILURES_PER_ROUTE = 200
+#: The most that it keeps of all routes together.  Each route is guaranteed an equal share.
 _MAX_FAILURES = 10_000
-#: Of a route's failures, so that a client over its rate does not push out the others.
+#: The most rate-limited requests among a route's failures, so that one client over its rate does
+#: not push out the others.
 _MAX_RATE_LIMITED = 10
 #: Without a word from the leader for this long, ejected tasks get requests again.
 _EJECTION_LEASE_S: Seconds = 30.0
-#: Of the addresses that no routed task has any more, the last so many are remembered.
+#: How many addresses are remembered after no routed task has them any more.
 _MAX_FORMER_ADDRESSES = 1_000
 
 
@@ -39,9 +41,10 @@ class FailedRequest(msgspec.Struct, frozen=True, gc=False):
     service_id: Text
     task_id: Text
     request: LoggedRequest
-    #: the time since the reading that found it, and since the one before, if that is known.
-    #: Unlike the request's own time, they do not depend on how the node's clock is set.
+    #: The time since the reading that found the request.  Unlike the request's own time, the ages
+    #: do not depend on how the node's clock is set.
     min_age_ms: Count = 0
+    #: The time since the reading before that one, if it is known.
     max_age_ms: Count | None = None
 
 
@@ -59,24 +62,26 @@ class _Record(NamedTuple):
 
 
 class TrafficMeter:
-    """It reads the proxy only when somebody asks.  Its coroutines raise OSError."""
+    """Reads the proxy's traffic, but only when somebody asks.  Its coroutines raise OSError."""
 
     def __init__(self, proxy: Proxy, get_routes: Callable[[], Sequence[ProxyRoute]]) -> None:
         self._proxy = proxy
         self._get_routes = get_routes
         self._reading = asyncio.Lock()
         self._shared = SharedReading(self._try_to_read)
-        #: by address, the task that had it last: requests may end after their task has left
+        #: The id of the task that last had each address.  A request may end after its task has
+        #: left.
         self._task_ids: dict[str, str] = {}
         self._unreported: dict[RouteKey, Summary] = {}
         self._totals: dict[str, Tally] = {}
         self._failures: dict[RouteKey, deque[_Record]] = {}
-        #: None until a reading has found requests, which may be from before swarmd started
+        #: None until a reading has found requests.  The first ones may be from before swarmd
+        #: started.
         self._read_at: Seconds | None = None
-        #: task ids
+        #: The ids of the ejected tasks.
         self._ejected: frozenset[str] = frozenset()
         self._ejected_until: Seconds = 0
-        #: for the managers' calls, by method
+        #: The handlers of the managers' calls, by method.
         self.handlers = {
             methods.TRAFFIC: self._answer_traffic,
             methods.FAILED_REQUESTS: self._answer_failures,
@@ -93,7 +98,7 @@ class TrafficMeter:
         self._task_ids = dict(former[-_MAX_FORMER_ADDRESSES:]) | current
 
     def remove_ejected(self, servers: Servers) -> Servers:
-        """The tasks that may get requests."""
+        """Return the servers without the tasks that the leader has ejected."""
         if not self._ejected or asyncio.get_running_loop().time() > self._ejected_until:
             return servers
         return {key: remove_ejected(tasks, self._is_ejected) for key, tasks in servers.items()}
@@ -122,13 +127,16 @@ class TrafficMeter:
             await self.read()
 
     async def read_totals(self) -> Mapping[str, Tally]:
-        """What the clients of each routed service got.  The figures grow while swarmd runs."""
+        """Return what the clients of each routed service got.
+
+        The figures grow while swarmd runs.
+        """
         await self.read()
         service_ids = (route.service_id for route in self._get_routes())
         return {service_id: self._totals.get(service_id, Tally()) for service_id in service_ids}
 
     async def read(self) -> None:
-        """Take what the proxy has done since the last reading."""
+        """Record what the proxy has done since the last reading."""
         async with self._reading:
             routes = self._get_routes()
             readings = await self._proxy.pop_traffic(routes) if routes else ()
@@ -166,7 +174,7 @@ class TrafficMeter:
 
 
 def summarize(traffic: Traffic, task_ids: Mapping[str, str]) -> Summary:
-    """What the leader needs of a reading.  `task_ids` is by address."""
+    """Return what the leader needs of a reading.  `task_ids` maps addresses to task ids."""
     summary = Summary()
     times = [0] * (len(ANSWER_TIMES_MS) + 1)
     for address, tally in traffic.tasks.items():
@@ -184,13 +192,16 @@ def summarize(traffic: Traffic, task_ids: Mapping[str, str]) -> Summary:
         if request.status == HTTPStatus.UNAUTHORIZED and task_id in summary.tasks:
             summary.tasks[task_id] += Tally(unauthorized=request.weight)
         client = _hash_client(request.client)
-        summary.clients[client] = summary.clients.get(client, Tally()) + _count(request)
+        summary.clients[client] = summary.clients.get(client, Tally()) + _tally_request(request)
     summary.total = traffic.total + Tally(times=tuple(times))
     return summary
 
 
 def _hash_client(client: str) -> int:
-    """An IPv6 host can use any address of its /64."""
+    """Hash a client's address.
+
+    Of an IPv6 address only the /64 counts, as a host can use all of it.
+    """
     if ":" in client:
         with contextlib.suppress(ValueError):  # a trusted balancer may forward any text
             address = IPv6Address(client)
@@ -200,7 +211,7 @@ def _hash_client(client: str) -> int:
     return crc32(client.encode())
 
 
-def _count(request: LoggedRequest) -> Tally:
+def _tally_request(request: LoggedRequest) -> Tally:
     is_refusal = not request.has_failed and request.status >= HTTPStatus.BAD_REQUEST
     has_no_task = request.ending in (
         Ending.REFUSED,

@@ -88,7 +88,8 @@ class TrafficMonitor:
             if key in served
         ]
         self.windows.add(summaries, now)
-        # A closed route is a problem already, and a preview answers 503 while no canary runs.
+        # Skip closed routes, which are reported already, and previews, which answer 503 while no
+        # canary runs.
         watched = (*self.outages.current, *(key for key, new in summaries if is_suspect(new.total)))
         routes = filter(None, map(served.get, watched))
         self.outages.update(
@@ -114,7 +115,10 @@ class TrafficMonitor:
 
 
 def _drop_unknown_tasks(view: View, service_id: str, summary: Summary) -> Summary:
-    """Invented ids would fill the leader's memory, and push the real ones out."""
+    """Keep only the tasks that the store knows.
+
+    Ids that a node has invented would fill the leader's memory, and push the real ones out.
+    """
     known = view.tasks_of(service_id)
     return replace(
         summary, tasks={key: tally for key, tally in summary.tasks.items() if key in known}
@@ -122,7 +126,11 @@ def _drop_unknown_tasks(view: View, service_id: str, summary: Summary) -> Summar
 
 
 def _group_tasks(view: View, service_id: str) -> dict[str, int]:
-    """A version on trial keeps its requests, or its verdict would lack the evidence."""
+    """Return the tasks that may be ejected, each with the number of its group of peers.
+
+    Canaries are left out, and during an update each version is a group of its own.  A version on
+    trial must keep its requests, or its verdict would lack evidence.
+    """
     if (service := view.service(service_id)) is None:
         return {}
     canaries = canary_shares(view, service)

@@ -39,27 +39,30 @@ from swarmd.wire.times import rfc3339
 
 log = logging.getLogger(__name__)
 
-#: Hosts in one round.
+#: The most hosts that one round handles.
 BATCH = 25
-#: Orders that the CA works on at a time.  Each polls it twice a second.
+#: The most orders that are open at the CA at a time.  Each polls the CA twice a second.
 _MAX_PARALLEL_ORDERS = 5
-_GATHER_S: Seconds = 1.0
-#: How long it waits for all proxies to answer a challenge.  A firewall may hide some.
-_PROXIES_S: Seconds = 20.0
+_ROUND_PAUSE_S: Seconds = 1.0
+#: How long the loop waits for all proxies to answer a challenge.  A firewall may hide some.
+_PROXIES_TIMEOUT_S: Seconds = 20.0
 #: One address of a name server may stand for many machines, and the CA may reach a slower one.
 _ANYCAST_LAG_S: Seconds = 10.0
-#: (first, longest) pause before a name is checked again.  That costs the CA nothing.
-_CHECK_AGAIN = 5 * SECOND, 300 * SECOND
+#: The first and the longest pause before a name is checked again.  A check costs the CA nothing.
+_RECHECK_PAUSES = 5 * SECOND, 300 * SECOND
 _NAME_IN_USE_PAUSE = 15 * SECOND
 _POINT_HERE = (
     "Point the name at this swarm; if only the nodes cannot reach it, run "
     "`swarmd swarm update --acme-skip-check`"
 )
-_KINDS = frozenset((Kind.SERVICE, Kind.SPEC, Kind.SECRET, Kind.CLUSTER))
+_WATCHED_KINDS = frozenset((Kind.SERVICE, Kind.SPEC, Kind.SECRET, Kind.CLUSTER))
 
 
 class Ordering:
-    """Orders during one leadership term.  `publish` gives the stored certificates to the proxies."""
+    """Orders certificates during one leadership term.
+
+    `publish` gives the stored certificates to the proxies.
+    """
 
     def __init__(
         self, store: Store, ports: Ports, publish: Callable[[], None], on_need: Callable[[], None]
@@ -71,20 +74,21 @@ class Ordering:
         self._crypto = ports.crypto
         self._random = ports.random
         self._bell = Bell()
-        #: true once there is work, which `on_need` announces; most swarms never have any
+        #: True once there is work, which `on_need` announces.  Most swarms never have any.
         self.is_needed = False
         self._wish: Wish | None = None
         self._challenges = DnsChallenges(store, ports.acme, self._put)
-        #: the name of a certificate → id of its oldest service
+        #: Maps the name of each certificate to the id of its oldest service.
         self._hosts: Mapping[str, str] = {}
-        #: host that the CA could not verify yet → (when to check it again, the pause before that)
+        #: For each host that the CA could not verify yet: when to check it again, and the last
+        #: pause.
         self._checks: dict[str, tuple[Timestamp, Timestamp]] = {}
-        #: id of a record → when to ask for the CA's hint again
-        self._hints: dict[str, Timestamp] = {}
+        #: When to ask for the CA's hint again, by record id.
+        self._next_hint_at: dict[str, Timestamp] = {}
 
     @contextlib.contextmanager
     def watching(self) -> Iterator[None]:
-        """Follow the store meanwhile."""
+        """Watch the store for changes while the block runs."""
         unwatch = self._store.watch(self._on_change)
         try:
             self._on_change(None)
@@ -95,14 +99,14 @@ class Ordering:
     def _on_change(self, touched: Sequence[Touched] | None) -> None:
         view = self._store.glance()
         is_on = view.certificates() or (view.cluster and view.cluster.spec.labels.get(ACME_EMAIL))
-        if is_on and (touched is None or any(change.kind in _KINDS for change in touched)):
+        if is_on and (touched is None or any(change.kind in _WATCHED_KINDS for change in touched)):
             if not self.is_needed:
                 self.is_needed = True
                 self._on_need()
             self._bell.ring()
 
     async def run(self) -> None:
-        """Until cancelled."""
+        """Order and renew certificates until cancelled."""
         while True:
             try:
                 wake_at = min(await self._round(), await self._remove_txt_records())
@@ -110,10 +114,10 @@ class Ordering:
                 log.debug("could not store a certificate's state", extra={"reason": str(error)})
                 wake_at = 0
             await self._bell.wait(max(0, wake_at - self._store.now()) / SECOND)
-            await asyncio.sleep(_GATHER_S)
+            await asyncio.sleep(_ROUND_PAUSE_S)
 
     async def _round(self) -> Timestamp:
-        """Returns when there is work again."""
+        """Run one round, and return the time at which there is work again."""
         await self._store.write(Write(request_id=RequestID(""), principal="", decide=nothing))
         view = self._store.view()
         now = self._store.now()
@@ -125,26 +129,30 @@ class Ordering:
         if wish != self._wish:
             self._wish = wish
             self._checks = {}
-            self._hints = {}
+            self._next_hint_at = {}
         hosts = [host for host in self._hosts if wish and wish.covers(host)]
-        account = await self._account(wish) if wish and hosts else None
+        account = await self._ensure_account(wish) if wish and hosts else None
         records = records_of(self._store.view())
         now = self._store.now()
         self._publish()  # with the challenges of all that are due by `now`
         if wish is None or account is None:
             return now + HOUR
         self._checks = {host: check for host, check in self._checks.items() if host in self._hosts}
-        turns = {host: self._next_attempt_at(host, records, wish) for host in hosts}
-        free_at = certificates.paused_until(account, wish)
-        if free_at > now:
-            return min(free_at, now + HOUR)
+        attempt_times = {host: self._next_attempt_at(host, records, wish) for host in hosts}
+        paused_until = certificates.paused_until(account, wish)
+        if paused_until > now:
+            return min(paused_until, now + HOUR)
         begun = {host for host, record in records.items() if record.url}
-        due = (host for host in hosts if turns[host] <= now)
-        if batch := sorted(due, key=lambda host: (host not in begun, turns[host]))[:BATCH]:
+        due = (host for host in hosts if attempt_times[host] <= now)
+        if batch := sorted(due, key=lambda host: (host not in begun, attempt_times[host]))[:BATCH]:
             await self._order_all(batch, wish, account.thumbprint)
             return now
-        serving = [records[h] for h in hosts if certificates.due_at(records.get(h), wish) > now]
-        return min(now + HOUR, await self._ask_hints(serving, wish, account), *turns.values())
+        serving = [
+            records[name] for name in hosts if certificates.due_at(records.get(name), wish) > now
+        ]
+        return min(
+            now + HOUR, await self._ask_hints(serving, wish, account), *attempt_times.values()
+        )
 
     async def _remove_txt_records(self) -> Timestamp:
         wish = self._wish
@@ -159,11 +167,13 @@ class Ordering:
         due_at = certificates.due_at(record, wish)
         return max(due_at, certificates.paused_until(record, wish), checked)
 
-    async def _account(self, wish: Wish) -> Certificate:
+    async def _ensure_account(self, wish: Wish) -> Certificate:
         records = records_of(self._store.view())
         if found := certificates.account_of(records, wish):
             if found.email != wish.account.email:
-                await self._put(found, found := replace(found, email=wish.account.email, url=""))
+                old = found
+                found = replace(old, email=wish.account.email, url="")
+                await self._put(old, found)
             return found
         key, thumbprint = await self._acme.new_key()
         directory = wish.account.directory
@@ -171,7 +181,8 @@ class Ordering:
         new = Certificate(host=ACCOUNT, directory=directory, email=email, thumbprint=thumbprint)
         if wish.account.binding:
             new = replace(new, binding_id=wish.account.binding[0])
-        await self._put(records.get(ACCOUNT), new := self._sealed(new, Keys(key=key)))
+        new = self._seal(new, Keys(key=key))
+        await self._put(records.get(ACCOUNT), new)
         return new
 
     # ---- orders
@@ -183,7 +194,7 @@ class Ordering:
         )
         async with asyncio.TaskGroup() as group:
             checked = by_http if wish.checks else ()
-            checks = {h: group.create_task(self._check(h, thumbprint)) for h in checked}
+            checks = {host: group.create_task(self._check(host, thumbprint)) for host in checked}
         begun: dict[str, Account] = {}
         for host in hosts:
             view = self._store.view()
@@ -191,7 +202,7 @@ class Ordering:
                 return
             if host in checks and (problem := checks[host].result()):
                 await self._postpone(host, f"{problem}. {_POINT_HERE}")
-            elif certificates.paused_until(self._record(ACCOUNT), wish) <= self._store.now():
+            elif certificates.paused_until(self._get_record(ACCOUNT), wish) <= self._store.now():
                 try:
                     begun[host] = await convert_bugs(self._begin(host, wish), AcmeError, SwarmError)
                     self._checks.pop(host, None)
@@ -213,7 +224,10 @@ class Ordering:
             return str(error)
 
     async def _await_proxies(self, hosts: Sequence[str], thumbprint: str) -> None:
-        """The CA may ask any node, and each has to reload first."""
+        """Wait until all proxies answer the challenges.
+
+        The CA may ask any node, and each node has to reload its proxy first.
+        """
 
         async def await_one(address: str) -> None:
             for host in hosts:
@@ -223,23 +237,26 @@ class Ordering:
         view = self._store.view()
         wanted = proxy_nodes(view)
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(_PROXIES_S), asyncio.TaskGroup() as group:
+            async with asyncio.timeout(_PROXIES_TIMEOUT_S), asyncio.TaskGroup() as group:
                 for node in view.nodes().values():
                     if node.id in wanted and node.status.state is NodeState.READY:
                         group.create_task(await_one(node.status.addr))
 
     async def _postpone(self, host: str, problem: str) -> None:
-        first, longest = _CHECK_AGAIN
+        first, longest = _RECHECK_PAUSES
         pause = min(longest, 2 * self._checks.get(host, (0, 0))[1] or first)
         self._checks[host] = self._store.now() + pause, pause
         if problem:
-            record = self._record(host)
+            record = self._get_record(host)
             await self._put_failure(record, replace(record, problem=problem))
 
     async def _record_outcome(self, errors: Mapping[str, AcmeError], wish: Wish) -> None:
-        """Failures of one moment count once for the account, and nothing shortens its pause."""
+        """Store the outcome of a batch of orders in the account's and the hosts' records.
+
+        Simultaneous failures count once for the account, and nothing shortens its pause.
+        """
         now = self._store.now()
-        account = self._record(ACCOUNT)
+        account = self._get_record(ACCOUNT)
         worst = max(errors.values(), key=lambda error: (error.is_down, error.wait_s), default=None)
         new = (
             certificates.account_failed(account, wish, worst, now)
@@ -249,27 +266,30 @@ class Ordering:
         if certificates.paused_until(account, wish) <= max(now, new.retry_at):
             await self._put(account, new)
         for host, error in errors.items():
-            record = self._record(host)
+            record = self._get_record(host)
             await self._put_failure(record, certificates.failed(record, wish, error, now))
 
     async def _begin(self, host: str, wish: Wish) -> Account:
-        """Store an order for the host, unless it has one, and prepare its proof.  Returns its account."""
-        own = self._record(ACCOUNT)
-        record = self._record(host)
-        if not own.url:
-            url = await self._acme.register(self._credentials(wish, own))
-            await self._put(own, own := replace(own, url=url))
-        account = self._credentials(wish, own)
+        """Store an order for the host unless it has one, prepare its proof, and return the account."""
+        account_record = self._get_record(ACCOUNT)
+        record = self._get_record(host)
+        if not account_record.url:
+            url = await self._acme.register(self._build_account(wish, account_record))
+            registered = replace(account_record, url=url)
+            await self._put(account_record, registered)
+            account_record = registered
+        account = self._build_account(wish, account_record)
         keys = opened(self._crypto, record)
-        if not (record.url and record.thumbprint == own.thumbprint):
-            if wish.uses_dns(host):  # an order that cannot be proved uses up the limit of all hosts
+        if not (record.url and record.thumbprint == account_record.thumbprint):
+            if wish.uses_dns(host):
+                # Check first: an order that cannot be proved uses up the limit of all hosts.
                 await self._challenges.locate(host, wish.dns)
             keys = replace(keys, key=(await self._acme.new_key())[0])
             url = await self._acme.order(account, host, keys.key)
-            begun = self._sealed(replace(record, url=url, thumbprint=own.thumbprint), keys)
+            begun = self._seal(replace(record, url=url, thumbprint=account_record.thumbprint), keys)
             await self._put(record, begun)
         if wish.uses_dns(host):
-            await self._challenges.prepare(self._record(host), account, wish.dns)
+            await self._challenges.prepare(self._get_record(host), account, wish.dns)
         return account
 
     async def _finish_all(self, begun: Mapping[str, Account], wish: Wish) -> None:
@@ -294,12 +314,14 @@ class Ordering:
             raise store_errors[0]
 
     async def _diagnose(self, host: str, error: AcmeError) -> AcmeError:
-        """Let's Encrypt tries only one address of each family, so a silent one can fail an order."""
-        if (
-            error.is_down
-            or error.wait_s
-            or not (silent := await self._acme.find_silent_addresses(host))
-        ):
+        """Add the host's silent addresses to the error, if they may be its cause.
+
+        Let's Encrypt tries only one address of each family, so a silent one can fail an order.
+        """
+        if error.is_down or error.wait_s:
+            return error
+        silent = await self._acme.find_silent_addresses(host)
+        if not silent:
             return error
         return AcmeError(
             f"{error}. The leader gets no answer on port 80 of {', '.join(silent)}: if clients "
@@ -309,8 +331,8 @@ class Ordering:
     async def _finish(self, host: str, account: Account, by_dns: bool) -> None:
         if by_dns:
             await asyncio.sleep(_ANYCAST_LAG_S)
-        own = self._record(ACCOUNT)
-        record = self._record(host)
+        account_record = self._get_record(ACCOUNT)
+        record = self._get_record(host)
         keys = opened(self._crypto, record)
         chain, issuer = await self._acme.finish(account, host, keys.key, record.url, by_dns)
         now = self._store.now()
@@ -328,66 +350,82 @@ class Ordering:
             expires_at=facts.not_after,
             challenges=record.challenges,
         )
-        new = replace(new, renew_at=certificates.renewal(new, own))
-        new = self._sealed(new, Keys(pem=facts.pem))
-        news = f"{host} got a certificate from {issuer}, valid until {rfc3339(new.expires_at)}"
-        await self._put(record, new, news)
+        new = replace(new, renew_at=certificates.renewal(new, account_record))
+        new = self._seal(new, Keys(pem=facts.pem))
+        event_text = (
+            f"{host} got a certificate from {issuer}, valid until {rfc3339(new.expires_at)}"
+        )
+        await self._put(record, new, event_text)
         log.info("a route got a certificate", extra={"host": host, "issuer": issuer})
 
     # ---- the CA's hints
 
     async def _ask_hints(
-        self, records: Sequence[Certificate], wish: Wish, own: Certificate
+        self, records: Sequence[Certificate], wish: Wish, account_record: Certificate
     ) -> Timestamp:
-        """Returns when to ask again.  A hint is stored only if it matters before then."""
+        """Ask the CA when to renew these certificates, and return when to ask again.
+
+        A hint is stored only if it matters before then.
+        """
         now = self._store.now()
-        account = self._credentials(wish, own)
-        self._hints = {
-            certificate.id: self._hints.get(certificate.id, now) for certificate in records
+        account = self._build_account(wish, account_record)
+        self._next_hint_at = {
+            certificate.id: self._next_hint_at.get(certificate.id, now) for certificate in records
         }
-        waiting = [certificate for certificate in records if self._hints[certificate.id] <= now]
+        waiting = [
+            certificate for certificate in records if self._next_hint_at[certificate.id] <= now
+        ]
         for record in waiting[:BATCH]:
             chain = opened(self._crypto, record).pem.partition("-----BEGIN PRIVATE")[0]
             try:
-                renew_s, again_s = await convert_bugs(
+                renew_s, ask_again_s = await convert_bugs(
                     self._acme.hint(account, chain), AcmeError, AcmeError
                 )
             except AcmeError as error:
                 log.info("the CA gave no hint for renewals", extra={"reason": str(error)})
-                self._hints |= {certificate.id: now + HOUR for certificate in waiting}
-                self._hints[record.id] = now + 6 * HOUR  # the CA may know all but this one
+                self._next_hint_at |= {certificate.id: now + HOUR for certificate in waiting}
+                self._next_hint_at[record.id] = now + 6 * HOUR  # the CA may know all but this one
                 break
-            ask_at = self._hints[record.id] = now + int(min(max(again_s, 60), 86_400) * SECOND)
+            ask_at = self._next_hint_at[record.id] = now + int(
+                min(max(ask_again_s, 60), 86_400) * SECOND
+            )
             if renew_s is not None:
-                renew_at = certificates.renewal(record, own, now + int(renew_s * SECOND))
+                renew_at = certificates.renewal(record, account_record, now + int(renew_s * SECOND))
                 if min(renew_at, record.renew_at) <= ask_at:
                     await self._put(record, replace(record, renew_at=renew_at))
                     self._bell.ring()
-        return min(self._hints.values(), default=now + HOUR)
+        return min(self._next_hint_at.values(), default=now + HOUR)
 
     # ---- the records
 
-    def _record(self, host: str) -> Certificate:
-        """The stored one, or an empty one."""
+    def _get_record(self, host: str) -> Certificate:
+        """Return the host's stored record, or an empty one."""
         stored = records_of(self._store.glance()).get(host)
-        return stored or self._sealed(Certificate(host=host), Keys())
+        return stored or self._seal(Certificate(host=host), Keys())
 
-    def _credentials(self, wish: Wish, own: Certificate) -> Account:
-        return replace(wish.account, key=opened(self._crypto, own).key, url=own.url)
+    def _build_account(self, wish: Wish, account_record: Certificate) -> Account:
+        return replace(
+            wish.account, key=opened(self._crypto, account_record).key, url=account_record.url
+        )
 
-    def _sealed(self, record: Certificate, keys: Keys) -> Certificate:
+    def _seal(self, record: Certificate, keys: Keys) -> Certificate:
         return certificates.sealed(self._crypto, record, keys, self._random.token(44))
 
     async def _put_failure(self, old: Certificate, new: Certificate) -> None:
-        """Only the first of a series is an event: a CA's texts differ each time."""
+        """Store a failure.
+
+        Only the first of a series becomes an event, as a CA's texts differ each time.
+        """
         if old.problem != new.problem:
             log.warning(
                 "a route got no certificate", extra={"host": new.host, "reason": new.problem}
             )
-        news = "" if old.problem else f"{new.host} got no certificate: {new.problem}"
-        await self._put(old, new, news)
+        event_text = "" if old.problem else f"{new.host} got no certificate: {new.problem}"
+        await self._put(old, new, event_text)
 
-    async def _put(self, old: Certificate | None, new: Certificate | None, news: str = "") -> None:
+    async def _put(
+        self, old: Certificate | None, new: Certificate | None, event_text: str = ""
+    ) -> None:
         """Replace a record.  Raises SequenceError if an earlier write has landed meanwhile."""
 
         def decide(view: View, _now: Timestamp) -> Iterator[Change]:
@@ -396,7 +434,7 @@ class Ordering:
             if old and old.id in view.certificates() and not (new and new.id == old.id):
                 yield Delete(kind=Kind.CERTIFICATE, id=old.id)
             if new:
-                reason = Reason(Cause.CERTIFICATE, news) if news else None
+                reason = Reason(Cause.CERTIFICATE, event_text) if event_text else None
                 service_id = self._hosts.get(new.host, "")
                 yield PutCertificate(record=new, service_id=service_id, reason=reason)
 

@@ -17,18 +17,20 @@ from swarmd.ports.proxy import ANSWER_TIMES_MS, RouteKey
 from swarmd.ports.traffic import Tally
 from swarmd.routes.windows import OTHER_CLIENTS, RECENT, Cause, Step, Summary, Windows, sum_steps
 
+#: A reading counts as failing if at least this share of its requests are errors.
 _MIN_SHARE = 0.02
-#: An outage meets one row: (least duration, readings with errors, share of errors).
+#: Each row has a minimum duration, number of readings with errors, and share of errors.  An outage
+#: must meet all minimums of one row.
 _THRESHOLDS = ((15 * SECOND, 5, 0.05), (30 * SECOND, 3, 0.2), (45 * SECOND, 8, _MIN_SHARE))
 #: A longer time without an error ends an outage, if a request has succeeded since.
 _MAX_GAP = 25 * SECOND
-#: Without any success, it is forgotten after this long.
+#: Without any success, an outage is forgotten this long after its last error.
 _MAX_IDLE = 90 * SECOND
 #: A site whose requests are further apart on average is quiet.  Ten a minute are 6 s apart.
 _QUIET_INTERVAL = 7.5 * SECOND
 #: Requests that arrive in this many readings, while none is answered, are a stall.
 _MIN_STALLED_READINGS = 5
-#: Fewer good answers make no main client: a scanner gets the home page too.
+#: With fewer good answers there is no main client, because a scanner gets the home page too.
 _MIN_MAIN_SUCCESSES = 5
 #: The main client is no scanner if it has more errors than this for each good answer.
 _MAX_ERRORS_PER_SUCCESS = 3
@@ -40,18 +42,20 @@ Series = Sequence[tuple[Timestamp, Tally]]
 class Outage(msgspec.Struct, frozen=True, kw_only=True):
     """A route that fails."""
 
-    #: the first and the latest reading with failures
+    #: The time of the first reading with failures.
     since: Timestamp
+    #: The time of the latest one.
     failed_at: Timestamp
-    #: of the last two minutes at most; in a stall, both are the requests that wait
+    #: The errors and requests of the last two minutes at most.  In a stall, both are the number of
+    #: requests that wait.
     errors: int
     requests: int
     is_stall: bool = False
-    #: the most frequent one, if failures were logged
+    #: The most frequent cause, if failures were logged.
     cause: Cause | None = None
     #: the tasks that have failed, the worst first
     task_ids: tuple[str, ...] = ()
-    #: see `_find_main_client`; it is kept here because the windows forget it in a long outage
+    #: See `_find_main_client`.  It is kept here because the windows forget it in a long outage.
     main_client: int | None = None
 
 
@@ -75,7 +79,8 @@ class Outages:
                 outage = _find_stall(steps, timeout_s) or outage
             if outage and known:
                 outage = replace(outage, since=min(outage.since, known.since))
-            if (outage := outage or known) and not _is_over(outage, steps, now):
+            outage = outage or known
+            if outage and not _is_over(outage, steps, now):
                 self.current[key] = outage
 
 
@@ -92,9 +97,9 @@ def is_one_clients_fault(windows: Windows, service_id: str, since: Timestamp) ->
 
 
 def find_silence(attempts: Series, steps: Sequence[Step], timeout_s: int) -> Series:
-    """The last readings, if requests have piled up in them for a third of the time-out.
+    """Return the last readings, if requests have piled up in them for a third of the time-out.
 
-    Empty if `steps` show that good answers can take as long, as those of long polls do.
+    The result is empty if `steps` show that good answers can take as long, as long polls do.
     """
     silent = takewhile(lambda item: item[1].requests <= item[1].errors, reversed(attempts))
     run = _find_last_run(list(silent)[::-1], lambda tally: tally.started > 0)
@@ -106,7 +111,7 @@ def find_silence(attempts: Series, steps: Sequence[Step], timeout_s: int) -> Ser
 
 
 def count_waiting(attempts: Series) -> int:
-    """The attempts that have begun and not ended."""
+    """Count the attempts that have begun and not ended."""
     return sum(tally.started - tally.requests for _, tally in attempts)
 
 
@@ -128,7 +133,10 @@ def _find_stall(steps: Sequence[Step], timeout_s: int) -> Outage | None:
 
 
 def _sum_attempts(summary: Summary) -> Tally:
-    """Requests that wait for a service to wake have reached no task."""
+    """Sum the attempts of all tasks.
+
+    Requests that wait for a service to wake have reached none.
+    """
     if not summary.tasks:
         return Tally(started=summary.total.started)
     return sum(summary.tasks.values(), Tally())
@@ -154,7 +162,7 @@ def _find_errors(steps: Sequence[Step], now: Timestamp, known: Outage | None) ->
 
 
 def _apply_thresholds(steps: Sequence[Step], culprits: Collection[int]) -> Outage | None:
-    """The longest outage that ends with the last error, leaving out the errors of `culprits`."""
+    """Return the longest outage that ends with the last error, ignoring the errors of `culprits`."""
     series = []
     for time, summary in steps:
         errors = summary.total.errors - _count_errors_of(culprits, summary)
@@ -165,9 +173,9 @@ def _apply_thresholds(steps: Sequence[Step], culprits: Collection[int]) -> Outag
     requests = 0
     readings = 0
     for time, tally in reversed(run):
-        errors = errors + tally.errors
-        requests = requests + tally.requests
-        readings = readings + _has_many_errors(tally)
+        errors += tally.errors
+        requests += tally.requests
+        readings += _has_many_errors(tally)
         duration = run[-1][0] - time
         is_bad = _has_many_errors(tally) and any(
             duration >= min_duration and readings >= min_readings and errors >= share * requests
@@ -179,7 +187,7 @@ def _apply_thresholds(steps: Sequence[Step], culprits: Collection[int]) -> Outag
 
 
 def _has_many_errors(tally: Tally) -> bool:
-    """A busy site always has some, which must not prolong an outage."""
+    """Whether the errors exceed the few that a busy site always has, and that prolong no outage."""
     return tally.errors >= _MIN_SHARE * tally.requests > 0
 
 
@@ -188,7 +196,7 @@ def _is_quiet(requests: int, duration: int) -> bool:
 
 
 def _find_last_run(series: Series, is_bad: Callable[[Tally], bool]) -> Series:
-    """From a bad reading to the last bad one, without a long gap between bad ones."""
+    """Return the last run of bad readings, which begins after the last long gap between bad ones."""
     indexes = [index for index, (_, tally) in enumerate(series) if is_bad(tally)]
     if not indexes:
         return ()
@@ -199,7 +207,10 @@ def _find_last_run(series: Series, is_bad: Callable[[Tally], bool]) -> Series:
 
 
 def _find_main_client(steps: Sequence[Step]) -> int | None:
-    """The address that got most good answers.  It may be a balancer with all clients behind it."""
+    """Return the client that got over half of the good answers, if there is one.
+
+    It may be a load balancer with all real clients behind it.
+    """
     clients = sum_steps(steps).clients
     successes = sum(tally.successes for tally in clients.values())
     if successes < _MIN_MAIN_SUCCESSES:
@@ -208,7 +219,11 @@ def _find_main_client(steps: Sequence[Step]) -> int | None:
 
 
 def _find_culprits(summary: Summary, main_client: int | None) -> set[int]:
-    """Scanners, who mostly get 4xx, and the client with most errors if the others are served."""
+    """Return the clients that cause their own errors.
+
+    These are scanners, which mostly get 4xx, and the client with most errors if the others are
+    served.
+    """
     known = {key: tally for key, tally in summary.clients.items() if key != OTHER_CLIENTS}
     culprits = {key for key, tally in known.items() if 2 * tally.client_errors > tally.requests}
     if main_client is not None and main_client in culprits:
@@ -224,7 +239,10 @@ def _find_culprits(summary: Summary, main_client: int | None) -> set[int]:
 
 
 def _count_errors_of(culprits: Collection[int], summary: Summary) -> int:
-    """An estimate from the log.  A task that takes no connection is never a client's fault."""
+    """Estimate from the log how many errors the culprits have caused.
+
+    A task that takes no connection is never a client's fault.
+    """
     own = [summary.clients[key] for key in culprits if key in summary.clients]
     caused = sum(max(0, tally.errors - tally.unreachable) for tally in own)
     logged = sum(tally.errors for tally in summary.clients.values())

@@ -12,7 +12,10 @@ TableItem = ProxyRoute | SiteCertificate
 async def find_refused(
     proxy: Proxy, items: Sequence[TableItem], get_newest: Callable[[], ProxyTable]
 ) -> dict[TableItem, str]:
-    """Each refused item with its reason, by halving.  It skips those that the newest table lacks."""
+    """Return each refused item with its reason, found by bisection.
+
+    Items that the newest table lacks are skipped.
+    """
     newest = get_newest()
     remaining = {*newest.routes, *newest.certificates}
     items = [item for item in items if item in remaining]
@@ -30,7 +33,10 @@ async def find_refused(
 
 
 def remove_refused(table: ProxyTable, refused: Collection[TableItem]) -> ProxyTable:
-    """A refused route stays, closed: another route of its host must not get its requests."""
+    """Return the table without the refused certificates, and with the refused routes closed.
+
+    A refused route stays, because another route of its host must not get its requests.
+    """
     routes = tuple(_close(route) if route in refused else route for route in table.routes)
     certificates = tuple(item for item in table.certificates if item not in refused)
     return replace(table, routes=routes, certificates=certificates)

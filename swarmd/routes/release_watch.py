@@ -1,9 +1,10 @@
-"""Judges the new version of an ordinary update by its answers: a core.
+"""Judges the new version of an ordinary update by its answers.  It does no I/O.
 
-While both versions serve, they are compared over the same readings.  Without old tasks, the new ones
-are compared with what those did last, but only until they have shown that they can answer.  So an
-outage that begins before the update, during it or after it is not blamed on the release.  If the old
-tasks had no traffic, the baseline is empty, and the new ones must fail nearly all requests.
+While both versions serve, they are compared over the same readings.  Once the old tasks are gone,
+the new ones are compared with the old ones' last readings, but only until they have shown that they
+can answer.  So an outage that begins before the update, during it or after it is not blamed on the
+release.  If the old tasks had no traffic, the baseline is empty, and the release fails only if the
+new tasks fail nearly all requests.
 
 Answers of 401 are only reported: a rollback of a new login would open the site again.
 
@@ -27,16 +28,19 @@ from swarmd.routes.windows import OTHER_CLIENTS, Step, sum_steps
 #: With fewer requests in this period before its update, a service has no traffic.
 BASELINE_PERIOD = 60 * SECOND
 MIN_BASELINE_REQUESTS = 8
-#: How many requests show what a version does now, and how many hint at it.
-_SAMPLE = 10
-_HINT = 3
-#: How long an update waits for a sample.  It waits less if the traffic has ceased.
+#: This many requests are enough to judge what a version does now.
+_REQUESTS_TO_JUDGE = 10
+#: This many are enough for a suspicion.
+_REQUESTS_TO_SUSPECT = 3
+#: The longest time that an update waits for enough requests to judge it.
 _MAX_WAIT = 21 * SECOND
+#: The wait ends early if the traffic has ceased for at least this long.
 _MIN_IDLE = 6 * SECOND
-#: How long doubts hold one update up in all, and how long one outlasts the traffic.
+#: The longest time, in total, for which doubts hold up one update.
 _MAX_DOUBT = 120 * SECOND
+#: A doubt ends if no request has arrived for this long.
 _DOUBT_IDLE = 30 * SECOND
-#: For this long a version that has failed must answer well.
+#: A version that has failed must answer well for this long to pass again.
 _RECOVERY = 30 * SECOND
 _MAX_STEPS = 200
 #: The classes of `Tally.times` before this one are quick answers.
@@ -46,7 +50,7 @@ _FIRST_SLOW_CLASS = bisect_left(ANSWER_TIMES_MS, 20_000)
 class Reading(NamedTuple):
     """What a service's tasks did since the reading before."""
 
-    #: nanoseconds; 0 unless a new task is ready
+    #: In nanoseconds.  It is 0 unless a new task is ready.
     duration: int
     new: Tally
     old: Tally
@@ -68,16 +72,27 @@ class _Step(NamedTuple):
 
 
 class ReleaseWatch:
-    """One version of one service, under one leader."""
+    """Judges one version of one service, during one leadership term."""
 
     def __init__(self, check: AnswerCheck, monitor: int, last_old: Iterable[Tally] = ()) -> None:
         """`last_old` are the old tasks' readings so far, the oldest first."""
         self.check = check
         self._warm_up = max(WARM_UP, monitor)
-        #: only those with requests
+        #: Only the readings that had requests.
         self._steps: deque[_Step] = deque(maxlen=_MAX_STEPS)
-        self._last_old = deque((tally for tally in last_old if tally.requests), maxlen=_HINT)
-        self._time = self._asked_at = self._doubted_at = self._doubt_time = self._failing_at = 0
+        self._last_old = deque(
+            (tally for tally in last_old if tally.requests), maxlen=_REQUESTS_TO_SUSPECT
+        )
+        #: The nanoseconds for which a new task has been ready.  The times below use this clock.
+        self._time = 0
+        #: When the new tasks last got a request.
+        self._asked_at = 0
+        #: When the current doubt began.
+        self._doubted_at = 0
+        #: How long all doubts have lasted together.
+        self._doubt_time = 0
+        #: When the version last looked bad after it had failed.
+        self._failing_at = 0
         self._has_answered = check.state is CheckState.PASSED
 
     def add(self, reading: Reading) -> None:
@@ -99,14 +114,18 @@ class ReleaseWatch:
             self._judge_success()
 
     def _judge_success(self) -> None:
-        new, _ = self._sum_last(_SAMPLE)
-        self._has_answered |= new.requests >= _SAMPLE and not _count_bad(new)
+        new, _ = self._sum_last(_REQUESTS_TO_JUDGE)
+        self._has_answered |= new.requests >= _REQUESTS_TO_JUDGE and not _count_bad(new)
         self._doubted_at = self._time
         usual_gap = BASELINE_PERIOD // max(1, self.check.baseline.requests)
-        idle = _DOUBT_IDLE if self.check.state is CheckState.DOUBTED else _HINT * usual_gap
+        idle = (
+            _DOUBT_IDLE
+            if self.check.state is CheckState.DOUBTED
+            else _REQUESTS_TO_SUSPECT * usual_gap
+        )
         is_idle = self._time - self._asked_at > max(_MIN_IDLE, idle)
-        if new.requests >= _SAMPLE or is_idle or self._time >= _MAX_WAIT:
-            self._set(CheckState.PASSED, self._describe_login(new))
+        if new.requests >= _REQUESTS_TO_JUDGE or is_idle or self._time >= _MAX_WAIT:
+            self._set_state(CheckState.PASSED, self._describe_login(new))
 
     def _describe_login(self, new: Tally) -> str:
         if not (new.may_be_login and is_mostly_rejected(to_figures(new), self.check.baseline)):
@@ -123,49 +142,49 @@ class ReleaseWatch:
         is_over = self._doubt_time >= _MAX_DOUBT + self._warm_up
         if cause := self._find_fault(reading):
             self._failing_at = self._time
-            self._set(CheckState.FAILED, cause)
+            self._set_state(CheckState.FAILED, cause)
         elif is_over or self._time - self._asked_at >= _DOUBT_IDLE:
-            self._set(CheckState.PASSED)
+            self._set_state(CheckState.PASSED)
         else:
-            self._set(CheckState.DOUBTED)
+            self._set_state(CheckState.DOUBTED)
 
     def _judge_recovery(self) -> None:
-        new, _ = self._sum_last(_SAMPLE)
-        if new.requests < _SAMPLE or _looks_worse(new, self._get_baseline()):
+        new, _ = self._sum_last(_REQUESTS_TO_JUDGE)
+        if new.requests < _REQUESTS_TO_JUDGE or _looks_worse(new, self._get_baseline()):
             self._failing_at = self._time
         elif self._time - self._failing_at >= _RECOVERY:
             self._has_answered = True
-            self._set(CheckState.PASSED)
+            self._set_state(CheckState.PASSED)
 
     def _is_suspect(self, reading: Reading) -> bool:
         if self._has_answered and not reading.has_old_tasks:
             return False
-        new, old = self._sum_last(_SAMPLE)
+        new, old = self._sum_last(_REQUESTS_TO_JUDGE)
         if not new.requests:
-            return new.started >= _HINT and not reading.may_be_silent
-        latest = sum(_take_last(self._last_old, _HINT), Tally())
+            return new.started >= _REQUESTS_TO_SUSPECT and not reading.may_be_silent
+        latest = sum(_take_last(self._last_old, _REQUESTS_TO_SUSPECT), Tally())
         if _count_bad(latest) > 1 and not _looks_worse(new, latest):
-            return False  # the old tasks fail too, or did in the end
-        old = old if old.requests >= _SAMPLE else self._get_baseline()
+            return False  # The old tasks fail too, or did so before they stopped.
+        old = old if old.requests >= _REQUESTS_TO_JUDGE else self._get_baseline()
         return _looks_worse(new, old) if old.requests else is_mostly_failing(new)
 
     def _find_fault(self, reading: Reading) -> str:
-        """What the readings since the doubt began prove; empty if they prove nothing yet."""
+        """Return the fault that the readings since the doubt began prove, or "" if they prove none."""
         steps = [step for step in self._steps if step.time > self._doubted_at]
-        (new, old) = _sum(steps)
+        new, old = _sum_sides(steps)
         lasted = self._time - self._doubted_at
         if not new.requests:
-            is_hung = new.started >= _SAMPLE and lasted >= _MAX_DOUBT
+            is_hung = new.started >= _REQUESTS_TO_JUDGE and lasted >= _MAX_DOUBT
             return f"its new tasks answered none of {new.started} requests" if is_hung else ""
-        if lasted < self._warm_up or not _count_bad(self._sum_last(_HINT)[0]):
+        if lasted < self._warm_up or not _count_bad(self._sum_last(_REQUESTS_TO_SUSPECT)[0]):
             return ""
         when = "in the same time"
-        if not (reading.has_old_tasks and old.requests >= _SAMPLE):
+        if not (reading.has_old_tasks and old.requests >= _REQUESTS_TO_JUDGE):
             if self._has_answered or not _looks_worse(new, old):
                 return ""
             old = self._get_baseline()
             when = "before the update"
-        if not old.requests and new.requests >= _SAMPLE and is_mostly_failing(new):
+        if not old.requests and new.requests >= _REQUESTS_TO_JUDGE and is_mostly_failing(new):
             return f"its new tasks failed {new.errors} of {new.requests} requests"
         if is_far_worse(to_figures(new), to_figures(old)):
             fault = f"failed {new.errors} of {new.requests} requests"
@@ -182,20 +201,23 @@ class ReleaseWatch:
         return f"its new tasks {fault}, and the old ones {before} of {old.requests} {when}"
 
     def _has_lost_answers(self, new: Tally, period: int) -> bool:
-        """A scanner adds 404s, but takes no good answers away."""
+        """Whether good answers have dropped far below the baseline.
+
+        A scanner adds 404s, but takes no good answers away.
+        """
         usual = _count_good(self._get_baseline()) * period / BASELINE_PERIOD
         return _count_good(new) < usual / 4
 
     def _sum_last(self, count: int) -> tuple[Tally, Tally]:
-        """Both sides, over the last readings in which the new tasks had this many requests."""
+        """Sum the new and the old tasks' last readings, until the new ones have `count` requests."""
         length = len(_take_last([step.new for step in self._steps], count))
-        return _sum(list(self._steps)[len(self._steps) - length :])
+        return _sum_sides(list(self._steps)[len(self._steps) - length :])
 
     def _get_baseline(self) -> Tally:
         old = self.check.baseline
         return Tally(requests=old.requests, errors=old.errors, client_errors=old.client_errors)
 
-    def _set(self, state: CheckState, cause: str = "") -> None:
+    def _set_state(self, state: CheckState, cause: str = "") -> None:
         self.check = replace(self.check, state=state, cause=cause)
 
 
@@ -229,12 +251,15 @@ def is_mostly_failing(tally: Tally) -> bool:
 
 
 def to_figures(tally: Tally) -> Figures:
-    """The part of a tally that is stored."""
+    """Return the part of a tally that is stored."""
     return Figures(requests=tally.requests, errors=tally.errors, client_errors=tally.client_errors)
 
 
 def _looks_worse(new: Tally, old: Tally) -> bool:
-    """Without regard to chance, but one failure among good answers is none."""
+    """Whether the new tasks look worse, without a test of significance.
+
+    A single failure among good answers does not count.
+    """
     bad = _count_bad(new)
     limit = FAR_FACTOR * _count_bad(old) / max(1, old.requests) + FAR_MARGIN
     return bad >= min(2, new.requests) and bad > limit * new.requests
@@ -260,5 +285,5 @@ def _take_last(tallies: Sequence[Tally], requests: int) -> list[Tally]:
     return taken
 
 
-def _sum(steps: Sequence[_Step]) -> tuple[Tally, Tally]:
+def _sum_sides(steps: Sequence[_Step]) -> tuple[Tally, Tally]:
     return sum((step.new for step in steps), Tally()), sum((step.old for step in steps), Tally())

@@ -28,16 +28,17 @@ from swarmd.routes.windows import Step, Windows, sum_steps
 from swarmd.store.entry import level_of
 from swarmd.store.view import View
 
-#: A service that has been down for longer was not needed by the old version, which answered.
+#: A neighbour that has been down for longer than this is no excuse, because the old version
+#: answered without it.
 _RECENT_OUTAGE = 300 * SECOND
 #: The period in which one client's requests are told from those of the others.
 _CLIENT_PERIOD = 12 * SECOND
-#: So many failed requests begin the check of a service that had no traffic.
+#: This many failed requests begin the check of a service that had no traffic.
 _MIN_ERRORS = 2
 
 
 def is_watched(view: View, service: Service) -> bool:
-    """Whether the answers of its current version count, if it has traffic."""
+    """Whether the service's current version is judged by its answers, if it has traffic."""
     current = view.current(service)
     if not (current.is_untried and routes_of(current.spec)) or service.is_stopped:
         return False
@@ -53,17 +54,22 @@ def is_watched(view: View, service: Service) -> bool:
 
 
 def begin_check(view: View, service: Service, windows: Windows) -> AnswerCheck | None:
-    """None without traffic.  The release after a bad one has to match the last good one.
+    """Return the initial check of an update, or None if the service has no traffic.
 
-    Traffic that begins with the update, as when a service wakes from zero, counts only if it fails.
+    A release that follows a bad one has to match the last good one.  Traffic that begins with the
+    update, as when a service wakes from zero, counts only if it fails.
     """
-    recent = sum_steps(windows.list_steps(service.id, _get_start(windows)))
-    new, old = _split(view, service, recent.tasks)
+    recent = sum_steps(windows.list_steps(service.id, _get_baseline_start(windows)))
+    new, old = _sum_new_and_old(view, service, recent.tasks)
     if old.requests >= MIN_BASELINE_REQUESTS:
         return AnswerCheck(state=CheckState.AWAITED, baseline=to_figures(old))
     previous = view.stored_spec(service.id, service.previous_spec_version or service.spec_version)
     for stored in (previous, *list_failed_releases(view, service)):
-        if stored and stored.answers and windows.list_steps(service.id, _get_start(windows)):
+        if (
+            stored
+            and stored.answers
+            and windows.list_steps(service.id, _get_baseline_start(windows))
+        ):
             return AnswerCheck(state=CheckState.AWAITED, baseline=stored.answers.baseline)
     # One refused request is several attempts at the tasks.
     if is_mostly_failing(new) and min(new.errors, recent.total.errors) >= _MIN_ERRORS:
@@ -72,14 +78,14 @@ def begin_check(view: View, service: Service, windows: Windows) -> AnswerCheck |
 
 
 def list_old_readings(view: View, service: Service, windows: Windows) -> Iterator[Tally]:
-    """What the old tasks did in each of the recent readings."""
-    for _, summary in windows.list_steps(service.id, _get_start(windows)):
-        yield _split(view, service, summary.tasks)[1]
+    """Yield what the old tasks did in each of the recent readings."""
+    for _, summary in windows.list_steps(service.id, _get_baseline_start(windows)):
+        yield _sum_new_and_old(view, service, summary.tasks)[1]
 
 
 def read_release(view: View, service: Service, windows: Windows, since: Timestamp) -> Reading:
-    """What both versions did in the readings after `since`."""
-    new, old = _split(view, service, windows.sum_by_task(service.id, since))
+    """Return what both versions did in the readings after `since`."""
+    new, old = _sum_new_and_old(view, service, windows.sum_by_task(service.id, since))
     clean = Cleanliness(view, service)
     versions = view.specs_of(service.id)
     now = windows.read_at
@@ -105,7 +111,7 @@ def read_release(view: View, service: Service, windows: Windows, since: Timestam
 
 def may_ask_for_login(view: View, service: Service, windows: Windows) -> bool:
     """Whether the current version's 4xx are 401, or the leader has yet to see one."""
-    return _split(view, service, windows.sum_by_task(service.id, 0))[0].may_be_login
+    return _sum_new_and_old(view, service, windows.sum_by_task(service.id, 0))[0].may_be_login
 
 
 def _is_scanned(view: View, service: Service, steps: Sequence[Step]) -> bool:
@@ -122,12 +128,14 @@ def _is_scanned(view: View, service: Service, steps: Sequence[Step]) -> bool:
     return is_scan(served, rejected)
 
 
-def _get_start(windows: Windows) -> Timestamp:
+def _get_baseline_start(windows: Windows) -> Timestamp:
     return windows.read_at - BASELINE_PERIOD
 
 
-def _split(view: View, service: Service, tallies: Mapping[str, Tally]) -> tuple[Tally, Tally]:
-    """Those of the current version's tasks, and of versions that have worked."""
+def _sum_new_and_old(
+    view: View, service: Service, tallies: Mapping[str, Tally]
+) -> tuple[Tally, Tally]:
+    """Return the sums for the current version's tasks, and for those of versions that have worked."""
     clean = Cleanliness(view, service)
     versions = view.specs_of(service.id)
     good = last_good(view, service)
@@ -142,7 +150,11 @@ def _split(view: View, service: Service, tallies: Mapping[str, Tally]) -> tuple[
 
 
 def _has_worked(stored: StoredSpec, good: StoredSpec | None) -> bool:
-    """If a service is scaled during its update, only the later of the two versions is proven."""
+    """Whether this version has worked, or is equivalent to the last good one.
+
+    If a service is scaled during its update, only the later of the two versions is marked as
+    proven.
+    """
     return not stored.is_untried or (good is not None and is_equivalent(stored.spec, good.spec))
 
 

@@ -22,7 +22,9 @@ from swarmd.store.view import View
 from swarmd.wire.packed import unpack
 from swarmd.wire.times import rfc3339
 
+#: The time-out for one node's report.
 ANSWER_S: Seconds = 2.0
+#: The time-out for the reports of all nodes.
 COLLECT_S: Seconds = 10.0
 
 
@@ -42,16 +44,16 @@ class Row(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     requests: int
     errors: int
     problem: str
-    #: the host to which it redirects
+    #: The host to which the route redirects.
     redirect_to: str = ""
-    #: of "allow-list", "rate", "password" and "forward-auth", or only "closed"
+    #: Any of "allow-list", "rate", "password" and "forward-auth", or else only "closed".
     guards: tuple[str, ...] = ()
 
 
 async def collect(
     view: View, own: Identity, peers: ConnectionPool, here: Callable[[], Awaitable[ProxyReport]]
 ) -> dict[NodeID, ProxyReport]:
-    """The reports of the nodes that answer routes, as far as they reply."""
+    """Return the reports of the nodes that answer routes, leaving out those that do not reply."""
     found = {}
     wanted = proxy_nodes(view)
 
@@ -68,7 +70,7 @@ async def collect(
 
 
 def node_problems(view: View, reports: Mapping[NodeID, ProxyReport]) -> Iterator[str]:
-    """A sentence for each fault of a node that should answer routes."""
+    """Yield a sentence for each fault of a node that should answer routes."""
     wanted = proxy_nodes(view)
     if not wanted:
         yield "no node answers routes: set the label swarmd.proxy=yes on one"
@@ -94,11 +96,11 @@ class Certified(msgspec.Struct, frozen=True):
 
 
 def certified(view: View, crypto: Crypto, found: Routes, now: Timestamp) -> dict[str, Certified]:
-    """By served host."""
+    """Return the certificate of each served host, and any problem with it."""
     records = records_of(view)
-    (wish, fault) = wish_of(view, crypto)
+    wish, fault = wish_of(view, crypto)
 
-    def of(host: str) -> Certified:
+    def describe(host: str) -> Certified:
         if own := found.certificates.get(host):
             expired = f"its certificate has expired: put a new one into secret {own.secrets}"
             until = own.facts.not_after
@@ -111,11 +113,13 @@ def certified(view: View, crypto: Crypto, found: Routes, now: Timestamp) -> dict
         is_awaited = wish and wish.covers(host)
         return Certified("swarm CA (ordering)" if is_awaited else "swarm CA", 0, problem)
 
-    return {entry.route.host: of(entry.route.host) for entry in found.entries if entry.is_served}
+    return {
+        entry.route.host: describe(entry.route.host) for entry in found.entries if entry.is_served
+    }
 
 
 def route_problems(view: View, crypto: Crypto, now: Timestamp) -> Iterator[str]:
-    """A sentence for each fault of a route that the committed state shows."""
+    """Yield a sentence for each fault of a route that the committed state shows."""
     found = all_routes(view, crypto)
     hosts = certified(view, crypto, found, now)
     for entry in found.entries:
@@ -126,13 +130,15 @@ def route_problems(view: View, crypto: Crypto, now: Timestamp) -> Iterator[str]:
 def row(
     view: View, entry: Entry, hosts: Mapping[str, Certified], reports: Mapping[NodeID, ProxyReport]
 ) -> Row:
-    """A route with its tasks, its certificate and the sums of the nodes' counters."""
+    """Return a route's row, with its tasks, its certificate and the sums of the nodes' counters."""
     route = entry.route
-    told = reports.values() if entry.is_served else ()
+    node_reports = reports.values() if entry.is_served else ()
     certificate = hosts[route.host] if entry.is_served else Certified()
     address = route.key[1]
-    counts = [report.counts.get(address, (0, 0)) for report in told]
-    refusals = (report.refusals.get(key) for report in told for key in (address, route.host))
+    counts = [report.counts.get(address, (0, 0)) for report in node_reports]
+    refusals = (
+        report.refusals.get(key) for report in node_reports for key in (address, route.host)
+    )
     problem = entry.problem or next(filter(None, refusals), certificate.problem)
     tasks = list(view.tasks_of(route.service_id).values())
     if route.is_preview:
@@ -146,7 +152,8 @@ def row(
         stack=entry.stack,
         port=route.port,
         ready_tasks=sum(
-            is_serving(view, task) and any(a.network_id in ingress for a in task.attachments)
+            is_serving(view, task)
+            and any(attachment.network_id in ingress for attachment in task.attachments)
             for task in tasks
         ),
         certificate=certificate.issuer,

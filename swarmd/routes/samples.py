@@ -24,14 +24,14 @@ from swarmd.store.view import View
 from swarmd.wire.packed import pack, unpack
 
 Readings = Mapping[NodeID, Sequence[Sample]]
-#: Of the services with these ids.
+#: Reads the samples of the services with these ids.
 ReadSamples = Callable[[View, Collection[str]], Awaitable[Readings]]
 
-_ANSWER_S: Seconds = 2.0
-_ALL_S: Seconds = 10.0
-#: No slot gets as many requests between two readings.
-_IMPLAUSIBLE = 1 << 31
-#: A larger answer is not decoded.  The longest list of failures has under 4 KiB for each.
+_NODE_TIMEOUT_S: Seconds = 2.0
+_TOTAL_TIMEOUT_S: Seconds = 10.0
+#: No slot gets this many requests between two readings.
+_IMPLAUSIBLE_COUNT = 1 << 31
+#: A larger answer is not decoded.  A list of failures has under 4 KiB for each failure.
 _MAX_ANSWER_BYTES = {
     methods.TRAFFIC: MAX_REPORT_BYTES,
     methods.FAILED_REQUESTS: 4 << 20,
@@ -48,7 +48,7 @@ async def read_samples(
     view: View,
     services: Collection[str],
 ) -> Readings:
-    """From the nodes that answer routes, as far as they reply."""
+    """Return the samples of the nodes that answer routes, leaving out those that do not reply."""
     found = {}
     wanted = proxy_nodes(view)
 
@@ -60,7 +60,7 @@ async def read_samples(
             answer = await link.call(methods.SAMPLES, pack(tuple(services)), timeout_s=None)
             found[node.id] = unpack(answer, tuple[Sample, ...])
 
-    await for_ready_nodes(view, ask, each_s=_ANSWER_S, all_s=_ALL_S)
+    await for_ready_nodes(view, ask, each_s=_NODE_TIMEOUT_S, all_s=_TOTAL_TIMEOUT_S)
     return found
 
 
@@ -85,7 +85,7 @@ class ProxyCalls:
         payload: bytes,
         type_: type[_Answer],
     ) -> dict[NodeID, _Answer]:
-        """The answers of those nodes that are ready, know the call, and reply in time."""
+        """Return the answers of those nodes that are ready, know the call, and reply in time."""
         answers = {}
 
         async def ask_node(node: Node) -> None:
@@ -97,7 +97,9 @@ class ProxyCalls:
                 if len(answer) <= _MAX_ANSWER_BYTES[method]:
                     answers[node.id] = unpack(answer, type_)
 
-        await for_ready_nodes(view, ask_node, each_s=_ANSWER_S, all_s=_ALL_S, among=node_ids)
+        await for_ready_nodes(
+            view, ask_node, each_s=_NODE_TIMEOUT_S, all_s=_TOTAL_TIMEOUT_S, among=node_ids
+        )
         return answers
 
 
@@ -106,11 +108,15 @@ class Growth:
 
     def __init__(self, service_id: str) -> None:
         self._service_id = service_id
-        #: by node, then by (slot, address); a node that misses a reading keeps its last one
+        #: The last figures by node, then by slot and address.  A node that misses a reading keeps
+        #: them.
         self._last: dict[NodeID, dict[tuple[str, str], Figures]] = {}
 
     def since_last(self, readings: Readings) -> dict[str, Figures]:
-        """By the task's address.  The first reading of a counter only tells where it stands."""
+        """Return each task's growth, by address.
+
+        A counter's first reading only sets its baseline.
+        """
         grown: dict[str, Figures] = {}
         for node_id, samples in readings.items():
             own = (sample for sample in samples if sample.service_id == self._service_id)
@@ -118,10 +124,10 @@ class Growth:
             self._last[node_id] = {
                 (sample.slot, sample.address): _to_figures(sample) for sample in own
             }
-            for (slot, address), now in self._last[node_id].items():
-                step = plus(now, last.get((slot, address), now), -1)
+            for (slot, address), current in self._last[node_id].items():
+                step = plus(current, last.get((slot, address), current), -1)
                 if all(
-                    0 <= count < _IMPLAUSIBLE
+                    0 <= count < _IMPLAUSIBLE_COUNT
                     for count in (step.requests, step.errors, step.client_errors, *step.times)
                 ):
                     grown[address] = plus(grown.get(address, Figures()), step)

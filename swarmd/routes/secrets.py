@@ -14,11 +14,12 @@ from swarmd.model.spec import ServiceSpec
 from swarmd.ports import Crypto
 from swarmd.store.view import View
 
-#: Over 1,000 users.  The table of routes has them once for each route.
+#: The largest htpasswd file, enough for over 1,000 users.  The table of routes holds a copy for
+#: each route.
 _MAX_KIB = 128
 _USER = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.@+-]{0,127}")
-#: A thread of the proxy serves nobody else while it computes a hash.  So costs are low.
-#: That of SHA-2 grows tenfold with a long password, which any client can send.
+#: Only cheap hashes are accepted, because a thread of the proxy serves nobody else while it
+#: computes one.  The cost of SHA-2 grows tenfold with a long password, which any client can send.
 _HASH = re.compile(
     r"\$2[aby]\$(0[4-9]|10)\$[./A-Za-z0-9]{53}"
     r"|\$[56]\$(rounds=[0-9]{4}\$)?[./A-Za-z0-9]{1,16}\$[./A-Za-z0-9]{43,86}"
@@ -26,13 +27,16 @@ _HASH = re.compile(
 
 
 def named_secrets(spec: ServiceSpec) -> Iterator[tuple[str, str]]:
-    """(label, name) of each secret that a spec's routes name, also in a label that is invalid."""
+    """Yield (label, name) for each secret that a spec's routes name, even in an invalid label."""
     for label in (routes.AUTH, routes.CERTIFICATE):
         yield from ((label, name) for name in spec.labels.get(label, "").replace(",", " ").split())
 
 
 def find_secret(view: View, stack: str, name: str) -> Secret | None:
-    """The secret that a service of `stack` means: by its name in the stack's file, or its full name."""
+    """Return the secret that a service of `stack` means by `name`.
+
+    The name in the stack's file is tried first, and then the full name.
+    """
     own = view.secret(view.id_by_name("secret", f"{stack}_{name}") or "") if stack else None
     if own is not None and own.spec.labels.get(NAMESPACE_LABEL) == stack:
         return own
@@ -40,7 +44,7 @@ def find_secret(view: View, stack: str, name: str) -> Secret | None:
 
 
 def secret_text(view: View, crypto: Crypto, stack: str, name: str) -> str:
-    """The newest data of a secret.  Raises InvalidArgumentError."""
+    """Return the newest data of a secret as text.  Raises InvalidArgumentError."""
     secret = find_secret(view, stack, name)
     if secret is None:
         raise InvalidArgumentError(f"secret {name} does not exist: create it")
@@ -51,7 +55,7 @@ def secret_text(view: View, crypto: Crypto, stack: str, name: str) -> str:
 
 
 def users_in(text: str, source: str) -> tuple[tuple[str, str], ...]:
-    """(user, hash) of each line of an htpasswd file.  Raises InvalidArgumentError."""
+    """Return (user, hash) for each line of an htpasswd file.  Raises InvalidArgumentError."""
     if len(text) > _MAX_KIB << 10:
         raise InvalidArgumentError(f"{source} has over {_MAX_KIB} KiB: remove some users")
     found = {}

@@ -6,7 +6,7 @@ from typing import Generic, TypeVar
 
 from swarmd.ports import Seconds
 
-#: From the end of one reading to the start of the next.
+#: The pause between the end of one reading and the start of the next.
 _PAUSE_S: Seconds = 0.1
 
 _Result = TypeVar("_Result")
@@ -25,7 +25,7 @@ class SharedReading(Generic[_Result]):
         self._next_at: Seconds = 0
 
     async def read(self) -> _Result:
-        """The result of a reading that began after this call, so it lacks no earlier request."""
+        """Return the result of a reading that began after this call, so it lacks no earlier request."""
         begun = self._count
         clock = asyncio.get_running_loop().time
         async with self._turn:

@@ -13,7 +13,8 @@ from swarmd.routes.room import left_out
 
 Users = tuple[tuple[str, str], ...]
 
-#: Version 0.3.0 gave a start 30 seconds.  All that it could load fits, even on a core twice as fast.
+#: The budget of a whole start.  Version 0.3.0 gave a start 30 seconds, so all that it could load
+#: still fits, even if its processor was twice as fast as estimated.
 _TOTAL_US = 60_000_000
 _SLOW_PASSWORDS_US = 10_000_000
 _HOST_US = 3500
@@ -29,7 +30,10 @@ _IDENTITY_CHAR_US = 2
 def find_excess(
     routes: Sequence[tuple[str, ProxyRoute]],
 ) -> tuple[set[str], set[tuple[str, Users]]]:
-    """The hosts, and each (stack, users), beyond the budget.  Takes (stack, route), oldest first."""
+    """Return the hosts and the (stack, users) pairs that exceed the budget.
+
+    `routes` are (stack, route) pairs, the oldest first.
+    """
     costs: defaultdict[str, Counter[str | tuple[str, Users]]] = defaultdict(Counter)
     for stack, route in routes:
         items = costs[stack]
@@ -37,17 +41,17 @@ def find_excess(
         items.setdefault(route.host, _HOST_US)
         items[route.host] += _estimate_route_us(route)
         if route.users and user_list not in items:
-            items[user_list] = _estimate_us(route.users)
+            items[user_list] = _estimate_users_us(route.users)
     excess = set(left_out(costs, _TOTAL_US))
     hosts = {item for item in excess if isinstance(item, str)}
     return hosts, {item for item in excess if not isinstance(item, str)}
 
 
 def describe_slow_passwords(routes: Sequence[ProxyRoute]) -> list[str]:
-    """A warning for each stack whose passwords fit the budget, but delay every start."""
+    """Return a warning for each stack whose passwords fit the budget, but delay every start."""
     costs_us: Counter[str] = Counter()
     for stack, users in {(route.stack, route.users) for route in routes}:
-        costs_us[f"stack {stack}" if stack else "some services"] += _estimate_us(users)
+        costs_us[f"stack {stack}" if stack else "some services"] += _estimate_users_us(users)
     return [
         f"the passwords of {owner} delay each change of a route by about {cost_us // 10**6} "
         "seconds: remove users, or make cheaper hashes with `htpasswd -nB -C 5 USER`"
@@ -67,5 +71,5 @@ def _estimate_route_us(route: ProxyRoute) -> int:
     )
 
 
-def _estimate_us(users: Users) -> int:
+def _estimate_users_us(users: Users) -> int:
     return round(1000 * sum(estimate_hash_ms(hashed) for _, hashed in users))

@@ -40,17 +40,18 @@ from swarmd.wire.packed import pack
 
 #: Stands for the host of a router of Traefik that names none.
 _ANY_HOST = "*"
-#: By stack and host.
+#: The shadows of Traefik's routers, by stack and host.
 _Shadows = Mapping[tuple[str, str], Sequence[tuple[Service, Shadow]]]
-#: Beyond this, a canary may need a new start of the proxy.
-_MAX_ROOM = 512
-#: A certificate of the swarm's CA has less, with its key.
+#: The most slots that are reserved for canaries.  Beyond this, a canary may need a restart of the
+#: proxy.
+_MAX_CANARY_ROOM = 512
+#: A certificate of the swarm's CA, with its key, is smaller than this.
 _ISSUED_BYTES = 1500
 _NO_ROOM = (
     "its host is left out, because the table of routes is full and its stack has over its share: "
     "use fewer routes, fewer users or a shorter certificate"
 )
-_TAKEN = "another service had this host first: remove one of the routes"
+_HOST_TAKEN = "another service had this host first: remove one of the routes"
 _NO_CALLBACK = (
     "its host belongs to another stack, and no route around this path has this service as its "
     "forward auth: remove this route, or guard that one"
@@ -82,7 +83,7 @@ class Entry(msgspec.Struct, frozen=True, kw_only=True):
     #: False if an older service has its host or address, or the table has no room
     is_served: bool = True
     problem: str = ""
-    #: if it comes from Traefik's labels
+    #: The router, if the route comes from Traefik's labels.
     router: Router | None = None
 
 
@@ -96,30 +97,31 @@ class Routes(msgspec.Struct, frozen=True):
 
 
 def all_routes(view: View, crypto: Crypto) -> Routes:
-    """The routes of all services, those of the oldest service first."""
+    """Return the routes of all services, those of the oldest service first."""
     entries: list[Entry] = []
     certificates: dict[str, OwnCertificate] = {}
     owners: dict[str, Entry] = {}
-    middlewares = _middlewares(view)
+    middlewares = _collect_middlewares(view)
     shadows: dict[tuple[str, str], list[tuple[Service, Shadow]]] = {}
     routed = [service for service in view.services().values() if addresses(view, service)]
     routed.sort(key=lambda service: (service.meta.created_at, service.id))
     specs = list(map(view.spec, routed))
     claims = [
-        list(_of_service(view, crypto, service, middlewares.get(_stack(spec), {})))
+        list(_build_entries(view, crypto, service, middlewares.get(_get_stack(spec), {})))
         for service, spec in zip(routed, specs, strict=True)
     ]
     stacks = _find_host_owners(specs, [[entry for entry, _ in own] for own in claims])
     for service, spec, own in zip(routed, specs, claims, strict=True):
-        stack = _stack(spec)
+        stack = _get_stack(spec)
         defined = middlewares.get(stack, {})
         for entry, certificate in own:
             host = entry.route.host
             address = entry.route.key[1]
-            # Writes refuse both, but a restore of a stack or an old label can bring them.
+            # Writes refuse a foreign host and a duplicate address, but a restored stack or an old
+            # label can bring either.
             problem = _explain_foreign_host(entry, spec, stacks[host], specs)
             if problem or owners.setdefault(address, entry) != entry:
-                problem = entry.problem if entry.route.is_closed else problem or _TAKEN
+                problem = entry.problem if entry.route.is_closed else (problem or _HOST_TAKEN)
                 entries.append(replace(entry, is_served=False, problem=problem))
                 continue
             entries.append(entry)
@@ -129,11 +131,11 @@ def all_routes(view: View, crypto: Crypto) -> Routes:
             for shadow in traefik.shadows(spec, defined):
                 shadows.setdefault((stack, shadow.host), []).append((service, shadow))
             entries += (
-                _closed(service, stack, _ANY_HOST, "", why, is_served=False)
+                _build_closed_entry(service, stack, _ANY_HOST, "", why, is_served=False)
                 for why in traefik.unserved(spec, defined)
             )
     if shadows:
-        entries += _for_any_host(stacks, owners, shadows)
+        entries += _close_paths_on_all_hosts(stacks, owners, shadows)
         entries = [_apply_shadows(entry, shadows) for entry in entries]
     entries = _link_auth_services(view, list(_separate_cookies(entries)))
     return _fit_to_limits(view, Routes(tuple(_note_old_nodes(view, entries)), certificates))
@@ -142,7 +144,7 @@ def all_routes(view: View, crypto: Crypto) -> Routes:
 def _find_host_owners(
     specs: Sequence[ServiceSpec], claims: Sequence[Sequence[Entry]]
 ) -> dict[str, str]:
-    """By host, the stack of its oldest service.  An auth service's callbacks come last."""
+    """Map each host to the stack of its oldest service.  An auth service's callbacks come last."""
     stacks: dict[str, str] = {}
     fallbacks: dict[str, str] = {}
     for spec, entries in zip(specs, claims, strict=True):
@@ -156,18 +158,21 @@ def _find_host_owners(
 def _explain_foreign_host(
     entry: Entry, spec: ServiceSpec, owner: str, specs: Sequence[ServiceSpec]
 ) -> str:
-    """Why the entry's host, which the stack `owner` has, is not open to it; empty if it is."""
+    """Return why the entry may not use a host of the stack `owner`, or "" if it may."""
     if entry.stack == owner:
         return ""
     for route in list_offered_callbacks(spec):
         if route.address == entry.route.key[1]:
-            owners = (other for other in specs if _stack(other) == owner)
+            owners = (other for other in specs if _get_stack(other) == owner)
             return "" if is_callback(spec, route, owners) else _NO_CALLBACK
-    return _TAKEN
+    return _HOST_TAKEN
 
 
 def _note_old_nodes(view: View, entries: Iterable[Entry]) -> Iterator[Entry]:
-    """Writes refuse a new option beside an old node, but one may join later."""
+    """Add a problem to each route that an old node cannot serve.
+
+    Writes refuse a new option while there is an old node, but one may join later.
+    """
     nodes = view.nodes().values()
     old = {node.id for node in nodes if ROUTES_LEVEL <= node.feature_level < ROUTE_OPTIONS_LEVEL}
     has_old_proxy = bool(old and old & proxy_nodes(view))
@@ -177,7 +182,10 @@ def _note_old_nodes(view: View, entries: Iterable[Entry]) -> Iterator[Entry]:
 
 
 def _separate_cookies(entries: Iterable[Entry]) -> Iterator[Entry]:
-    """A cookie covers its host.  If two services there name the same, the newer one's gets a suffix."""
+    """Give the newer service's cookie a suffix if two services of a host use the same name.
+
+    A cookie covers its whole host.
+    """
     owners: dict[tuple[str, str], str] = {}
     for entry in entries:
         route = entry.route
@@ -216,7 +224,7 @@ def _link_auth_services(view: View, entries: Sequence[Entry]) -> list[Entry]:
 
 
 def _fit_to_limits(view: View, found: Routes) -> Routes:
-    """Without the hosts for which the table has no room, and the passwords that take too long."""
+    """Leave out the hosts that do not fit, and close the routes whose passwords load too slowly."""
     slow_hosts, slow_users = start_budget.find_excess(
         [(entry.stack, entry.route) for entry in found.entries if entry.is_served]
     )
@@ -224,37 +232,41 @@ def _fit_to_limits(view: View, found: Routes) -> Routes:
         _close(entry, _SLOW_PASSWORDS) if (entry.stack, entry.route.users) in slow_users else entry
         for entry in found.entries
     ]
-    ordered = {record.host: len(record.sealed) for record in view.certificates().values()}
+    acme_sizes = {record.host: len(record.sealed) for record in view.certificates().values()}
     sizes: defaultdict[str, Counter[str]] = defaultdict(Counter)
     for entry in (entry for entry in checked if entry.is_served):
         hosts = sizes[entry.stack]
         host = entry.route.host
         if host not in hosts:
             own = found.certificates.get(host)
-            issued = max(ordered.get(host, 0), ordered.get(wildcard_for(host), 0), _ISSUED_BYTES)
-            pem = len(own.facts.pem) if own else issued
-            hosts[host] = pem + 2 * len(host)  # its certificate and its challenge name it
+            issued = max(
+                acme_sizes.get(host, 0), acme_sizes.get(wildcard_for(host), 0), _ISSUED_BYTES
+            )
+            pem_bytes = len(own.facts.pem) if own else issued
+            hosts[host] = pem_bytes + 2 * len(host)  # its certificate and its challenge name it
         hosts[host] += len(pack(entry.route))
-    out = dict.fromkeys(slow_hosts, _SLOW_START) | dict.fromkeys(room.left_out(sizes), _NO_ROOM)
+    excluded = dict.fromkeys(slow_hosts, _SLOW_START) | dict.fromkeys(
+        room.left_out(sizes), _NO_ROOM
+    )
     entries = (
-        replace(entry, is_served=False, problem=out[entry.route.host])
-        if entry.is_served and entry.route.host in out
+        replace(entry, is_served=False, problem=excluded[entry.route.host])
+        if entry.is_served and entry.route.host in excluded
         else entry
         for entry in checked
     )
-    certificates = {host: own for host, own in found.certificates.items() if host not in out}
-    return Routes(tuple(entries), certificates, room.reserved(sizes, out))
+    certificates = {host: own for host, own in found.certificates.items() if host not in excluded}
+    return Routes(tuple(entries), certificates, room.reserved(sizes, excluded))
 
 
 def addresses(view: View, service: Service) -> tuple[str, ...]:
-    """The hosts and paths under which `all_routes` lists the service."""
+    """Return the hosts and paths under which `all_routes` lists the service."""
     spec = view.spec(service)
     if _has_traefik(view, spec):
         return tuple(route.address for route in routes.claimed_routes(spec)) or (_ANY_HOST,)
     return tuple(route.address for route in routes_of(spec))
 
 
-def _stack(spec: ServiceSpec) -> str:
+def _get_stack(spec: ServiceSpec) -> str:
     return spec.labels.get(NAMESPACE_LABEL, "")
 
 
@@ -262,16 +274,16 @@ def _has_traefik(view: View, spec: ServiceSpec) -> bool:
     return routes.reads_traefik(view.cluster) and routes.has_traefik_routers(spec)
 
 
-def _middlewares(view: View) -> dict[str, Defined]:
-    """Traefik's, by stack.  Another stack must not decide who gets in."""
+def _collect_middlewares(view: View) -> dict[str, Defined]:
+    """Return Traefik's middlewares by stack, because another stack must not decide who gets in."""
     found: dict[str, list[Section]] = {}
     if routes.reads_traefik(view.cluster):
         for spec in map(view.spec, view.services().values()):
-            found.setdefault(_stack(spec), []).append(traefik_labels(spec).middlewares)
+            found.setdefault(_get_stack(spec), []).append(traefik_labels(spec).middlewares)
     return {stack: merged(sections) for stack, sections in found.items()}
 
 
-def _closed(
+def _build_closed_entry(
     service: Service, stack: str, host: str, path: str, problem: str, *, is_served: bool = True
 ) -> Entry:
     route = ProxyRoute(service_id=service.id, host=host, path=path, port=0, is_closed=True)
@@ -288,16 +300,19 @@ def _close(entry: Entry, why: str) -> Entry:
     return replace(entry, route=replace(bare, is_closed=True), problem=f"it is closed: {why}")
 
 
-def _for_any_host(
+def _close_paths_on_all_hosts(
     stacks: Mapping[str, str], taken: Collection[str], shadows: _Shadows
 ) -> Iterator[Entry]:
-    """A router without a host closes its path on each host of its stack."""
+    """Yield closed routes for the routers that name no host.
+
+    Such a router closes its path on each host of its stack.
+    """
     for host, stack in stacks.items():
         paths = {route.path: (service, route) for service, route in shadows.get((stack, ""), ())}
         for path, (service, shadow) in paths.items():
             if host + path not in taken:
                 why = f"it is closed: {shadow.takes(path, None)}"
-                yield _closed(service, stack, host, path, why)
+                yield _build_closed_entry(service, stack, host, path, why)
 
 
 def _apply_shadows(entry: Entry, shadows: _Shadows) -> Entry:
@@ -309,25 +324,25 @@ def _apply_shadows(entry: Entry, shadows: _Shadows) -> Entry:
     return entry
 
 
-def _of_service(
+def _build_entries(
     view: View, crypto: Crypto, service: Service, middlewares: Defined
 ) -> Iterator[tuple[Entry, OwnCertificate | None]]:
     spec = view.spec(service)
-    stack = _stack(spec)
+    stack = _get_stack(spec)
     problem = ""
     fault = ""
     certificate = None
     try:
-        certificate = _certificate(view, crypto, spec, stack)
+        certificate = _read_certificate(view, crypto, spec, stack)
     except InvalidArgumentError as error:
         problem = f"its certificate is not used: {error}"
     try:
-        common = _options(view, crypto, service, stack)
+        common = _read_options(view, crypto, service, stack)
     except InvalidArgumentError as error:
         common = ProxyRoute(service_id=service.id, host="", port=0)
         fault = str(error)
     found: list[tuple[ProxyRoute, Router | None, str]] = [
-        (_own_route(common, route, routes.preview_of(spec.labels)), None, "")
+        (_build_own_route(common, route, routes.preview_of(spec.labels)), None, "")
         for route in routes_of(spec)
     ]
     if _has_traefik(view, spec):
@@ -366,12 +381,15 @@ def _of_service(
 
 
 def _list_identity_headers(siblings: Iterable[ProxyRoute]) -> tuple[str, ...] | None:
-    """An application believes them also on its routes without forward auth."""
+    """Return the identity headers of all of a service's routes, or None without forward auth.
+
+    An application also believes these headers on its routes that have no forward auth.
+    """
     auths = [route.forward_auth for route in siblings if route.forward_auth]
     return tuple(sorted({name for auth in auths for name in auth.headers})) if auths else None
 
 
-def _own_route(common: ProxyRoute, entry: routes.Route, preview: str) -> ProxyRoute:
+def _build_own_route(common: ProxyRoute, entry: routes.Route, preview: str) -> ProxyRoute:
     if entry.redirect_to:
         common = ProxyRoute(
             service_id=common.service_id,
@@ -385,7 +403,7 @@ def _own_route(common: ProxyRoute, entry: routes.Route, preview: str) -> ProxyRo
     return replace(route, is_preview=True, waits=False) if entry.host == preview else route
 
 
-def _certificate(
+def _read_certificate(
     view: View, crypto: Crypto, spec: ServiceSpec, stack: str
 ) -> OwnCertificate | None:
     if not (names := option(spec.labels, routes.CERTIFICATE)):
@@ -394,8 +412,11 @@ def _certificate(
     return OwnCertificate(",".join(names), crypto.site_facts(text))
 
 
-def _options(view: View, crypto: Crypto, service: Service, stack: str) -> ProxyRoute:
-    """What the service's routes have in common.  Raises InvalidArgumentError."""
+def _read_options(view: View, crypto: Crypto, service: Service, stack: str) -> ProxyRoute:
+    """Return a route with the options that all of the service's routes share.
+
+    Raises InvalidArgumentError.
+    """
     spec = view.spec(service)
     labels = spec.labels
     policy = policy_of(spec)
@@ -416,7 +437,7 @@ def _options(view: View, crypto: Crypto, service: Service, stack: str) -> ProxyR
         allowed=option(labels, routes.ALLOW) or (),
         timeout_s=option(labels, routes.TIMEOUT),
         max_body_bytes=option(labels, routes.MAX_BODY) or 0,
-        canary_room=_canary_room(policy.maximum if policy else spec.replicas, labels),
+        canary_room=_count_canary_slots(policy.maximum if policy else spec.replicas, labels),
         canary_header=option(labels, routes.CANARY_HEADER) or "",
         is_tls=option(labels, routes.PROTOCOL) == "https",
         response_headers=option(labels, routes.RESPONSE_HEADER) or (),
@@ -429,15 +450,19 @@ def _options(view: View, crypto: Crypto, service: Service, stack: str) -> ProxyR
     )
 
 
-def _canary_room(replicas: int, labels: Mapping[str, str]) -> int:
-    """Each slot may run two versions, and replace one.  Most scaling changes nothing."""
+def _count_canary_slots(replicas: int, labels: Mapping[str, str]) -> int:
+    """Return how many slots to reserve for a service with canaries.
+
+    Each replica may run two versions and be replacing one of them.  The result is a power of two,
+    so that most scaling does not change it.
+    """
     if settings.value(labels, settings.CANARY) is None:
         return 0
-    return min(1 << (3 * max(replicas, 5)).bit_length(), _MAX_ROOM)
+    return min(1 << (3 * max(replicas, 5)).bit_length(), _MAX_CANARY_ROOM)
 
 
 def trusted_proxies(view: View) -> tuple[str, ...]:
-    """The networks whose forwarded headers are believed."""
+    """Return the networks whose forwarded headers are believed."""
     with contextlib.suppress(InvalidArgumentError):
         return (
             option(view.cluster.spec.labels if view.cluster else {}, routes.TRUSTED_PROXIES) or ()

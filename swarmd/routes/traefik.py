@@ -28,15 +28,18 @@ _ReadRules = Callable[[tuple[str, ...]], Rules]
 class Shadow(NamedTuple):
     """Requests that Traefik may give to a router, although another route has a longer path."""
 
-    #: empty = any
+    #: An empty host stands for any host.
     host: str
     path: str
     router: Router
-    #: why it is not known which of these requests; empty if it is all of them
+    #: Why it is not known which of these requests the router gets.  Empty if it gets all of them.
     problem: str
 
     def takes(self, path: str, own: Router | None) -> str:
-        """Why a route of this host, whose router is `own`, is closed; empty if it is not."""
+        """Return why this shadow closes a route of its host, or "" if it does not.
+
+        `path` and `own` are that route's path and router.
+        """
         name = f"Traefik's router {self.router.name:.80}"
         other = self.router
         if not covers(self.path, path):
@@ -51,14 +54,14 @@ class Shadow(NamedTuple):
 
 
 def shadows(spec: ServiceSpec, defined: Defined) -> Iterator[Shadow]:
-    """Those of a service's routers.  One that only redirects to HTTPS has none."""
+    """Yield the shadows of a service's routers.  A router that only redirects to HTTPS has none."""
     for router in traefik_labels(spec).routers:
         if not _only_redirects(router, defined):
             yield from (Shadow(host, path, router, why) for host, path, why in router.targets)
 
 
 def unserved(spec: ServiceSpec, defined: Defined) -> Iterator[str]:
-    """A sentence for each router that names no host."""
+    """Yield a sentence for each router that names no host."""
     for router in traefik_labels(spec).routers:
         reasons = [target.problem for target in router.targets if not target.host]
         if (reasons or not router.targets) and not _only_redirects(router, defined):
@@ -69,12 +72,15 @@ def unserved(spec: ServiceSpec, defined: Defined) -> Iterator[str]:
 def translated(
     spec: ServiceSpec, common: ProxyRoute, defined: Defined
 ) -> Iterator[tuple[ProxyRoute, Router, str]]:
-    """Each route, its router, and why it must be closed.  `common` has the service's own options."""
+    """Yield each route with its router and the reason, if any, why it must be closed.
+
+    `common` has the service's own options.
+    """
     read_rules = cache(partial(rules_of, defined=defined))  # a router may have a hundred hosts
     for (host, path), (router, *others) in leading_routers(spec).items():
         bare = replace(common, host=host, path=path, port=router.port)
         try:
-            route = _route(bare, router, read_rules, spec.labels)
+            route = _apply_router(bare, router, read_rules, spec.labels)
         except InvalidArgumentError as error:
             yield bare, router, f"Traefik's router {router.name:.80}: {error}"
             continue
@@ -102,7 +108,10 @@ def _redirects_to_https(rules: Rules, host: str) -> bool:
 
 
 def _build_redirect(bare: ProxyRoute, router: Router, rules: Rules) -> ProxyRoute | None:
-    """The route, if it only leads to another host.  Raises InvalidArgumentError."""
+    """Return a redirect route if the router only leads to another host, or else None.
+
+    Raises InvalidArgumentError.
+    """
     schemes = ("https",) if router.is_secure else ("https", "http")
     for scheme in schemes:
         redirect = rules.find_redirect(scheme, bare.host)
@@ -127,24 +136,32 @@ def _serves_http(
     read_rules: _ReadRules,
     labels: Mapping[str, str],
 ) -> bool:
-    """Whether plain HTTP has a router, with the very rules of HTTPS.  Otherwise it is redirected."""
+    """Whether plain HTTP has a router with the same rules as HTTPS.
+
+    Otherwise HTTP is redirected.
+    """
     for router in (candidate for candidate in routers if candidate.is_plain):
         try:
-            plain = _route(replace(bare, port=router.port), router, read_rules, labels)
+            plain = _apply_router(replace(bare, port=router.port), router, read_rules, labels)
             rules = read_rules(router.middlewares)
             redirect = rules.find_redirect("http", bare.host)
         except InvalidArgumentError:
             return False
-        plain = replace(plain, compressed_types=route.compressed_types)  # that guards nothing
+        plain = replace(
+            plain, compressed_types=route.compressed_types
+        )  # Compression protects nothing.
         is_upgraded = redirect and redirect.follow("http", bare.host)[0] == "https"
         return plain == route and not (rules.redirects or is_upgraded)
     return False
 
 
-def _route(
+def _apply_router(
     bare: ProxyRoute, router: Router, read_rules: _ReadRules, labels: Mapping[str, str]
 ) -> ProxyRoute:
-    """Raises InvalidArgumentError.  The service's own password and networks replace the router's."""
+    """Return the route with the router's rules applied.
+
+    Raises InvalidArgumentError.  The service's own password and networks replace the router's.
+    """
     vague = (target.problem for target in router.targets if target[:2] == (bare.host, bare.path))
     if problem := next(filter(None, vague), router.problem):
         raise InvalidArgumentError(problem)
@@ -164,8 +181,8 @@ def _route(
         is_h2c=bare.is_h2c or protocol == "h2c",
         is_tls=protocol == "https",
         cookie=bare.cookie or router.cookie,
-        users=bare.users if labels.get(routes.AUTH) else _users(rules),
-        allowed=bare.allowed if labels.get(routes.ALLOW) else _allowed(rules),
+        users=bare.users if labels.get(routes.AUTH) else _read_users(rules),
+        allowed=bare.allowed if labels.get(routes.ALLOW) else _read_allowed(rules),
         max_body_bytes=bare.max_body_bytes or rules.max_body_bytes,
         response_headers=bare.response_headers or rules.response_headers,
         compressed_types=(bare if labels.get(routes.COMPRESS) else rules).compressed_types,
@@ -178,7 +195,7 @@ def _route(
     )
 
 
-def _users(rules: Rules) -> tuple[tuple[str, str], ...]:
+def _read_users(rules: Rules) -> tuple[tuple[str, str], ...]:
     if rules.users is None:
         return ()
     if "$$" in rules.users:
@@ -186,5 +203,5 @@ def _users(rules: Rules) -> tuple[tuple[str, str], ...]:
     return users_in(rules.users, "its basicauth")
 
 
-def _allowed(rules: Rules) -> tuple[str, ...]:
+def _read_allowed(rules: Rules) -> tuple[str, ...]:
     return () if rules.allowed is None else routes.networks("sourcerange", rules.allowed)

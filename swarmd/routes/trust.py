@@ -19,7 +19,7 @@ _Network = IPv4Network | IPv6Network
 def find_trusted(
     named: tuple[str, ...], plane: DataPlane, links: Iterable[Link]
 ) -> tuple[str, ...]:
-    """The `named` networks, without the addresses from which a task's request may come."""
+    """Return the `named` networks, without the addresses from which a task's request may come."""
     if not named:
         return ()
     # The plane has a new network before its bridge and its first task exist.
@@ -40,7 +40,7 @@ def find_trusted(
 
 
 def has_new_sources(old: DataPlane, new: DataPlane) -> bool:
-    """Whether a network or a node has come, so that the proxy must learn of it at once."""
+    """Whether a network or a node was added, which the proxy must learn at once."""
     known = {network.id for network in old.networks}
     return len(new.nodes) > len(old.nodes) or any(
         network.id not in known for network in new.networks
@@ -54,7 +54,11 @@ def _subtract_all(
     containers: frozenset[str],
     local: frozenset[str],
 ) -> tuple[str, ...]:
-    """The tasks of any stack send from `shared`.  Cached, because a node asks each second."""
+    """Subtract the tasks' source addresses from the named networks.
+
+    The tasks of any stack send from `shared`.  The result is cached, because a node asks each
+    second.
+    """
     shared_holes = set(_parse_networks(shared))
     container_holes = set(_parse_networks(containers))
     local_addresses = set(_parse_networks(local))

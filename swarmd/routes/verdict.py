@@ -17,26 +17,30 @@ from swarmd.ports.proxy import ANSWER_TIMES_MS
 
 #: A new task may fail for this long while it starts and warms up.
 WARM_UP = 60 * SECOND
-#: That the canaries need for a promotion.
+#: The requests that the canaries need for a promotion.
 LEAST_REQUESTS = 100
-#: That each side needs for any comparison.
+#: The requests that each side needs for any comparison.
 FEW_REQUESTS = 20
 #: Fewer errors or slow answers are always put down to chance.
 _MIN_BAD = 5
-#: In standard deviations.  An early look needs more, because there are many of them.
-_DOUBT = 2.0
-_EARLY_DOUBT = 4.0
-#: The canaries may have this multiple of the old tasks' proportion, and these margins on top.
+#: The width of a confidence interval, in standard deviations.
+_Z_SCORE = 2.0
+#: A check before the verdict is due needs a wider interval, because there are many such checks.
+_EARLY_Z_SCORE = 4.0
+#: The canaries may have this multiple of the old tasks' proportion, plus one of the two margins
+#: below.
 _FACTOR = 1.1
 _ERROR_MARGIN = 0.01
 _SLOW_MARGIN = 0.1
 #: What chance may hide beyond a margin.  `LEAST_REQUESTS` without an error are enough for it.
 _UNCERTAINTY = 0.04
-_MOST = 0.9
-#: The same for an ordinary update, whose user has asked for no close comparison.
+#: Messages name the time within which this share of the answers came.
+_PERCENTILE = 0.9
+#: The factor and the margin for an ordinary update, whose user has asked for no close comparison.
 FAR_FACTOR = 2.0
 FAR_MARGIN = 0.05
-#: Of 4xx: a service whose clients got many before is not judged by them.
+#: The margin for 4xx.  It is wide, so a service whose clients got many before is not judged by
+#: them.
 _REJECTED_MARGIN = 0.2
 
 
@@ -52,20 +56,23 @@ class Verdict(Enum):
 def judge(
     new: Figures, old: Figures, *, is_due: bool, may_be_login: bool = False
 ) -> tuple[Verdict, str]:
-    """The verdict, and its grounds as a clause.  With `may_be_login`, 4xx abort no canary."""
-    figures = f"canaries: {_text(new)}; old tasks: {_text(old)}"
-    is_ripe = is_due and new.requests >= LEAST_REQUESTS
+    """Return the verdict, and its grounds as a clause.
+
+    With `may_be_login`, 4xx abort no canary.
+    """
+    figures = f"canaries: {_describe_figures(new)}; old tasks: {_describe_figures(old)}"
+    may_promote = is_due and new.requests >= LEAST_REQUESTS
     if min(new.requests, old.requests) >= FEW_REQUESTS:
-        doubt = _DOUBT if is_ripe else _EARLY_DOUBT
-        if fault := _fault(new, old, doubt, may_be_login=may_be_login):
+        doubt = _Z_SCORE if may_promote else _EARLY_Z_SCORE
+        if fault := _find_fault(new, old, doubt, may_be_login=may_be_login):
             return Verdict.ABORT, f"the canaries {fault} ({figures})"
         if is_mostly_rejected(new, old, doubt):
             text = f"the canaries {_describe_4xx(new)}: if that is a new login, promote them"
             return Verdict.TOO_LITTLE_TRAFFIC if is_due else Verdict.OPEN, f"{text} ({figures})"
-        if is_ripe and (suspicion := _find_suspicion(new, old)):
+        if may_promote and (suspicion := _find_suspicion(new, old)):
             text = f"the canaries may {suspicion}, so the verdict waits for more requests"
             return Verdict.TOO_LITTLE_TRAFFIC, f"{text} ({figures})"
-        if is_ripe:
+        if may_promote:
             return Verdict.PROMOTE, f"the canaries did as well as the old tasks ({figures})"
     if not is_due:
         return Verdict.OPEN, figures
@@ -75,17 +82,19 @@ def judge(
 
 def is_far_worse(new: Figures, old: Figures) -> bool:
     """Whether the new tasks fail so much more often that an ordinary update has failed."""
-    sides = (new.errors, new.requests), (old.errors, old.requests)
-    return _is_worse(*sides, FAR_MARGIN, _DOUBT, FAR_FACTOR)
+    new_errors = (new.errors, new.requests)
+    old_errors = (old.errors, old.requests)
+    return _is_worse(new_errors, old_errors, FAR_MARGIN, _Z_SCORE, FAR_FACTOR)
 
 
-def is_mostly_rejected(new: Figures, old: Figures, doubt: float = _DOUBT) -> bool:
-    """Whether nearly all answers have turned into 4xx."""
-    sides = (new.client_errors, new.requests), (old.client_errors, old.requests)
-    return new.is_mostly_4xx and _is_worse(*sides, _REJECTED_MARGIN, doubt)
+def is_mostly_rejected(new: Figures, old: Figures, doubt: float = _Z_SCORE) -> bool:
+    """Whether nearly all answers have turned into 4xx.  `doubt` is in standard deviations."""
+    new_4xx = (new.client_errors, new.requests)
+    old_4xx = (old.client_errors, old.requests)
+    return new.is_mostly_4xx and _is_worse(new_4xx, old_4xx, _REJECTED_MARGIN, doubt)
 
 
-def _fault(new: Figures, old: Figures, doubt: float, *, may_be_login: bool) -> str:
+def _find_fault(new: Figures, old: Figures, doubt: float, *, may_be_login: bool) -> str:
     if _is_worse((new.errors, new.requests), (old.errors, old.requests), _ERROR_MARGIN, doubt):
         return "failed more often"
     if not may_be_login and is_mostly_rejected(new, old, doubt):
@@ -100,12 +109,18 @@ def _describe_4xx(figures: Figures) -> str:
 
 
 def _find_suspicion(new: Figures, old: Figures) -> str:
-    """What the figures do not rule out yet.  An outage of both sides rules out nothing."""
-    errors = (new.errors, new.requests), (old.errors, old.requests)
-    if new.requests - new.errors < FEW_REQUESTS or not _is_as_good(*errors, _ERROR_MARGIN):
+    """Return a fault that the figures do not rule out yet.
+
+    An outage of both sides rules out nothing.
+    """
+    new_errors = (new.errors, new.requests)
+    old_errors = (old.errors, old.requests)
+    has_few_successes = new.requests - new.errors < FEW_REQUESTS
+    if has_few_successes or not _is_as_good(new_errors, old_errors, _ERROR_MARGIN):
         return "fail more often"
-    rejections = (new.client_errors, new.requests), (old.client_errors, old.requests)
-    if new.is_mostly_4xx and not _is_as_good(*rejections, _REJECTED_MARGIN):
+    new_4xx = (new.client_errors, new.requests)
+    old_4xx = (old.client_errors, old.requests)
+    if new.is_mostly_4xx and not _is_as_good(new_4xx, old_4xx, _REJECTED_MARGIN):
         return "answer with 4xx more often"
     if not all(_is_as_good(*sides, _SLOW_MARGIN) for sides in _count_slow(new, old)):
         return "answer more slowly"
@@ -113,21 +128,26 @@ def _find_suspicion(new: Figures, old: Figures) -> str:
 
 
 def _count_slow(new: Figures, old: Figures) -> Iterator[tuple[tuple[int, int], tuple[int, int]]]:
-    """Both sides for each class of times, which ends at twice the time of the one before."""
+    """Yield (slow answers, all answers) of the new and the old tasks, for each class of times.
+
+    Each class ends at twice the time of the one before, and the new tasks are allowed one class
+    more.
+    """
     for number in range(1, len(ANSWER_TIMES_MS)):
         slow = sum(new.times[number + 1 :]), sum(new.times)
         yield slow, (sum(old.times[number:]), sum(old.times))
 
 
 def _is_as_good(new: tuple[int, int], old: tuple[int, int], margin: float) -> bool:
-    """Each side is (bad ones, all)."""
+    """Whether the new proportion is within the margin of the old.  Each side is (bad ones, all)."""
     if not (new[0] and old[1]):
         return True
     new_rate = new[0] / new[1]
     old_rate = old[0] / old[1]
     excess = new_rate - _FACTOR * old_rate - margin
     chance = math.hypot(
-        _bound(*new, _DOUBT) - new_rate, _FACTOR * (old_rate - _bound(*old, -_DOUBT))
+        _wilson_bound(*new, _Z_SCORE) - new_rate,
+        _FACTOR * (old_rate - _wilson_bound(*old, -_Z_SCORE)),
     )
     return excess <= 0 and excess + chance <= _UNCERTAINTY
 
@@ -135,29 +155,30 @@ def _is_as_good(new: tuple[int, int], old: tuple[int, int], margin: float) -> bo
 def _is_worse(
     new: tuple[int, int], old: tuple[int, int], margin: float, doubt: float, factor: float = _FACTOR
 ) -> bool:
-    """Each side is (bad ones, all)."""
+    """Whether the new proportion is significantly above the old.  Each side is (bad ones, all)."""
     if new[0] < _MIN_BAD or not old[1]:
         return False
-    return _bound(*new, -doubt) > _bound(*old, doubt) * factor + margin
+    return _wilson_bound(*new, -doubt) > _wilson_bound(*old, doubt) * factor + margin
 
 
-def _bound(bad: int, count: int, doubt: float) -> float:
-    """The highest likely proportion; with a negative `doubt`, the lowest."""
+def _wilson_bound(bad: int, count: int, doubt: float) -> float:
+    """Return the highest likely proportion or, with a negative `doubt`, the lowest."""
     spread = math.sqrt(bad * max(0, count - bad) / count + doubt**2 / 4)
     return (bad + doubt**2 / 2 + doubt * spread) / (count + doubt**2)
 
 
-def _text(figures: Figures) -> str:
+def _describe_figures(figures: Figures) -> str:
     text = f"{figures.errors} of {figures.requests} requests failed"
     if not (answers := sum(figures.times)):
         return text
     within = zip(ANSWER_TIMES_MS, accumulate(figures.times), strict=False)
-    most = next((ms for ms, count in within if count >= _MOST * answers), None)
-    return f"{text}, {_MOST:.0%} took {f'up to {most} ms' if most else 'minutes'}"
+    limit_ms = next((ms for ms, count in within if count >= _PERCENTILE * answers), None)
+    duration = f"up to {limit_ms} ms" if limit_ms else "minutes"
+    return f"{text}, {_PERCENTILE:.0%} took {duration}"
 
 
 def plus(one: Figures, other: Figures, factor: int = 1) -> Figures:
-    """The sum, or with `factor` -1 the difference."""
+    """Return the sum of two figures or, with `factor` -1, their difference."""
     times = zip_longest(one.times, other.times, fillvalue=0)
     return Figures(
         requests=one.requests + factor * other.requests,

@@ -15,15 +15,15 @@ from swarmd.ports.proxy import RouteKey
 from swarmd.ports.traffic import Count, Ending, Tally, Text
 from swarmd.wire.packed import pack
 
-#: Each reading has a step of its own for `RECENT`.  Then a minute's steps are merged.
+#: Each reading keeps a step of its own for this long.  After that, each minute's steps are merged.
 RECENT = 120 * SECOND
 _MERGED_STEP = 60 * SECOND
 RETENTION = 600 * SECOND
-#: Of one summary.
+#: The most tasks, clients and causes that one summary holds.
 _MAX_TASKS = 2048
 _MAX_CLIENTS = 4
 _MAX_CAUSES = 8
-#: Of one report.  The leader refuses a larger one, which would stall it.
+#: The size limit of one report.  The leader refuses a larger one, which would stall it.
 MAX_REPORT_BYTES = 1 << 20
 _MAX_REPORT_ROUTES = 4096
 #: The most that msgpack puts before the items of a list.
@@ -51,7 +51,7 @@ class Summary(msgspec.Struct, kw_only=True, omit_defaults=True):
     tasks: Annotated[dict[Text, Tally], msgspec.Meta(max_length=_MAX_TASKS)] = {}
     #: estimates, by a checksum of the client's address
     clients: Annotated[dict[int, Tally], msgspec.Meta(max_length=_MAX_CLIENTS)] = {}
-    #: how many of the logged failures had each
+    #: How many of the logged failures had each cause.
     causes: Annotated[dict[Cause, Count], msgspec.Meta(max_length=_MAX_CAUSES)] = {}
 
     def add(self, other: "Summary") -> None:
@@ -81,7 +81,10 @@ Report = Annotated[list[tuple[RouteKey, Summary]], msgspec.Meta(max_length=_MAX_
 
 
 def pop_report(summaries: dict[RouteKey, Summary]) -> Report:
-    """Remove as many as fit into a report.  The others come first in the next one."""
+    """Remove and return as many summaries as fit into a report.
+
+    The rest come first in the next.
+    """
     report = []
     size = _LIST_HEADER_BYTES
     for key in list(summaries)[:_MAX_REPORT_ROUTES]:
@@ -93,7 +96,7 @@ def pop_report(summaries: dict[RouteKey, Summary]) -> Report:
 
 
 def sum_steps(steps: Iterable[Step]) -> Summary:
-    """One summary of them all."""
+    """Return one summary of all the steps."""
     total = Summary()
     for _, summary in steps:
         total.add(summary)
@@ -106,12 +109,12 @@ def _add_tallies(sums: dict[_Key, Tally], more: dict[_Key, Tally]) -> None:
 
 
 class Windows:
-    """The steps of each route.  A reading in which it had no request leaves none."""
+    """Holds the steps of each route.  A reading in which a route had no request adds no step."""
 
     def __init__(self) -> None:
-        #: by service id, then by host and path; the oldest first
+        #: The steps by service id, then by host and path, the oldest first.
         self._steps: dict[str, dict[str, list[Step]]] = {}
-        #: 0 before the first reading
+        #: The time of the last reading, or 0 before the first.
         self.read_at: Timestamp = 0
 
     def add(self, summaries: Iterable[tuple[RouteKey, Summary]], now: Timestamp) -> None:
@@ -128,14 +131,14 @@ class Windows:
             steps[-1][1].add(summary)
 
     def list_steps(self, service_id: str, since: Timestamp = 0, address: str = "") -> list[Step]:
-        """Those after `since`, of one route or of all that the service has.  The oldest is first."""
+        """Return the steps after `since`, oldest first, of one route or of all the service's routes."""
         routes = self._steps.get(service_id, {})
         chosen = [routes.get(address, [])] if address else routes.values()
         steps = (step for steps in chosen for step in steps if step[0] > since)
         return sorted(steps, key=lambda step: step[0])
 
     def sum_by_task(self, service_id: str, since: Timestamp) -> dict[str, Tally]:
-        """The attempts at each task in the readings after `since`, also of tasks that have gone."""
+        """Return the attempts at each task after `since`, including tasks that have gone."""
         return sum_steps(self.list_steps(service_id, since)).tasks
 
     def _compact(self, now: Timestamp) -> None:
@@ -148,7 +151,10 @@ class Windows:
 
 
 def _merge_old_steps(steps: Sequence[Step], now: Timestamp) -> list[Step]:
-    """A merged step has the time of its first reading."""
+    """Merge the old steps of each minute, and drop the expired ones.
+
+    A merged step has the time of its first reading.
+    """
     kept: list[Step] = []
     for time, summary in steps:
         if kept and time < now - RECENT and time // _MERGED_STEP == kept[-1][0] // _MERGED_STEP:

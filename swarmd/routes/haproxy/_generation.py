@@ -42,31 +42,34 @@ class Generation:
         self.folder = folder
         self.serving = serving
         self._config_path = f"{folder}/{config.CONFIG}"
-        #: None until they have been read
+        #: None until the slots have been read from the worker.
         self.slots: Slots | None = None
-        #: as last read, by backend
+        #: The counters as last read, by backend.
         self.counts: dict[str, Counts] = {}
         self.traffic = TrafficReader(self.ask)
-        #: since when it accepts no connections
+        #: When it stopped accepting connections.
         self.left_at: Seconds | None = None
-        #: it was told to end, so it takes no commands
+        #: True once it was told to end.  It then takes no commands.
         self.is_ending = False
-        #: it still reads its files, so it takes no commands
+        #: True while it still reads its files.  It takes no commands until then.
         self.is_starting = False
         self.has_health_checks = False
-        #: what its health path was last told
+        #: The state to which its health path was last set.
         self._is_draining: bool | None = None
         self._pid = ""
-        #: the networks that it was last given
+        #: The trusted networks that it was last given.
         self._trusted: tuple[str, ...] | None = None
-        #: None while it answers
+        #: None while it answers commands.
         self._silence: Silence | None = None
 
     async def ask(self, commands: Sequence[str]) -> str:
-        """The worker's answers.  Raises OSError; ConnectionRefusedError if it has ended.
+        """Send commands to the worker, and return its answers.
 
-        The master is the last resort.  It leaks one of its ten connections if an answer is large
-        or late (HAProxy's issues 3070 and 3351), and then is silent beside a healthy worker.
+        Raises OSError, which is ConnectionRefusedError if the worker has ended.
+
+        The master's socket is the last resort.  The master leaks one of its ten connections if an
+        answer is large or late (HAProxy's issues 3070 and 3351), and then stays silent although the
+        worker is healthy.
         """
         async with asyncio.timeout(ANSWER_TIMEOUT_S):
             try:
@@ -86,7 +89,10 @@ class Generation:
             return (await reader.read()).decode(errors="replace")
 
     async def about(self) -> Mapping[str, str] | None:
-        """The worker's `show info`; None if it has ended.  Raises OSError."""
+        """Return the worker's `show info`, or None if the worker has ended.
+
+        Raises OSError.  This also refreshes what is known about the process, such as its pid.
+        """
         async with asyncio.timeout(ANSWER_TIMEOUT_S):
             while True:
                 try:
@@ -97,25 +103,25 @@ class Generation:
                     return None
                 except ConnectionError:
                     answer = ""
-                found = dict(re.findall(r"(?m)^(\w+): (.*)$", answer))
-                if "Pid" in found:
+                info = dict(re.findall(r"(?m)^(\w+): (.*)$", answer))
+                if "Pid" in info:
                     self._silence = None
-                    if self._pid != found["Pid"]:  # a restart of its unit reads the old files
+                    if self._pid != info["Pid"]:  # a restart of its unit reads the old files
                         self.traffic = TrafficReader(self.ask) if self._pid else self.traffic
-                        self._pid = found["Pid"]
+                        self._pid = info["Pid"]
                         self.slots = None
                         self.counts = {}
                         self._is_draining = self._trusted = None
                     self.has_health_checks = health.has_checks(answer)
                     if self.left_at is None and not _OPEN.search(answer):
                         self.left_at = asyncio.get_running_loop().time()
-                    self.is_ending = self.is_ending or found.get("Stopping") == "1"
-                    return found
+                    self.is_ending = self.is_ending or info.get("Stopping") == "1"
+                    return info
                 await asyncio.sleep(RETRY_INTERVAL_S)  # the master is starting, or ending
 
     async def kill_if_hung(self) -> bool:
         """As `Proxy.kill_if_hung`."""
-        if silence := self._silence:  # before the question, which may wake the master
+        if silence := self._silence:  # Read first, because a command may wake the master.
             silence.record(await asyncio.to_thread(read_activity, self._config_path))
         with contextlib.suppress(OSError):
             async with asyncio.timeout(_CHECK_TIMEOUT_S):
@@ -128,7 +134,7 @@ class Generation:
         return await self.kill()
 
     async def kill(self) -> bool:
-        """Kill its processes; False if none runs.
+        """Kill this generation's processes.  Return False if none runs.
 
         Call it before forgetting a generation.  A master that hangs before it has opened its
         socket seems to have ended with its worker.
@@ -136,7 +142,7 @@ class Generation:
         return await asyncio.to_thread(kill_processes, self._config_path)
 
     async def is_outdated(self) -> bool:
-        """Whether an update has replaced its program or a library.  Call `about` before."""
+        """Return whether an update has replaced its program or a library.  Call `about` first."""
         return await asyncio.to_thread(runs_replaced_code, int(self._pid))
 
     @property
@@ -145,7 +151,7 @@ class Generation:
         return self._silence is not None and self._silence.is_stalled
 
     async def update_health(self, *, is_draining: bool | None) -> None:
-        """Set the answer of the health path; None leaves it."""
+        """Set the answer of the health path.  None leaves the answer as it is."""
         if is_draining is not None and is_draining != self._is_draining:
             entry = health.build_entry(is_draining=is_draining)
             await self.ask([f"set map {self.folder}/{health.STATE_MAP} {entry}"])
@@ -159,7 +165,11 @@ class Generation:
             await self.about()
 
     def end(self, how: signal.Signals) -> None:
-        """SIGUSR1 waits for the last connection.  Call `about` just before."""
+        """Send a signal to the worker.
+
+        SIGUSR1 lets it wait for its last connection.  Call `about` just before, so that the pid is
+        current.
+        """
         self.is_ending = True
         with contextlib.suppress(ProcessLookupError):
             os.kill(int(self._pid), how)
@@ -196,12 +206,12 @@ class Generation:
             slots = Slots(state, self.folder)
         await self._change(slots.follow(servers, targets), "a server")
         if may_be_new:
-            await self.ask([config.BEGIN_COMMAND])  # one that 0.3.0 started answers with its help
+            await self.ask([config.BEGIN_COMMAND])  # A process that 0.3.0 started prints its help.
         self.slots = slots
         return slots.has_room
 
     async def samples(self, services: Collection[str]) -> list[Sample]:
-        """As `Proxy.samples`; none while its slots change."""
+        """As `Proxy.samples`.  The list is empty while the slots change."""
         found: list[Sample] = []
         if (slots := self.slots) is None:
             return found

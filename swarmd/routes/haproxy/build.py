@@ -16,7 +16,7 @@ class Lua(Enum):
 
     NONE = auto()
     ACTIONS = auto()
-    #: and actions
+    #: A build with filters has actions too.
     FILTERS = auto()
 
 
@@ -33,10 +33,11 @@ WARNINGS = {
 
 
 def describe_unsupported(routes: Iterable[ProxyRoute], lua: Lua) -> str:
-    """Why the build cannot serve one of these routes; empty if it can serve all."""
+    """Return why the build cannot serve one of these routes, or "" if it can serve all."""
     if lua is Lua.NONE:
         for route in routes:
-            # A request has three counters, and without Lua the passwords take that of the rate.
+            # A request can track three counters.  Without Lua, the password check needs the one
+            # that the rate limit uses.
             if route.forward_auth or (route.rate and route.users):
                 option = "forward auth" if route.forward_auth else "a rate limit beside passwords"
                 return f"{option} needs Lua: install HAProxy 2.6 or later with Lua"

@@ -7,14 +7,14 @@ from swarmd.ports.proxy import ProxyTable
 
 #: The networks of `--trusted-proxies`, as the operator has named them.
 NAMED_FILE = "named-proxies"
-#: The part of them from which no task sends.  Commands replace it without a reload.
+#: Those of the named networks from which no task sends.  Commands replace them without a reload.
 TRUSTED_FILE = "trusted"
-#: HAProxy's rules have no loops.
+#: How many addresses of X-Forwarded-For are examined.  Each needs a rule, as HAProxy has no loops.
 _MAX_HOPS = 8
 
 
 def build_connection_rules(table: ProxyTable, folder: str) -> Iterator[str]:
-    """After the PROXY header, `src` is the address that it names."""
+    """Yield the rules for a new connection.  After a PROXY header, `src` is the address in it."""
     if table.expects_proxy_protocol:
         yield f"tcp-request connection expect-proxy layer4 if {{ src -f {folder}/{TRUSTED_FILE} }}"
     if not table.trusted:
@@ -23,7 +23,7 @@ def build_connection_rules(table: ProxyTable, folder: str) -> Iterator[str]:
 
 
 def build_rules(table: ProxyTable, folder: str) -> Iterator[str]:
-    """They set `txn.client` and `txn.scheme`, and replace the forwarded headers."""
+    """Yield the rules that set `txn.client` and `txn.scheme`, and replace the forwarded headers."""
     yield "http-request set-var(txn.client) src"
     yield "http-request set-var(txn.scheme) ssl_fc,iif(https,http)"
     if table.trusted:
@@ -32,7 +32,7 @@ def build_rules(table: ProxyTable, folder: str) -> Iterator[str]:
     for name in ("x-forwarded", "x_forwarded", "x-real-ip", "x-real_ip", "x_real"):
         yield f"http-request del-header {name} -m beg"
     yield "http-request del-header Forwarded"
-    # A proxy in the task would drop the headers that this one names.
+    # A proxy in the task would drop the headers that the Connection header names.
     names_ours = "{ req.hdr(connection) -m beg -i X-Forwarded- X-Real-IP }"
     yield f"http-request deny deny_status 400 if {names_ours}"
     if table.trusted:
@@ -52,22 +52,27 @@ def build_rules(table: ProxyTable, folder: str) -> Iterator[str]:
 
 
 def build_allow_rules(file: str) -> Iterator[str]:
-    """For a route that admits only the networks in `file`."""
+    """Yield the rules of a route that admits only the networks in `file`."""
     yield f"http-request deny unless {{ var(txn.client) -m ip -f {file} }}"
     claimed = "var(txn.claimed_client)"
     yield f"http-request deny if {{ {claimed} -m found }} !{{ {claimed} -m ip -f {file} }}"
 
 
 def _build_proxy_rules(trusted_file: str, named_file: str) -> Iterator[str]:
-    """The client is the last address that is no trusted proxy's.  It may have forged earlier ones."""
+    """Yield the rules that find the client behind trusted proxies.
+
+    The client is the last address that is not a trusted proxy's.  It may have forged the earlier
+    ones.
+    """
     yield f"acl is_proxy src -f {trusted_file}"
     condition = "is_proxy"
     for hop in range(1, _MAX_HOPS + 1):
         address = f"req.hdr_ip(X-Forwarded-For,-{hop})"
         yield f"http-request set-var(txn.client) {address} if {condition}"
         condition += f" {{ {address} -f {trusted_file} }}"
-    # A proxy on a node looks like a task.  Its clients must not be admitted by its address, nor be
-    # redirected for ever.  A task gains nothing by either header.
+    # A proxy that runs on a node looks like a task, and so is named but not trusted.  Its clients
+    # must neither be admitted because of its address, nor be redirected for ever.  A task gains
+    # nothing by forging either header.
     yield f"acl is_named src -f {named_file}"
     yield "http-request set-var(txn.claimed_client) req.hdr_ip(X-Forwarded-For,-1) if is_named !is_proxy"
     for scheme in ("http", "https"):

@@ -33,18 +33,20 @@ WORKER_SOCKET = "worker.sock"
 FRONTEND = "routes"
 #: How long a request waits for a service at zero.
 WAKE_S = 60
-#: By `slot_suffix`.  Few servers take a WebSocket by HTTP/2, and no certificate names a task's address.
+#: The server options for each `slot_suffix`.  Few servers take a WebSocket by HTTP/2, and no
+#: certificate names a task's address.
 _PROTOCOL_OPTIONS = {
     "": "",
     "h": " proto h2 ws h1",
     "s": " ssl verify none sni var(txn.host) alpn h2,http/1.1 ws h1",
 }
-#: A buffer has this much for the headers that the proxy adds, and as much for its index of all.
+#: A buffer reserves this much for the headers that the proxy adds, and as much again for its index
+#: of all headers.
 _SPARE_BYTES = MAX_ADDED_HEADER_BYTES + 1024
 _HTTPS_PORT = 443
 _MIN_SLOTS = 8
-#: A path's segment `.` or `..`, as any application may read it.
-_DOTS = r"'[/\\]\.{1,2}([/\\;]|$)'"
+#: Matches a path segment `.` or `..`, in any form in which an application may read it.
+_DOT_SEGMENT = r"'[/\\]\.{1,2}([/\\;]|$)'"
 
 #: The command that tells a new process that its servers are up to date.
 BEGIN_COMMAND = "swarmd begin"
@@ -77,7 +79,7 @@ _AWAY_PAGE = (
     "<p>This site is temporarily unavailable. Please try again in a moment.</p></body></html>"
 )
 
-_START = """\
+_GLOBAL_SECTIONS = """\
 # Written by swarmd, which ignores changes.
 global
     uid 65534
@@ -119,7 +121,7 @@ defaults
 hdr Retry-After {retry_s} hdr Cache-Control no-store
 """
 
-_FINDING = """\
+_ROUTE_LOOKUP = """\
     http-request set-var(txn.host) req.hdr(host),field(1,:),lower,rtrim(.)
     http-request set-var(txn.site) var(txn.host),map_str({folder}/hosts.map)
     http-request set-var(txn.site) var(txn.host),field(2,.,0),map_str({folder}/wildcards.map) \
@@ -151,40 +153,48 @@ backend unknown
 
 
 def backend_name(route: ProxyRoute) -> str:
-    """`SERVICE.HASH`; the same for as long as the route has its host and path."""
+    """Return `SERVICE.HASH`, which stays the same as long as the route keeps its host and path."""
     return name_backend(route.key)
 
 
 def name_backend(key: RouteKey) -> str:
-    """The `backend_name` of the route with this key."""
+    """Return the `backend_name` of the route with this key."""
     service_id, address = key
     return f"{service_id}.{blake2b(address.encode(), digest_size=6).hexdigest()}"
 
 
 def service_of(backend: str) -> str:
-    """The id of the service in a `backend_name`."""
+    """Return the id of the service in a `backend_name`."""
     return backend.partition(".")[0]
 
 
 def backend_names(route: ProxyRoute, lua: Lua = Lua.FILTERS) -> tuple[str, ...]:
-    """The backends for a route's clients.  `unanswered` says why there are two."""
+    """Return the backends that serve a route's clients.  `unanswered` says why there are two."""
     name = backend_name(route)
     return (name, name + unanswered.UNSAFE_SUFFIX) if lua is Lua.FILTERS else (name,)
 
 
 def list_counted_backends(route: ProxyRoute) -> tuple[str, ...]:
-    """The questions to an auth service count as its requests, so they wake and scale it."""
+    """Return the backends whose requests count for the route's service.
+
+    Auth requests count for the auth service, so they wake it and scale it.
+    """
     auth = (backend_name(route) + forward_auth.AUTH_SUFFIX,) if route.is_auth_server else ()
     return (*backend_names(route), *auth)
 
 
 def slot_suffix(target: Target) -> str:
-    """Ends the names of the slots that speak its protocol.  No command changes a slot's protocol."""
-    return "s" if target.is_tls else "h" if target.is_h2c else ""
+    """Return the suffix of the slots that speak the target's protocol.
+
+    Each protocol has its own slots, because no command changes a slot's protocol.
+    """
+    if target.is_tls:
+        return "s"
+    return "h" if target.is_h2c else ""
 
 
 def suffix_of(slot: str) -> str:
-    """The `slot_suffix` in a slot's name."""
+    """Return the `slot_suffix` in a slot's name."""
     return slot[1:].lstrip("0123456789")
 
 
@@ -198,19 +208,19 @@ def files(  # noqa: PLR0913 - three are named facts of the host
     lua: Lua = Lua.FILTERS,
     source_address: str = "",
 ) -> dict[str, str]:
-    """The files that must be in `folder`, by name.  Raises ProgramError."""
+    """Return the content of each file that must be in `folder`, by name.  Raises ProgramError."""
     if reason := describe_unsupported(table.routes, lua):
         raise ProgramError(reason)
     lines = _build_shared_sections(table, ports, folder, lua, source_address, has_ipv6=has_ipv6)
     for route in table.routes:
         for name in backend_names(route, lua):
-            lines += _backend(name, route, servers.get(route.service_id, {}), folder, lua)
+            lines += _build_backend(name, route, servers.get(route.service_id, {}), folder, lua)
         if route.is_auth_server:
             lines += _build_auth_backend(route, servers.get(route.service_id, {}))
     hosts = dict.fromkeys((*(route.host for route in table.routes), *table.reserved))
     # The first prefix that matches counts.
     routes = sorted(table.routes, key=lambda route: -len(path_key(route.path)))
-    found = {
+    lines_by_file = {
         CONFIG: lines,
         "swarmd.lua": [
             _BEGIN_LUA,
@@ -234,8 +244,11 @@ def files(  # noqa: PLR0913 - three are named facts of the host
         clients.TRUSTED_FILE: list(table.trusted),
         "default.pem": [table.default_certificate.pem] if table.default_certificate else [],
         "challenged": list(table.challenged),
-        "certificates": list(_certificates(table, folder)),
-        **{f"{n}.pem": [certificate.pem] for n, certificate in enumerate(table.certificates)},
+        "certificates": list(_build_certificate_list(table, folder)),
+        **{
+            f"{number}.pem": [certificate.pem]
+            for number, certificate in enumerate(table.certificates)
+        },
         **{
             f"{backend_name(route)}.allowed": list(route.allowed)
             for route in routes
@@ -246,10 +259,10 @@ def files(  # noqa: PLR0913 - three are named facts of the host
     }
     for route in routes:
         if shares.kind_of(route) is Kind.SPLIT:
-            entries = _map_entries(route, servers.get(route.service_id, {}))
+            entries = _build_map_entries(route, servers.get(route.service_id, {}))
             for name in backend_names(route, lua):
-                found[f"{name}.map"] = [" ".join(entry) for entry in entries.items()]
-    return {name: "".join(f"{line}\n" for line in text) for name, text in found.items()}
+                lines_by_file[f"{name}.map"] = [" ".join(entry) for entry in entries.items()]
+    return {name: "".join(f"{line}\n" for line in text) for name, text in lines_by_file.items()}
 
 
 def _build_shared_sections(
@@ -266,7 +279,7 @@ def _build_shared_sections(
     choice = (*limits.build_timeout_rules(table.routes, folder), *_choose_backend(lua))
     cookie_bytes = forward_auth.count_cookie_bytes(table.routes)
     return [
-        _START.format(
+        _GLOBAL_SECTIONS.format(
             folder=folder,
             socket=WORKER_SOCKET,
             client_s=limits.find_client_timeout(table.routes),
@@ -281,12 +294,12 @@ def _build_shared_sections(
         f"frontend {FRONTEND}",
         *_indented(clients.build_connection_rules(table, folder)),
         *_indented(request_log.FRONTEND_RULES),
-        *_indented(_binds(table, ports, folder, has_ipv6=has_ipv6)),
-        *_indented(_challenges(table, folder)),
+        *_indented(_build_binds(table, ports, folder, has_ipv6=has_ipv6)),
+        *_indented(_build_challenge_rules(table, folder)),
         *_indented(clients.build_rules(table, folder)),
-        _FINDING.format(
+        _ROUTE_LOOKUP.format(
             folder=folder,
-            dots=_DOTS,
+            dots=_DOT_SEGMENT,
             route=f"map_beg({folder}/routes.map,unknown)",
             choice="\n    ".join(choice),
         ),
@@ -301,21 +314,25 @@ def _indented(lines: Iterable[str]) -> Iterator[str]:
     return (f"    {line}" for line in lines)
 
 
-def _binds(
+def _build_binds(
     table: ProxyTable, ports: Collection[int], folder: str, *, has_ipv6: bool
 ) -> Iterator[str]:
     # A leader of 0.3 sends no default, and HAProxy would take some host's certificate for it.
     strict = "" if table.default_certificate else " strict-sni"
     for port in ports:
-        tls = f" ssl crt-list {folder}/certificates{strict} alpn h2,http/1.1"
-        tls *= port == _HTTPS_PORT
+        tls = ""
+        if port == _HTTPS_PORT:
+            tls = f" ssl crt-list {folder}/certificates{strict} alpn h2,http/1.1"
         yield f"bind 0.0.0.0:{port}{tls}"
         if has_ipv6:
             yield f"bind :::{port} v6only{tls}"
 
 
-def _certificates(table: ProxyTable, folder: str) -> Iterator[str]:
-    """Each is shown only for its route's host, whatever other names it has."""
+def _build_certificate_list(table: ProxyTable, folder: str) -> Iterator[str]:
+    """Yield the crt-list.
+
+    A certificate serves only its route's host, whatever other names it has.
+    """
     if table.default_certificate:
         yield f"{folder}/default.pem !*"
     own = [
@@ -330,8 +347,11 @@ def _certificates(table: ProxyTable, folder: str) -> Iterator[str]:
         yield f"{folder}/{number}.pem {certificate.host}{''.join(others)}"
 
 
-def _challenges(table: ProxyTable, folder: str) -> Iterator[str]:
-    """It answers any token, which helps only the owner of the account's key."""
+def _build_challenge_rules(table: ProxyTable, folder: str) -> Iterator[str]:
+    """Yield the rule that answers HTTP-01 challenges.
+
+    It answers any token, which helps only the owner of the account's key.
+    """
     if table.challenged:
         yield (
             "http-request return status 200 content-type text/plain "
@@ -350,7 +370,9 @@ def _choose_backend(lua: Lua) -> Iterator[str]:
     yield "use_backend %[var(txn.route)]"
 
 
-def _backend(name: str, route: ProxyRoute, tasks: Tasks, folder: str, lua: Lua) -> Iterator[str]:
+def _build_backend(
+    name: str, route: ProxyRoute, tasks: Tasks, folder: str, lua: Lua
+) -> Iterator[str]:
     yield f"backend {name}  # {route.host}{route.path}"
     if route.is_closed:
         yield from _indented(request_log.BACKEND_RULES)
@@ -363,7 +385,7 @@ def _backend(name: str, route: ProxyRoute, tasks: Tasks, folder: str, lua: Lua) 
         has_filters = name.endswith(unanswered.UNSAFE_SUFFIX)
         has_only_safe = lua is Lua.FILTERS and not has_filters
         yield f"    timeout server {route.timeout_s}s"
-        yield from _indented(_rules(route, folder, lua, has_filters=has_filters))
+        yield from _indented(_build_request_rules(route, folder, lua, has_filters=has_filters))
         yield from _indented(_build_response_rules(route))
         if has_filters:
             yield from _indented(unanswered.build_filter_rules(route))
@@ -373,13 +395,13 @@ def _backend(name: str, route: ProxyRoute, tasks: Tasks, folder: str, lua: Lua) 
         yield from _indented(() if has_only_safe else request_log.UPLOAD_RULES)
         yield from _indented(request_log.H2C_RULES if route.is_h2c or route.is_tls else ())
         yield from _indented(shares.rules(route, name, folder))
-        yield from _indented(_servers(route, tasks))
+        yield from _indented(_build_servers(route, tasks))
 
 
 def _build_auth_backend(route: ProxyRoute, tasks: Tasks) -> Iterator[str]:
     yield f"backend {backend_name(route)}{forward_auth.AUTH_SUFFIX}"
     yield from _indented(forward_auth.build_server_rules(route))
-    yield from _indented(_servers(replace(route, cookie="", canary_room=0), tasks))
+    yield from _indented(_build_servers(replace(route, cookie="", canary_room=0), tasks))
 
 
 def _build_response_rules(route: ProxyRoute) -> Iterator[str]:
@@ -397,11 +419,13 @@ def _build_response_rules(route: ProxyRoute) -> Iterator[str]:
 
 
 def _quote(text: str) -> str:
-    """Printable text as one word, in a place where HAProxy would expand `%`."""
+    """Quote printable text as one word, for a place where HAProxy would expand `%`."""
     return "'" + text.replace("%", "%%").replace("'", r"'\''") + "'"
 
 
-def _rules(route: ProxyRoute, folder: str, lua: Lua, *, has_filters: bool) -> Iterator[str]:
+def _build_request_rules(
+    route: ProxyRoute, folder: str, lua: Lua, *, has_filters: bool
+) -> Iterator[str]:
     name = backend_name(route)
     if route.allowed:
         yield from clients.build_allow_rules(f"{folder}/{name}.allowed")
@@ -422,7 +446,7 @@ def _rules(route: ProxyRoute, folder: str, lua: Lua, *, has_filters: bool) -> It
     if route.strips_path and (prefix := stem(route.path)):
         yield f"http-request replace-path '^{re.escape(prefix)}/?(.*)' '/\\1'"
         if route.path.endswith(BEGINS):  # `/api../x` has become `/../x`
-            yield f"http-request deny deny_status 400 if {{ path,url_dec -m reg {_DOTS} }}"
+            yield f"http-request deny deny_status 400 if {{ path,url_dec -m reg {_DOT_SEGMENT} }}"
         yield f"http-request add-header X-Forwarded-Prefix {prefix}"
     yield from _build_header_rules(route.request_headers)
 
@@ -433,8 +457,8 @@ def _build_header_rules(headers: Headers) -> Iterator[str]:
         yield f"http-request {action}"
 
 
-def _slots(route: ProxyRoute, tasks: Tasks) -> dict[str, tuple[str, int] | None]:
-    """By name, the address and the weight of each; None if it is free.
+def _assign_slots(route: ProxyRoute, tasks: Tasks) -> dict[str, tuple[str, int] | None]:
+    """Map each slot's name to its address and weight, or to None if the slot is free.
 
     `Slots.follow` gives the tasks of other versions their ports and protocols, before `BEGIN_COMMAND`.
     """
@@ -449,21 +473,21 @@ def _slots(route: ProxyRoute, tasks: Tasks) -> dict[str, tuple[str, int] | None]
     }
 
 
-def _map_entries(route: ProxyRoute, tasks: Tasks) -> dict[str, str]:
-    """With every key that may be needed later, because `set map` adds none."""
-    slots = _slots(route, tasks)
+def _build_map_entries(route: ProxyRoute, tasks: Tasks) -> dict[str, str]:
+    """Return a split route's map, with every key that may be needed later: `set map` adds none."""
+    slots = _assign_slots(route, tasks)
     used = {slot[0]: name for name, slot in slots.items() if slot}
     return dict.fromkeys(map(str, range(len(slots))), "-") | shares.map_entries(tasks, used)
 
 
-def _servers(route: ProxyRoute, tasks: Tasks) -> Iterator[str]:
+def _build_servers(route: ProxyRoute, tasks: Tasks) -> Iterator[str]:
     if route.uses_least_connections:
         yield "balance leastconn"
     if route.cookie:
         # Its value follows from the task's address, so it holds on every node.
         yield f"cookie {route.cookie} insert indirect nocache httponly dynamic"
         yield f"dynamic-cookie-key {route.service_id}"
-    for name, slot in _slots(route, tasks).items():
+    for name, slot in _assign_slots(route, tasks).items():
         address, state = (slot[0], f"weight {slot[1]}") if slot else ("127.0.0.1", "disabled")
         yield f"server {name} {address}:{route.port} {state}{_PROTOCOL_OPTIONS[suffix_of(name)]}"
     if route.waits:

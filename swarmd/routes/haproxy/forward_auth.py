@@ -1,8 +1,9 @@
 """Asks an auth service whether a request may pass.
 
-Lua sends the question to a second frontend of the same process.  So HAProxy chooses the task, speaks
-its protocol, keeps the connection and validates the answer, and Lua parses only HAProxy's own output.
-Lua's `core.httpclient` is missing in 2.4, and has crashed later versions (HAProxy's issues 1958, 2037).
+Lua sends the auth request, called a question here, to a second frontend of the same process.  That
+way HAProxy chooses the task, speaks its protocol, keeps the connection and validates the answer, and
+Lua parses only HAProxy's own output.  Lua's `core.httpclient` is missing in 2.4, and has crashed
+later versions (HAProxy's issues 1958 and 2037).
 """
 
 import re
@@ -10,18 +11,20 @@ from collections.abc import Iterable, Iterator
 
 from swarmd.ports.proxy import ForwardAuth, ProxyRoute
 
-#: Ends the name of the backend in which an auth service's route gets the questions.
+#: The suffix of the backend through which an auth service gets its questions.
 AUTH_SUFFIX = ".auth"
 _TIMEOUT_S = 10
-#: Each takes one of the proxy's connections, which a hung auth service must leave to other routes.
+#: Each open question takes one of the proxy's connections.  The limit keeps a hung auth service
+#: from taking those that other routes need.
 _MAX_OPEN_QUESTIONS = 2000
-#: No header of a client that begins so reaches a guarded service.
+#: A client's headers with these prefixes never reach a guarded service.
 _IDENTITY_PREFIXES = ("remote-", "x-auth-request-", "x-authentik-", "x-remote-", "x-webauth-")
-#: The auth service needs the client's own, even if its answer replaces them.
+#: These headers of the client are kept, because the auth service needs them even if its answer
+#: replaces them.
 _CREDENTIALS = ("authorization", "cookie")
-#: If a route names this header, the client gets those of an answer that admits it.
+#: If a route names this header, the client gets the cookies of an answer that admits it.
 _SET_COOKIE = "set-cookie"
-#: Of those cookies together.  oauth2-proxy splits a session into several of 4 KiB.
+#: The limit for all those cookies together. oauth2-proxy splits a session into several of 4 KiB.
 _MAX_COOKIE_BYTES = 16 << 10
 
 LUA = (
@@ -158,7 +161,7 @@ end)
 
 
 def build_sections(routes: Iterable[ProxyRoute], root: str) -> Iterator[str]:
-    """The second frontend.  Its socket is in the worker's `root` directory."""
+    """Yield the second frontend, whose socket is in the worker's `root` directory."""
     if any(route.forward_auth for route in routes):
         yield "frontend forward-auth"
         yield f"    bind unix@{root}/auth.sock uid 65534 mode 600"
@@ -166,7 +169,7 @@ def build_sections(routes: Iterable[ProxyRoute], root: str) -> Iterator[str]:
 
 
 def build_identity_rules(names: Iterable[str]) -> Iterator[str]:
-    """They remove a client's own identity headers: the usual ones, and those in `names`."""
+    """Yield the rules that remove a client's identity headers: the usual ones and those in `names`."""
     own = (
         name for name in names if not (name.startswith(_IDENTITY_PREFIXES) or name in _CREDENTIALS)
     )
@@ -174,12 +177,15 @@ def build_identity_rules(names: Iterable[str]) -> Iterator[str]:
     # CGI and WSGI take `_` for `-`, and PHP also `.`.
     pattern = f"'^({re.sub('[-_]', '[^a-z0-9]', choices)}|x[^a-z0-9-]forwarded)'"
     yield f"http-request del-header {pattern} -m reg"
-    # A proxy in the task would drop the headers that this one names.
+    # A proxy in the task would drop the headers that the Connection header names.
     yield f"http-request deny deny_status 400 if {{ req.hdr(connection) -m reg -i {pattern} }}"
 
 
 def build_rules(auth: ForwardAuth, backend: str) -> Iterator[str]:
-    """For the guarded route.  HAProxy goes on after an error in Lua, so a rule has the last word."""
+    """Yield the rules of a guarded route.
+
+    HAProxy goes on after an error in Lua, so a rule denies every request that Lua has not admitted.
+    """
     # oauth2-proxy would read //admin/public as the path /public of the host "admin".
     yield "http-request set-path %[path,regsub(/+,/,g)] if { path -m sub // }"
     copied = ",".join(auth.headers) or ","  # an argument cannot be empty
@@ -193,13 +199,13 @@ def build_rules(auth: ForwardAuth, backend: str) -> Iterator[str]:
 
 
 def count_cookie_bytes(routes: Iterable[ProxyRoute]) -> int:
-    """The room that an answer's buffer must leave for the cookies of auth services."""
+    """Return the room that an answer's buffer must leave for the cookies of auth services."""
     auths = filter(None, (route.forward_auth for route in routes))
     return _MAX_COOKIE_BYTES if any(_SET_COOKIE in auth.headers for auth in auths) else 0
 
 
 def build_server_rules(route: ProxyRoute) -> Iterator[str]:
-    """For the backend that gets the questions."""
+    """Yield the rules of the backend that gets the questions."""
     yield f"timeout server {min(route.timeout_s, _TIMEOUT_S)}s"
     yield f"http-request deny deny_status 503 if {{ be_conn gt {_MAX_OPEN_QUESTIONS} }}"
     yield "http-request del-header swarmd-backend"

@@ -6,13 +6,13 @@ PATH = "/.swarmd/health"
 STATE_MAP = "health.map"
 _BACKEND = "health"
 
-#: It comes before the choice of a route, so it holds for any host.
+#: This rule comes before the choice of a route, so it applies to every host.
 FRONTEND_RULE = f"use_backend {_BACKEND} if {{ path {PATH} }}"
 STATS_COMMAND = f"show stat {_BACKEND} 2 -1"
 
 
 def build_backend(folder: str) -> str:
-    """A backend of its own, so that HAProxy counts the checks."""
+    """Return the health path's backend.  It has its own, so that HAProxy counts the checks."""
     answer = 'http-request return status {} content-type text/plain string "{}\\n" hdr cache-control no-store'
     is_draining = f"{{ str(draining),map_str({folder}/{STATE_MAP}) -m str yes }}"
     return (
@@ -23,10 +23,10 @@ def build_backend(folder: str) -> str:
 
 
 def build_entry(*, is_draining: bool = False) -> str:
-    """The only line of `STATE_MAP`."""
+    """Return the only line of `STATE_MAP`."""
     return f"draining {'yes' if is_draining else 'no'}"
 
 
 def has_checks(statistics: str) -> bool:
-    """Whether anybody has asked for the path, by the answer to `STATS_COMMAND`."""
+    """Return whether the answer to `STATS_COMMAND` shows any request for the health path."""
     return bool(re.search(rf"(?m)^{_BACKEND},BACKEND,(?:\d*,){{5}}[1-9]", statistics))

@@ -8,7 +8,8 @@ from swarmd.routes.haproxy.request_log import build_sample_rules
 #: A short time-out is meant for the task, and not for a client with a bad connection.
 MIN_CLIENT_TIMEOUT_S = 60
 TIMEOUTS_MAP = "timeouts.map"
-#: A table stores 32 bits, so a time is counted in parts of the limit's interval, and wraps around.
+#: A stick table stores 32 bits, so time is counted in ticks, which are fractions of the limit's
+#: interval, and wraps around.
 _TICKS_PER_REQUEST = 16
 _TICK_MASK = (1 << 32) - 1
 #: Each thread has its own reading of the clock.
@@ -16,7 +17,7 @@ _CLOCK_SKEW_US = 10_000_000
 #: A request may seem this much earlier than it was sent, so every burst covers that time.
 _JITTER_US = 100_000
 
-#: It reads a variable of `unanswered.build_filter_rules`.
+#: This filter reads a variable that the rules of `unanswered.build_filter_rules` set.
 FILTER_LUA = """\
 local BodyLimit = {id = "body_limit", flags = filter.FLT_CFG_FL_HTX}
 BodyLimit.__index = BodyLimit
@@ -50,12 +51,15 @@ core.register_filter("body_limit", BodyLimit, function(class) return class end)
 
 
 def list_rate_tables(routes: Iterable[ProxyRoute]) -> dict[str, RateLimit]:
-    """By the name of each table."""
+    """Return the rate limits of the routes, by the name of their stick table."""
     return {_name_table(route, route.rate): route.rate for route in routes if route.rate}
 
 
 def build_sections(routes: Iterable[ProxyRoute]) -> Iterator[str]:
-    """A table of clients for each rate limit.  A full one forgets its oldest clients."""
+    """Yield a stick table of clients for each rate limit.
+
+    A full table forgets its oldest clients.
+    """
     for name, rate in list_rate_tables(routes).items():
         refill_s = rate.burst * rate.interval_us // 10**6 + 1
         yield f"backend {name}"
@@ -63,7 +67,9 @@ def build_sections(routes: Iterable[ProxyRoute]) -> Iterator[str]:
 
 
 def build_rate_rules(route: ProxyRoute, rate: RateLimit) -> Iterator[str]:
-    """A token bucket, as GCRA: the table has the time at which a client's bucket is full again.
+    """Yield the rules of a token bucket, implemented as GCRA.
+
+    The stick table holds the time at which a client's bucket is full again.
 
     HAProxy's own rates have no burst, and admit only half of "one a second".
     """
@@ -92,7 +98,11 @@ def _name_table(route: ProxyRoute, rate: RateLimit) -> str:
 
 
 def build_body_rules(route: ProxyRoute, *, has_filters: bool) -> Iterator[str]:
-    """Only a filter can count a body that streams through.  Without one, it needs a length."""
+    """Yield the rules that limit the size of a request's body.
+
+    Only a filter can count a body that streams through.  Without filters, a body must declare its
+    length.
+    """
     length = "req.hdr_val(content-length)"
     limit = route.max_body_bytes
     yield f"http-request return status 413 if {{ {length} gt {limit} }}"
@@ -108,12 +118,15 @@ def build_body_rules(route: ProxyRoute, *, has_filters: bool) -> Iterator[str]:
 
 
 def find_client_timeout(routes: Iterable[ProxyRoute]) -> int:
-    """Seconds that a client of these routes may be silent, as it is during a stream."""
+    """Return for how many seconds a client of these routes may be silent, as during a stream."""
     return max((MIN_CLIENT_TIMEOUT_S, *(route.timeout_s for route in routes)))
 
 
 def build_timeout_rules(routes: Collection[ProxyRoute], folder: str) -> Iterator[str]:
-    """The frontend has the longest time-out of all routes.  These give each request its own."""
+    """Yield the rules that give each request the client time-out of its own route.
+
+    Without them, every request has the frontend's, which is the longest of all routes.
+    """
     if find_client_timeout(routes) > MIN_CLIENT_TIMEOUT_S:
         yield ".if version_atleast(2.9)"
         yield f"http-request set-timeout client var(txn.route),map_str_int({folder}/{TIMEOUTS_MAP})"

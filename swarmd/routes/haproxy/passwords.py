@@ -34,13 +34,17 @@ end, 1)
 """
 #: A turn lasts this many times as long as its hash.
 _TURN_FACTOR = 4
-#: A long password makes SHA-2 over ten times as slow, so a long header gets a longer turn.
-_LONG_HEADER = 100
+#: A long password makes SHA-2 over ten times as slow, so a header of more than this many bytes gets
+#: a longer turn.
+_LONG_HEADER_BYTES = 100
 _LONG_EXTRA_MS = 250
 
 
 def build_sections(routes: Iterable[ProxyRoute]) -> Iterator[str]:
-    """Each list of users once, because HAProxy computes every hash that it reads."""
+    """Yield the user lists and their tables.
+
+    Each list appears once, because HAProxy computes every hash that it reads.
+    """
     yield "backend password-checks"
     yield "    stick-table type string len 32 size 16k expire 1m store gpc0_rate(1s)"
     for users in dict.fromkeys(route.users for route in routes if route.users):
@@ -51,7 +55,7 @@ def build_sections(routes: Iterable[ProxyRoute]) -> Iterator[str]:
 
 
 def build_maps(routes: Iterable[ProxyRoute]) -> dict[str, list[str]]:
-    """By the name of the file, the lines that give each user's turn its length."""
+    """Return the lines of the maps that give the length of each user's turn, by file name."""
     return {
         f"turns-{_digest(users)}.map": [
             f"{user} {round(_TURN_FACTOR * estimate_hash_ms(hashed))}" for user, hashed in users
@@ -61,7 +65,10 @@ def build_maps(routes: Iterable[ProxyRoute]) -> dict[str, list[str]]:
 
 
 def build_rules(route: ProxyRoute, folder: str, *, has_lua: bool) -> Iterator[str]:
-    """The rules of a backend that asks for a password.  An unknown user costs no hash or turn."""
+    """Yield the rules of a backend that asks for a password.
+
+    An unknown user costs no hash or turn.
+    """
     name = _digest(route.users)
     header = "req.fhdr(authorization,1)"
     ask = f"http-request auth realm {route.host}"
@@ -69,7 +76,7 @@ def build_rules(route: ProxyRoute, folder: str, *, has_lua: bool) -> Iterator[st
     yield f"{ask} unless {{ var(txn.turn_ms) -m int gt 0 }}"
     yield (
         f"http-request set-var(txn.turn_ms) var(txn.turn_ms),add({_LONG_EXTRA_MS}) "
-        f"if {{ {header},length gt {_LONG_HEADER} }}"
+        f"if {{ {header},length gt {_LONG_HEADER_BYTES} }}"
     )
     yield f"http-request set-var(txn.login) {header},sha2"
     yield f"acl is_known var(txn.login),in_table(logins-{name}) -m bool"

@@ -1,9 +1,9 @@
 """Starts HAProxy, and replaces it.
 
-Each table gets a *generation*: a folder in memory, a master process, and a worker without rights.
-A new worker takes over the listening sockets of the last one, which then finishes its connections.
-Meanwhile it must follow the tasks.  After HAProxy's own soft stop it would refuse that, so only
-its frontend is shut down.
+Each table gets a *generation*: a folder in memory, a master process, and an unprivileged worker.
+A new worker takes over the listening sockets of the previous one, which then finishes its
+connections.  Meanwhile the old worker must still be told when tasks come and go.  After HAProxy's
+own soft stop it would refuse such commands, so only its frontend is shut down.
 """
 
 import asyncio
@@ -50,13 +50,14 @@ from swarmd.routes.haproxy.program import find_program, parse_alert
 from swarmd.routes.haproxy.slots import counts_in
 from swarmd.routes.haproxy.traffic import count_silent_drops
 
-_SERVING = "serving.json"
-_TRIAL = "trial"
+_SERVING_FILE = "serving.json"
+_TRIAL_FOLDER = "trial"
 #: Five times what `routes.start_budget` allows, for a slow or busy host.
 _START_TIMEOUT_S: Seconds = 300.0
 #: Long connections keep old generations alive.  Beyond this number, the oldest is ended.
 _MAX_GENERATIONS = 16
-_LEAVING_S: Seconds = 3600.0
+#: An old generation has this long to finish its connections.
+_DRAIN_TIMEOUT_S: Seconds = 3600.0
 
 
 class HAProxy:
@@ -66,20 +67,20 @@ class HAProxy:
         self._kernel = kernel
         self._root = root
         self._files = MountedFiles(root)
-        #: oldest first, by the name of the folder; None before the first look
+        #: The generations by folder name, oldest first.  None until they have been loaded.
         self._known: dict[str, Generation] | None = None
         self._totals: dict[str, Counts] = {}
-        #: read and not yet returned, with its backend
+        #: The traffic that was read and not yet returned, each with its backend's name.
         self._traffic: list[tuple[str, Traffic]] = []
         self._counting = asyncio.Lock()
         self._following = asyncio.Lock()
-        #: the newest that it was given
+        #: The newest servers that it was given.
         self._servers: Servers = {}
         self._targets: Mapping[str, Targets] = {}
         self._is_draining: bool | None = None
         self._has_health_checks = False
         self._trusted: tuple[str, ...] | None = None
-        #: the output of `haproxy -vv`, of the program as it was last found
+        #: The output of `haproxy -vv` for the program as it was last found.
         self._build = ""
 
     def close(self) -> None:
@@ -92,13 +93,13 @@ class HAProxy:
 
     async def serving(self) -> Serving | None:
         """See `Proxy`."""
-        known = await self._generations()
+        known = await self._load_generations()
         newest = None
         for name, generation in reversed(list(known.items())):
-            about = await generation.about()
+            info = await generation.about()
             now = asyncio.get_running_loop().time()
             self._has_health_checks |= generation.has_health_checks
-            if about is None:
+            if info is None:
                 await generation.kill()
                 del known[name]
                 await self._files.remove(name)
@@ -108,11 +109,11 @@ class HAProxy:
                 await generation.leave()
             elif (
                 newest is None  # its successor has crashed, and it still holds the ports
-                or now > generation.left_at + _LEAVING_S
+                or now > generation.left_at + _DRAIN_TIMEOUT_S
                 or (len(known) > _MAX_GENERATIONS and name == next(iter(known)))
             ):
                 generation.end(signal.SIGTERM)
-            elif about.get("CurrConns") == "0":
+            elif info.get("CurrConns") == "0":
                 generation.end(signal.SIGUSR1)
         if newest and await newest.is_outdated():
             return msgspec.structs.replace(newest.serving, digest="")
@@ -128,7 +129,7 @@ class HAProxy:
 
     def is_stalled(self) -> bool:
         """See `Proxy`."""
-        newest = self._newest()
+        newest = self._find_newest()
         return newest is not None and newest.is_stalled
 
     def has_health_checks(self) -> bool:
@@ -143,40 +144,43 @@ class HAProxy:
         """See `Proxy`."""
         self._servers = servers
         command = await self._find_command()
-        known = await self._generations()
+        known = await self._load_generations()
         name = str(max(map(int, known), default=0) + 1)
-        about = MemoryFile(name=_SERVING, data=msgspec.json.encode(serving))
-        folder = await self._write(
-            name, table, servers, serving.ports, about, source_address=serving.source_address
+        serving_file = MemoryFile(name=_SERVING_FILE, data=msgspec.json.encode(serving))
+        folder = await self._write_files(
+            name, table, servers, serving.ports, serving_file, source_address=serving.source_address
         )
         argv = [*command, "-W", "-D", "-f", f"{folder}/{config.CONFIG}"]
         argv += ["-S", f"{folder}/{MASTER_SOCKET},mode,600"]
-        if last := self._newest():
-            argv += ["-x", f"{last.folder}/{config.WORKER_SOCKET}"]
-        # From here on a look finds it, even if this call is cancelled.
+        if previous := self._find_newest():
+            argv += ["-x", f"{previous.folder}/{config.WORKER_SOCKET}"]
+        # From here on `serving` finds the new generation, even if this call is cancelled.
         known[name] = new = Generation(folder, serving)
         new.is_starting = True
         new.traffic.is_adopted = False
         try:
             await self._launch(name, argv)
-            if last:
-                await rates.copy_rates(table.routes, last.ask, new.ask)
+            if previous:
+                await rates.copy_rates(table.routes, previous.ask, new.ask)
         finally:
             new.is_starting = False
         await self.set_servers(self._servers)
-        if last:
-            await last.leave()
+        if previous:
+            await previous.leave()
         await self._release_ports(serving.ports)
 
     async def _release_ports(self, kept: Collection[int]) -> None:
-        """End the generations that have other ports.  One that has left still holds its sockets."""
-        for generation in list((await self._generations()).values()):
+        """End the generations that hold ports other than `kept`.
+
+        A generation that accepts no more connections still holds its sockets.
+        """
+        for generation in list((await self._load_generations()).values()):
             has_others = not set(generation.serving.ports).issubset(kept)
             if has_others and await generation.about():
                 generation.end(signal.SIGUSR1)
 
     async def _launch(self, name: str, argv: Sequence[str]) -> None:
-        known = await self._generations()
+        known = await self._load_generations()
         new = known[name]
         try:
             settings = (*STOPS_LAST, f"TimeoutStartSec={_START_TIMEOUT_S:g}")
@@ -189,9 +193,8 @@ class HAProxy:
         for _ in range(round(ANSWER_TIMEOUT_S / RETRY_INTERVAL_S)):
             if await new.about():
                 break
-            await asyncio.sleep(
-                RETRY_INTERVAL_S
-            )  # the master opens its socket after it has detached
+            # The master opens its socket only after it has detached.
+            await asyncio.sleep(RETRY_INTERVAL_S)
         else:
             raise ProgramError("HAProxy ended at once: see the system's log")
 
@@ -200,7 +203,9 @@ class HAProxy:
         command = await self._find_command()
         if reason := describe_unsupported(table.routes, await self._find_lua()):
             return reason
-        folder = await self._write(_TRIAL, table, {}, (443,) if table.certificates else (80,))
+        folder = await self._write_files(
+            _TRIAL_FOLDER, table, {}, (443,) if table.certificates else (80,)
+        )
         try:
             async with asyncio.timeout(_START_TIMEOUT_S):
                 ended = await programs.run([*command, "-c", "-f", f"{folder}/{config.CONFIG}"])
@@ -210,8 +215,10 @@ class HAProxy:
                 "hashes from `htpasswd -nB USER`"
             )
         finally:
-            await self._files.remove(_TRIAL)
-        return (parse_alert("\n".join(ended.errors)) or ended.how) if ended.status else ""
+            await self._files.remove(_TRIAL_FOLDER)
+        if not ended.status:
+            return ""
+        return parse_alert("\n".join(ended.errors)) or ended.how
 
     async def identify_program(self) -> str:
         """See `Proxy`."""
@@ -239,17 +246,17 @@ class HAProxy:
 
     async def _follow(self, servers: Servers) -> bool:
         has_room = True
-        newest = self._newest()
+        newest = self._find_newest()
         targets = self._targets
-        for generation in reversed(list((await self._generations()).values())):
+        for generation in reversed(list((await self._load_generations()).values())):
             if generation.is_ending or generation.is_starting:
                 continue
             try:
                 await generation.update_health(is_draining=self._is_draining)
                 await generation.trust(self._trusted)
-                has_room = (
-                    await generation.follow(servers, targets) or generation is not newest
-                ) and has_room
+                has_slots = await generation.follow(servers, targets)
+                if generation is newest and not has_slots:
+                    has_room = False
             except (OSError, ProgramError):
                 if await generation.about() is not None:
                     raise
@@ -269,17 +276,20 @@ class HAProxy:
         names = {
             name: route.key for route in routes for name in config.list_counted_backends(route)
         }
-        asked = ["-1"] if len(routes) > BATCH else names
+        # With many routes, one command asks for all backends (-1).
+        queried_names = ["-1"] if len(routes) > BATCH else names
         async with self._counting:
             if names:
                 for generation in list((self._known or {}).values()):
                     with contextlib.suppress(ConnectionError):
                         read = counts_in(
-                            await generation.ask([f"show stat {name} 2 -1" for name in asked])
+                            await generation.ask(
+                                [f"show stat {name} 2 -1" for name in queried_names]
+                            )
                         )
-                        for name, now in read.items():
-                            grown = now.plus(generation.counts.get(name, Counts()), -1)
-                            self._totals[name] = self._totals.get(name, Counts()).plus(grown)
+                        for name, current in read.items():
+                            growth = current.plus(generation.counts.get(name, Counts()), -1)
+                            self._totals[name] = self._totals.get(name, Counts()).plus(growth)
                         generation.counts |= read
         totals = dict.fromkeys(names.values(), Counts())
         for name, key in names.items():
@@ -314,7 +324,7 @@ class HAProxy:
 
     async def stop(self) -> None:
         """See `Proxy`."""
-        for generation in (await self._generations()).values():
+        for generation in (await self._load_generations()).values():
             if await generation.about():
                 generation.end(signal.SIGUSR1)
             else:
@@ -323,28 +333,28 @@ class HAProxy:
         self._totals = {}
         await self._files.clear()
 
-    def _newest(self) -> Generation | None:
+    def _find_newest(self) -> Generation | None:
         known = reversed((self._known or {}).values())
         return next((generation for generation in known if generation.left_at is None), None)
 
-    async def _generations(self) -> dict[str, Generation]:
+    async def _load_generations(self) -> dict[str, Generation]:
         if self._known is None:
             known = {}
             for name in sorted(filter(str.isdecimal, await self._files.list()), key=int):
                 if await self._files.has(name):
-                    text = await self._files.read(name, _SERVING)
+                    text = await self._files.read(name, _SERVING_FILE)
                     serving = msgspec.json.decode(text, type=Serving)
                     known[name] = Generation(self._files.path(name), serving)
             self._known = known
         return self._known
 
-    async def _write(
+    async def _write_files(
         self,
         name: str,
         table: ProxyTable,
         servers: Servers,
         ports: Sequence[int],
-        *more: MemoryFile,
+        *extra_files: MemoryFile,
         source_address: str = "",
     ) -> str:
         folder = self._files.path(name)
@@ -355,8 +365,10 @@ class HAProxy:
         )
         texts[health.STATE_MAP] = f"{health.build_entry(is_draining=bool(self._is_draining))}\n"
         texts[TRUSTED_FILE] = "".join(f"{network}\n" for network in self._trusted or ())
-        files = [MemoryFile(name=content, data=text.encode()) for content, text in texts.items()]
-        await self._files.write(name, [*files, *more])
+        files = [
+            MemoryFile(name=file_name, data=text.encode()) for file_name, text in texts.items()
+        ]
+        await self._files.write(name, [*files, *extra_files])
         await self._files.run(Path(folder, "empty").mkdir)
         # The worker opens the socket of forward auth there, whatever the daemon's umask is.
         await self._files.run(lambda: Path(folder, "empty").chmod(0o755))

@@ -8,7 +8,7 @@ from swarmd.lib.printable import one_line
 
 
 def find_program() -> str:
-    """Its path.  Raises ProgramError."""
+    """Return the path of HAProxy.  Raises ProgramError."""
     found = shutil.which("haproxy") or shutil.which("haproxy", path="/usr/sbin")
     if found is None:
         raise ProgramError("HAProxy is not installed: install the package haproxy")
@@ -16,7 +16,10 @@ def find_program() -> str:
 
 
 def parse_alert(errors: str) -> str:
-    """The first alert, without the place in the file.  HAProxy 3 continues it in the next line."""
+    """Return the first alert in HAProxy's output, without its position in the file.
+
+    HAProxy 3 continues an alert on the next line.
+    """
     errors = re.sub(r": *\n *", ": ", errors)
     alert = re.search(r"\[ALERT\][^:]*: (?:config : )?(?:parsing \[.*?\] ?: )?([^\n[]*.*)", errors)
     return one_line((alert[1] if alert else errors).strip()[:300])

@@ -1,4 +1,4 @@
-"""Hands what clients have used of their rates to a new process.
+"""Copies the state of the clients' rate limits to a new HAProxy process.
 
 HAProxy's own `peers` do that only in a soft stop, which `process` avoids.
 """
@@ -14,9 +14,9 @@ from swarmd.routes.haproxy.limits import list_rate_tables
 
 _Ask = Callable[[Sequence[str]], Awaitable[str]]
 
-#: The first requests of the new process wait meanwhile.
+#: The copy must be brief, because the first requests of the new process wait for it.
 _TIMEOUT_S: Seconds = 0.5
-#: Of one table.  Those who have used most come first.
+#: The most clients that are copied from one table.  Those who have used most come first.
 _MAX_CLIENTS = 1000
 #: Commands in one line, which must fit into HAProxy's buffer.
 _BATCH_SIZE = 50
@@ -24,7 +24,7 @@ _ENTRY = re.compile(r" key=([0-9a-f:.]+) .* gpt0=(\d+)")
 
 
 async def copy_rates(routes: Iterable[ProxyRoute], ask_old: _Ask, ask_new: _Ask) -> None:
-    """As far as the time allows: an old process that hangs must not hold up its successor."""
+    """Copy as much as time allows, because a hung old process must not hold up its successor."""
     with contextlib.suppress(OSError):
         async with asyncio.timeout(_TIMEOUT_S):
             for table in list_rate_tables(routes):

@@ -1,8 +1,9 @@
 """HAProxy's log of requests: two ring buffers in its memory, and what their lines mean.
 
-One ring has the failures, so that good answers do not push them out.  The other also has a sample of
-the answers, because a line for each would slow a busy route.  All routes share them, so a request
-that a rule of the proxy answers is in neither, apart from a sample of those over a rate limit.
+One ring holds the failures, so that good answers do not push them out.  The other also holds a
+sample of the good answers, because a line for each would slow a busy route.  All routes share the
+rings, so a request that the proxy answers by one of its own rules is not logged, apart from a sample
+of those over a rate limit.
 
 HAProxy neither logs nor counts a request that a task drops on a kept connection.  So Lua writes a
 *note* of each request without an answer.  If HAProxy's own line follows, the two are merged.
@@ -17,7 +18,7 @@ from swarmd.routes.haproxy.unanswered import IS_SAFE
 
 FAILURES_RING = "failures"
 SAMPLES_RING = "samples"
-#: Of each backend.
+#: How many good answers of each backend are logged in a second.
 _SAMPLES_PER_SECOND = 5
 #: An answer that breaks off after this long is a stream, which ends with every update of its task.
 _STREAM_MS = 10_000
@@ -55,7 +56,8 @@ FRONTEND_RULES = (
         "%[var(txn.client)] %[var(txn.host)] %HM %HPO'"
     ),
 )
-#: They follow the rules that answer, so a request that gets here is meant for a task.
+#: These rules follow those that answer by themselves, so a request that gets here is meant for a
+#: task.
 BACKEND_RULES = (
     "http-request set-log-level err",
     "http-response set-var(txn.rate) be_sess_rate",
@@ -94,14 +96,14 @@ local function write_note(txn, state, status)
 end
 """
 
-#: What the client has chosen comes last, where a long line is cut.
+#: The fields that a client controls come last, because a long line is cut at its end.
 _LINE = re.compile(
     r"(?P<backend>\S+) \S+ (?P<note>\S+) (?P<state>\S\S) (?P<status>-?\d+) (?P<time>\d+) "
     r"(?P<answer_ms>-?\d+) (?P<total_ms>-?\d+) (?P<rate>-|\d+) (?P<received>\d+) "
     rf"(?P<length>-|-?\d+) (?P<deadline>-|{_GRPC_TIMEOUT}) (?P<slot>\S+) (?P<address>\S+) "
     r"(?P<port>-|\d+) (?P<client>\S+) (?P<host>\S+) ?(?P<method>\S*) ?(?P<path>[^?;#]*)"
 )
-#: By HAProxy's termination state: who ended the request, and in which phase.
+#: The endings by HAProxy's termination state, which says who ended the request and in which phase.
 _ENDINGS = {
     "SH": Ending.DROPPED,
     "sH": Ending.TIMED_OUT,
@@ -122,7 +124,7 @@ _EARLY_ENDINGS = {
 
 
 def build_sample_rules(condition: str) -> tuple[str, ...]:
-    """They log a sample of the requests that the next rule answers."""
+    """Return the rules that log a sample of the requests that meet `condition`."""
     is_sampled = f"{{ rand,mod(txn.rate) lt {_SAMPLES_PER_SECOND} }}"
     return (
         f"http-request set-var(txn.rate) be_sess_rate if {condition}",
@@ -131,15 +133,18 @@ def build_sample_rules(condition: str) -> tuple[str, ...]:
 
 
 class Ring:
-    """Follows one ring, which HAProxy only shows whole."""
+    """Finds the new lines of one ring, which HAProxy can only show as a whole."""
 
     def __init__(self) -> None:
         self._last_line = ""
-        #: so many lines were new the last time that others may have been pushed out
+        #: True if the last reading had so many new lines that others may have been pushed out.
         self.is_flooded = False
 
     def find_new_lines(self, text: str) -> list[str]:
-        """Those that the previous text lacked.  Each request's line has a number of its own."""
+        """Return the lines that the previous text lacked.
+
+        Each request's line has a unique number.
+        """
         new = text.rpartition(f"{self._last_line}\n")[2] if self._last_line else text
         self.is_flooded = len(new) > _RING_BYTES // 2
         lines = list(filter(None, new.split("\n")[:-1]))
@@ -148,7 +153,7 @@ class Ring:
 
 
 def parse_lines(lines: Iterable[str]) -> list[tuple[str, LoggedRequest]]:
-    """Each request with its backend, unless a rule of the proxy has answered it.
+    """Return each request with its backend's name, unless a rule of the proxy has answered it.
 
     A cancelled request has the status under which HAProxy has counted it.
     """
@@ -169,7 +174,9 @@ def _has_task(match: re.Match[str]) -> bool:
 
 
 def _has_client_given_up(match: re.Match[str]) -> bool:
-    """HAProxy blames the task for a stalled upload before 2.8, and for an expired gRPC call.
+    """Return whether the client is at fault for a request that HAProxy blames on the task.
+
+    HAProxy does that for an expired gRPC call, and before 2.8 for a stalled upload.
 
     If the task stops reading an upload, the time-out for sending comes first, and gives no 504.
     The received bytes include the headers, so a whole upload never looks short.
@@ -182,7 +189,10 @@ def _has_client_given_up(match: re.Match[str]) -> bool:
 
 
 def _is_past_deadline(match: re.Match[str]) -> bool:
-    """Then a gRPC server resets the stream, often before the client does."""
+    """Return whether the request has reached its gRPC deadline.
+
+    A gRPC server then resets the stream, often before the client does.
+    """
     if (deadline := match["deadline"]) == "-":
         return False
     deadline_ms = int(deadline[:-1]) * _UNITS_MS[deadline[-1]]

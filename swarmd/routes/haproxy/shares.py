@@ -19,7 +19,10 @@ _LOTS = 1_000_000
 
 
 class Kind(StrEnum):
-    """Of a backend.  The names of its slots begin with it, so a running proxy tells it."""
+    """The kind of a backend.
+
+    The names of its slots begin with this letter, so the kind can be read from a running proxy.
+    """
 
     PLAIN = "t"
     SPLIT = "s"
@@ -27,12 +30,17 @@ class Kind(StrEnum):
 
 
 def kind_of(route: ProxyRoute) -> Kind:
-    """How the route's backend treats canaries."""
-    return Kind.PREVIEW if route.is_preview else Kind.SPLIT if route.canary_room else Kind.PLAIN
+    """Return how the route's backend treats canaries."""
+    if route.is_preview:
+        return Kind.PREVIEW
+    return Kind.SPLIT if route.canary_room else Kind.PLAIN
 
 
 def weights_of(kind: Kind, tasks: Tasks) -> dict[str, int]:
-    """The tasks that need a slot.  Without old tasks the canaries get all, unless they are at 0%."""
+    """Return the weight of each task that needs a slot, by address.
+
+    Without old tasks the canaries get all requests, unless their share is 0%.
+    """
     if kind is Kind.PREVIEW:
         return {address: _FULL_WEIGHT for address, share in tasks.items() if share is not None}
     old = [address for address, share in tasks.items() if share is None]
@@ -40,39 +48,45 @@ def weights_of(kind: Kind, tasks: Tasks) -> dict[str, int]:
     if kind is Kind.SPLIT:
         return dict.fromkeys(tasks, 0) | dict.fromkeys(old or new, _FULL_WEIGHT)
     # A canary may run before the proxy has the table with its label.
-    share = _share(tasks)
+    share = _find_canary_share(tasks)
     parts = {address: share / len(new) for address in new}
     parts |= {address: (_PERCENT - share) / len(old) for address in old if share < _PERCENT}
     most = max(parts.values(), default=1)
     return {address: max(1, round(_FULL_WEIGHT * part / most)) for address, part in parts.items()}
 
 
-def _share(tasks: Tasks) -> int:
+def _find_canary_share(tasks: Tasks) -> int:
     return max((share or 0 for share in tasks.values()), default=0)
 
 
 def map_file(folder: str, backend: str) -> str:
-    """Where a backend that splits has its `map_entries`."""
+    """Return the path of the file that holds the `map_entries` of a backend that splits."""
     return f"{folder}/{backend}.map"
 
 
 def map_entries(tasks: Tasks, slots: Mapping[str, str]) -> dict[str, str]:
-    """In the order in which they may be set.  All nodes number the canaries alike."""
-    canaries = [slots[slot] for slot in sorted(slots) if tasks.get(slot) is not None]
+    """Return a backend's map entries, in the order in which they may safely be set.
+
+    `slots` maps addresses to slot names.  All nodes number the canaries alike.
+    """
+    canaries = [slots[address] for address in sorted(slots) if tasks.get(address) is not None]
     numbered = {str(number): slot for number, slot in enumerate(canaries)}
-    return numbered | {"count": str(len(canaries)), "share": str(_share(tasks))}
+    return numbered | {"count": str(len(canaries)), "share": str(_find_canary_share(tasks))}
 
 
 def rules(route: ProxyRoute, backend: str, folder: str) -> Iterator[str]:
-    """What a backend needs for canaries; nothing for a service that has none."""
+    """Yield the rules that a backend needs for canaries, and none if its service has no canaries."""
     if kind_of(route) is Kind.SPLIT:
         yield from _render_split_rules(route, map_file(folder, backend), folder)
     elif route.is_preview:
-        yield from _timing(folder)
+        yield from _build_timing_rules(folder)
 
 
 def _render_split_rules(route: ProxyRoute, file: str, folder: str) -> Iterator[str]:
-    """The rules of a backend that splits.  Without a canary, they cost one look into the map."""
+    """Yield the rules of a backend that splits.
+
+    Without a canary, they cost one lookup in the map.
+    """
     number = f"map_str({file}),add(0)"  # a map that `map_str_int` reads takes no other values
     yield f"http-request set-var(txn.canaries) str(count),{number}"
     yield "acl tried var(txn.canaries) -m int gt 0"
@@ -88,7 +102,7 @@ def _render_split_rules(route: ProxyRoute, file: str, folder: str) -> Iterator[s
         for word, share in (("always", _PERCENT), ("never", 0)):
             says = f"{{ req.hdr({route.canary_header}) -m str -i {word} }}"
             yield f"http-request set-var(txn.share) int({share}) if tried {says}"
-    yield from _timing(folder, " if tried")
+    yield from _build_timing_rules(folder, " if tried")
     yield (
         f"use-server %[var(txn.lot),div({_PERCENT}),mod(txn.canaries),map_str({file})] "
         f"if tried {{ var(txn.lot),mod({_PERCENT}),sub(txn.share) -m int lt 0 }}"
@@ -98,19 +112,19 @@ def _render_split_rules(route: ProxyRoute, file: str, folder: str) -> Iterator[s
     yield "http-response add-header Cache-Control private if drawn"
 
 
-def _timing(folder: str, when: str = "") -> Iterator[str]:
-    """The rules that count answers under `SLOT.CLASS`, by how long they took.
+def _build_timing_rules(folder: str, condition: str = "") -> Iterator[str]:
+    """Yield the rules that count answers under `SLOT.CLASS`, by how long they took.
 
     HAProxy's own average of a slot would include the tasks that had the slot before.
     """
     took = f"date(0,ms),sub(txn.began),map_int({folder}/{TIMES_MAP},0)"
     yield "stick-table type string len 16 size 64k store http_req_cnt"
-    yield f"http-request set-var(txn.began) date(0,ms){when}"
-    yield f"http-response set-var(txn.took) {took}{when}"
-    yield f"http-response track-sc0 srv_name,concat(.,txn.took){when}"
+    yield f"http-request set-var(txn.began) date(0,ms){condition}"
+    yield f"http-response set-var(txn.took) {took}{condition}"
+    yield f"http-response track-sc0 srv_name,concat(.,txn.took){condition}"
 
 
 def time_classes() -> list[str]:
-    """The lines of `TIMES_MAP`.  The first that matches counts."""
-    classes = [f"0:{most} {number}" for number, most in enumerate(ANSWER_TIMES_MS)]
+    """Return the lines of `TIMES_MAP`.  HAProxy uses the first line that matches."""
+    classes = [f"0:{limit_ms} {number}" for number, limit_ms in enumerate(ANSWER_TIMES_MS)]
     return [*classes, f"0: {len(classes)}"]

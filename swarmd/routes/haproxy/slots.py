@@ -20,28 +20,32 @@ _PORT = 18
 #: The bit of the administrative state that `set server … state maint` sets.
 _MAINTENANCE = 1
 _KINDS = {kind.value: kind for kind in Kind}
-#: The columns of `show stat` for a server's answers, and for attempts that got none.
+#: The columns of `show stat` that count a server's final answers.
 FINAL_ANSWERS = ("hrsp_2xx", "hrsp_3xx", "hrsp_4xx", "hrsp_5xx", "hrsp_other")
+#: The columns that count attempts which got no answer.
 _UNANSWERED = ("econ", "dresp", "wretr", "wredis")
 
 
 class _Backend:
     def __init__(self, kind: Kind) -> None:
         self.kind = kind
-        #: address → slot
+        #: The name of each slot in use, by its task's address.
         self.used: dict[str, str] = {}
-        #: the one that has been free for longest comes first: its connections have ended
+        #: The free slots.  The one that has been free longest comes first, as its connections have
+        #: ended.
         self.free: list[str] = []
-        #: what it was last made to follow, and the weights that it got for that
+        #: The tasks that the backend was last set to.
         self.tasks: Tasks | None = None
+        #: The weights of those tasks, by address.
         self.wanted: Mapping[str, int] = {}
-        #: of its map, as far as they are known
+        #: The entries of the backend's map, as far as they are known.
         self.entries: dict[str, str] = {}
-        #: None without a table; the slots then keep their ports
+        #: None while no table is known.  The slots then keep their ports.
         self.targets: Targets | None = None
-        #: by slot
+        #: The port of each slot.
         self.ports: dict[str, int] = {}
-        #: the suffixes of its slots; several while its service's versions differ
+        #: The suffixes of the slots.  There are several while the service's versions differ in
+        #: protocol.
         self.protocols: set[str] = set()
 
     def fits(self, slot: str, address: str) -> bool:
@@ -51,7 +55,10 @@ class _Backend:
         return suffix_of(slot) == slot_suffix(self.targets.get(address))
 
     def update_port(self, slot: str, address: str) -> str:
-        """The end of the command that gives the slot the task's port; empty if it has that."""
+        """Record the task's port for the slot, and return the end of the command that sets it.
+
+        Returns "" if the slot already has that port.
+        """
         if self.targets is None or self.ports.get(slot) == self.targets.get(address).port:
             return ""
         self.ports[slot] = self.targets.get(address).port
@@ -59,7 +66,7 @@ class _Backend:
 
 
 class Slots:
-    """Begins with the answer to `show servers state`."""
+    """Tracks the slots of one process.  `state` is its answer to `show servers state`."""
 
     def __init__(self, state: str, folder: str) -> None:
         self._folder = folder
@@ -79,33 +86,34 @@ class Slots:
         self.has_room = True
 
     def follow(self, servers: Servers, targets: Mapping[str, Targets] | None = None) -> list[str]:
-        """The commands after which the slots lead to `servers`.  It assumes that they succeed."""
+        """Return the commands that make the slots lead to `servers`, and assume that they succeed."""
         commands: list[str] = []
         self.has_room = True
         for name, backend in self._backends.items():
             tasks = servers.get(service_of(name), {})
             main_name = name.removesuffix(UNSAFE_SUFFIX).removesuffix(AUTH_SUFFIX)
-            own = targets.get(main_name) if targets else None
-            if (tasks, own) != (backend.tasks, backend.targets):
-                backend.targets = own
-                commands += _changes(name, backend, tasks, self._folder)
+            own_targets = targets.get(main_name) if targets else None
+            if (tasks, own_targets) != (backend.tasks, backend.targets):
+                backend.targets = own_targets
+                commands += _change_backend(name, backend, tasks, self._folder)
             self.has_room = self.has_room and len(backend.used) == len(backend.wanted)
         return commands
 
     def timed(self, services: Collection[str]) -> list[str]:
-        """The backends of these services that have `samples`."""
+        """Return the backends of these services that time their answers, and so have `samples`."""
         timed = (name for name, backend in self._backends.items() if backend.kind is not Kind.PLAIN)
         return [name for name in timed if service_of(name) in services]
 
     def samples(self, name: str, answer: str) -> Iterator[Sample]:
-        """Those in the answer to `show stat` of a backend's servers, and to `show table`."""
+        """Yield the samples in the answer to `show stat` of a backend's servers and `show table`."""
         times = dict(re.findall(r"key=(\S+) .*http_req_cnt=(\d+)", answer))
-        rows = {row["svname"]: row for row in _rows(answer)}
+        rows = {row["svname"]: row for row in _parse_rows(answer)}
         classes = len(ANSWER_TIMES_MS) + 1
         for address, slot in self._backends[name].used.items():
             if row := rows.get(slot):
                 lost = sum(int(row.get(column) or 0) for column in _UNANSWERED)
-                # An answer that broke off is in both.  `eresp` also repeats some of `dresp`.
+                # An answer that broke off counts in both columns.  `eresp` also repeats some of
+                # `dresp`.
                 lost += min(int(row.get(column) or 0) for column in ("eresp", "srv_abrt"))
                 rejected = int(row["hrsp_4xx"] or 0)
                 # Scanners may be a preview's only clients, and they never reach the old tasks.
@@ -122,37 +130,50 @@ class Slots:
 
 
 def _count_requests(row: Mapping[str, str], lost: int) -> int:
-    """One counter has both 101, which ends a request, and the interim 100 and 103, which do not."""
+    """Count a server's finished requests.
+
+    `hrsp_1xx` counts both 101, which ends a request, and the interim 100 and 103, which do not.
+    """
     ended = lost + sum(int(row[column] or 0) for column in FINAL_ANSWERS)
     return ended + min(int(row["hrsp_1xx"] or 0), max(0, int(row.get("stot") or 0) - ended))
 
 
-def _changes(name: str, backend: _Backend, tasks: Tasks, folder: str) -> Iterator[str]:
-    """New tasks come before old ones go, so that no request finds the backend empty."""
+def _change_backend(name: str, backend: _Backend, tasks: Tasks, folder: str) -> Iterator[str]:
+    """Yield the commands that point a backend to `tasks`.
+
+    New tasks are added before old ones are removed, so that no request finds the backend empty.
+    """
     backend.tasks = tasks
     wanted = weights_of(backend.kind, tasks)
     before = backend.wanted
     backend.wanted = wanted
     yield from _retarget(name, backend)
-    changed = [slot for slot in backend.used if wanted.get(slot, before[slot]) != before[slot]]
-    weigh = {
+    changed = [
+        address
+        for address in backend.used
+        if wanted.get(address, before[address]) != before[address]
+    ]
+    weight_commands = {
         address: f"set server {name}/{backend.used[address]} weight {wanted[address]}"
         for address in changed
     }
-    yield from (command for weights, command in weigh.items() if wanted[weights])
+    yield from (command for address, command in weight_commands.items() if wanted[address])
     new = [address for address in wanted if address not in backend.used]
     yield from _fill_slots(name, backend, new)
-    yield from _mapped(name, backend, folder)
+    yield from _update_map(name, backend, folder)
     for address in sorted(backend.used.keys() - set(wanted)):
         backend.free.append(backend.used.pop(address))
         yield f"set server {name}/{backend.free[-1]} state maint"
     yield from _fill_slots(name, backend, new)
-    yield from _mapped(name, backend, folder)
-    yield from (command for weights, command in weigh.items() if not wanted[weights])
+    yield from _update_map(name, backend, folder)
+    yield from (command for address, command in weight_commands.items() if not wanted[address])
 
 
 def _retarget(name: str, backend: _Backend) -> Iterator[str]:
-    """A task in a slot of the wrong protocol leaves it, and then counts as new."""
+    """Yield the commands that correct the ports and protocols of the slots in use.
+
+    A task in a slot of the wrong protocol leaves the slot, and then counts as new.
+    """
     for address in sorted(backend.used.keys() & backend.wanted.keys()):
         slot = backend.used[address]
         if not backend.fits(slot, address):
@@ -162,7 +183,7 @@ def _retarget(name: str, backend: _Backend) -> Iterator[str]:
             yield f"set server {name}/{slot} addr {address}{port}"
 
 
-def _mapped(name: str, backend: _Backend, folder: str) -> Iterator[str]:
+def _update_map(name: str, backend: _Backend, folder: str) -> Iterator[str]:
     if backend.kind is Kind.SPLIT:
         for key, value in map_entries(backend.tasks or {}, backend.used).items():
             if backend.entries.get(key) != value:
@@ -182,18 +203,18 @@ def _fill_slots(name: str, backend: _Backend, new: list[str]) -> Iterator[str]:
         yield f"set server {name}/{slot} state ready"
 
 
-def _rows(statistics: str) -> Iterator[dict[str, str]]:
+def _parse_rows(statistics: str) -> Iterator[dict[str, str]]:
     lines = statistics.splitlines()
     header = next((line[2:].split(",") for line in lines if line.startswith("# pxname")), [])
     return csv.DictReader(lines, header) if header else iter(())
 
 
 def counts_in(statistics: str) -> dict[str, Counts]:
-    """The counters of each backend in answers to `show stat`."""
+    """Return the counters of each backend in answers to `show stat`."""
     return {
         row["pxname"]: Counts(
             int(row["stot"]), int(row["hrsp_5xx"] or 0), int(row["wretr"]) + int(row["wredis"])
         )
-        for row in _rows(statistics)
+        for row in _parse_rows(statistics)
         if row.get("svname") == "BACKEND"
     }

@@ -1,19 +1,20 @@
 """Which tasks have open requests, by HAProxy's list of streams.
 
-Its counters would include WebSockets, which end only when the task is told to stop.
+HAProxy's counters would include WebSockets, which end only when the task is told to stop.
 """
 
 import re
 from collections.abc import Awaitable, Callable, Sequence
 
-#: Under 11 minutes; anything older is a stream of events.  Up to HAProxy 2.8 the age includes the
-#: time for which the connection was idle before, and `timeout http-keep-alive` allows ten minutes.
+#: Matches an age under 11 minutes.  An older request is taken for a stream of events.  Up to
+#: HAProxy 2.8 the age includes the time for which the connection was idle before, and `timeout
+#: http-keep-alive` allows ten minutes.
 _RECENT = r"(?:\d+s|(?:\d|10)m\S*)"
 #: A line of `show sess`.  After an upgrade, no analyser (`an`) is left on the response.
 _OPEN_REQUEST = re.compile(rf" be=(\S+) srv=([^<\s]+) .* age={_RECENT} .* rp\[(?![^\]]*an=0+h)")
 #: A line of `show servers state`.  A slot that has been freed keeps its last address.
 _SERVER = re.compile(r"(?m)^\d+ (\S+) \d+ (\S+) (\S+) ")
-#: With more, one command asks for all.
+#: With more backends than this, one command asks for all of them.
 _MAX_BACKENDS = 50
 
 

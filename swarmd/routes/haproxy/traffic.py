@@ -22,29 +22,34 @@ _SAMPLED = (Ending.TRUNCATED, Ending.RATE_LIMITED)
 #: Commands in one line, which must fit into HAProxy's buffer.
 _BATCH_SIZE = 50
 
-#: By the first two columns of `show stat`: the address, and the counters.
+#: The address and counters of each row of `show stat`, keyed by its backend and server.
 _Rows = dict[tuple[str, str], tuple[str, Counter[str]]]
-#: Of each row of a backend: the slot, the address, and what the counters have gained.
+#: For each row of a backend: the slot, the address, and what the counters have gained.
 _Growths = Sequence[tuple[str, str, Counter[str]]]
 
 
 class TrafficReader:
-    """`ask` sends commands to the process, and raises OSError."""
+    """Reads the traffic of one process.  `ask` sends it commands, and may raise OSError."""
 
     def __init__(self, ask: Callable[[Sequence[str]], Awaitable[str]]) -> None:
         self._ask = ask
         self._rows: _Rows = {}
         self._failures = Ring()
         self._samples = Ring()
-        #: By backend: HAProxy 2.4 counts a 503 if a client leaves while it connects to a task.
-        #: A stalled upload gets 504, and an expired gRPC call 502.
-        #: The log is read after the counters, so it may be one reading ahead.
+        #: For each backend, the 5xx answers that were the client's fault and are still to be
+        #: subtracted.  HAProxy 2.4 counts a 503 if a client leaves while it connects to a task.  A
+        #: stalled upload gets 504, and an expired gRPC call 502.  The log is read after the
+        #: counters, so it may be one reading ahead.
         self._false_errors = Counter[str]()
-        #: An earlier swarmd has started the process, so the first reading's requests may be old.
+        #: True if an earlier swarmd started the process.  The first reading's requests may then be
+        #: old.
         self.is_adopted = True
 
     async def read(self) -> dict[str, Traffic]:
-        """By backend.  If it fails or is cancelled, the next reading has these requests."""
+        """Return the traffic since the last reading, by backend.
+
+        If the call fails or is cancelled, the next reading includes these requests.
+        """
         rows = await self._read_changed_rows([f"show stat {FRONTEND} 1 -1"])
         if not rows:
             self.is_adopted = False
@@ -57,7 +62,7 @@ class TrafficReader:
         for (name, slot), (address, counters) in rows.items():
             _, before = self._rows.get((name, slot), ("", Counter[str]()))
             growth = counters - before
-            growth["scur"] = counters["scur"]  # the open requests, which is no sum
+            growth["scur"] = counters["scur"]  # Open requests are a gauge, not a sum.
             if slot == "BACKEND" and (count := min(growth["hrsp_5xx"], self._false_errors[name])):
                 growth["hrsp_5xx"] -= count
                 self._false_errors[name] -= count
@@ -95,12 +100,12 @@ class TrafficReader:
 
 
 def count_silent_drops(log: Sequence[LoggedRequest]) -> int:
-    """The requests that got no status, so that HAProxy's counters lack them."""
+    """Count the requests that got no status, and so are missing from HAProxy's counters."""
     return sum(request.ending in _UNANSWERED and not request.status for request in log)
 
 
 def _parse_rows(text: str) -> Iterator[tuple[tuple[str, str], tuple[str, Counter[str]]]]:
-    """Those that have counted something.  There may be thousands, of 200 columns each."""
+    """Yield the rows that have counted something.  There may be thousands, of 200 columns each."""
     index: dict[str, int] = {}
     for line in text.splitlines():
         if line.startswith("# pxname"):
@@ -113,10 +118,11 @@ def _parse_rows(text: str) -> Iterator[tuple[tuple[str, str], tuple[str, Counter
 
 
 def _count_answers(growth: Counter[str], failures: int) -> int:
-    """One counter has both 101, which is a WebSocket's answer, and the interim 100 and 103.
+    """Count the answers that a server has given.
 
-    So it counts only for the new requests that have not ended otherwise.  If none has ended, it
-    counts whole: a task whose handshakes outlast a reading must not seem silent.
+    `hrsp_1xx` counts both 101, which is a WebSocket's answer, and the interim 100 and 103.  So it
+    is used only for the new requests that have not ended otherwise.  If none has ended, all of it
+    counts, because a task whose handshakes outlast a reading must not seem silent.
     """
     final = sum(growth[name] for name in FINAL_ANSWERS)
     if not (final or failures):
@@ -125,7 +131,9 @@ def _count_answers(growth: Counter[str], failures: int) -> int:
 
 
 def _estimate_unanswered(growths: _Growths) -> Counter[str]:
-    """By the task's address, from the counters alone.  It is the higher of two low estimates.
+    """Estimate each task's unanswered requests from the counters alone, by address.
+
+    The result is the higher of two estimates, both of which are too low.
 
     The proxy's own errors are shared out by `eresp` and `dresp`, which count some requests twice.
     No counter has a silent drop, so that is a new request which is neither open nor has ended.
@@ -145,7 +153,10 @@ def _estimate_unanswered(growths: _Growths) -> Counter[str]:
 
 
 def _count_held(growths: _Growths) -> int:
-    """The new requests that wait for a service at zero.  Their slot counts each of their retries."""
+    """Count the new requests that wait for a service at zero replicas.
+
+    The count comes from the backend, because the slot `asleep` also counts each retry.
+    """
     by_slot = {slot: growth for slot, _, growth in growths}
     if not by_slot.get("asleep") or (backend := by_slot.get("BACKEND")) is None:
         return 0
@@ -154,7 +165,10 @@ def _count_held(growths: _Growths) -> int:
 
 
 def _sum_up(growths: _Growths, log: Sequence[LoggedRequest], *, is_flooded: bool) -> Traffic:
-    """A server counts the answers of its task, and the backend also the proxy's own."""
+    """Combine a backend's counters and log into its traffic.
+
+    A server's row counts the answers of its task.  The backend's row also counts the proxy's own.
+    """
     tasks = defaultdict[str, Tally](Tally)
     errors = count_silent_drops(log)
     truncations = Counter[str]()
@@ -164,7 +178,7 @@ def _sum_up(growths: _Growths, log: Sequence[LoggedRequest], *, is_flooded: bool
             unanswered[request.address] += 1
         elif request.ending is Ending.TRUNCATED:
             truncations[request.address] += request.weight
-    if is_flooded:  # perhaps by another route
+    if is_flooded:  # The flood may have come from another route.
         unanswered |= _estimate_unanswered(growths)
     for address, count in unanswered.items():
         tasks[address] += Tally(requests=count, errors=count, dropped=count)

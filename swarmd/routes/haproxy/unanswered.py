@@ -90,14 +90,18 @@ core.register_action("await_answer", {"tcp-res"}, function(txn, limit_ms)
 end, 1)
 """
 IS_SAFE = "{ method GET HEAD OPTIONS }"
-#: Ends the name of a route's second backend.
+#: The suffix of the name of a route's second backend.
 UNSAFE_SUFFIX = ".unsafe"
 #: HAProxy's timers and its date come from different clocks.
 _CLOCK_MARGIN_MS = 20
 
 
 def build_filter_rules(route: ProxyRoute) -> Iterator[str]:
-    """For the second backend.  Only `build_rules` counts failures by task, as a verdict needs."""
+    """Yield the rules of the second backend.
+
+    A backend with canaries also gets `build_rules`, because only those rules count failures by
+    task, which a verdict needs.
+    """
     yield "filter lua.unanswered"
     yield "http-after-response set-var(txn.is_answered) int(1) unless { status 100 102:199 }"
     yield "tcp-response content set-var(txn.is_connected) int(1)"
@@ -107,9 +111,11 @@ def build_filter_rules(route: ProxyRoute) -> Iterator[str]:
 
 
 def build_rules(route: ProxyRoute, *, has_only_safe: bool = False) -> Iterator[str]:
-    """They answer the requests that have `txn.began`, and only log those that a client may repeat.
+    """Yield the rules that handle a request which its task has dropped.
 
-    During a canary `shares` sets it for safe requests too, so the verdict sees each failure.
+    They answer the requests that have `txn.began`, and only log those that a client may safely
+    repeat.  During a canary, `shares` sets that variable for safe requests too, so that the verdict
+    sees each failure.
     """
     if not has_only_safe or kind_of(route) is not Kind.PLAIN:
         is_watched = "{ var(txn.began) -m found }"

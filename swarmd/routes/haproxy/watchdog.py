@@ -22,11 +22,12 @@ _PROC = Path("/proc")
 class Activity(NamedTuple):
     """What the processes of one proxy do at one moment."""
 
-    #: a signal or a debugger has stopped one
+    #: A signal or a debugger has stopped one of the processes.
     is_stopped: bool = False
     #: a thread runs, or waits for a processor or a disk
     is_runnable: bool = False
-    #: of the worker; the master also wakes for each question that it passes on
+    #: Only the worker's switches count, as the master also wakes for each command that it passes
+    #: on.
     context_switches: int = 0
 
 
@@ -73,7 +74,7 @@ def read_activity(config_path: str) -> Activity:
 
 
 def kill_processes(config_path: str) -> bool:
-    """Kill the proxy that was started with this file; False if none runs.  Blocks."""
+    """Kill the proxy that was started with this file, and return False if none runs.  Blocks."""
     pids = find_processes(config_path)
     for pid in pids:
         with contextlib.suppress(ProcessLookupError):

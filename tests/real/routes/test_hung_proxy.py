@@ -88,7 +88,7 @@ def test_a_master_that_hangs_before_it_listens_is_not_left_behind(root: Path, ca
                 while not watchdog.read_activity(f"{root}/1/{config.CONFIG}").is_stopped:  # noqa: ASYNC110
                     await asyncio.sleep(0.1)
                 (root / "1" / process.MASTER_SOCKET).unlink(missing_ok=True)
-                assert await proxy._newest().about() is None
+                assert await proxy._find_newest().about() is None
                 await getattr(proxy, call)()
                 while find_processes(root):  # noqa: ASYNC110
                     await asyncio.sleep(0.1)
@@ -137,7 +137,7 @@ def test_a_worker_stays_and_takes_commands_while_its_master_is_silent(root: Path
             readings = await proxy.pop_traffic(TABLE.routes)
             assert sum(traffic.total.errors for _, traffic in readings) == 1
             assert await proxy.set_servers({"a": {"127.0.0.7": None}})
-            assert "127.0.0.7" in await proxy._newest().ask(["show servers state"])
+            assert "127.0.0.7" in await proxy._find_newest().ask(["show servers state"])
             assert find_processes(root) == old
 
     asyncio.run(story())
@@ -148,7 +148,7 @@ def test_an_old_worker_answers_until_its_last_client_leaves(root: Path, is_endin
     async def story() -> None:
         with contextlib.closing(process.HAProxy(LinuxKernel(), root)) as proxy:
             await proxy.start(TABLE, Serving("old", (80,)), {})
-            old = proxy._newest()
+            old = proxy._find_newest()
             wanted = Serving("new", (80,))
             _, writer = await asyncio.open_connection("127.0.0.1", 80)
             with contextlib.closing(writer):

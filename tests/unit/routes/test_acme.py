@@ -118,7 +118,7 @@ async def test_an_order_whose_authorization_has_expired_is_given_up(server: Serv
 async def test_a_name_that_the_ca_leaves_pending_holds_up_no_other(
     server: Server, answered, words, monkeypatch
 ):
-    monkeypatch.setattr(acme_calls, "_FINISH_S", 1.0)
+    monkeypatch.setattr(acme_calls, "_FINISH_TIMEOUT_S", 1.0)
     url = f"http://127.0.0.1:{server.port}/"
     account = await server.account()
     challenge = {"type": "http-01", "url": f"{url}challenge", "token": "A" * 22}
@@ -230,7 +230,7 @@ async def test_a_silent_address_passes_the_check_but_is_found(server: Server, mo
     async def resolve(_host: str) -> list[str]:
         return ["127.0.0.1", "127.0.0.2"]
 
-    monkeypatch.setattr(acme, "_addresses", resolve)
+    monkeypatch.setattr(acme, "_resolve_addresses", resolve)
     server.text = "TOKEN.print"
     client = AcmeClient(server.port)
     assert await client.check("shop.test", "print") == ""
