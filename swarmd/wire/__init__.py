@@ -1,12 +1,18 @@
 """The one place for Docker's JSON: field names, durations, timestamps, quirks, status codes.
 
+The model's records follow swarmd's needs, and clients and engines see exactly Docker's formats.
+This package keeps the two apart.  It decodes a request once, as leniently as Go does and with
+Docker's error messages, and it encodes records with the defaults that Docker shows.  It only
+converts, and does no I/O.
+
 `swarm`, `node`, `service`, `task`, `network` and `payload` each convert one kind of object.
 
     codec               shared decoding and encoding
     times               Docker's timestamps
     errors              status codes and messages
     filters             list filters
-    events              logs  Docker's stream formats
+    events              Docker's event stream
+    logs                Docker's log stream
     ipam                validates subnets as the engine does
     templates           expands templates in specs
     packed              typed msgpack, between nodes

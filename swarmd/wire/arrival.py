@@ -25,7 +25,8 @@ class ArrivingNetwork(Record, frozen=True, kw_only=True):
 
     id: str
     spec: dict[str, Any]
-    #: Docker has chosen its subnet, so it may get another if that would hide a host's own range
+    #: True if Docker chose the subnet.  The network may then get another if this one would hide a
+    #: host's own range.
     has_assigned_subnet: bool = False
 
 
@@ -36,17 +37,17 @@ class ArrivingTask(Record, frozen=True, kw_only=True):
     slot: int
     node_id: NodeID
     state: TaskState = TaskState.NEW
-    #: of the image that it ran
+    #: The id of the image that the task ran.
     image_id: str = ""
 
 
 class ArrivingService(Record, frozen=True, kw_only=True):
-    """A service, with what keeps its slots at their data."""
+    """A service, with the facts that keep its slots on the nodes that have their data."""
 
     id: str
     spec: dict[str, Any]
     previous_spec: dict[str, Any] | None = None
-    #: those of its endpoint, which have the numbers that Docker has chosen
+    #: The ports of its endpoint, which have the numbers that Docker has chosen.
     ports: tuple[dict[str, Any], ...] = ()
     job_iteration: int = 0
     tasks: tuple[ArrivingTask, ...] = ()
@@ -63,5 +64,5 @@ class Arrival(Record, frozen=True, kw_only=True):
     secrets: tuple[ArrivingObject, ...] = ()
     configs: tuple[ArrivingObject, ...] = ()
     services: tuple[ArrivingService, ...] = ()
-    #: all objects are there, so the tasks may start
+    #: True once all objects have arrived, so the tasks may start.
     is_complete: bool = False

@@ -2,9 +2,10 @@
 
     file = magic | u16 version | salt | u64 length | sealed state | sha256 of all before
 
-The state is sealed with AES-256-GCM under a key that scrypt makes of passphrase and salt; everything
-before it is authenticated as well.  The salt is new for each file, so a key seals one text.  The digest
-tells a damaged file from a wrong passphrase, and tells nothing else: it is of what is sealed.
+The state is sealed with AES-256-GCM, under a key that scrypt derives from the passphrase and the
+salt.  Everything before the state is authenticated as well.  The salt is new for each file, so a key
+seals only one text.  The digest tells a damaged file from a wrong passphrase.  It reveals nothing,
+because it is computed from the sealed state.
 """
 
 import hashlib
@@ -38,7 +39,7 @@ def seal(state: bytes, passphrase: str, salt: bytes) -> bytes:
 
 def unseal(data: bytes, passphrase: str) -> bytes:
     """Decrypt a backup file.  Raises InvalidArgumentError with a sentence about what is wrong."""
-    salt, end = _checked(data)
+    salt, end = _verify(data)
     try:
         return AESGCM(_key(passphrase, salt)).decrypt(
             _NONCE, data[_HEAD.size : end], data[: _HEAD.size]
@@ -49,11 +50,11 @@ def unseal(data: bytes, passphrase: str) -> bytes:
 
 def check(data: bytes) -> None:
     """Check a file's integrity, which needs no passphrase.  Raises as `unseal`."""
-    _checked(data)
+    _verify(data)
 
 
-def _checked(data: bytes) -> tuple[bytes, int]:
-    """(salt, where the sealed state ends)."""
+def _verify(data: bytes) -> tuple[bytes, int]:
+    """Verify the file, and return its salt and the offset at which the sealed state ends."""
     if data[: len(_MAGIC)] != _MAGIC[: len(data)] or not data:
         raise InvalidArgumentError("this file is not a swarm backup")
     if len(data) < _HEAD.size:
@@ -75,5 +76,5 @@ def _checked(data: bytes) -> tuple[bytes, int]:
 
 
 def _key(passphrase: str, salt: bytes) -> bytes:
-    """128 MiB and some tenths of a second for each guess."""
+    """Derive the key.  Each guess of the passphrase costs 128 MiB and some tenths of a second."""
     return Scrypt(salt=salt, length=32, n=1 << 17, r=8, p=1).derive(passphrase.encode())

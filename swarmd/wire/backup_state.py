@@ -8,14 +8,15 @@ from swarmd.ports import Timestamp
 class State(Record, frozen=True, kw_only=True):
     """A manager's state in a backup, including all secrets and the swarm's CA key."""
 
-    #: of the swarmd that took it
+    #: The version of the swarmd that took the backup.
     release: str
-    #: the last entry of the log that it includes, and the cluster time of that
+    #: The index of the last log entry that the backup includes.
     index: Version
+    #: The cluster time of that entry.
     as_of: Timestamp
-    #: the manager knew a leader, so at most the very latest writes are missing
+    #: True if the manager knew a leader, so at most the very latest writes are missing.
     is_current: bool
-    #: as `store.apply.snapshot` gives them
+    #: The state, as `store.apply.snapshot` returns it.
     slices: tuple[bytes, ...]
 
     def __repr__(self) -> str:

@@ -17,12 +17,12 @@ from swarmd.model.network import MTU_OPTION
 #: The option of a bridge network that names the Linux bridge.
 BRIDGE_OPTION = "com.docker.network.bridge.name"
 _BRIDGE = "com.docker.network.bridge."
-#: How the engine treats what comes from other interfaces than the bridge.
+#: This option sets how the engine treats packets from interfaces other than the bridge.
 GATEWAY_MODE = f"{_BRIDGE}gateway_mode_ipv4"
-#: It drops nothing (engines from 28 on).
+#: In this gateway mode the engine drops nothing.  It needs engine 28 or later.
 OPEN = "nat-unprotected"
-#: Docker's own defaults, said aloud: the engine's `default-network-opts` fill in what is not said,
-#: and are meant for users' networks.
+#: Docker's own defaults, stated explicitly.  Otherwise the engine's `default-network-opts` would
+#: fill them in, and those are meant for users' networks.
 _DEFAULTS = {
     f"{_BRIDGE}enable_icc": "true",
     f"{_BRIDGE}enable_ip_masquerade": "true",
@@ -39,7 +39,7 @@ class BridgeNetwork(msgspec.Struct, frozen=True, kw_only=True):
     """The settings of a bridge network that the engine is to create."""
 
     name: str
-    #: of the Linux bridge
+    #: The name of the Linux bridge.
     bridge: str
     mtu: int
     #: CIDR, one per family
@@ -47,9 +47,9 @@ class BridgeNetwork(msgspec.Struct, frozen=True, kw_only=True):
     #: this node's address, one per family
     gateways: Sequence[str]
     is_internal: bool
-    #: the engine drops nothing that is sent into it, so swarmd's rules must
+    #: If true, the engine drops nothing that is sent into the network, so swarmd's rules must.
     is_open: bool = False
-    #: for tasks, whose MAC address follows from their IP address
+    #: Set for networks of tasks, whose MAC address follows from their IP address.
     announces_once: bool = False
     #: bridges from which packets may be routed to its containers
     trusted: Sequence[str] = ()
@@ -79,13 +79,19 @@ class _Create(msgspec.Struct, frozen=True, omit_defaults=True, rename="pascal"):
 
 
 def bridge_request(network: BridgeNetwork) -> bytes:
-    """The body of `POST /networks/create`; omits subnets without a gateway of their family."""
-    families = {ipaddress.ip_address(gateway).version: gateway for gateway in network.gateways}
+    """Return the body of `POST /networks/create`, without subnets whose family has no gateway."""
+    gateways_by_family = {
+        ipaddress.ip_address(gateway).version: gateway for gateway in network.gateways
+    }
     subnets = [ipaddress.ip_network(subnet) for subnet in network.subnets]
     ranges = tuple(
-        _Range(str(subnet), families[subnet.version], _only(families[subnet.version]))
+        _Range(
+            str(subnet),
+            gateways_by_family[subnet.version],
+            _to_single_address_range(gateways_by_family[subnet.version]),
+        )
         for subnet in subnets
-        if subnet.version in families
+        if subnet.version in gateways_by_family
     )
     body = _Create(
         name=network.name,
@@ -114,6 +120,6 @@ def _routing_options(network: BridgeNetwork) -> Labels:
     return {f"{_BRIDGE}trusted_host_interfaces": ":".join(network.trusted), **ipv6}
 
 
-def _only(address: str) -> str:
-    """The range that holds this one address."""
+def _to_single_address_range(address: str) -> str:
+    """Return the range that holds only this address."""
     return str(ipaddress.ip_network(address))

@@ -38,19 +38,19 @@ from swarmd.model.spec import (
 
 R = TypeVar("R", bound=msgspec.Struct)
 
-#: What Docker says of a word that is none of an enumeration's.
-_REFUSALS: Mapping[type[Enum], str] = {
+#: Docker's error message for an unknown value of each enumeration.
+_UNKNOWN_VALUE_ERRORS: Mapping[type[Enum], str] = {
     Role: 'invalid Role: "{}"',
     Availability: 'invalid Availability: "{}"',
     RestartCondition: 'invalid RestartCondition: "{}"',
     FailureAction: "unrecognized update failure action {}",
     UpdateOrder: "unrecognized update order {}",
 }
-#: Enumerations whose words Docker takes in any case.
+#: Enumerations whose values Docker accepts in any case.
 _ANY_CASE = frozenset({Role, Availability})
 
 #: Fields that are written although they have their default.
-_ALWAYS: Mapping[type[msgspec.Struct], frozenset[str]] = {
+_ALWAYS_WRITTEN: Mapping[type[msgspec.Struct], frozenset[str]] = {
     UpdateConfig: frozenset({"failure_action", "order"}),
     RestartPolicy: frozenset({"condition"}),
     Mount: frozenset({"type"}),
@@ -63,15 +63,15 @@ _ALWAYS: Mapping[type[msgspec.Struct], frozenset[str]] = {
     CAConfig: frozenset({"node_cert_expiry"}),
     EncryptionConfig: frozenset(EncryptionConfig.__struct_fields__),
 }
-#: Fields that are the cluster's own: no client writes or reads them.
-_OURS: Mapping[type[msgspec.Struct], frozenset[str]] = {
+#: Fields that are internal to the cluster.  No client writes or reads them.
+_INTERNAL_FIELDS: Mapping[type[msgspec.Struct], frozenset[str]] = {
     NetworkAttachmentConfig: frozenset({"node_local", "is_encrypted"}),
     ServiceSpec: frozenset({"reads_traefik", "docker_socket"}),
 }
 #: Types that `to_docker` leaves as they are.
 _PLAIN = frozenset({str, int, bool, dict})
-#: int64 and uint64
-_NUMBERS = (-(2**63), 2**64 - 1)
+#: The smallest int64 and the largest uint64.
+_INTEGER_RANGE = (-(2**63), 2**64 - 1)
 #: Fields that are written as null although they have no value.
 _NULLED: Mapping[type[msgspec.Struct], frozenset[str]] = {
     Privileges: frozenset({"credential_spec", "selinux_context"}),
@@ -79,9 +79,9 @@ _NULLED: Mapping[type[msgspec.Struct], frozenset[str]] = {
 
 
 def parse(body: bytes) -> Any:
-    """JSON as Python's own types.
+    """Parse JSON into Python's own types.
 
-    Raises msgspec.DecodeError, also for numbers that Go's types and the log's entries do not hold.
+    Raises msgspec.DecodeError, also for a number that neither Go's types nor the log can hold.
     """
     try:
         value = msgspec.json.decode(body)
@@ -99,37 +99,39 @@ def _check_numbers(values: Iterable[Any]) -> None:
             _check_numbers(part.values())
         elif kind is list:
             _check_numbers(part)
-        elif kind is int and not _NUMBERS[0] <= part <= _NUMBERS[1]:
+        elif kind is int and not _INTEGER_RANGE[0] <= part <= _INTEGER_RANGE[1]:
             raise msgspec.DecodeError("a number does not fit into 64 bits")
 
 
 def decode(body: bytes, kind: type[R]) -> R:
-    """A record out of a request's body.
+    """Decode a request's body into a record.
 
-    Raises msgspec.DecodeError for what is not such JSON, BadRequestError for an unknown word.
+    Raises msgspec.DecodeError if the JSON does not fit, and BadRequestError for an unknown value of
+    an enumeration.
     """
     return convert(parse(body), kind)
 
 
 def convert(value: Any, kind: type[R]) -> R:
-    """A record out of Python's own types; raises as `decode` does."""
+    """Convert Python's own types into a record.  Raises as `decode` does."""
     return msgspec.convert(canonical(value, kind), kind)
 
 
 def canonical(value: Any, kind: type[msgspec.Struct]) -> Any:
-    """`value` with keys spelled as in the record `kind`, and Go's zero values for missing ones."""
+    """Return `value` with keys spelled as in `kind`, and with Go's zero values for missing ones."""
     return _shape(kind).read(value)
 
 
 def unknown_keys(value: Any, kind: type[msgspec.Struct], path: str = "") -> Iterator[str]:
-    """The paths of the keys with a value that `decode` would ignore."""
+    """Yield the path of each key that has a value and that `decode` would ignore."""
     fields = _types_by_key(kind)
     if not isinstance(value, dict):
         return
     for key, part in value.items():
         below = f"{path}.{key}".removeprefix(".")
         if key.lower() not in fields:
-            yield from [below] if part else ()
+            if part:
+                yield below
         elif inner := fields[key.lower()]:
             items = part if isinstance(part, list) else [part]
             for item in items:
@@ -138,12 +140,12 @@ def unknown_keys(value: Any, kind: type[msgspec.Struct], path: str = "") -> Iter
 
 @lru_cache(maxsize=256)
 def _types_by_key(kind: type[msgspec.Struct]) -> Mapping[str, type[msgspec.Struct] | None]:
-    """Lower-case key → the record that it holds, alone or in a list; None for anything else."""
+    """Map each lower-case key to the record type that it holds, alone or in a list, or to None."""
     described = inspect.type_info(kind)
     assert isinstance(described, inspect.StructType)
     found = {}
     for field in described.fields:
-        inner = _bare(field.type)
+        inner = _strip_optional(field.type)
         inner = inner.item_type if isinstance(inner, inspect.VarTupleType) else inner
         found[field.encode_name.lower()] = (
             inner.cls if isinstance(inner, inspect.StructType) else None
@@ -154,7 +156,7 @@ def _types_by_key(kind: type[msgspec.Struct]) -> Mapping[str, type[msgspec.Struc
 def to_docker(value: Any) -> Any:
     """Convert records, also nested ones, to values that msgspec encodes as Docker's JSON."""
     if isinstance(value, msgspec.Struct):
-        fields = zip(msgspec.structs.astuple(value), _written(type(value)), strict=True)
+        fields = zip(msgspec.structs.astuple(value), _list_written_fields(type(value)), strict=True)
         return {
             name: part if type(part) in _PLAIN else to_docker(part)
             for part, (name, omitted) in fields
@@ -168,15 +170,15 @@ def to_docker(value: Any) -> Any:
 
 
 def encoded(value: Any) -> msgspec.Raw:
-    """A record as a piece of JSON, to be put into others without being encoded again."""
+    """Encode a record as raw JSON, which other documents can include without encoding it again."""
     return msgspec.Raw(msgspec.json.encode(to_docker(value)))
 
 
-# ---- paths: where Docker's versions, or this one's limits, know less than the JSON says
+# ---- paths, for fields that an API version or swarmd does not support
 
 
 def at_path(value: Any, path: str) -> list[tuple[dict[str, Any], str]]:
-    """Every (object, key) that `path` leads to: "TaskTemplate.ContainerSpec.Mounts[].Type".
+    """Return every (object, key) at a path such as "TaskTemplate.ContainerSpec.Mounts[].Type".
 
     Keys match in any case, and are returned in the spelling and order of the JSON.
     """
@@ -218,7 +220,7 @@ class _Field(NamedTuple):
     is_enum: bool
 
 
-def _as_it_is(value: Any) -> Any:
+def _read_unchanged(value: Any) -> Any:
     return value
 
 
@@ -232,20 +234,21 @@ _ZEROS: Mapping[type[inspect.Type], Any] = {
 
 @lru_cache(maxsize=256)
 def _shape(kind: type[msgspec.Struct]) -> _Shape:
-    """The shape of a record; made once."""
+    """Return the shape of a record, which is computed once."""
     described = inspect.type_info(kind)
     assert isinstance(described, inspect.StructType)
     fields = {}
     for field in described.fields:
-        if field.name in _OURS.get(kind, ()):
+        if field.name in _INTERNAL_FIELDS.get(kind, ()):
             continue
-        inner = _bare(field.type)
+        inner = _strip_optional(field.type)
         item = _Field(
             field.encode_name, _shape_of(inner), field.required, isinstance(inner, inspect.EnumType)
         )
         fields[field.encode_name] = item
         fields.setdefault(field.encode_name.lower(), item)
-    required = tuple({f.name: f for f in fields.values() if f.is_required}.values())
+    # `fields` has each field under two spellings.
+    required = tuple({field.name: field for field in fields.values() if field.is_required}.values())
 
     def read(value: Any) -> Any:
         if not isinstance(value, dict):
@@ -253,7 +256,8 @@ def _shape(kind: type[msgspec.Struct]) -> _Shape:
         out: dict[str, Any] = {}
         for key, part in value.items():
             field = fields.get(key) or fields.get(key.lower())
-            # Go leaves what is null at its zero value; for a word that is "", the default.
+            # Go leaves a null field at its zero value.  An empty enumeration also means the
+            # default.
             if field is not None and part is not None and not (field.is_enum and part == ""):
                 out[field.name] = field.shape.read(part)
         for field in required:
@@ -264,10 +268,10 @@ def _shape(kind: type[msgspec.Struct]) -> _Shape:
     return _Shape(read, {})
 
 
-def _bare(described: inspect.Type) -> inspect.Type:
-    """The type of a field that may be None."""
+def _strip_optional(described: inspect.Type) -> inspect.Type:
+    """Return the type of an optional field without its None."""
     if isinstance(described, inspect.UnionType):
-        inner = [t for t in described.types if not isinstance(t, inspect.NoneType)]
+        inner = [member for member in described.types if not isinstance(member, inspect.NoneType)]
         return inner[0] if len(inner) == 1 else described
     return described
 
@@ -277,16 +281,16 @@ def _shape_of(described: inspect.Type) -> _Shape:
         case inspect.StructType(cls=kind):
             return _shape(kind)
         case inspect.VarTupleType(item_type=item):
-            return _list_of(_shape_of(_bare(item)))
+            return _list_shape(_shape_of(_strip_optional(item)))
         case inspect.DictType():
             return _Shape(_read_labels, {})
         case inspect.EnumType(cls=words):
-            return _words(words)
+            return _enum_shape(words)
         case _:
-            return _Shape(_as_it_is, _ZEROS[type(described)])
+            return _Shape(_read_unchanged, _ZEROS[type(described)])
 
 
-def _list_of(item: _Shape) -> _Shape:
+def _list_shape(item: _Shape) -> _Shape:
     def read(value: Any) -> Any:
         if not isinstance(value, list):
             return value
@@ -301,14 +305,14 @@ def _read_labels(value: Any) -> Any:
     return {key: "" if part is None else part for key, part in value.items()}
 
 
-def _words(kind: type[Enum]) -> _Shape:
+def _enum_shape(kind: type[Enum]) -> _Shape:
     known = frozenset(member.value for member in kind)
 
     def read(value: Any) -> Any:
         if isinstance(value, str):
             word = value.lower() if kind in _ANY_CASE else value
             if word not in known:
-                raise BadRequestError(_REFUSALS[kind].format(value))
+                raise BadRequestError(_UNKNOWN_VALUE_ERRORS[kind].format(value))
             return word
         return value
 
@@ -316,16 +320,18 @@ def _words(kind: type[Enum]) -> _Shape:
 
 
 @lru_cache(maxsize=256)
-def _written(kind: type[msgspec.Struct]) -> tuple[tuple[str, tuple[Any, ...]], ...]:
-    """For each field: Docker's name, empty if it has none, and the values that are left out."""
-    return tuple(
-        (
-            "" if field.name in _OURS.get(kind, ()) else field.encode_name,
-            (() if field.name in _ALWAYS.get(kind, ()) else (_default(field),))
-            + (() if field.name in _NULLED.get(kind, ()) else (None,)),
-        )
-        for field in msgspec.structs.fields(kind)
-    )
+def _list_written_fields(kind: type[msgspec.Struct]) -> tuple[tuple[str, tuple[Any, ...]], ...]:
+    """Return each field's name in Docker's JSON, or "" if it has none, and the values to leave out."""
+    written = []
+    for field in msgspec.structs.fields(kind):
+        name = "" if field.name in _INTERNAL_FIELDS.get(kind, ()) else field.encode_name
+        omitted = []
+        if field.name not in _ALWAYS_WRITTEN.get(kind, ()):
+            omitted.append(_default(field))
+        if field.name not in _NULLED.get(kind, ()):
+            omitted.append(None)
+        written.append((name, tuple(omitted)))
+    return tuple(written)
 
 
 def _default(field: msgspec.structs.FieldInfo) -> Any:

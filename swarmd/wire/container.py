@@ -1,11 +1,12 @@
 """The container that stands for a task: its name, its labels, the engine's create request.
 
-A pass: everything that the container depends on comes in, Docker's JSON goes out.  The engine never
-restarts such a container and never chooses its addresses; both are the cluster's business.
+The code is pure: it takes everything that the container depends on, and returns Docker's JSON.  The
+engine never restarts such a container and never chooses its addresses, because the cluster does both.
 
-Two engines in one: from API 1.44 all networks are given at create, and must be, since `networks/connect`
-ignores the MAC address there.  Older engines take one at create and the rest by `networks/connect`
-before the start; they derive the MAC address from the address as we do.
+Engines differ.  From API 1.44, all networks must be given when the container is created, because
+`networks/connect` ignores the MAC address there.  Older engines take one network at creation, and the
+rest by `networks/connect` before the start.  They derive the MAC address from the IP address, as
+swarmd does.
 
 Source: moby daemon/cluster/executor/container/container.go.
 """
@@ -77,20 +78,21 @@ from swarmd.wire.task_networks import TaskEndpoint, TaskNetworks
 from swarmd.wire.templates import OF_HOSTNAME, Expander, TemplateError, context
 from swarmd.wire.volumes import wished_driver
 
-#: Label of the cluster a container belongs to: those of another, or of none, are never touched.
+#: The label that names a container's cluster. swarmd never touches a container of another cluster,
+#: or one without this label.
 CLUSTER_LABEL = "swarmd.cluster"
 
 
-#: For work that ends: its image's health check is made for a server, and would kill it.
-_UNCHECKED = Healthcheck(test=("NONE",))
-#: The engine's own default, with a limit.
+#: Disables the health check of a job.  The image's check is made for a server, and would kill it.
+_NO_HEALTHCHECK = Healthcheck(test=("NONE",))
+#: The engine's default log driver, with a size limit.
 ROTATED = LogConfig("json-file", {"max-size": "10m", "max-file": "3"})
-#: What Linux takes (HOST_NAME_MAX).
+#: The longest hostname that Linux accepts (HOST_NAME_MAX).
 MOST_HOSTNAME_BYTES = 64
 
 
-#: How Docker's complaint of a mount's template begins.
-_MOUNT = "mounts failed: expanding mount"
+#: The beginning of Docker's error message about a mount's template.
+_MOUNT_ERROR = "mounts failed: expanding mount"
 
 
 class ContainerHost(Record, frozen=True, kw_only=True):
@@ -101,11 +103,11 @@ class ContainerHost(Record, frozen=True, kw_only=True):
     description: NodeDescription = NodeDescription()
     #: as negotiated with the engine, (1, 51)
     api_version: tuple[int, int]
-    #: has the socket for tasks
+    #: The folder that holds the API socket for tasks.
     api_folder: str = ""
     #: a container for which nobody has chosen a log driver gets `ROTATED`
     rotates_logs: bool = False
-    #: without one, a task keeps the engine's socket
+    #: Without a held socket, a task mounts the engine's own.
     held_socket: HeldSocket | None = None
 
 
@@ -124,7 +126,7 @@ class ContainerRequest(Record, frozen=True, kw_only=True):
     volume_names: tuple[str, ...] = ()
 
     def connects(self, container_id: str) -> tuple[tuple[str, bytes], ...]:
-        """(network, body) of each `networks/connect` that has to follow the create."""
+        """Return the network and body of each `networks/connect` that has to follow the create."""
         return tuple(
             (
                 network,
@@ -149,12 +151,12 @@ def container_request(  # noqa: PLR0913 - all that a container depends on
     files_at: str = "",
     secrets: Mapping[str, bytes] = MappingProxyType({}),
 ) -> ContainerRequest:
-    """The requests that create a task's container.
+    """Return the requests that create a task's container.
 
-    `image` overrides the spec's image; `files_at` is the folder with its secrets and configs.
-    `secrets` are those that variables and commands may name, by their targets.
+    `image` overrides the spec's image, and `files_at` is the folder with the task's secrets and
+    configs.  `secrets` holds, by target, the secrets that variables and commands may name.
 
-    Raises InvalidArgumentError, in words for the task's Err, if a template or a security profile
+    Raises InvalidArgumentError, worded for the task's Err, if a template or a security profile
     cannot be read, the engine is too old for a mount, or the node does not allow the container.
     """
     container = _container_spec(spec)
@@ -163,27 +165,33 @@ def container_request(  # noqa: PLR0913 - all that a container depends on
     if options_of(spec).command_secrets:
         container = _expand_commands(container, fields, secrets)
     networks = with_engine_networks(task, spec, networks)
-    is_modern = place.api_version >= ALL_NETWORKS_AT_CREATE
-    joined = tuple(e for e in networks.endpoints if e.network not in _ALONE)
-    at_create = joined if is_modern else joined[:1]
-    host_config = _capped(_host_config(task, spec, networks, fields, files_at), place)
+    takes_all_networks = place.api_version >= ALL_NETWORKS_AT_CREATE
+    joined = tuple(endpoint for endpoint in networks.endpoints if endpoint.network not in _ALONE)
+    at_create = joined if takes_all_networks else joined[:1]
+    host_config = _cap_cpu_limit(_build_host_config(task, spec, networks, fields, files_at), place)
     if place.rotates_logs and host_config.log_config is None:
         host_config = msgspec.structs.replace(host_config, log_config=ROTATED)
-    hostname = _hostname(container, fields) or choose_hostname(task, spec, MOST_HOSTNAME_BYTES)
+    hostname = _expand_hostname(container, fields) or choose_hostname(
+        task, spec, MOST_HOSTNAME_BYTES
+    )
     extra_hosts = add_own_names(host_config.extra_hosts, task, spec, hostname)
     host_config = msgspec.structs.replace(host_config, extra_hosts=extra_hosts)
+    networking_config = None
+    if at_create:
+        networking_config = NetworkingConfig(
+            {
+                endpoint.network: endpoint_settings(endpoint, place.api_version, networks.names)
+                for endpoint in at_create
+            }
+        )
     body = CreateBody(
         image=image or container.image,
-        labels=_labels(task, spec, place),
+        labels=_build_labels(task, spec, place),
         host_config=with_options(host_config, options_of(spec), task, place.description.grants),
-        networking_config=NetworkingConfig(
-            {e.network: endpoint_settings(e, place.api_version, networks.names) for e in at_create}
-        )
-        if at_create
-        else None,
+        networking_config=networking_config,
         hostname=hostname,
         domainname=get_domain_name(spec),
-        env=_env(task, container, fields, secrets),
+        env=_expand_env(task, container, fields, secrets),
         entrypoint=container.command,
         cmd=container.args,
         working_dir=container.dir,
@@ -191,7 +199,7 @@ def container_request(  # noqa: PLR0913 - all that a container depends on
         tty=container.tty,
         open_stdin=container.open_stdin,
         stdin_once=container.open_stdin and is_one_off(spec.labels),
-        healthcheck=container.healthcheck or (_UNCHECKED if spec.runs_to_completion else None),
+        healthcheck=container.healthcheck or (_NO_HEALTHCHECK if spec.runs_to_completion else None),
         stop_signal=container.stop_signal,
         stop_timeout=_stop_timeout(container),
         exposed_ports={key: {} for key in host_config.port_bindings},
@@ -203,8 +211,10 @@ def container_request(  # noqa: PLR0913 - all that a container depends on
     return ContainerRequest(
         name=task_name(task, spec.name),
         body=msgspec.json.encode(body),
-        later=tuple((e.network, e) for e in joined[len(at_create) :]),
-        volumes=tuple(_mount(mount, fields) for mount in container.mounts if wished_driver(mount)),
+        later=tuple((endpoint.network, endpoint) for endpoint in joined[len(at_create) :]),
+        volumes=tuple(
+            _expand_mount(mount, fields) for mount in container.mounts if wished_driver(mount)
+        ),
         node_local=node_local(spec),
         volume_names=tuple(
             str(mount.get("Source", ""))
@@ -230,18 +240,18 @@ def check_templates(spec: ServiceSpec) -> None:
         api_version=(1, 51),
     )
     fields = Expander(template_fields(task, spec, place))
-    _expanded("hostname failed", container.hostname, Expander(fields.fields, OF_HOSTNAME))
+    _expand("hostname failed", container.hostname, Expander(fields.fields, OF_HOSTNAME))
     targets = (secret.file.name for secret in container.secrets if secret.file)
     secrets = dict.fromkeys(targets, b"0" * 256)
-    _env(task, container, fields, secrets)
+    _expand_env(task, container, fields, secrets)
     if has_command_secrets:
         _expand_commands(container, fields, secrets)
     for mount in container.mounts:
-        _mount(mount, fields)
+        _expand_mount(mount, fields)
 
 
 def volume_name(template: str, task: Task, spec: ServiceSpec, node: Node) -> str:
-    """The volume that a mount's source names for this task; empty if it does not expand."""
+    """Return the volume that a mount's source names for this task, or "" if it does not expand."""
     try:
         return _expander_on(node, task, spec).expand(template)
     except TemplateError:
@@ -249,7 +259,7 @@ def volume_name(template: str, task: Task, spec: ServiceSpec, node: Node) -> str
 
 
 def _expander_on(node: Node, task: Task, spec: ServiceSpec) -> Expander:
-    """Expands templates as the node would, from its record."""
+    """Return an expander that works as the node's would, using the node's record."""
     place = ContainerHost(
         cluster_id=ClusterID(""),
         node_id=node.id,
@@ -281,7 +291,7 @@ def _container_spec(spec: ServiceSpec) -> ContainerSpec:
     return container
 
 
-def _expanded(
+def _expand(
     what: str,
     text: str,
     fields: Expander,
@@ -289,7 +299,7 @@ def _expanded(
     entry: str | None = None,
     secrets: Mapping[str, bytes] | None = None,
 ) -> str:
-    """`text` without templates; Docker's complaint says `what` fails, and quotes the entry."""
+    """Expand the templates in `text`.  As in Docker, an error names `what` and quotes the entry."""
     try:
         return fields.expand(text, secrets)
     except TemplateError as error:
@@ -297,9 +307,9 @@ def _expanded(
         raise InvalidArgumentError(f"expanding {what}{quotes}: {error}") from error
 
 
-def _hostname(container: ContainerSpec, fields: Expander) -> str:
-    """Raises InvalidArgumentError for what is too long: a template may make it so."""
-    name = _expanded("hostname failed", container.hostname, Expander(fields.fields, OF_HOSTNAME))
+def _expand_hostname(container: ContainerSpec, fields: Expander) -> str:
+    """Expand the hostname.  Raises InvalidArgumentError if the result is too long."""
+    name = _expand("hostname failed", container.hostname, Expander(fields.fields, OF_HOSTNAME))
     if len(name.encode()) > MOST_HOSTNAME_BYTES:
         raise InvalidArgumentError(
             f"the hostname {name} has {len(name)} characters; the limit is {MOST_HOSTNAME_BYTES}: "
@@ -309,18 +319,18 @@ def _hostname(container: ContainerSpec, fields: Expander) -> str:
 
 
 def hostname_of(task: Task, spec: ServiceSpec, node: Node) -> str:
-    """The hostname that a task's container is given on a node; empty if it lasts no longer."""
+    """Return the hostname of a task's container on a node, or "" if the name does not outlast it."""
     container = spec.task_template.container_spec
     if not (container and container.hostname):
         return default_hostname(task, spec)
     try:
-        return _hostname(_container_spec(spec), _expander_on(node, task, spec))
+        return _expand_hostname(_container_spec(spec), _expander_on(node, task, spec))
     except InvalidArgumentError:
-        return ""  # then it has no container either
+        return ""  # Such a task has no container either.
 
 
-def _labels(task: Task, spec: ServiceSpec, place: ContainerHost) -> Labels:
-    """The user's, overridden by Swarm's six and ours."""
+def _build_labels(task: Task, spec: ServiceSpec, place: ContainerHost) -> Labels:
+    """Return the user's labels, overridden by Swarm's six and the cluster label."""
     return {
         **_container_spec(spec).labels,
         "com.docker.swarm.task": "",
@@ -333,16 +343,16 @@ def _labels(task: Task, spec: ServiceSpec, place: ContainerHost) -> Labels:
     }
 
 
-def _env(
+def _expand_env(
     task: Task, container: ContainerSpec, fields: Expander, secrets: Mapping[str, bytes]
 ) -> tuple[str, ...]:
-    """Values are templates, names are not; claimed generic resources come last."""
+    """Expand the values of the variables but not their names, and append the claimed resources."""
     env = []
     for entry in container.env:
         name, equals, value = entry.partition("=")
         what = "env failed: expanding env "
-        env.append(name + equals + _expanded(what, value, fields, entry=entry, secrets=secrets))
-    return (*env, *_claimed(task.generic_resources))
+        env.append(name + equals + _expand(what, value, fields, entry=entry, secrets=secrets))
+    return (*env, *_list_resource_variables(task.generic_resources))
 
 
 def _expand_commands(
@@ -352,7 +362,7 @@ def _expand_commands(
 
     def expand(what: str, words: Sequence[str]) -> tuple[str, ...]:
         return tuple(
-            _expanded(f"{what} failed", word, fields, secrets=secrets)
+            _expand(f"{what} failed", word, fields, secrets=secrets)
             if calls("secret", word)
             else word
             for word in words
@@ -368,8 +378,8 @@ def _expand_commands(
     )
 
 
-def _claimed(resources: tuple[GenericResource, ...]) -> list[str]:
-    """`DOCKER_RESOURCE_GPU=a,b` for named ones, `DOCKER_RESOURCE_SSD=2` for counts."""
+def _list_resource_variables(resources: tuple[GenericResource, ...]) -> list[str]:
+    """Return `DOCKER_RESOURCE_GPU=a,b` for named resources, `DOCKER_RESOURCE_SSD=2` for counts."""
     values: dict[str, list[str]] = {}
     for resource in resources:
         if named := resource.named_resource_spec:
@@ -379,14 +389,14 @@ def _claimed(resources: tuple[GenericResource, ...]) -> list[str]:
     return [f"DOCKER_RESOURCE_{kind.upper()}={','.join(found)}" for kind, found in values.items()]
 
 
-def _capped(config: HostConfig, place: ContainerHost) -> HostConfig:
-    """The engine refuses a CPU limit above the node's cores, which would limit nothing."""
+def _cap_cpu_limit(config: HostConfig, place: ContainerHost) -> HostConfig:
+    """Lower the CPU limit to the node's cores, because the engine refuses a higher one."""
     cores = place.description.resources.nano_cpus
     is_above = 0 < cores < config.nano_cpus
     return msgspec.structs.replace(config, nano_cpus=cores) if is_above else config
 
 
-def _host_config(
+def _build_host_config(
     task: Task, spec: ServiceSpec, networks: TaskNetworks, fields: Expander, files_at: str
 ) -> HostConfig:
     container = _container_spec(spec)
@@ -401,7 +411,7 @@ def _host_config(
         mounts=tuple(
             {**msgspec.to_builtins(mount), "Type": mount.type}
             for mount in (
-                *(_mount(mount, fields) for mount in container.mounts),
+                *(_expand_mount(mount, fields) for mount in container.mounts),
                 *payload_mounts(container, files_at),
             )
         ),
@@ -410,7 +420,10 @@ def _host_config(
         memory_swappiness=None if swappiness == -1 else swappiness,
         nano_cpus=limits.nano_cpus,
         pids_limit=limits.pids,
-        ulimits=tuple({"Name": u.name, "Soft": u.soft, "Hard": u.hard} for u in container.ulimits),
+        ulimits=tuple(
+            {"Name": ulimit.name, "Soft": ulimit.soft, "Hard": ulimit.hard}
+            for ulimit in container.ulimits
+        ),
         sysctls=with_loose_filter(container.sysctls, networks),
         cap_add=container.capability_add,
         cap_drop=container.capability_drop,
@@ -430,37 +443,37 @@ def _host_config(
 
 
 def _add_swap(memory_bytes: int, swap_bytes: int | None) -> int:
-    """The engine's limit of memory and swap together: 0 for its default, and -1 for none."""
+    """Return the engine's limit of memory and swap together: 0 for its default, and -1 for none."""
     if swap_bytes is None:
         return 0
     return -1 if swap_bytes == -1 else memory_bytes + swap_bytes
 
 
-def _mount(mount: Mount, fields: Expander) -> Mount:
-    """A mount with its templates expanded; the record has the engine's own names."""
+def _expand_mount(mount: Mount, fields: Expander) -> Mount:
+    """Expand a mount's templates.  The record's fields already have the engine's names."""
     options = mount.volume_options
     if options is not None:
         driver = options.driver_config
         options = msgspec.structs.replace(
             options,
-            labels=_expanded_values("labels", options.labels, fields),
+            labels=_expand_values("labels", options.labels, fields),
             driver_config=driver
             and msgspec.structs.replace(
-                driver, options=_expanded_values("driver config", driver.options, fields)
+                driver, options=_expand_values("driver config", driver.options, fields)
             ),
         )
     return msgspec.structs.replace(
         mount,
-        source=_expanded(f"{_MOUNT} source ", mount.source, fields, entry=mount.source),
-        target=_expanded(f"{_MOUNT} target ", mount.target, fields, entry=mount.target),
+        source=_expand(f"{_MOUNT_ERROR} source ", mount.source, fields, entry=mount.source),
+        target=_expand(f"{_MOUNT_ERROR} target ", mount.target, fields, entry=mount.target),
         volume_options=options,
     )
 
 
-def _expanded_values(what: str, values: Labels, fields: Expander) -> Labels:
+def _expand_values(what: str, values: Labels, fields: Expander) -> Labels:
     of_map = f"mounts failed: expanding volume {what}: expanding map entry "
     return {
-        name: _expanded(f"{of_map}{quoted(name)}=", text, fields, entry=text)
+        name: _expand(f"{of_map}{quoted(name)}=", text, fields, entry=text)
         for name, text in values.items()
     }
 
@@ -475,10 +488,13 @@ def _log_config(driver: Driver | None) -> LogConfig | None:
     return None if driver is None else LogConfig(driver.name, driver.options)
 
 
-def _port_bindings(spec: ServiceSpec, own: Sequence[str]) -> dict[str, tuple[PortBinding, ...]]:
-    """Ports of mode=host; 0 lets the engine choose.  One target may be published several times.
+def _port_bindings(
+    spec: ServiceSpec, node_addresses: Sequence[str]
+) -> dict[str, tuple[PortBinding, ...]]:
+    """Return the bindings of the ports with mode=host.
 
-    A port with addresses is bound on those of `own` that match, which may be none.
+    For port 0 the engine chooses.  One target may be published several times.  A port with
+    addresses is bound on those of `node_addresses` that match, which may be none.
     """
     bindings: dict[str, tuple[PortBinding, ...]] = {}
     limited = host_bindings(spec)
@@ -487,13 +503,13 @@ def _port_bindings(spec: ServiceSpec, own: Sequence[str]) -> dict[str, tuple[Por
             key = f"{port.target_port}/{port.protocol or 'tcp'}"
             published = str(port.published_port) if port.published_port else ""
             addresses = limited.get(Key.of(port.protocol, port.published_port, port.target_port))
-            bound = on_host(addresses, own) if addresses else [""]
+            bound = on_host(addresses, node_addresses) if addresses else [""]
             for address in bound:
                 bindings[key] = (*bindings.get(key, ()), PortBinding(published, address))
     return bindings
 
 
 def _stop_timeout(container: ContainerSpec) -> int | None:
-    """Whole seconds, rounded up: an engine that shuts down gives at least the user's grace."""
+    """Return the grace period in whole seconds, rounded up so that the engine gives no less."""
     grace = container.stop_grace_period
     return None if grace is None else -(-grace // SECOND)

@@ -19,10 +19,10 @@ class LogConfig(msgspec.Struct, frozen=True, omit_defaults=True, rename="pascal"
 
 
 class PortBinding(msgspec.Struct, frozen=True, omit_defaults=True, rename="pascal"):
-    """The host's port for one of the container's; empty = the engine chooses."""
+    """The host's port for one of the container's.  If it is empty, the engine chooses."""
 
     host_port: str
-    #: empty = all addresses
+    #: An empty address stands for all addresses.
     host_ip: str = ""
 
 
@@ -113,7 +113,7 @@ class CreateBody(msgspec.Struct, frozen=True, omit_defaults=True, rename="pascal
     open_stdin: bool = False
     healthcheck: Healthcheck | None = None
     stop_signal: str = ""
-    #: seconds; the engine keeps it when it is itself asked to stop
+    #: In seconds.  The engine also applies it when the engine itself shuts down.
     stop_timeout: int | None = None
     exposed_ports: Mapping[str, Mapping[str, str]] = {}
     #: the input ends when the first attached client ends it

@@ -15,13 +15,13 @@ from swarmd.model.settings import is_autoscaled, port_map, value
 from swarmd.model.spec import ServiceSpec
 from swarmd.model.task import Task, task_name
 
-#: As in the engine's default, the beginning of the container's id.
+#: The same length as the engine's default hostname, which is the beginning of the container's id.
 _HOSTNAME_DIGITS = 12
 _HOSTS_NAME = re.compile(r"[\w.-]+", re.ASCII)
 
 
 def default_hostname(task: Task, spec: ServiceSpec) -> str:
-    """A host name that all tasks of a slot share; empty if they share none.
+    """Return a host name that all tasks of a slot share, or "" if they share none.
 
     Programs file data under it, so the formula must never change.  It is not `container_name`,
     which the engine would then resolve by itself, to an address in the ingress network.
@@ -33,7 +33,7 @@ def default_hostname(task: Task, spec: ServiceSpec) -> str:
 
 
 def choose_hostname(task: Task, spec: ServiceSpec, max_length: int) -> str:
-    """The host name of a container whose spec has none; empty if the engine is to choose.
+    """Return the host name for a container whose spec has none, or "" to let the engine choose.
 
     A tool asks the engine's socket for its own container by that name.  The engine knows the
     container's name and its id, but only the name can get an entry from `add_own_names`.
@@ -45,7 +45,10 @@ def choose_hostname(task: Task, spec: ServiceSpec, max_length: int) -> str:
 
 
 def get_domain_name(spec: ServiceSpec) -> str:
-    """The container's domain name.  In a partner's network it has the partner's."""
+    """Return the container's domain name.
+
+    One that shares a partner's network gets the partner's.
+    """
     return "" if options_of(spec).network_of else value(spec.labels, DOMAIN_NAME) or ""
 
 
@@ -57,7 +60,7 @@ def _needs_hostname(spec: ServiceSpec) -> bool:
 def add_own_names(
     extra_hosts: tuple[str, ...], task: Task, spec: ServiceSpec, hostname: str
 ) -> tuple[str, ...]:
-    """`extra_hosts`, and the names that a server may listen on, unless the user has defined them.
+    """Add the names that a server may listen on to `extra_hosts`, unless the user defined them.
 
     The engine lists the host name after these, once for each network and in any order.
     """
@@ -67,7 +70,9 @@ def add_own_names(
     if spec.slots == 1 and not (port_map(spec.labels) or is_autoscaled(spec.labels)):
         names.append(short_name(spec))
     defined = {entry.partition(":")[0] for entry in extra_hosts}
-    own = [n for n in dict.fromkeys(names) if _HOSTS_NAME.fullmatch(n) and n not in defined]
+    own = [
+        name for name in dict.fromkeys(names) if _HOSTS_NAME.fullmatch(name) and name not in defined
+    ]
     domain = get_domain_name(spec)
     if domain and hostname in own and f"{hostname}.{domain}" not in defined:
         # `hostname -f` prints the first name of the first line that has the host name.

@@ -33,27 +33,28 @@ GATEWAY_PRIORITY = (1, 48)
 #: A container in one of these networks can join no other.
 _ALONE = ("host", "none")
 
-#: Clients outside are reached by a node-local network before an overlay, as in Docker; answers to
-#: those of published ports leave by the ingress network.
+#: As in Docker, outside addresses are reached through a node-local network rather than an overlay.
+#: Answers to the clients of published ports leave through the ingress network.
 _LOCAL_PRIORITY = 500
 
-#: Above that of the ingress network.
+#: This priority is above that of the ingress network.
 _OWN_GATEWAY_PRIORITY = 2000
 
-#: The resolver's default.  With no option at all, the engine would use the host's.
-_HARMLESS = ("attempts:2",)
+#: An option that only repeats the resolver's default.  With no option at all, the engine would use
+#: the host's.
+_DEFAULT_DNS_OPTIONS = ("attempts:2",)
 
-#: Never a container's name, which must start with a letter or a digit.
+#: No container has this name, because a name must start with a letter or a digit.
 NOBODY = "-"
 
 _LINKABLE = re.compile(r"[\w.-]+", re.ASCII)
 
 
 def with_engine_networks(task: Task, spec: ServiceSpec, networks: TaskNetworks) -> TaskNetworks:
-    """With the engine's own networks that the spec names: they come first, as in Docker.
+    """Add the engine's own networks that the spec names.  They come first, as in Docker.
 
-    Raises InvalidArgumentError for one that leaves no room for others: the engine would take the
-    others' interfaces into the host's own namespace.
+    Raises InvalidArgumentError if `host` or `none` is combined with other networks.  The engine
+    would put the others' interfaces into the host's own namespace.
     """
     named = tuple(
         _local_endpoint(task, spec, config)
@@ -98,8 +99,15 @@ def _can_answer_by_any_network(spec: ServiceSpec) -> bool:
 
 
 def _local_endpoint(task: Task, spec: ServiceSpec, config: NetworkAttachmentConfig) -> TaskEndpoint:
-    """The engine answers for the service's names, as far as it has its containers."""
-    given = (a.addresses for a in task.local_attachments if a.network_id == config.target)
+    """Return the endpoint in a node-local network.
+
+    There the engine resolves the service's names itself, to the containers on its own node.
+    """
+    given = (
+        attachment.addresses
+        for attachment in task.local_attachments
+        if attachment.network_id == config.target
+    )
     return TaskEndpoint(
         network=engine_name(NetworkID(config.target)),
         addresses=next(given, ()),
@@ -109,11 +117,11 @@ def _local_endpoint(task: Task, spec: ServiceSpec, config: NetworkAttachmentConf
 
 
 def with_loose_filter(wished: Labels, networks: TaskNetworks) -> Labels:
-    """The container's sysctls.  Its default route may lead through another network than ingress.
+    """Return the sysctls of a container whose default route may bypass the ingress network.
 
-    It inherits the host's reverse-path filter, and a strict one would drop the requests of clients.
-    It must ask for its gateway from its address in that network, or a host with `arp_ignore=2` or
-    `arp_filter=1` would not reply.
+    The container inherits the host's reverse-path filter, and a strict one would drop the requests
+    of clients.  It must also ask for its gateway from its address in that network, or a host with
+    `arp_ignore=2` or `arp_filter=1` would not reply.
     """
     if not networks.has_ingress or len(networks.endpoints) == 1:
         return wished
@@ -121,14 +129,14 @@ def with_loose_filter(wished: Labels, networks: TaskNetworks) -> Labels:
 
 
 def name_servers(wished: tuple[str, ...], networks: TaskNetworks) -> tuple[str, ...]:
-    """A container's DNS servers: our resolver, if any, then the user's or else the host's."""
+    """Return a container's DNS servers: our resolver, if any, then the user's or else the host's."""
     if not networks.resolver:
         return wished
     return (networks.resolver, *(wished or networks.upstreams))
 
 
 def dns_options(wished: tuple[str, ...], networks: TaskNetworks) -> tuple[str, ...]:
-    """A container's DNS options; if empty, the engine uses the host's.
+    """Return a container's DNS options.  If there are none, the engine uses the host's.
 
     With our resolver, `ndots` is removed, even the host's: with it, engines ask no server for names
     without a dot.
@@ -137,18 +145,19 @@ def dns_options(wished: tuple[str, ...], networks: TaskNetworks) -> tuple[str, .
     others = tuple(option for option in options if not option.startswith("ndots"))
     if not networks.resolver or others == options:
         return wished
-    return others or _HARMLESS
+    return others or _DEFAULT_DNS_OPTIONS
 
 
 def endpoint_settings(
     endpoint: TaskEndpoint, api_version: tuple[int, int], names: tuple[str, ...] = ()
 ) -> EndpointSettings:
-    """The endpoint's settings, without what an older engine does not know."""
-    families = {ipaddress.ip_address(a).version: a for a in endpoint.addresses}
+    """Return the endpoint's settings, without those that an older engine does not know."""
+    by_family = {ipaddress.ip_address(address).version: address for address in endpoint.addresses}
+    ipam_config = None
+    if by_family:
+        ipam_config = EndpointIPAMConfig(by_family.get(4, ""), by_family.get(6, ""))
     return EndpointSettings(
-        ipam_config=EndpointIPAMConfig(families.get(4, ""), families.get(6, ""))
-        if families
-        else None,
+        ipam_config=ipam_config,
         mac_address=endpoint.mac if api_version >= ALL_NETWORKS_AT_CREATE else "",
         links=unanswered(names if api_version >= ALL_NETWORKS_AT_CREATE else endpoint.swarm_names),
         gw_priority=endpoint.gateway_priority if api_version >= GATEWAY_PRIORITY else 0,
@@ -157,7 +166,7 @@ def endpoint_settings(
 
 
 def unanswered(names: tuple[str, ...]) -> tuple[str, ...]:
-    """Links that make `names` aliases of a container that does not exist.
+    """Return links that make `names` aliases of a container that does not exist.
 
     From API 1.44 engines resolve the hostname of any local container to that container alone.  They
     pass a linked name on to the node's resolver instead.

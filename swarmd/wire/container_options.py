@@ -17,45 +17,48 @@ from swarmd.wire.container_body import CreateBody, HostConfig
 def with_options(
     config: HostConfig, options: ContainerOptions, task: Task, granted: Collection[str]
 ) -> HostConfig:
-    """The host config with the options.  Raises InvalidArgumentError if a grant is missing."""
+    """Return the host config with the options.
+
+    Raises InvalidArgumentError if a grant is missing.
+    """
     if missing := missing_grants(options, granted):
         raise InvalidArgumentError(
             f"this node does not allow the container: start its swarmd with {allow_flags(missing)}"
         )
 
-    def joining(service: str, otherwise: str) -> str:
-        return f"container:{_container(task, service)}" if service else otherwise
+    def choose_namespace(service: str, otherwise: str) -> str:
+        return f"container:{_get_partner_container(task, service)}" if service else otherwise
 
     return msgspec.structs.replace(
         config,
         privileged=options.privileged,
         devices=tuple(
             {
-                "PathOnHost": d.source,
-                "PathInContainer": d.target,
-                "CgroupPermissions": d.permissions,
+                "PathOnHost": device.source,
+                "PathInContainer": device.target,
+                "CgroupPermissions": device.permissions,
             }
-            for d in options.devices
-            if d.target
+            for device in options.devices
+            if device.target
         ),
         device_requests=tuple(_device_requests(options)),
-        network_mode=joining(options.network_of, config.network_mode),
+        network_mode=choose_namespace(options.network_of, config.network_mode),
         volumes_from=tuple(
-            _container(task, source.service) + (":ro" if source.is_read_only else "")
+            _get_partner_container(task, source.service) + (":ro" if source.is_read_only else "")
             for source in options.volumes_from
         ),
         cpu_shares=options.cpu_shares,
         cpuset_cpus=options.cpuset,
         memory_swap=options.memory_swap or config.memory_swap,
-        pid_mode=joining(options.pid_of, options.pid),
-        ipc_mode=joining(options.ipc_of, options.ipc),
+        pid_mode=choose_namespace(options.pid_of, options.pid),
+        ipc_mode=choose_namespace(options.ipc_of, options.ipc),
         shm_size=options.shm_size,
         runtime=options.runtime,
     )
 
 
 def exec_request(hook: Hook) -> bytes:
-    """The body of `POST /containers/{id}/exec`."""
+    """Return the body of `POST /containers/{id}/exec`."""
     return msgspec.json.encode(
         {
             "Cmd": hook.command,
@@ -68,7 +71,7 @@ def exec_request(hook: Hook) -> bytes:
 
 
 def with_task_api(body: CreateBody, folder: str) -> CreateBody:
-    """The request with the socket in `folder`, and with a variable that names it if it has none."""
+    """Mount the API socket in `folder`, and set the variable that names it unless it is set."""
     mount = {"Type": "bind", "Source": folder, "Target": task_api.FOLDER, "ReadOnly": True}
     config = msgspec.structs.replace(body.host_config, mounts=(*body.host_config.mounts, mount))
     is_set = any(variable.partition("=")[0] == task_api.HOST_VARIABLE for variable in body.env)
@@ -77,7 +80,7 @@ def with_task_api(body: CreateBody, folder: str) -> CreateBody:
 
 
 def with_swarm_socket(body: CreateBody, spec: ServiceSpec, held: HeldSocket) -> CreateBody:
-    """The request with swarmd's socket wherever the spec mounts Docker's."""
+    """Mount swarmd's socket wherever the spec mounts Docker's."""
     sources = {mount.source for mount in spec.mounts if is_docker_socket(mount)}
     mounts = tuple(
         {**mount, "Source": held.path} if mount.get("Source") in sources else mount
@@ -102,7 +105,7 @@ def _device_requests(options: ContainerOptions) -> Iterator[Mapping[str, object]
         yield {"Driver": "cdi", "DeviceIDs": names}
 
 
-def _container(task: Task, service: str) -> str:
+def _get_partner_container(task: Task, service: str) -> str:
     for partner in task.partners:
         if partner.service == service:
             return partner.container

@@ -1,4 +1,4 @@
-"""Events of the cluster in Docker's JSON, and the filters of `/events` as they go for these.
+"""Encodes the cluster's events as Docker's JSON, and applies the filters of `/events` to them.
 
 Source: moby daemon/events.go (logClusterEvent), daemon/events/filter.go.
 """
@@ -14,7 +14,7 @@ from swarmd.ports import Timestamp
 _SECOND = 10**9
 #: The type of events that Docker lacks.  Only callers that filter for it get them.
 TASK = "task"
-#: Filters that name an object: the value begins its id or its name.  Docker does not look at the
+#: These filters name an object by a prefix of its id or its name.  Docker does not look at the
 #: event's type here, so `container=web` shows the service web, too.
 _NAMING = (
     "config",
@@ -37,11 +37,11 @@ class Event(msgspec.Struct, frozen=True, kw_only=True):
     #: create | update | remove
     action: str
     id: str
-    #: its `name`, and of an update `what.old` and `what.new`
+    #: The object's `name`.  An update also has `FIELD.old` and `FIELD.new` for what has changed.
     attributes: Labels
     #: cluster time
     time: Timestamp
-    #: that of the object; clients do not get it
+    #: The object's stack, which clients do not get.
     stack: str = ""
 
 
@@ -72,28 +72,31 @@ def encode(event: Event) -> bytes:
 
 
 def matches(event: Event, filters: Mapping[str, Sequence[str]]) -> bool:
-    """Whether a client with these filters sees it; Docker ignores keys that it does not know."""
+    """Whether a client with these filters sees the event.
+
+    Unknown keys are ignored, as in Docker.
+    """
     naming = (*_NAMING, TASK) if event.kind == TASK else _NAMING
     return (
-        _equals(filters.get("type"), event.kind)
-        and _equals(filters.get("event"), event.action)
-        and _equals(filters.get("scope"), "swarm")
-        and _equals(filters.get("image"), event.id)
-        and all(_begins(filters.get(key), *_list_names(event, key)) for key in naming)
+        _matches_exactly(filters.get("type"), event.kind)
+        and _matches_exactly(filters.get("event"), event.action)
+        and _matches_exactly(filters.get("scope"), "swarm")
+        and _matches_exactly(filters.get("image"), event.id)
+        and all(_matches_prefix(filters.get(key), *_list_names(event, key)) for key in naming)
         and has_labels(event.attributes, filters.get("label", ()))
     )
 
 
 def _list_names(event: Event, key: str) -> tuple[str, str]:
-    """The id and the name that the filter `key` compares."""
+    """Return the id and the name that the filter `key` compares."""
     if event.kind == TASK and key in ("service", "node"):
         return event.attributes.get(f"{key}.id", ""), event.attributes.get(f"{key}.name", "")
     return event.id, event.attributes.get("name", "")
 
 
-def _equals(values: Sequence[str] | None, text: str) -> bool:
+def _matches_exactly(values: Sequence[str] | None, text: str) -> bool:
     return not values or text in values
 
 
-def _begins(values: Sequence[str] | None, *texts: str) -> bool:
+def _matches_prefix(values: Sequence[str] | None, *texts: str) -> bool:
     return not values or any(text.startswith(tuple(values)) for text in texts)

@@ -1,7 +1,7 @@
 """The filters of lists: which objects a client wants to see.
 
-Several values of a key are alternatives, different keys must all match; but of labels every given
-pair must be there.  A name or an id matches if it begins with the value.
+Several values of one key are alternatives, and different keys must all match.  Labels are the
+exception: every given label must be there.  A name or an id matches if it begins with the value.
 Source: moby daemon/cluster/filters.go, swarmkit manager/controlapi.
 """
 
@@ -33,13 +33,13 @@ _MEMBERSHIPS = frozenset({"accepted", "pending"})
 
 
 def service_matches(service: Service, spec: ServiceSpec, filters: Filters) -> bool:
-    """Whether a list of services shows this one."""
+    """Whether the service passes the filters."""
     return (
-        _begins(filters.get("id"), service.id)
-        and _begins(filters.get("name"), spec.name)
+        _matches_prefix(filters.get("id"), service.id)
+        and _matches_prefix(filters.get("name"), spec.name)
         and has_labels(spec.labels, filters.get("label", ()))
-        and _equals(filters.get("mode"), spec.mode.kind.value)
-        and _equals(filters.get("runtime", ("container",)), "container")
+        and _matches_exactly(filters.get("mode"), spec.mode.kind.value)
+        and _matches_exactly(filters.get("runtime", ("container",)), "container")
     )
 
 
@@ -57,14 +57,17 @@ def check_node_filters(filters: Filters) -> None:
 
 
 def node_matches(node: Node, filters: Filters) -> bool:
-    """Whether a list of nodes shows this one; `label` is about its engine's labels."""
+    """Whether the node passes the filters.  `label` refers to its engine's labels."""
     engine: Labels = node.description.engine.labels if node.description else {}
     roles = {value.lower() for value in filters.get("role", ()) if value}
     memberships = {value.lower() for value in filters.get("membership", ()) if value}
     names = filters.get("name")
     return (
-        _begins(filters.get("id"), node.id)
-        and (_begins(names, node.hostname) or (bool(names) and _begins(names, node.spec.name)))
+        _matches_prefix(filters.get("id"), node.id)
+        and (
+            _matches_prefix(names, node.hostname)
+            or (bool(names) and _matches_prefix(names, node.spec.name))
+        )
         and has_labels(engine, filters.get("label", ()))
         and has_labels(node.spec.labels, filters.get("node.label", ()))
         and (not roles or node.spec.role in roles)
@@ -83,7 +86,10 @@ def check_task_filters(filters: Filters) -> None:
 
 
 def wants_up_to_date(filters: Filters) -> bool:
-    """Whether tasks that an update would replace are left out; any value of the filter asks for it."""
+    """Whether to leave out the tasks that an update would replace.
+
+    Any value turns the filter on.
+    """
     return bool(filters.get("_up-to-date"))
 
 
@@ -94,11 +100,11 @@ def task_matches(task: Task, spec: ServiceSpec, filters: Filters) -> bool:
     """
     states = {value.lower() for value in filters.get("desired-state", ()) if value}
     return (
-        _begins(filters.get("id"), task.id)
-        and _begins(filters.get("name"), task_name(task, spec.name))
+        _matches_prefix(filters.get("id"), task.id)
+        and _matches_prefix(filters.get("name"), task_name(task, spec.name))
         and has_labels(spec.labels, filters.get("label", ()))
         and (not states or task.shown_desired_state in states)
-        and _equals(filters.get("runtime") or None, "container", "")
+        and _matches_exactly(filters.get("runtime") or None, "container", "")
     )
 
 
@@ -106,7 +112,10 @@ def task_matches(task: Task, spec: ServiceSpec, filters: Filters) -> bool:
 
 
 def payload_matches(payload: Payload, filters: Filters) -> bool:
-    """Whether a list shows this secret or config; `id`, `name` and `names` are alternatives."""
+    """Whether the secret or config passes the filters.
+
+    `id`, `name` and `names` are alternatives.
+    """
     name = payload.spec.name
     wanted = [filters[key] for key in ("id", "name", "names") if filters.get(key)]
     is_named = (
@@ -117,12 +126,12 @@ def payload_matches(payload: Payload, filters: Filters) -> bool:
     return (is_named or not wanted) and has_labels(payload.spec.labels, filters.get("label", ()))
 
 
-# ---- what they share
+# ---- helpers
 
 
-def _begins(prefixes: Collection[str] | None, text: str) -> bool:
+def _matches_prefix(prefixes: Collection[str] | None, text: str) -> bool:
     return not prefixes or any(map(text.startswith, prefixes))
 
 
-def _equals(values: Collection[str] | None, *texts: str) -> bool:
+def _matches_exactly(values: Collection[str] | None, *texts: str) -> bool:
     return not values or any(text in values for text in texts)

@@ -1,6 +1,6 @@
-"""Subnets that a user asks for, checked as the engine checks them before a network is made.
+"""Validates the subnets that a user asks for, as the engine does before it creates a network.
 
-All that is wrong is told at once.  Source: moby api/types/network/ipam.go (ValidateIPAM).
+All problems are reported at once.  Source: moby api/types/network/ipam.go (ValidateIPAM).
 """
 
 import ipaddress
@@ -26,7 +26,7 @@ class Subnet(msgspec.Struct, frozen=True):
 
 def ipam_configs(asked: Sequence[Subnet]) -> tuple[IPAMConfig, ...]:
     """Validate and convert the requested subnets.  Raises BadRequestError in Docker's words."""
-    problems = [problem for subnet in asked for problem in _problems(subnet)]
+    problems = [problem for subnet in asked for problem in _find_problems(subnet)]
     if problems:
         lines = problems if len(problems) == 1 else [f"* {problem}" for problem in problems]
         raise BadRequestError("\n".join(("invalid network config:", *lines)))
@@ -35,34 +35,36 @@ def ipam_configs(asked: Sequence[Subnet]) -> tuple[IPAMConfig, ...]:
             subnet=config.subnet,
             ip_range=config.ip_range,
             gateway=config.gateway,
-            auxiliary={name: _written(text) for name, text in (config.auxiliary or {}).items()},
+            auxiliary={
+                name: _normalize_address(text) for name, text in (config.auxiliary or {}).items()
+            },
         )
         for config in asked
     )
 
 
-def _written(address: str) -> str:
-    """As the swarm writes those that it gives."""
+def _normalize_address(address: str) -> str:
+    """Return the address in the form that the swarm uses for those that it allocates."""
     return str(ipaddress.ip_address(address))
 
 
-def _problems(asked: Subnet) -> Iterator[str]:
-    subnet = _network(asked.subnet)
+def _find_problems(asked: Subnet) -> Iterator[str]:
+    subnet = _parse_network(asked.subnet)
     if subnet is None:
         yield f"invalid subnet {asked.subnet}: invalid CIDR block notation"
         return
     if not _is_exact(asked.subnet, subnet):
         yield f"invalid subnet {asked.subnet}: it should be {subnet}"
     if asked.ip_range:
-        yield from _problems_of_range(asked.ip_range, subnet)
+        yield from _find_range_problems(asked.ip_range, subnet)
     if asked.gateway:
-        yield from _problems_of_address(f"gateway {asked.gateway}", asked.gateway, subnet)
+        yield from _find_address_problems(f"gateway {asked.gateway}", asked.gateway, subnet)
     for name, address in sorted((asked.auxiliary or {}).items()):
-        yield from _problems_of_address(f"auxiliary address {name}", address, subnet)
+        yield from _find_address_problems(f"auxiliary address {name}", address, subnet)
 
 
-def _problems_of_range(text: str, subnet: _Network) -> Iterator[str]:
-    part = _network(text)
+def _find_range_problems(text: str, subnet: _Network) -> Iterator[str]:
+    part = _parse_network(text)
     if part is None:
         yield f"invalid ip-range {text}: invalid CIDR block notation"
         return
@@ -74,7 +76,7 @@ def _problems_of_range(text: str, subnet: _Network) -> Iterator[str]:
         yield f"invalid ip-range {text}: it should be {part}"
 
 
-def _problems_of_address(what: str, text: str, subnet: _Network) -> Iterator[str]:
+def _find_address_problems(what: str, text: str, subnet: _Network) -> Iterator[str]:
     try:
         is_inside = ipaddress.ip_address(text) in subnet
     except ValueError:
@@ -84,8 +86,8 @@ def _problems_of_address(what: str, text: str, subnet: _Network) -> Iterator[str
         yield f"invalid {what}: parent subnet {subnet} doesn't contain this address"
 
 
-def _network(text: str) -> _Network | None:
-    """None for what is no address with a prefix length."""
+def _parse_network(text: str) -> _Network | None:
+    """Parse CIDR notation.  Return None if the text is not an address with a prefix length."""
     if not text.partition("/")[2].isdecimal():
         return None
     try:
@@ -95,5 +97,5 @@ def _network(text: str) -> _Network | None:
 
 
 def _is_exact(text: str, network: _Network) -> bool:
-    """Whether no bit is set behind the prefix."""
+    """Whether no bit is set after the prefix."""
     return ipaddress.ip_address(text.partition("/")[0]) == network.network_address

@@ -31,17 +31,17 @@ def frame(stream: int, data: bytes) -> bytes:
 
 
 def error_frame(message: str) -> bytes:
-    """A frame that the client prints as the stream's error."""
+    """Return a frame that the client prints as the stream's error."""
     return frame(_SYSTEM_ERROR, f"Error grabbing logs: {message}\n".encode())
 
 
 def warning_frame(message: str) -> bytes:
-    """A frame that swarmd's client prints as a warning."""
+    """Return a frame that swarmd's client prints as a warning."""
     return frame(_WARNING, f"{message}\n".encode())
 
 
 def line(message: LogMessage, task: Task | None, *, timestamps: bool, details: bool) -> bytes:
-    """A log line, prefixed with its timestamp and details if requested."""
+    """Return a log line, prefixed with its timestamp and details if requested."""
     head = ""
     if timestamps:
         head += f"{rfc3339_fixed(message.timestamp)} "
@@ -51,7 +51,7 @@ def line(message: LogMessage, task: Task | None, *, timestamps: bool, details: b
 
 
 def _context(task: Task) -> Mapping[str, str]:
-    """What the client needs to say whose line it is."""
+    """Return the details that tell the client which task a line belongs to."""
     return {
         NODE_ID_LABEL: task.node_id,
         SERVICE_ID_LABEL: task.service_id,
@@ -60,6 +60,9 @@ def _context(task: Task) -> Mapping[str, str]:
 
 
 def details_text(attributes: Mapping[str, str], others: str = "") -> str:
-    """All of them by name; `others` are written already."""
+    """Return the details as sorted `key=value` pairs.
+
+    `others` holds pairs that are already encoded.
+    """
     pairs = [f"{quote_plus(key)}={quote_plus(value)}" for key, value in attributes.items()]
     return ",".join(sorted([*pairs, *filter(None, others.split(","))]))

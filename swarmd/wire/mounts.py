@@ -1,7 +1,7 @@
 """Mount options that an older engine silently ignores.
 
-Without a subpath a task would see, and write to, the whole volume.  Newer engines refuse these to
-clients of an older API, in the words that are used here.
+Without its subpath, for example, a task would see and write to the whole volume.  Newer engines
+refuse these options to clients of an older API, in the words that are used here.
 """
 
 from collections.abc import Iterable, Iterator
@@ -15,16 +15,17 @@ Version = tuple[int, int]
 def check_known(mounts: Iterable[Mount], api_version: Version) -> None:
     """Raises InvalidArgumentError for an option that an engine of this API does not know."""
     for mount in mounts:
-        for since, option in _newer(mount):
+        for since, option in _list_newer_options(mount):
             if api_version < since:
                 raise InvalidArgumentError(
-                    f"{option} needs API v{_shown(since)} or newer, and this node's engine has "
-                    f"v{_shown(api_version)}: upgrade it, or keep the service to nodes with a newer one"
+                    f"{option} needs API v{_format_version(since)} or newer, and this node's "
+                    f"engine has v{_format_version(api_version)}: upgrade it, or keep the service "
+                    "to nodes with a newer one"
                 )
 
 
-def _newer(mount: Mount) -> Iterator[tuple[Version, str]]:
-    """The options that a mount has of those that not every engine knows, and since when they do."""
+def _list_newer_options(mount: Mount) -> Iterator[tuple[Version, str]]:
+    """Yield the mount's options that not every engine knows, each with its first API version."""
     if (mount.bind_options or BindOptions()).read_only_force_recursive:
         yield (1, 44), "BindOptions.ReadOnlyForceRecursive"
     if (mount.volume_options or VolumeOptions()).subpath:
@@ -33,5 +34,5 @@ def _newer(mount: Mount) -> Iterator[tuple[Version, str]]:
         yield (1, 46), "TmpfsOptions.Options"
 
 
-def _shown(version: Version) -> str:
+def _format_version(version: Version) -> str:
     return ".".join(map(str, version))

@@ -30,7 +30,7 @@ _BOOLEANS = {"1": True, "t": True, "true": True, "0": False, "f": False, "false"
 
 
 def prefixed(address: str, network: Network) -> str:
-    """`10.0.1.3` → `10.0.1.3/24`: with the length of the subnet that holds it."""
+    """Add the prefix length of the subnet that holds the address: `10.0.1.3` → `10.0.1.3/24`."""
     if len(network.subnets) == 1:
         return f"{address}/{network.subnets[0].subnet.partition('/')[2]}"
     ip = ipaddress.ip_address(address)
@@ -77,7 +77,7 @@ def decode_create(body: bytes, version: tuple[int, int] = _OPTIONAL_IPV6_SINCE) 
     Raises msgspec.DecodeError, BadRequestError, UnsupportedError.
     """
     asked = decode(body, _Create)
-    _refuse(asked)
+    _refuse_unsupported(asked)
     ipam = asked.ipam or _Ipam()
     config_from = (asked.config_from or _From()).network
     if config_from and (asked.options or ipam.config or asked.labels or asked.enable_ipv6):
@@ -101,7 +101,9 @@ def decode_create(body: bytes, version: tuple[int, int] = _OPTIONAL_IPV6_SINCE) 
 
 
 def _has_ipv6(asked: _Create, version: tuple[int, int]) -> bool:
-    """The field decides, else the option, as in moby's daemon/network.go.
+    """Whether IPv6 is enabled.
+
+    The field decides, or else the option, as in moby's daemon/network.go.
 
     `docker stack deploy` lacks `enable_ipv6`, so in a stack an IPv6 subnet enables it too.
     """
@@ -117,8 +119,8 @@ def _has_ipv6(asked: _Create, version: tuple[int, int]) -> bool:
     return _BOOLEANS[option]
 
 
-def _refuse(asked: _Create) -> None:
-    """Raise for what no network of the cluster can do yet."""
+def _refuse_unsupported(asked: _Create) -> None:
+    """Raise an error for settings that the cluster's networks do not support yet."""
     ipam = asked.ipam or _Ipam()
     has_config = bool((asked.config_from or _From()).network)
     refused = {
@@ -136,18 +138,21 @@ def _refuse(asked: _Create) -> None:
 
 
 def _options(network: Network) -> Labels | None:
-    """The user's, and the VXLAN's number once there is one.  Those of a node are told by its engine."""
+    """Return the user's options, and the VXLAN ids once they are allocated.
+
+    A node's own options are reported by its engine.
+    """
     if network.spec.is_node_local:
         return network.spec.options or None
     given = {VXLAN_IDS: ",".join(map(str, network.vnis))} if network.vni else {}
     return {**given, **network.spec.options}
 
 
-_NOBODY: Mapping[str, Any] = MappingProxyType({})
+_NO_MEMBERS: Mapping[str, Any] = MappingProxyType({})
 
 
 def encode(
-    network: Network, version: tuple[int, int], members: Mapping[str, Any] = _NOBODY
+    network: Network, version: tuple[int, int], members: Mapping[str, Any] = _NO_MEMBERS
 ) -> bytes:
     """Encode a network as `GET /networks/{id}` shows it on a node without containers in it.
 
@@ -165,7 +170,7 @@ def encode(
         "IPAM": {
             "Driver": "" if spec.is_node_local else "default",
             "Options": spec.ipam_options or None,
-            "Config": [*map(_config, _subnets(network))],
+            "Config": [*map(_encode_engine_subnet, _subnets(network))],
         },
         "Internal": spec.internal,
         "Attachable": spec.attachable,
@@ -177,7 +182,7 @@ def encode(
         "Labels": spec.labels or None,
         **members,
     }
-    return _for_version(document, version)
+    return _encode_for_version(document, version)
 
 
 def encode_predefined(name: str, created_at: Timestamp, version: tuple[int, int]) -> bytes:
@@ -203,10 +208,10 @@ def encode_predefined(name: str, created_at: Timestamp, version: tuple[int, int]
         "Options": None,
         "Labels": {"com.docker.swarm.predefined": "true"},
     }
-    return _for_version(document, version)
+    return _encode_for_version(document, version)
 
 
-def _for_version(document: dict[str, Any], version: tuple[int, int]) -> bytes:
+def _encode_for_version(document: dict[str, Any], version: tuple[int, int]) -> bytes:
     if version < ENABLE_IPV4_SINCE:
         del document["EnableIPv4"]
     return msgspec.json.encode(document)
@@ -216,25 +221,30 @@ def _subnets(network: Network) -> Sequence[IPAMConfig]:
     return network.subnets or network.spec.ipam_configs
 
 
-def _configs(subnets: Iterable[IPAMConfig], ip_range: str = "IPRange") -> list[dict[str, str]]:
-    """`ip_range` is Docker's name for the part from which addresses are chosen."""
-    parts = [{"Subnet": s.subnet, ip_range: s.ip_range, "Gateway": s.gateway} for s in subnets]
+def _encode_subnets(
+    subnets: Iterable[IPAMConfig], ip_range: str = "IPRange"
+) -> list[dict[str, str]]:
+    """Encode subnets.  `ip_range` is Docker's key for the range from which addresses are chosen."""
+    parts = [
+        {"Subnet": subnet.subnet, ip_range: subnet.ip_range, "Gateway": subnet.gateway}
+        for subnet in subnets
+    ]
     return [{name: part for name, part in fields.items() if part} for fields in parts]
 
 
-def _config(subnet: IPAMConfig) -> dict[str, Any]:
-    """As engines show it, with what is set aside."""
-    (shown,) = _configs([subnet])
+def _encode_engine_subnet(subnet: IPAMConfig) -> dict[str, Any]:
+    """Encode a subnet as engines show it, with its reserved addresses."""
+    (shown,) = _encode_subnets([subnet])
     return {**shown, "AuxiliaryAddresses": subnet.auxiliary} if subnet.auxiliary else dict(shown)
 
 
-def _in_task(subnets: Iterable[IPAMConfig]) -> list[dict[str, str]]:
-    """Where a task shows its networks, that part has another name."""
-    return _configs(subnets, "Range")
+def _encode_task_subnets(subnets: Iterable[IPAMConfig]) -> list[dict[str, str]]:
+    """Encode subnets as a task shows them, where the range has another key."""
+    return _encode_subnets(subnets, "Range")
 
 
 def attached(network: Network) -> msgspec.Raw:
-    """The network inside a task's `NetworksAttachments`."""
+    """Encode the network as it appears in a task's `NetworksAttachments`."""
     spec = network.spec
     meta = network.meta
     document = {
@@ -251,25 +261,32 @@ def attached(network: Network) -> msgspec.Raw:
             **({"Ingress": True} if spec.ingress else {}),
             "IPAMOptions": {
                 "Driver": {} if spec.ingress else _ipam_driver(spec),
-                **({"Configs": _in_task(spec.ipam_configs)} if spec.ipam_configs else {}),
+                **(
+                    {"Configs": _encode_task_subnets(spec.ipam_configs)}
+                    if spec.ipam_configs
+                    else {}
+                ),
             },
             **({"ConfigFrom": {"Network": spec.config_from}} if spec.config_from else {}),
             "Scope": "swarm",
         },
-        **_state(network),
+        **_encode_state(network),
     }
     return msgspec.Raw(msgspec.json.encode(document))
 
 
-def _state(network: Network) -> Mapping[str, object]:
-    """What the swarm has given to it; a node-local network gets all it has on its nodes."""
+def _encode_state(network: Network) -> Mapping[str, object]:
+    """Encode what the swarm has allocated.
+
+    A node-local network gets all of that from its nodes.
+    """
     if network.spec.is_node_local:
         return {"DriverState": {"Name": network.spec.driver}, "IPAMOptions": {"Driver": {}}}
     return {
         "DriverState": {"Name": network.spec.driver, "Options": _options(network)},
         "IPAMOptions": {
             "Driver": _ipam_driver(network.spec),
-            "Configs": _in_task(_subnets(network)),
+            "Configs": _encode_task_subnets(_subnets(network)),
         },
     }
 

@@ -51,7 +51,7 @@ def encode(node: Node, manager: ManagerStatus | None, root: str = "") -> bytes:
 
 
 def _description(description: NodeDescription) -> dict[str, Any]:
-    """Docker shows every part, also of a node that has not described itself yet."""
+    """Encode a description.  Docker shows every part, even before the node has described itself."""
     engine = description.engine
     document: dict[str, Any] = {
         "Hostname": description.hostname,

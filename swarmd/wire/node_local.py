@@ -1,7 +1,8 @@
 """Networks that each node makes by itself: Docker's `POST /networks/create` for its engine.
 
-Macvlan, ipvlan, bridge and the networks of plug-ins.  What differs between nodes, the device above
-all, is in a configuration that the operator made on each (`docker network create --config-only`).
+These are macvlan, ipvlan and bridge networks, and those of plug-ins.  What differs between nodes,
+above all the device, is in a configuration that the operator has made on each node
+(`docker network create --config-only`).
 
 Source: moby daemon/cluster/executor/container/container.go (networkCreateRequest), and
 daemon/libnetwork/network.go (applyConfigurationTo).
@@ -26,12 +27,12 @@ class NodeLocal(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def name(self) -> str:
-        """What the engine calls it."""
+        """The network's name at the engine."""
         return engine_name(self.id)
 
 
 def node_local(spec: ServiceSpec) -> tuple[NodeLocal, ...]:
-    """The node-local networks of a service."""
+    """Return the node-local networks of a service."""
     return tuple(
         NodeLocal(id=NetworkID(config.target), spec=config.node_local)
         for config in spec.task_template.networks
@@ -74,9 +75,10 @@ class _Create(msgspec.Struct, frozen=True, omit_defaults=True, rename="pascal"):
 
 
 def local_request(network: NodeLocal, configuration: Configuration | None = None) -> bytes:
-    """The body of `POST /networks/create` for a node-local network.
+    """Return the body of `POST /networks/create` for a node-local network.
 
-    What the configuration says is copied: an engine gives no labels to a network that names one.
+    The configuration's settings are copied, because an engine gives no labels to a network that
+    names a configuration.
     """
     spec = network.spec
     given = configuration or Configuration()

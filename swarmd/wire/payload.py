@@ -1,4 +1,4 @@
-"""Secrets and configs in Docker's JSON.  A secret's data is read and never written.
+"""Secrets and configs in Docker's JSON.  A secret's data is decoded, but never encoded.
 
 Source: moby api/types/swarm/secret.go and config.go; Go's encoding/base64.
 """
@@ -25,9 +25,9 @@ class Asked(msgspec.Struct, frozen=True, kw_only=True):
     """A client's request to create or update a secret or config."""
 
     spec: PayloadSpec
-    #: empty: none was given
+    #: Empty if the request has no data.
     data: bytes = b""
-    #: of a secret: who is to keep the data
+    #: For a secret, the driver that is to keep the data.
     driver: Driver | None = None
 
     def __repr__(self) -> str:
@@ -56,23 +56,28 @@ def decode_spec(body: bytes) -> Asked:
             templating=asked.templating,
             generator=asked.generator,
         ),
-        data=_bytes(asked.data),
+        data=_decode_base64(asked.data),
         driver=asked.driver,
     )
 
 
-def _bytes(text: str) -> bytes:
-    """What Go reads: whole groups of four with their padding; line ends do not count."""
+def _decode_base64(text: str) -> bytes:
+    """Decode base64 as Go does: in whole groups of four with their padding, ignoring line ends."""
     plain = text.translate(_LINE_ENDS)
     try:
         return binascii.a2b_base64(plain, strict_mode=True)
     except ValueError:  # also for what is not ASCII
         pass
-    raise BadRequestError(f"invalid JSON: illegal base64 data at input byte {_illegal_at(plain)}")
+    raise BadRequestError(
+        f"invalid JSON: illegal base64 data at input byte {_find_illegal_offset(plain)}"
+    )
 
 
-def _illegal_at(text: str) -> int:
-    """Behind the padding, at the first character that is none of base64, or at the last group."""
+def _find_illegal_offset(text: str) -> int:
+    """Return the offset that Go reports for invalid base64.
+
+    That is the end of the padding, or else the first invalid character, or else the last group.
+    """
     padded = _PADDED.match(text)
     wrong = _NO_BASE64.search(text)
     if padded is not None:

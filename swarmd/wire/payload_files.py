@@ -1,8 +1,8 @@
 """Secrets and configs as files of a container: where each lies, and the mounts that show them.
 
-A pass.  A task's files are in one folder of the node's memory.  Each has a mount of its own, so that
-images, volumes and other files may be beside it: nothing can be added to a folder that is mounted
-read-only.  Only paths are in the engine's request.
+The code is pure.  A task's files are in one folder in the node's memory.  Each file has a mount of
+its own, so that the image, volumes and other files can be beside it: nothing can be added to a
+folder that is mounted read-only.  The engine's request holds only paths, and no data.
 
 Source: moby container/container_unix.go, daemon/container_operations_unix.go.
 """
@@ -21,7 +21,7 @@ from swarmd.wire.templates import TemplateError, expand_payload
 #: Where secrets with a relative target are.
 SECRETS_FOLDER = "/run/secrets"
 
-#: The one template driver that there is.
+#: The only template driver.
 TEMPLATING = "golang"
 
 
@@ -31,11 +31,11 @@ class PayloadFile(Record, frozen=True, kw_only=True):
     #: secret | config
     kind: str
     id: str
-    #: as the user calls it
+    #: The name of the secret or config.
     name: str
-    #: its target as the spec says it, which is what templates call it
+    #: The target as the spec has it.  Templates refer to the file by this name.
     target_name: str
-    #: in the container
+    #: The absolute path in the container.
     target: str
     #: its name in the task's folder
     stored_as: str
@@ -45,7 +45,9 @@ class PayloadFile(Record, frozen=True, kw_only=True):
 
 
 def payload_files(container: ContainerSpec) -> tuple[PayloadFile, ...]:
-    """A container's secret and config files.  Raises InvalidArgumentError: bad target or owner.
+    """Return a container's secret and config files.
+
+    Raises InvalidArgumentError for an invalid target or owner.
 
     References without a file are for the engine (Windows' credential specs).
     """
@@ -53,32 +55,32 @@ def payload_files(container: ContainerSpec) -> tuple[PayloadFile, ...]:
     for number, (kind, payload_id, name, file) in enumerate(payload_references(container)):
         if file is None:
             continue
-        made = _payload_file(kind, payload_id, name, file, number)
-        other = found.setdefault(made.target, made)
-        if other is not made:
+        payload_file = _payload_file(kind, payload_id, name, file, number)
+        other = found.setdefault(payload_file.target, payload_file)
+        if other is not payload_file:
             raise InvalidArgumentError(
                 f"{other.kind} {other.name} and {kind} {name} have the same target "
-                f"{made.target}: give one of them another"
+                f"{payload_file.target}: give one of them another"
             )
-    for made in found.values():
-        _check_folders(made, found)
+    for payload_file in found.values():
+        _check_folders(payload_file, found)
     return tuple(found.values())
 
 
-def _check_folders(made: PayloadFile, found: Mapping[str, PayloadFile]) -> None:
-    """Raise if one of the folders above a file is to be a file, too."""
-    above = posixpath.dirname(made.target)
+def _check_folders(file: PayloadFile, found: Mapping[str, PayloadFile]) -> None:
+    """Raise InvalidArgumentError if a folder above the file is also the target of a file."""
+    above = posixpath.dirname(file.target)
     while above not in found and above != "/":
         above = posixpath.dirname(above)
     if above != "/":
         raise InvalidArgumentError(
-            f"{made.kind} {made.name} has the target {made.target}, but {above} is the target of "
+            f"{file.kind} {file.name} has the target {file.target}, but {above} is the target of "
             f"{found[above].kind} {found[above].name}: give one of them another target"
         )
 
 
 def payload_mounts(container: ContainerSpec, folder: str) -> tuple[Mount, ...]:
-    """The mounts that bring the files in `folder` to their targets."""
+    """Return the mounts that bring the files in `folder` to their targets."""
     return tuple(
         Mount(type="bind", source=f"{folder}/{file.stored_as}", target=file.target, read_only=True)
         for file in payload_files(container)
@@ -91,20 +93,21 @@ def contents(
     fields: Struct,
     env: Sequence[str],
 ) -> Sequence[bytes]:
-    """What is in each file, templates expanded; `fields` are the task's.  May take a second for each.
+    """Return the content of each file, with its templates expanded.
 
-    Raises InvalidArgumentError that names the one that cannot be expanded, and shows no secret.
+    `fields` are the task's.  Each file may take a second.  Raises InvalidArgumentError, which names
+    the file that cannot be expanded and shows no secret.
     """
     given: dict[str, dict[str, bytes]] = {"secret": {}, "config": {}}
     for file, payload in zip(files, payloads, strict=True):
         given[file.kind][file.target_name] = payload.data
     return [
-        _expanded(file, payload, fields, given, env) if payload.templating else payload.data
+        _expand_template(file, payload, fields, given, env) if payload.templating else payload.data
         for file, payload in zip(files, payloads, strict=True)
     ]
 
 
-def _expanded(
+def _expand_template(
     file: PayloadFile,
     payload: PayloadData,
     fields: Struct,

@@ -1,8 +1,9 @@
 """How a node and a new leader find out which parts of a data plane the node lacks.
 
-Both divide the parts of each network, and those of the nodes, into *shards* by their hashes.  A shard
-is named by the sum of these.  The node names its shards.  The leader answers which of them it does not
-have, and sends those that the node did not name.  So neither needs to know what an earlier leader sent.
+Both sides divide the parts of each network, and those of the nodes, into *shards* by their hashes.  A
+shard's name is the sum of its parts' hashes.  The node sends the names of its shards.  The leader
+answers which of these are stale, and sends its shards that the node did not name.  So neither side
+needs to know what an earlier leader sent.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -16,9 +17,10 @@ from swarmd.model.networking.dataplane_delta import DIGESTS, Part, PlaneChange, 
 
 T = TypeVar("T")
 
-#: Of one network.  More would lengthen each request, and fewer the answer for each changed part.
+#: The number of shards of one network.  More would lengthen each request, and fewer would lengthen
+#: the answer for each changed part.
 SHARDS = 1024
-#: A node with more asks for its whole data plane.
+#: A node with more shards than this asks for its whole data plane.
 MOST_SHARDS = 100 * SHARDS
 
 
@@ -43,11 +45,11 @@ class Shards(Generic[T]):
         self._parts.setdefault(key, []).append(part)
 
     def __iter__(self) -> Iterator[tuple[int, list[T]]]:
-        """The name and the parts of each shard."""
+        """Iterate over the name and the parts of each shard."""
         return zip(self._sums.values(), self._parts.values(), strict=True)
 
 
 def with_removals(change: PlaneChange, shards: Mapping[int, Sequence[Part]]) -> PlaneChange:
-    """The message, with the removal of each part of its stale shards before its own parts."""
+    """Return the message with a removal for each part of its stale shards, before its own parts."""
     removals = (gone(part) for name in change.stale for part in shards.get(name, ()))
     return replace(change, parts=(*removals, *change.parts), stale=())

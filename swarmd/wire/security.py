@@ -8,7 +8,10 @@ from swarmd.model.spec import Privileges
 
 
 def security_options(privileges: Privileges | None) -> tuple[str, ...]:
-    """`HostConfig.SecurityOpt`.  Raises InvalidArgumentError if a seccomp profile cannot be read."""
+    """Return `HostConfig.SecurityOpt`.
+
+    Raises InvalidArgumentError for an unreadable seccomp profile.
+    """
     if privileges is None:
         return ()
     options = []

@@ -33,8 +33,9 @@ from swarmd.wire.network import prefixed
 from swarmd.wire.times import rfc3339
 
 _CONTAINER = "TaskTemplate.ContainerSpec."
-#: Fields that an API below the version does not have: dropped, as Docker drops them.
-_SINCE: tuple[tuple[tuple[int, int], str], ...] = (
+#: Each field with the API version that introduced it.  As in Docker, the field is dropped from the
+#: request of an older client.
+_FIELDS_BY_API_VERSION: tuple[tuple[tuple[int, int], str], ...] = (
     ((1, 40), _CONTAINER + "Sysctls"),
     ((1, 40), _CONTAINER + "Privileges.CredentialSpec.Config"),
     ((1, 40), "TaskTemplate.Placement.MaxReplicas"),
@@ -49,17 +50,18 @@ _SINCE: tuple[tuple[tuple[int, int], str], ...] = (
     ((1, 46), _CONTAINER + "Mounts[].TmpfsOptions.Options"),
     ((1, 46), _CONTAINER + "OomScoreAdj"),
 )
-#: What Docker knows and no record holds: refused, so that it is not lost without a word.
-_UNKNOWN = (
+#: Fields that Docker knows and no record holds.  They are refused, so that they are not silently
+#: lost.
+_UNSUPPORTED_FIELDS = (
     (_CONTAINER + "Mounts[].ImageOptions.Subpath", "a subpath of an image mount"),
     (_CONTAINER + "Mounts[].ClusterOptions", "a cluster volume"),
 )
 _OTHER_RUNTIMES = ("PluginSpec", "NetworkAttachmentSpec")
 _OTHER_RUNTIME_KEYS = frozenset(map(str.lower, _OTHER_RUNTIMES))
-#: The version that has the settings of swap.  Their zero is a value.
+#: The API version that introduced the swap settings.  For them, zero is a real value.
 SWAP_SINCE = (1, 52)
 _SWAP_NEEDS = "needs API 1.52, and swarmd 0.6 on all managers"
-_SWAP = {
+_SWAP_ERRORS = {
     "SwapBytes": (
         f"a service's swap limit (--memory-swap, SwapBytes) {_SWAP_NEEDS}: upgrade, or set the "
         f"container label {MEMORY_SWAP} to the bytes of memory and swap together, or to -1"
@@ -70,28 +72,28 @@ _SWAP = {
     ),
 }
 #: The endpoint spec that Docker shows of a service without one.
-_BY_VIP = encoded(EndpointSpec(mode="vip"))
-#: Specs in JSON: lists ask for the same ones again and again.
+_DEFAULT_ENDPOINT_SPEC = encoded(EndpointSpec(mode="vip"))
+#: Caches the JSON of specs, because lists ask for the same ones again and again.
 _spec: Memo[ServiceSpec, msgspec.Raw] = Memo(encoded)
 
 
 def decode_spec(body: bytes, version: tuple[int, int]) -> ServiceSpec:
-    """A service's spec as a client of that API version sent it; neither checked nor normalised.
+    """Decode a service's spec from a client of this API version, without validating or normalizing.
 
     Raises msgspec.DecodeError, BadRequestError, UnsupportedError.
     """
     value = parse(body)
-    if _may_have_unknown(value):
-        _refuse_unknown(value)
-    for since, path in _SINCE:
+    if _may_have_unsupported(value):
+        _refuse_unsupported(value)
+    for since, path in _FIELDS_BY_API_VERSION:
         if version < since:
             for holder, key in at_path(value, path):
                 del holder[key]
     return convert(value, ServiceSpec)
 
 
-def _may_have_unknown(value: Any) -> bool:
-    """Whether the spec has any of the parts that `_refuse_unknown` looks into."""
+def _may_have_unsupported(value: Any) -> bool:
+    """Whether the spec has any of the parts that `_refuse_unsupported` looks into."""
     for spec, spelling in at_path(value, "TaskTemplate"):
         template = spec[spelling]
         if not isinstance(template, dict):
@@ -105,20 +107,20 @@ def _may_have_unknown(value: Any) -> bool:
     return False
 
 
-def _refuse_unknown(value: Any) -> None:
+def _refuse_unsupported(value: Any) -> None:
     for other in _OTHER_RUNTIMES:
         if at_path(value, f"TaskTemplate.{other}"):
             if at_path(value, "TaskTemplate.ContainerSpec"):
                 raise BadRequestError("mismatched Runtime and *Spec fields")
             raise UnsupportedError(f"services with a {other} are not supported yet")
-    for path, what in _UNKNOWN:
+    for path, what in _UNSUPPORTED_FIELDS:
         if any(holder[key] for holder, key in at_path(value, path)):
             raise UnsupportedError(f"{what} is not supported yet")
 
 
 def refuse_swap(spec: Any) -> None:
     """Raises UnsupportedError if a spec in JSON has settings of swap, in whichever API version."""
-    for name, message in _SWAP.items():
+    for name, message in _SWAP_ERRORS.items():
         found = at_path(spec, f"TaskTemplate.Resources.{name}")
         if any(holder[key] is not None for holder, key in found):
             raise UnsupportedError(message)
@@ -160,7 +162,7 @@ class _JobStatus(msgspec.Struct, frozen=True, rename="pascal"):
 
 class _VirtualIP(msgspec.Struct, frozen=True, omit_defaults=True):
     network_id: str = msgspec.field(name="NetworkID")
-    #: none where the nodes make the network by themselves
+    #: Empty for a node-local network.
     addr: str = msgspec.field(name="Addr", default="")
 
 
@@ -170,8 +172,8 @@ class _Endpoint(msgspec.Struct, frozen=True, omit_defaults=True):
     virtual_ips: tuple[_VirtualIP, ...] = msgspec.field(name="VirtualIPs", default=())
 
 
-#: Of a service without ports and virtual addresses, whatever its spec says.
-_UNUSED = _Endpoint(spec=msgspec.Raw(b"{}"))
+#: The endpoint of a service without ports and virtual addresses, whatever its spec says.
+_EMPTY_ENDPOINT = _Endpoint(spec=msgspec.Raw(b"{}"))
 
 
 class _UpdateStatus(msgspec.Struct, frozen=True, omit_defaults=True, rename="pascal"):
@@ -199,7 +201,7 @@ class ShownService(msgspec.Struct, frozen=True, omit_defaults=True, rename="pasc
     job_status: _JobStatus | None = None
 
     def encoded(self, counts: ServiceCounts | None = None) -> bytes:
-        """Its JSON, with the counts if they were asked for."""
+        """Return the service's JSON, with the counts if they were asked for."""
         whole = self if counts is None else msgspec.structs.replace(self, service_status=counts)
         return msgspec.json.encode(whole)
 
@@ -210,7 +212,10 @@ def shown(
     previous: ServiceSpec | None,
     networks: Mapping[NetworkID, Network],
 ) -> ShownService:
-    """A service without its counts; `networks` supplies the prefix lengths of its VIPs."""
+    """Return a service as clients see it, without its counts.
+
+    `networks` supplies the prefix lengths of its VIPs.
+    """
     meta = service.meta
     return ShownService(
         id=service.id,
@@ -220,8 +225,8 @@ def shown(
         spec=_spec(spec),
         previous_spec=None if previous is None else _spec(previous),
         endpoint=_endpoint(service, spec, networks),
-        update_status=_update(service.update_status),
-        job_status=_job(service.job),
+        update_status=_encode_update(service.update_status),
+        job_status=_encode_job(service.job),
     )
 
 
@@ -240,7 +245,7 @@ def _endpoint(
     service: Service, spec: ServiceSpec, networks: Mapping[NetworkID, Network]
 ) -> _Endpoint:
     if not (service.ports or service.virtual_ips or spec.task_template.networks):
-        return _UNUSED
+        return _EMPTY_ENDPOINT
     ips = tuple(
         _VirtualIP(network_id=vip.network_id, addr=prefixed(address, networks[vip.network_id]))
         for vip in service.virtual_ips
@@ -253,11 +258,11 @@ def _endpoint(
         ips += tuple(
             _VirtualIP(network_id=config.target) for config in configs if config.node_local
         )
-    ports = _with_addresses(_known(service.ports), spec)
+    ports = _with_addresses(_list_published(service.ports), spec)
     if not (service.ports or ips):
-        return _UNUSED
+        return _EMPTY_ENDPOINT
     return _Endpoint(
-        spec=encoded(spec.endpoint_spec) if spec.endpoint_spec else _BY_VIP,
+        spec=encoded(spec.endpoint_spec) if spec.endpoint_spec else _DEFAULT_ENDPOINT_SPEC,
         ports=encoded(ports) if ports else None,
         virtual_ips=ips,
     )
@@ -271,20 +276,22 @@ class _Port(PortConfig, frozen=True, kw_only=True):
 def _with_addresses(ports: tuple[PortConfig, ...], spec: ServiceSpec) -> tuple[PortConfig, ...]:
     if PUBLISH_ON not in spec.labels:
         return ports
-    asked = {mode: port_addresses(spec, is_ingress=mode) for mode in (True, False)}
+    addresses_by_mode = {
+        is_ingress: port_addresses(spec, is_ingress=is_ingress) for is_ingress in (True, False)
+    }
     return tuple(
         _Port(**msgspec.structs.asdict(port), host_ips=addresses)
         for port in ports
-        if (addresses := addresses_of(asked[port.is_ingress], port)) is not None
+        if (addresses := addresses_of(addresses_by_mode[port.is_ingress], port)) is not None
     )
 
 
-def _known(ports: tuple[PortConfig, ...]) -> tuple[PortConfig, ...]:
-    """Ports as they are published; with mode=host the engine may choose, task by task."""
+def _list_published(ports: tuple[PortConfig, ...]) -> tuple[PortConfig, ...]:
+    """Return the ports that have a number, or mode=host, where the engine may choose for each task."""
     return tuple(port for port in ports if port.published_port or not port.is_ingress)
 
 
-def _update(status: UpdateStatus | None) -> _UpdateStatus | None:
+def _encode_update(status: UpdateStatus | None) -> _UpdateStatus | None:
     if status is None:
         return None
     return _UpdateStatus(
@@ -297,7 +304,7 @@ def _update(status: UpdateStatus | None) -> _UpdateStatus | None:
     )
 
 
-def _job(job: JobStatus | None) -> _JobStatus | None:
+def _encode_job(job: JobStatus | None) -> _JobStatus | None:
     if job is None:
         return None
     return _JobStatus(
@@ -309,10 +316,10 @@ def _job(job: JobStatus | None) -> _JobStatus | None:
 
 # ---- insertDefaults=true (swarmkit api/defaults/service.go)
 
-_UPDATE = UpdateConfig(
+_DEFAULT_UPDATE = UpdateConfig(
     parallelism=UPDATE_PARALLELISM, monitor=UPDATE_MONITOR, max_failure_ratio=0.0
 )
-_RESTART = RestartPolicy(delay=RESTART_DELAY, max_attempts=0)
+_DEFAULT_RESTART = RestartPolicy(delay=RESTART_DELAY, max_attempts=0)
 
 
 def _with_defaults(spec: ServiceSpec) -> ServiceSpec:
@@ -325,9 +332,9 @@ def _with_defaults(spec: ServiceSpec) -> ServiceSpec:
             stop_grace_period=STOP_GRACE if grace is None else grace,
             dns_config=container.dns_config or DNSConfig(),
         )
-    restart = template.restart_policy or _RESTART
+    restart = template.restart_policy or _DEFAULT_RESTART
     if restart.delay is None:
-        restart = msgspec.structs.replace(restart, delay=_RESTART.delay)
+        restart = msgspec.structs.replace(restart, delay=_DEFAULT_RESTART.delay)
     return msgspec.structs.replace(
         spec,
         task_template=msgspec.structs.replace(
@@ -348,14 +355,14 @@ with_defaults: Memo[ServiceSpec, ServiceSpec] = Memo(_with_defaults)
 
 def _with_monitor(config: UpdateConfig | None) -> UpdateConfig:
     if config is None:
-        return _UPDATE
+        return _DEFAULT_UPDATE
     if config.monitor is None:
-        return msgspec.structs.replace(config, monitor=_UPDATE.monitor)
+        return msgspec.structs.replace(config, monitor=_DEFAULT_UPDATE.monitor)
     return config
 
 
 def task_template(spec: ServiceSpec) -> dict[str, Any]:
-    """The spec of a task, which Docker shows without its runtime."""
+    """Return the spec of a task, which Docker shows without its runtime."""
     document: dict[str, Any] = to_docker(spec.task_template)
     document.pop("Runtime", None)
     return document

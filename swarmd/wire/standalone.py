@@ -24,22 +24,23 @@ Document = dict[str, Any]
 
 #: Label of containers whose users named the name servers.
 OWN_SERVERS_LABEL = "swarmd.own-dns"
-#: What is read here; Go takes the names in any case.
-_READ = (
+#: The keys that this module reads.  Go accepts them in any case.
+_KNOWN_KEYS = (
     *("HostConfig", "NetworkMode", "Dns", "DnsOptions", "Labels"),
     *("NetworkingConfig", "EndpointsConfig", "EndpointConfig", "Container"),
     *("IPAMConfig", "IPv4Address", "IPv6Address", "MacAddress", "Links", "NetworkID"),
 )
-_NAMES = {name.lower(): name for name in _READ}
+_KEYS_BY_LOWER_CASE = {name.lower(): name for name in _KNOWN_KEYS}
 
 
 class CreateWishes(msgspec.Struct, frozen=True):
     """A container create request, with its network settings."""
 
-    #: all of the request
+    #: The whole request.
     document: Document
+    #: The request's `HostConfig.NetworkMode`.
     mode: str
-    #: by network, as the user names it
+    #: The endpoint settings, by the name that the user gave for the network.
     ends: Mapping[str, Document]
 
     @property
@@ -52,37 +53,41 @@ class ConnectWishes(msgspec.Struct, frozen=True):
     """The container and endpoint settings of a network connect or disconnect request."""
 
     container: str
+    #: The endpoint settings.
     end: Document
 
 
 def create_wishes(body: bytes) -> CreateWishes:
     """Parse a create request.  Malformed JSON names no networks; the engine will reject it."""
-    document = _document(body)
-    mode = _object(document.get("HostConfig")).get("NetworkMode")
-    ends = _object(document.get("NetworkingConfig")).get("EndpointsConfig")
+    document = _parse_document(body)
+    mode = _to_document(document.get("HostConfig")).get("NetworkMode")
+    ends = _to_document(document.get("NetworkingConfig")).get("EndpointsConfig")
     return CreateWishes(
         document,
         mode if isinstance(mode, str) else "",
-        {name: _object(end) for name, end in ends.items()} if isinstance(ends, dict) else {},
+        {name: _to_document(end) for name, end in ends.items()} if isinstance(ends, dict) else {},
     )
 
 
 def connect_wishes(body: bytes) -> ConnectWishes:
     """Parse a connect or disconnect request, as leniently as `create_wishes`."""
-    document = _document(body)
+    document = _parse_document(body)
     container = document.get("Container")
-    end = _object(document.get("EndpointConfig"))
+    end = _to_document(document.get("EndpointConfig"))
     return ConnectWishes(container if isinstance(container, str) else "", end)
 
 
 def wished_address(end: Document) -> str:
-    """The address that the user chose in a network, or empty."""
-    ipam = _object(end.get("IPAMConfig"))
+    """Return the address that the user chose in an endpoint's settings, or ""."""
+    ipam = _to_document(end.get("IPAMConfig"))
     return str(ipam.get("IPv4Address") or ipam.get("IPv6Address") or "")
 
 
 def has_settings(end: Document) -> bool:
-    """Whether the user set anything of an endpoint.  Go's clients send all fields, empty."""
+    """Whether the user set anything of an endpoint.
+
+    Go's clients send all fields, even empty ones.
+    """
     return any(has_settings(part) if isinstance(part, dict) else part for part in end.values())
 
 
@@ -92,19 +97,19 @@ def create_body(
     networks: TaskNetworks,
     api_version: tuple[int, int],
 ) -> bytes:
-    """The create request, rewritten for the engine.
+    """Return the create request, rewritten for the engine.
 
     `endpoints` are those in cluster networks, keyed by the name that the user gave.
     """
     document = dict(wishes.document)
-    host = _object(document.get("HostConfig"))
+    host = _to_document(document.get("HostConfig"))
     ends = {name: end for name, end in wishes.ends.items() if name not in endpoints}
     for name, endpoint in endpoints.items():
-        end = _end(wishes.ends.get(name, {}), endpoint)
+        end = _rewrite_endpoint(wishes.ends.get(name, {}), endpoint)
         if api_version >= ALL_NETWORKS_AT_CREATE:
             # The engine refuses a main network whose MAC address is not the container-wide one.
-            wide = document.get("MacAddress") if name == wishes.mode else ""
-            end["MacAddress"] = end.get("MacAddress") or wide or endpoint.mac
+            container_mac = document.get("MacAddress") if name == wishes.mode else ""
+            end["MacAddress"] = end.get("MacAddress") or container_mac or endpoint.mac
             links = [*(end.get("Links") or ()), *unanswered(networks.names)]
             end["Links"] = links or None
         ends[endpoint.network] = end
@@ -123,21 +128,23 @@ def create_body(
 
 
 def connect_body(container_id: str, endpoint: TaskEndpoint, end: Document) -> bytes:
-    """The connect request for the engine, with the user's endpoint settings."""
-    return msgspec.json.encode({"Container": container_id, "EndpointConfig": _end(end, endpoint)})
+    """Return the connect request for the engine, with the user's endpoint settings."""
+    return msgspec.json.encode(
+        {"Container": container_id, "EndpointConfig": _rewrite_endpoint(end, endpoint)}
+    )
 
 
 def moved(aliases: Sequence[str]) -> Document:
-    """The settings that a replacement endpoint inherits: the aliases."""
+    """Return the settings that a replacement endpoint inherits, which are only the aliases."""
     return {"Aliases": list(aliases)}
 
 
-def _end(end: Document, endpoint: TaskEndpoint) -> Document:
+def _rewrite_endpoint(end: Document, endpoint: TaskEndpoint) -> Document:
     # A client that copies a container sends the cluster network's id, which the engine does not know.
     end = {name: value for name, value in end.items() if name != "NetworkID"}
     if not endpoint.addresses:
         return end
-    ipam = _object(end.get("IPAMConfig"))
+    ipam = _to_document(end.get("IPAMConfig"))
     wished = ipam.get("IPv6Address")
     if wished and endpoint.addresses[1:] and not _is_same(str(wished), endpoint.addresses[1]):
         raise InvalidArgumentError(
@@ -156,15 +163,17 @@ def _is_same(text: str, address: str) -> bool:
         return False
 
 
-def _document(body: bytes) -> Document:
+def _parse_document(body: bytes) -> Document:
     try:
-        return _object(parse(body))
+        return _to_document(parse(body))
     except msgspec.DecodeError:
         return {}
 
 
-def _object(value: Any) -> Document:
-    """With the names that Docker writes; empty for anything else."""
+def _to_document(value: Any) -> Document:
+    """Return a JSON object with its keys spelled as Docker writes them, or {} for any other value."""
     if not isinstance(value, dict):
         return {}
-    return {_NAMES.get(str(key).lower(), str(key)): part for key, part in value.items()}
+    return {
+        _KEYS_BY_LOWER_CASE.get(str(key).lower(), str(key)): part for key, part in value.items()
+    }

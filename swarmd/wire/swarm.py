@@ -26,7 +26,7 @@ _TWO_MANAGERS = (
 )
 
 
-#: Pointers in Docker's spec: their zero is a value.
+#: These fields are pointers in Docker's spec, so zero is a real value for them.
 _MAY_BE_ZERO = ("TaskHistoryRetentionLimit", "KeepOldSnapshots")
 
 
@@ -34,9 +34,9 @@ class Predecessor(Record, frozen=True, kw_only=True):
     """The Docker swarm that a new swarm replaces.  Its objects follow (`wire.arrival`)."""
 
     id: str
-    #: the founding host's id in it
+    #: The id that the founding host has in that swarm.
     node_id: str
-    #: the new swarm keeps it; empty without autolock
+    #: The new swarm keeps this key.  It is empty without autolock.
     unlock_key: str = ""
 
     def __repr__(self) -> str:
@@ -57,9 +57,9 @@ class InitRequest(Record, frozen=True, kw_only=True):
     default_addr_pool: tuple[str, ...] = ()
     #: 0 = the default
     subnet_size: int = 0
-    #: what the body says of `Spec` laid over the defaults
+    #: The default settings, overridden by the body's `Spec`.
     spec: ClusterSpec
-    #: a root of the user's own for a new swarm, PEM; empty = generate one
+    #: The user's own root certificate for a new swarm, as PEM.  If it is empty, one is generated.
     root_certificate: str = ""
     root_key: str = ""
     #: not in Docker's API
@@ -96,7 +96,7 @@ class SpecChange(msgspec.Struct, frozen=True):
     """A body of `POST /swarm/update`: what it sets, to be laid over the present settings."""
 
     values: Mapping[str, Any]
-    #: a root of the user's own, PEM; never shown again
+    #: The user's own root certificate, as PEM.  It is never shown again.
     signing_certificate: str = ""
     signing_key: str = ""
 
@@ -104,8 +104,11 @@ class SpecChange(msgspec.Struct, frozen=True):
         return redacted(self, "signing_key")
 
     def over(self, spec: ClusterSpec) -> ClusterSpec:
-        """Apply the change to `spec` as Docker does: most zero values are ignored, autolock never."""
-        return convert(_laid_over(to_docker(spec), self.values), ClusterSpec)
+        """Apply the change to `spec`.
+
+        As in Docker, most zero values are ignored, but autolock's is not.
+        """
+        return convert(_merge(to_docker(spec), self.values), ClusterSpec)
 
 
 def decode_init(body: bytes) -> tuple[InitRequest, SpecChange]:
@@ -116,7 +119,7 @@ def decode_init(body: bytes) -> tuple[InitRequest, SpecChange]:
     value = parse(body)
     change = SpecChange({})
     if isinstance(value, dict):
-        change = _change(_value_at(value, "Spec"))
+        change = _decode_change(_value_at(value, "Spec"))
         value = {key: part for key, part in value.items() if key.lower() != "spec"}
         value["Spec"] = to_docker(change.over(ClusterSpec(name="default", labels={})))
     asked = convert(value, InitRequest)
@@ -133,9 +136,10 @@ def decode_init(body: bytes) -> tuple[InitRequest, SpecChange]:
 
 
 def update_after_recovery(change: SpecChange, present: ClusterSpec) -> bytes:
-    """The body of the update that gives a recovered swarm the settings of `init`; empty for none.
+    """Return the body of the update that gives a recovered swarm the settings of `init`.
 
-    It takes no lock, label or external CA away: clients send `false` and `{}` for "not given".
+    The body is empty if nothing changes.  The update removes no lock, label or external CA, because
+    clients send `false` and `{}` for "not given".
     """
     wanted = change.over(present)
     is_locked = any(spec.encryption_config.auto_lock_managers for spec in (present, wanted))
@@ -158,11 +162,14 @@ def decode_update(body: bytes) -> SpecChange:
 
     Raises msgspec.DecodeError, BadRequestError.
     """
-    return _change(parse(body))
+    return _decode_change(parse(body))
 
 
-def _change(value: Any) -> SpecChange:
-    """What a spec sets; decoded once against defaults, so that what is wrong is said now."""
+def _decode_change(value: Any) -> SpecChange:
+    """Return what a spec sets.
+
+    The change is applied once to the defaults, so that it fails now if it is invalid.
+    """
     for holder, key in at_path(value, "CAConfig.ExternalCAs[].Protocol"):
         if str(holder[key]).lower() != CFSSL:
             raise BadRequestError(f'invalid protocol: "{holder[key]}"')
@@ -170,7 +177,8 @@ def _change(value: Any) -> SpecChange:
     signing = [_text_at(value, f"CAConfig.{name}") for name in ("SigningCACert", "SigningCAKey")]
     known = {} if value is None else canonical(value, ClusterSpec)
     if isinstance(known, dict):
-        # Not what `canonical` filled in: these keep their present value if they were left out.
+        # Drop what `canonical` has filled in, because a field that was left out keeps its present
+        # value.
         given = {key.lower() for key, part in (value or {}).items() if part is not None}
         known = {key: part for key, part in known.items() if key.lower() in given}
     change = SpecChange(known, *signing)
@@ -179,19 +187,19 @@ def _change(value: Any) -> SpecChange:
 
 
 def _value_at(value: Any, path: str) -> Any:
-    """The value at `path`, or None.  Of several spellings the last wins."""
+    """Return the value at `path`, or None.  If its key has several spellings, the last one wins."""
     return next((holder[key] for holder, key in reversed(at_path(value, path))), None)
 
 
 def _text_at(value: Any, path: str) -> str:
-    """A member that is no part of the settings.  Raises BadRequestError."""
+    """Return the string at `path`, which is not part of the settings.  Raises BadRequestError."""
     found = _value_at(value, path) or ""
     if not isinstance(found, str):
         raise BadRequestError(f"{path} must be a string")
     return found
 
 
-def _laid_over(base: Any, top: Any) -> Any:
+def _merge(base: Any, top: Any) -> Any:
     if not isinstance(base, dict) or not isinstance(top, dict):
         return top
     out = dict(base)
@@ -199,7 +207,7 @@ def _laid_over(base: Any, top: Any) -> Any:
         if key in ("Labels", "ExternalCAs"):
             out[key] = part
         elif part or isinstance(part, bool) or (key in _MAY_BE_ZERO and part is not None):
-            out[key] = _laid_over(base.get(key), part)
+            out[key] = _merge(base.get(key), part)
     return out
 
 
@@ -207,7 +215,7 @@ def _laid_over(base: Any, top: Any) -> Any:
 
 
 def cluster_info(cluster: Cluster, root: CertificateFacts) -> dict[str, Any]:
-    """`ClusterInfo`: what `/swarm` and `/info` have in common."""
+    """Return Docker's `ClusterInfo`, which `/swarm` and `/info` have in common."""
     info = TLSInfo.of(cluster.root_certificate, root)
     return {
         "ID": cluster.id,
@@ -232,11 +240,12 @@ class Standing(msgspec.Struct, frozen=True, kw_only=True):
 
     #: inactive | pending | active | error | locked
     state: str = "inactive"
-    #: it is active as a manager, and can answer for the cluster
+    #: The node is active as a manager, and can answer for the cluster.
     is_manager: bool = False
-    #: it has a Raft log; after a restart without a majority, `is_manager` may still be false
+    #: The node has a Raft log.  After a restart without a majority, `is_manager` may still be
+    #: false.
     has_log: bool = False
-    #: it has a Raft log, and has not heard from a leader within an election timeout
+    #: The node has a Raft log, and has not heard from a leader within an election timeout.
     is_leaderless: bool = False
     #: what its keys on disk are encrypted with; never part of `/info`
     lock: Lock = Lock()
@@ -253,21 +262,28 @@ class Standing(msgspec.Struct, frozen=True, kw_only=True):
 def info_section(
     standing: Standing, cluster: Mapping[str, Any] | None, counts: tuple[int, int]
 ) -> dict[str, Any]:
-    """`Swarm` of `/info`; `cluster` (ClusterInfo) and counts of (nodes, managers) are a manager's."""
-    managers = sorted(standing.managers, key=lambda m: m.node_id)
+    """Return the `Swarm` section of `/info`.
+
+    Only a manager has `cluster`, which is its ClusterInfo, and the `counts` of nodes and managers.
+    """
+    managers = sorted(standing.managers, key=lambda manager: manager.node_id)
     section: dict[str, Any] = {
         "NodeID": standing.node_id,
         "NodeAddr": standing.node_address,
         "LocalNodeState": standing.state,
         "ControlAvailable": standing.is_manager,
         "Error": standing.error,
-        "RemoteManagers": [{"NodeID": m.node_id, "Addr": m.address} for m in managers] or None,
+        "RemoteManagers": [
+            {"NodeID": manager.node_id, "Addr": manager.address} for manager in managers
+        ]
+        or None,
     }
-    said = [*(f"WARNING: {text}" for text in standing.crashing), *standing.warnings]
+    warnings = [*(f"WARNING: {text}" for text in standing.crashing), *standing.warnings]
     if standing.is_leaderless and not standing.error:
-        said.append(NO_LEADER_WARNING)
+        warnings.append(NO_LEADER_WARNING)
     if standing.is_manager and cluster is not None:
         nodes, manager_count = counts
-        said += [_TWO_MANAGERS] if manager_count == 2 else []
+        if manager_count == 2:
+            warnings.append(_TWO_MANAGERS)
         section |= {"Nodes": nodes, "Managers": manager_count, "Cluster": cluster}
-    return section | ({"Warnings": said} if said else {})
+    return section | ({"Warnings": warnings} if warnings else {})

@@ -57,7 +57,7 @@ class _Status(msgspec.Struct, frozen=True, omit_defaults=True, rename="pascal"):
 
 class _Attachment(msgspec.Struct, frozen=True, rename="pascal", omit_defaults=True):
     network: msgspec.Raw
-    #: none where the node's engine chooses
+    #: Empty where the node's engine chooses the address.
     addresses: list[str] = []
 
 
@@ -71,7 +71,7 @@ class _Task(msgspec.Struct, frozen=True, rename="pascal", omit_defaults=True):
     service_id: str = msgspec.field(name="ServiceID")
     status: _Status
     desired_state: str
-    #: none yet; Docker writes null
+    #: Always null, which Docker also writes for a task without cluster volumes.
     volumes: msgspec.Raw
     slot: int = 0
     node_id: str = msgspec.field(name="NodeID", default="")
@@ -108,7 +108,7 @@ class TaskEncoder:
                 node_id=task.node_id,
                 status=_status(task.status, spec),
                 desired_state=task.shown_desired_state.value,
-                networks_attachments=list(self._attachments(_places(task, spec))),
+                networks_attachments=list(self._attachments(_list_attachments(task, spec))),
                 generic_resources=encoded(task.generic_resources)
                 if task.generic_resources
                 else None,
@@ -134,8 +134,8 @@ class TaskEncoder:
             yield _Attachment(network=self._attached[network.id], addresses=addresses)
 
 
-def _places(task: Task, spec: ServiceSpec) -> Iterable[Attachment]:
-    """Its networks, also those in which nobody but its node knows its address."""
+def _list_attachments(task: Task, spec: ServiceSpec) -> Iterable[Attachment]:
+    """Yield the task's networks, including those in which only its node knows its address."""
     known = {attachment.network_id for attachment in task.held}
     yield from task.held
     for config in spec.task_template.networks:
@@ -145,21 +145,26 @@ def _places(task: Task, spec: ServiceSpec) -> Iterable[Attachment]:
 
 def _status(status: TaskStatus, spec: ServiceSpec) -> _Status:
     container = status.container
+    if container:
+        container_status = _ContainerStatus(
+            container.container_id, container.pid, container.exit_code
+        )
+    elif status.state.is_terminal:
+        # Docker shows an empty container for a task that has ended without one.
+        container_status = _NO_CONTAINER
+    else:
+        container_status = None
+    port_status = _NO_PORTS
+    if status.host_ports:
+        port_status = _PortStatus(tuple(_ports(status.host_ports, spec)))
     return _Status(
         timestamp=rfc3339(status.timestamp),
         state=status.state.value,
         message=status.message,
         err=status.err,
         warnings=status.warnings,
-        # Docker shows an empty container where none was made but the agent had its say.
-        container_status=_ContainerStatus(
-            container.container_id, container.pid, container.exit_code
-        )
-        if container
-        else (_NO_CONTAINER if status.state.is_terminal else None),
-        port_status=_PortStatus(tuple(_ports(status.host_ports, spec)))
-        if status.host_ports
-        else _NO_PORTS,
+        container_status=container_status,
+        port_status=port_status,
     )
 
 

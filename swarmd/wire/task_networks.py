@@ -8,11 +8,11 @@ class TaskEndpoint(Record, frozen=True, kw_only=True):
 
     #: the engine's name of the network
     network: str
-    #: without prefix length, one per family; empty = the engine chooses
+    #: One address for each family, without a prefix length.  If there is none, the engine chooses.
     addresses: tuple[str, ...] = ()
-    #: see `model.networking.devices.mac_of`; empty = the engine chooses
+    #: See `model.networking.devices.mac_of`.  If it is empty, the engine chooses.
     mac: str = ""
-    #: the endpoint with the highest one gets the default route (API 1.48)
+    #: The endpoint with the highest priority gets the default route (API 1.48).
     gateway_priority: int = 0
     #: names that the engine answers with its address
     aliases: tuple[str, ...] = ()
@@ -21,21 +21,24 @@ class TaskEndpoint(Record, frozen=True, kw_only=True):
 
 
 class TaskNetworks(Record, frozen=True, kw_only=True):
-    """The networks of a task on its node; no endpoints = the engine's default network."""
+    """The networks of a task on its node.
+
+    Without endpoints, it is in the engine's default network.
+    """
 
     #: the first one becomes the container's network mode
     endpoints: tuple[TaskEndpoint, ...] = ()
-    #: this node's own resolver, as seen from the first network; empty = none
+    #: This node's own resolver, as seen from the first network.  Empty if there is none.
     resolver: str = ""
-    #: asked after the resolver unless the user named servers
+    #: The servers that are asked after the resolver, unless the user has named some.
     upstreams: tuple[str, ...] = ()
-    #: those of the host's resolvers
+    #: The options of the host's resolver.
     dns_options: tuple[str, ...] = ()
     #: names of services, which the engine is not to answer by itself
     names: tuple[str, ...] = ()
-    #: those of the node, outside cluster networks
+    #: The node's addresses outside the cluster's networks.
     host_addresses: tuple[str, ...] = ()
     #: one of the endpoints is in the ingress network
     has_ingress: bool = False
-    #: the overlay that may have the default route instead of the ingress network; empty = none
+    #: The overlay that may have the default route instead of the ingress network, if there is one.
     own_gateway: str = ""

@@ -5,8 +5,8 @@ facts of the task: `{{.Service.Name}}`, `{{index .Service.Labels "zone"}}`, `{{j
 .Task.Slot}}`.  A payload whose driver is `golang` may also name what else the task is given:
 `{{secret "target"}}`, `{{config "target"}}`, `{{env "NAME"}}`.  A variable may name a secret, too.
 
-What one may do is limited, since leaders and agents execute them between other work: all texts of
-a spec together end within some ten milliseconds, a payload within a second.
+A template's work is limited, because leaders and agents execute templates between other work.  All
+texts of a spec together end within some ten milliseconds, and a payload within a second.
 
 Source: swarmkit template/context.go and template/expand.go; option missingkey=error.
 """
@@ -26,17 +26,17 @@ from swarmd.lib.gotemplate.values import Function, Struct
 from swarmd.lib.gotemplate.verbs import printed
 from swarmd.model.validation.needed_level import calls
 
-#: What Docker calls every template in its complaints.
+#: The name that Docker gives every template in its error messages.
 _NAME = "expansion"
-#: For all templates of a spec together.
+#: The limits for all templates of a spec together.
 OF_SPEC = Limits(steps=10_000, characters=250_000)
-#: The leader expands the hostname for each task.
+#: The limits for a hostname are lower, because the leader expands it for each task.
 OF_HOSTNAME = Limits(steps=200, characters=4096)
 #: What a template costs before its first token.
 _START_STEPS = 10
-_OF_PAYLOAD = Limits(steps=200_000, characters=16_000_000)
+_PAYLOAD_LIMITS = Limits(steps=200_000, characters=16_000_000)
 #: Linux allows 128 KiB for a name and its value.
-_MOST_VARIABLE_BYTES = 100_000
+_MAX_VARIABLE_BYTES = 100_000
 #: NUL, and what replaces bytes that are not UTF-8.
 _NO_TEXT = re.compile("[\0\ufffd]")
 _UNFIT = "the secret does not fit into a variable"
@@ -51,13 +51,10 @@ class TemplateError(InvalidArgumentError):
 
 @dataclass(frozen=True)
 class Payload:
-    """What a secret's or config's template became.
-
-    Attributes:
-        is_sensitive: it names a secret, so a config is kept where secrets are.
-    """
+    """The result of a secret's or config's template."""
 
     data: bytes
+    #: True if the template names a secret.  A config is then kept where secrets are.
     is_sensitive: bool
 
 
@@ -67,7 +64,7 @@ def context(
     platform: Mapping[str, object],
     task: Mapping[str, object],
 ) -> Struct:
-    """The values available to templates, with the Go type names that Docker's errors show."""
+    """Return the values available to templates, with the Go type names that Docker's errors show."""
     node_type = "struct { ID string; Hostname string; Platform template.Platform }"
     return Struct(
         "*template.Context",
@@ -90,9 +87,10 @@ class Expander:
         self._budget = Budget(limits)
 
     def expand(self, text: str, secrets: Mapping[str, bytes] | None = None) -> str:
-        """A text with its templates replaced.  Only that of a variable has `secrets`, by targets.
+        """Return the text with its templates expanded.
 
-        Raises TemplateError in Docker's words, which show nothing of a secret.
+        `secrets` holds, by target, the secrets that the text may name.  With None, it may name
+        none.  Raises TemplateError in Docker's words, which show nothing of a secret.
         """
         if "{{" not in text:
             return text
@@ -117,14 +115,17 @@ class Expander:
                 f"the templates take more than {steps} steps or {characters} characters together: "
                 "use fewer or shorter ones"
             )
-        raise TemplateError(problem)  # out here it has no cause that a log could print
+        raise TemplateError(problem)  # Raised out here, it has no cause that a log could print.
 
 
 def _as_variable(value: str) -> str:
-    """Raises TemplateError for what the engine would refuse with an error that quotes it."""
-    if _NO_TEXT.search(value) or len(value.encode()) > _MOST_VARIABLE_BYTES:
+    """Return the value if it fits into an environment variable, or else raise TemplateError.
+
+    The engine would refuse such a value with an error that quotes it.
+    """
+    if _NO_TEXT.search(value) or len(value.encode()) > _MAX_VARIABLE_BYTES:
         raise TemplateError(
-            f"{_UNFIT}: it must be UTF-8 text of at most {_MOST_VARIABLE_BYTES} bytes. Read it "
+            f"{_UNFIT}: it must be UTF-8 text of at most {_MAX_VARIABLE_BYTES} bytes. Read it "
             "from its file instead"
         )
     return value
@@ -139,39 +140,41 @@ def expand_payload(
     *,
     is_secret: bool,
 ) -> Payload:
-    """A payload with its templates replaced.
+    """Return a payload with its templates expanded.
 
-    `secrets` and `configs` are the task's own, by the names of their target files, and are not
-    expanded themselves; `env` is the spec's, `NAME=value`.  `is_secret` says that `text` is one.
+    `of` holds the task's fields.  `secrets` and `configs` are the task's own, by the names of their
+    target files, and are not expanded themselves.  `env` has the spec's `NAME=value` entries.
+    `is_secret` says that `text` is a secret.
 
-    Raises:
-        TemplateError: it cannot be parsed or executed, or names what the task is not given.  No
-            secret's content is told, nor what a template made of it.
+    Raises TemplateError if the template cannot be parsed or executed, or names something that the
+    task is not given.  The error shows neither a secret's content nor what a template made of it.
     """
     references = _References(from_utf8(text), secrets, configs, env)
     try:
-        template = _parsed(text, {**_JOIN, **references.functions()}, _OF_PAYLOAD)
+        template = _parse_template(text, {**_JOIN, **references.functions()}, _PAYLOAD_LIMITS)
         data = template.render_bytes(Struct("*template.PayloadContext", of))
     except gotemplate.errors.TemplateError as error:
-        problem = references.told(error, is_secret=is_secret)
+        problem = references.describe_error(error, is_secret=is_secret)
     else:
         return Payload(data, references.is_sensitive)
-    raise TemplateError(problem)  # out here it has no cause that a log could print
+    raise TemplateError(problem)  # Raised out here, it has no cause that a log could print.
 
 
 def check_payload(text: bytes, *, is_secret: bool) -> None:
     """Raise TemplateError for a payload that cannot be parsed: no task could ever get it."""
     references = _References(from_utf8(text), {}, {}, ())
     try:
-        _parsed(text, {**_JOIN, **references.functions()}, _OF_PAYLOAD)
+        _parse_template(text, {**_JOIN, **references.functions()}, _PAYLOAD_LIMITS)
     except gotemplate.errors.TemplateError as error:
-        problem = references.told(error, is_secret=is_secret)
+        problem = references.describe_error(error, is_secret=is_secret)
     else:
         return
-    raise TemplateError(problem)  # as above
+    raise TemplateError(problem)  # Raised out here, it has no cause that a log could print.
 
 
-def _parsed(text: str | bytes, functions: Mapping[str, Function], limits: Limits) -> Template:
+def _parse_template(
+    text: str | bytes, functions: Mapping[str, Function], limits: Limits
+) -> Template:
     return parse(text, name=_NAME, functions=functions, needs_keys=True, limits=limits)
 
 
@@ -183,7 +186,7 @@ def _join(*values: object) -> str:
 
 
 def _ordinal(*values: object) -> str:
-    """A slot counted from 0, as a StatefulSet counts its pods."""
+    """Return the slot counted from 0, as a StatefulSet counts its pods."""
     slot = " ".join(map(printed, values))
     if not (slot.isdecimal() and len(slot) < 20):
         raise CallError("it takes the .Task.Slot of a replicated service")
@@ -195,7 +198,7 @@ _SPEC_FUNCTIONS = MappingProxyType({**_JOIN, "ordinal": Function(_ordinal, (), "
 
 
 class _References:
-    """What a template asked for."""
+    """Provides the functions that read secrets, configs and variables, and records their use."""
 
     def __init__(
         self,
@@ -212,7 +215,7 @@ class _References:
         self._missing = ""
 
     def functions(self) -> Mapping[str, Function]:
-        """`secret`, `config` and `env`."""
+        """Return the functions `secret`, `config` and `env`."""
         of_a_name = ("string",)
         return {
             "secret": Function(self._secret, of_a_name),
@@ -220,26 +223,26 @@ class _References:
             "env": Function(self._variable, of_a_name),
         }
 
-    def told(self, error: gotemplate.errors.TemplateError, *, is_secret: bool) -> str:
-        """What may be said of an error."""
+    def describe_error(self, error: gotemplate.errors.TemplateError, *, is_secret: bool) -> str:
+        """Return the error's message without anything that could reveal a secret."""
         if is_secret:
             unsaid = "the template in this secret fails here; its text is not shown"
             return f"template: {error.place}: {self._missing or unsaid}"
         return error.without_data if self.is_sensitive else str(error)
 
     def secret_line(self, target: str) -> str:
-        """A secret without the byte order mark and the last line ends, which editors add."""
+        """Return a secret without the byte order mark and the final line ends, which editors add."""
         return self._secret(target).removeprefix("\ufeff").rstrip("\r\n")
 
     def _secret(self, target: str) -> str:
-        data = self._found("secret", target, self._secrets)
+        data = self._look_up("secret", target, self._secrets)
         self.is_sensitive = True
         return data
 
     def _config(self, target: str) -> str:
-        return self._found("config", target, self._configs)
+        return self._look_up("config", target, self._configs)
 
-    def _found(self, kind: str, target: str, given: Mapping[str, bytes]) -> str:
+    def _look_up(self, kind: str, target: str, given: Mapping[str, bytes]) -> str:
         if target in given:
             return from_utf8(given[target])
         if f'"{target}"' in self._source or f"`{target}`" in self._source:
@@ -248,7 +251,7 @@ class _References:
         raise CallError(f"{kind} target ", target, " not found")  # a name made of other data
 
     def _variable(self, name: str) -> str:
-        """Its value in the spec, as it stands there; empty if there is none."""
+        """Return the variable's unexpanded value in the spec, or "" if there is none."""
         entries = (entry.partition("=") for entry in self._env)
         text = next((value for found, equals, value in entries if equals and found == name), "")
         if calls("secret", text):
@@ -257,7 +260,7 @@ class _References:
 
 
 def without_values(message: str) -> str:
-    """An error that names a variable or option with a bad template, but not its value.
+    """Return an error about a variable's or option's template without the value that it quotes.
 
     Docker's wording quotes the value, which may be a password.  Stored errors have more readers.
     """

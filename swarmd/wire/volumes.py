@@ -13,7 +13,7 @@ _LOCAL = "local"
 
 
 def wished_driver(mount: Mount) -> Driver | None:
-    """The driver and options that a mount wants its volume to have; None = it takes any."""
+    """Return the driver and options that a mount wants for its volume, or None if any will do."""
     options = mount.volume_options
     driver = options.driver_config if options else None
     if mount.type != "volume" or not mount.source or driver is None:
@@ -22,12 +22,12 @@ def wished_driver(mount: Mount) -> Driver | None:
 
 
 def volume_conflict(mount: Mount, there: Volume) -> str:
-    """The task's error text if the existing volume differs from the mount's; otherwise empty.
+    """Return the task's error text if the existing volume differs from the mount's, or else "".
 
     Option values are left out: those of a network share contain passwords.
     """
     wished = wished_driver(mount)
-    found = _differences(wished, there) if wished else []
+    found = _list_differences(wished, there) if wished else []
     if not found:
         return ""
     return (
@@ -37,33 +37,36 @@ def volume_conflict(mount: Mount, there: Volume) -> str:
     )
 
 
-def _differences(wished: Driver, there: Volume) -> list[str]:
-    if wished.name and _full(wished.name) != _full(there.driver):
+def _list_differences(wished: Driver, there: Volume) -> list[str]:
+    if wished.name and _add_default_tag(wished.name) != _add_default_tag(there.driver):
         return [f"driver {there.driver}, not {wished.name}"]
     # A plugin's volume that another node made is known here without its options.
-    is_told = there.driver == _LOCAL or bool(there.options)
-    if not wished.options or not is_told:
+    has_known_options = there.driver == _LOCAL or bool(there.options)
+    if not wished.options or not has_known_options:
         return []
     names = sorted({*wished.options, *there.options})
     return [
-        _named(name, wished.options, there.options)
+        _describe_option(name, wished.options, there.options)
         for name in names
-        if _parts(wished.options, name) != _parts(there.options, name)
+        if _split_option(wished.options, name) != _split_option(there.options, name)
     ]
 
 
-def _full(driver: str) -> str:
-    """Plugins are called by an image's name, and have its default tag."""
+def _add_default_tag(driver: str) -> str:
+    """Add `:latest` where it is missing, because a plugin is named like an image."""
     return driver if driver == _LOCAL or ":" in driver else f"{driver}:latest"
 
 
-def _named(name: str, wished: Labels, there: Labels) -> str:
-    """`device`, or of a list like mount's `-o size=1m,uid=1000` those that differ: `o: size`."""
-    differing = _parts(wished, name) ^ _parts(there, name)
+def _describe_option(name: str, wished: Labels, there: Labels) -> str:
+    """Name an option that differs, without its value.
+
+    For a list such as `o=size=1m,uid=1000`, also name the entries that differ, as in `o: size`.
+    """
+    differing = _split_option(wished, name) ^ _split_option(there, name)
     parts = sorted({part.partition("=")[0] for part in differing if "=" in part})
     return f"{name}: {', '.join(parts)}" if parts else name
 
 
-def _parts(options: Labels, name: str) -> set[str]:
-    """A list like mount's means the same in any order."""
+def _split_option(options: Labels, name: str) -> set[str]:
+    """Split an option's value into a set, because the order of mount options does not matter."""
     return set(options.get(name, "").split(","))

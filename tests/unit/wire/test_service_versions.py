@@ -7,7 +7,7 @@ import pytest
 
 from swarmd.errors import UnsupportedError
 from swarmd.model.spec import SECOND, ServiceSpec, UpdateConfig
-from swarmd.wire.service import _OTHER_RUNTIMES, _UNKNOWN, decode_spec, with_defaults
+from swarmd.wire.service import _OTHER_RUNTIMES, _UNSUPPORTED_FIELDS, decode_spec, with_defaults
 
 #: (first version that has it, where, a value): moby api/server/router/swarm/helpers.go.
 FIELDS: tuple[tuple[tuple[int, int], str, object], ...] = (
@@ -67,13 +67,13 @@ def test_only_a_monitor_that_is_missing_has_the_default(given: int | None, shown
 @pytest.mark.parametrize(
     ("path", "value"),
     [
-        *((path, "a") for path, _ in _UNKNOWN),
+        *((path, "a") for path, _ in _UNSUPPORTED_FIELDS),
         *((f"TaskTemplate.{name}", {}) for name in _OTHER_RUNTIMES),
     ],
     ids=str,
 )
 def test_each_unsupported_field_is_refused_on_its_own(path: str, value: object) -> None:
-    """Fails if a table gets a row in a part of the spec that `_may_have_unknown` skips."""
+    """Fails if a table gets a row in a part of the spec that `_may_have_unsupported` skips."""
     for key in reversed(path.split(".")):
         value = {key.removesuffix("[]"): [value] if key.endswith("[]") else value}
     with pytest.raises(UnsupportedError):
