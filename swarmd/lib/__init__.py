@@ -1,5 +1,7 @@
 """Small helpers that know nothing of swarms.
 
+Any package may use them, because they depend on neither the model nor the ports.
+
 tasks        supervision: the one place that restarts a failed loop
 backoff      exponential back-off
 bell         wakes one waiting loop, or all waiting tasks

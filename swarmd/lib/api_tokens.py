@@ -14,22 +14,22 @@ _FORM = re.compile(r"SWMAPI-1-([0-9a-f]{32})-([0-9a-f]{64})")
 
 
 def fingerprint(root_certificate: str) -> str:
-    """The part of a token that stands for a root certificate, given as PEM."""
+    """Return the part of a token that stands for a root certificate, which is given as PEM."""
     return hashlib.sha256("".join(root_certificate.split()).encode()).hexdigest()[:32]
 
 
 def token_text(root_certificate: str, secret: bytes) -> str:
-    """The token that a user gets."""
+    """Return the token that a user gets."""
     return f"SWMAPI-1-{fingerprint(root_certificate)}-{secret.hex()}"
 
 
 def root_of(text: str) -> str:
-    """The fingerprint in a token; empty if the text is no token."""
+    """Return the fingerprint in a token, or "" if the text is not a token."""
     found = _FORM.fullmatch(text.strip())
     return found[1] if found else ""
 
 
 def digest_of(text: str) -> str:
-    """What the swarm stores of a token; empty if the text is no token."""
+    """Return the hash that the swarm stores of a token, or "" if the text is not a token."""
     found = _FORM.fullmatch(text.strip())
     return hashlib.sha256(bytes.fromhex(found[2])).hexdigest() if found else ""

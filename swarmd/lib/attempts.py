@@ -1,7 +1,8 @@
-"""A core that limits failed logins.  Times are in seconds."""
+"""Limits failed logins.  It does no I/O, and times are in seconds."""
 
 from swarmd.lib.clients import network_of
 
+#: A client may fail this many times within `ATTEMPTS_S`.
 MAX_ATTEMPTS = 5
 ATTEMPTS_S = 60
 
@@ -23,5 +24,6 @@ class Attempts:
 
     def withdraw(self, address: str, admitted_at: float) -> None:
         """Do not count that attempt.  Earlier failures still count."""
-        if (attempt := (network_of(address), admitted_at)) in self._recent:
+        attempt = (network_of(address), admitted_at)
+        if attempt in self._recent:
             self._recent.remove(attempt)

@@ -10,13 +10,14 @@ class Backoff:
         self, uniform: Callable[[float, float], float], *, first_s: float, most_s: float
     ) -> None:
         self._uniform = uniform
-        #: the first and the longest delay
+        #: The upper bound of the first delay.
         self.first_s = first_s
+        #: The longest delay.
         self.most_s = most_s
         self._bound_s = first_s
 
     def next_s(self) -> float:
-        """The delay to wait now; the next one is up to twice as long."""
+        """Return the delay to wait now, and double the bound for the next one."""
         bound = self._bound_s
         self._bound_s = min(self._bound_s * 2, self.most_s)
         return self._uniform(bound / 2, bound)

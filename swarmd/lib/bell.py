@@ -1,4 +1,4 @@
-"""Wakes waiting tasks: a `Bell` its one loop, a `Broadcast` all that wait."""
+"""Wakes waiting tasks: a `Bell` wakes one loop, and a `Broadcast` wakes all that wait."""
 
 import asyncio
 import contextlib

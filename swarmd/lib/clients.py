@@ -1,10 +1,10 @@
-"""What limits on connections and logins count as one client."""
+"""Decides which addresses count as one client, for the limits on connections and logins."""
 
 import ipaddress
 
 
 def network_of(address: str) -> str:
-    """What counts as one client: the address, or the whole /64 that one IPv6 host has."""
+    """Return what counts as one client: an IPv4 address, or the whole /64 of an IPv6 address."""
     if ":" not in address:
         return address
     return str(ipaddress.ip_network((address.partition("%")[0], 64), strict=False))

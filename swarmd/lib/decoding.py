@@ -2,5 +2,6 @@
 
 import msgspec
 
-#: Not msgpack or JSON of that type; text that is not UTF-8; nested deeper than the stack.
+#: The errors for input that is not msgpack or JSON of the expected type, is not UTF-8, or is nested
+#: deeper than the stack allows.
 UNREADABLE = (msgspec.DecodeError, UnicodeError, RecursionError)

@@ -1,4 +1,4 @@
-"""The comments behind the values in a file of variables."""
+"""Removes the comments that follow values in a file of variables."""
 
 import re
 
@@ -6,5 +6,5 @@ _COMMENT = re.compile(r"[ \t]#")
 
 
 def strip_comment(text: str) -> str:
-    """An unquoted value without its comment and its outer spaces.  A comment follows a space."""
+    """Return an unquoted value without its comment and outer spaces.  A comment follows a space."""
     return _COMMENT.split(text, maxsplit=1)[0].strip()

@@ -1,6 +1,6 @@
 """Go's formats for flags and compose files: durations, sizes, CPUs, command lines, numbers.
 
-Each parser raises ValueError with the message of the one that Docker uses (Go's `time`, `big`,
+Each parser raises ValueError with the same message as the Go parser that Docker uses (`time`, `big`,
 `go-units`, `shlex`).  The caller adds the location.
 """
 
@@ -38,12 +38,15 @@ _FIRST_EXPONENT = 6
 
 
 def int64_or_zero(number: int) -> int:
-    """The number if Go's int64 holds it, else 0."""
+    """Return the number if Go's int64 can hold it, or else 0."""
     return number if -_MAX_INT64 - 1 <= number <= _MAX_INT64 else 0
 
 
 def nanoseconds(text: str) -> int:
-    """Go's `time.ParseDuration`: `1m30s`, `1.5h`, `-5s`, `0`; nanoseconds.  Raises ValueError."""
+    """Parse a duration such as `1m30s`, `1.5h` or `-5s` into nanoseconds, as Go's `ParseDuration`.
+
+    Raises ValueError.
+    """
     invalid = ValueError(f"time: invalid duration {quoted(text)}")
     sign, rest = (-1, text[1:]) if text.startswith("-") else (1, text.removeprefix("+"))
     if rest == "0":
@@ -60,7 +63,7 @@ def nanoseconds(text: str) -> int:
         unit = _UNITS_NS.get(part[3])
         if unit is None:
             raise ValueError(f"time: unknown unit {quoted(part[3])} in duration {quoted(text)}")
-        total += _scaled(part[1], part[2], unit)
+        total += _scale(part[1], part[2], unit)
         rest = rest[part.end() :]
     if total > _MAX_INT64:
         raise invalid
@@ -68,12 +71,12 @@ def nanoseconds(text: str) -> int:
 
 
 def moment_ns(text: str, now_ns: int) -> int:
-    """Docker's `GetTimestamp`: a Unix time, an age (`42m`), or a date and time; nanoseconds since 1970.
+    """Parse a Unix time, an age such as `42m`, or a date and time, into nanoseconds since 1970.
 
-    A date without a zone is local time.  Raises ValueError.
+    It follows Docker's `GetTimestamp`.  A date without a zone is local time.  Raises ValueError.
     """
     if found := _UNIX_TIME.fullmatch(text):
-        return _scaled(found[1], found[2], _SECOND_NS)
+        return _scale(found[1], found[2], _SECOND_NS)
     try:
         return now_ns - nanoseconds(text)
     except ValueError:
@@ -83,32 +86,37 @@ def moment_ns(text: str, now_ns: int) -> int:
 
 
 def lifetime_text(value_ns: int) -> str:
-    """As `duration_text`, but whole days as `3d`."""
+    """Format a duration as `duration_text` does, but whole days as `3d`."""
     days, rest = divmod(value_ns, 86_400 * 10**9)
     return f"{days}d" if days and not rest else duration_text(value_ns)
 
 
 def duration_text(value_ns: int) -> str:
-    """As Go prints a duration: `1m30s`, `500ms`, `1h0m0s`, `0s`."""
+    """Format a duration as Go does: `1m30s`, `500ms`, `1h0m0s`, `0s`."""
     sign, rest = ("-", -value_ns) if value_ns < 0 else ("", value_ns)
     if rest < _SECOND_NS:
         for unit in ("ms", "µs", "ns"):
             if rest >= _UNITS_NS[unit]:
-                return sign + _decimal(rest, _UNITS_NS[unit]) + unit
+                return sign + _format_decimal(rest, _UNITS_NS[unit]) + unit
         return "0s"
     minutes, rest = divmod(rest, _UNITS_NS["m"])
     hours, minutes = divmod(minutes, 60)
-    text = f"{hours}h{minutes}m" if hours else f"{minutes}m" if minutes else ""
-    return f"{sign}{text}{_decimal(rest, _SECOND_NS)}s"
+    if hours:
+        text = f"{hours}h{minutes}m"
+    elif minutes:
+        text = f"{minutes}m"
+    else:
+        text = ""
+    return f"{sign}{text}{_format_decimal(rest, _SECOND_NS)}s"
 
 
 def size_bytes(text: str) -> int:
-    """Docker's `units.RAMInBytes`: powers of 1024 whatever the suffix.  Raises ValueError.
+    """Parse a size as Docker's `units.RAMInBytes` does, in powers of 1024.  Raises ValueError.
 
     `64Mi`, which Docker refuses, is what people who know Kubernetes write for `64MiB`.
     """
     match = _SIZE.fullmatch(text)
-    number = _exact(match[1] or match[2]) if match else None
+    number = _parse_decimal(match[1] or match[2]) if match else None
     if match is None or number is None or number[0] < 0:
         raise ValueError(f"invalid size: '{text}'")
     suffix = _SIZE_SUFFIX.fullmatch(match[3])
@@ -122,18 +130,21 @@ def size_bytes(text: str) -> int:
 
 
 def nano_cpus(text: str) -> int:
-    """Cores (`0.5`, `1/2`, `5e-1`) in billionths.  Raises ValueError, also below a billionth."""
+    """Parse a number of cores (`0.5`, `1/2`, `5e-1`) into billionths.
+
+    Raises ValueError, also for a value that is more precise than that.
+    """
     unreadable = ValueError(f"failed to parse {text} as a rational number")
     if fraction := _FRACTION.fullmatch(text):
-        above = int(fraction[1] + fraction[2])
-        below = int(fraction[3])
-    elif number := _exact(text):
-        above, below = number
+        numerator = int(fraction[1] + fraction[2])
+        denominator = int(fraction[3])
+    elif number := _parse_decimal(text):
+        numerator, denominator = number
     else:
         raise unreadable
-    if not below:
+    if not denominator:
         raise unreadable
-    nano, rest = divmod(above * 10**9, below)
+    nano, rest = divmod(numerator * 10**9, denominator)
     if rest:
         raise ValueError("value is too precise")
     if abs(nano) > _MAX_INT64:
@@ -141,8 +152,8 @@ def nano_cpus(text: str) -> int:
     return nano
 
 
-def _exact(text: str) -> tuple[int, int] | None:
-    """(numerator, denominator) of `1.5`, `1_000` or `5e+08`; None if the text is no such number."""
+def _parse_decimal(text: str) -> tuple[int, int] | None:
+    """Return (numerator, denominator) of `1.5`, `1_000` or `5e+08`, or None for any other text."""
     decimal = _DECIMAL.fullmatch(_DIGIT_SEPARATOR.sub("", text))
     if decimal is None or not (decimal[2] or decimal[3]):
         return None
@@ -152,7 +163,7 @@ def _exact(text: str) -> tuple[int, int] | None:
 
 
 def number_text(value: float) -> str:
-    """A YAML number where a string is wanted, as Go prints it: `1.10` → `1.1`, `2500000.0` → `2.5e+06`."""
+    """Format a YAML number as Go prints it: `1.10` → `1.1`, `2500000.0` → `2.5e+06`."""
     if isinstance(value, int) or not math.isfinite(value):
         return {"inf": "+Inf", "-inf": "-Inf", "nan": "NaN"}.get(str(value), str(value))
     from decimal import Decimal  # noqa: PLC0415 - few files have a fraction where text belongs
@@ -164,7 +175,7 @@ def number_text(value: float) -> str:
 
 
 def size_text(size_bytes: float) -> str:
-    """Four significant digits and a binary unit: "1.952GiB" (go-units BytesSize)."""
+    """Format a size with four significant digits and a binary unit: "1.952GiB" (go-units BytesSize)."""
     for unit in ("B", "KiB", "MiB", "GiB", "TiB", "PiB"):
         if size_bytes < 1024:
             return f"{size_bytes:.4g}{unit}"
@@ -173,7 +184,7 @@ def size_text(size_bytes: float) -> str:
 
 
 def quoted(text: str) -> str:
-    """Go's `%q`.  It shows invisible characters, such as the carriage return of a Windows script."""
+    """Quote a text as Go's `%q` does, which shows invisible characters such as a carriage return."""
     return '"' + "".join(map(_escaped, text)) + '"'
 
 
@@ -198,14 +209,14 @@ def split_command(text: str) -> list[str]:
     words: list[str] = []
     rest = text
     while True:
-        rest = _BETWEEN.sub("", rest, count=1)
+        rest = _WORD_SEPARATOR.sub("", rest, count=1)
         if not rest:
             return words
-        word, rest = _word(rest)
+        word, rest = _split_first_word(rest)
         words.append(word)
 
 
-_BETWEEN = re.compile(r"(?:[ \t\r\n]+|#[^\n]*)*")
+_WORD_SEPARATOR = re.compile(r"(?:[ \t\r\n]+|#[^\n]*)*")
 _PIECE = re.compile(
     r"""'(?P<literal>[^']*)' | "(?P<double>(?:[^"\\]|\\.)*)" | \\(?P<escaped>.) """
     r"""| (?P<plain>[^ \t\r\n'"\\]+)""",
@@ -213,8 +224,8 @@ _PIECE = re.compile(
 )
 
 
-def _word(text: str) -> tuple[str, str]:
-    """(the first word, what follows it)."""
+def _split_first_word(text: str) -> tuple[str, str]:
+    """Return the first word and the text that follows it."""
     pieces: list[str] = []
     at = 0
     while at < len(text) and text[at] not in " \t\r\n":
@@ -230,14 +241,14 @@ def _word(text: str) -> tuple[str, str]:
     return "".join(pieces), text[at:]
 
 
-def _scaled(whole: str, fraction: str | None, unit: int) -> int:
-    """`whole.fraction` units, rounded down, without going through a float."""
+def _scale(whole: str, fraction: str | None, unit: int) -> int:
+    """Return `whole.fraction` times `unit`, rounded down, without going through a float."""
     digits = fraction or ""
     value = int(f"0{whole}{digits}")
     return value * unit // int(f"1{'0' * len(digits)}")
 
 
-def _decimal(value: int, unit: int) -> str:
+def _format_decimal(value: int, unit: int) -> str:
     whole, rest = divmod(value, unit)
     digits = len(str(unit)) - 1
     fraction = str(rest).rjust(digits, "0").rstrip("0") if rest else ""

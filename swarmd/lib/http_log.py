@@ -16,7 +16,7 @@ def _is_own_failure(record: logging.LogRecord) -> bool:
 
 
 def server_logger() -> logging.Logger:
-    """A logger for aiohttp's server that omits malformed requests."""
+    """Return a logger for aiohttp's server that omits malformed requests."""
     logger = logging.getLogger("aiohttp.server.public")
     logger.addFilter(_is_own_failure)
     return logger

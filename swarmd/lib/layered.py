@@ -1,4 +1,4 @@
-"""Copies of large dicts and sets, and their differences, whose cost follows the number of changes."""
+"""Copies and compares large dicts and sets, at a cost that depends on the number of changes."""
 
 import operator
 from collections.abc import (
@@ -26,7 +26,10 @@ _ABSENT = object()
 
 
 def fork(table: MutableMapping[K, V]) -> MutableMapping[K, V]:
-    """A writable copy of a table that nobody writes to any more.  It keeps a dict's order."""
+    """Return a writable copy of a table that nobody writes to any more.
+
+    It keeps a dict's order.
+    """
     if isinstance(table, dict):
         return table.copy() if len(table) <= PLAIN_SIZE else Layered(table)
     assert isinstance(table, Layered)
@@ -34,9 +37,9 @@ def fork(table: MutableMapping[K, V]) -> MutableMapping[K, V]:
 
 
 def edited(table: Mapping[K, V], gone: Iterable[K], come: Mapping[K, V]) -> Mapping[K, V]:
-    """A table without the keys `gone` and then with `come`; the same object if that changes nothing.
+    """Return a copy of the table without the keys `gone`, and then with the items `come`.
 
-    Nobody may write to `table` any more.
+    If that changes nothing, the table itself is returned.  Nobody may write to `table` any more.
     """
     deleted = [key for key in gone if key in table and key not in come]
     changed = {
@@ -57,11 +60,14 @@ def edited(table: Mapping[K, V], gone: Iterable[K], come: Mapping[K, V]) -> Mapp
 
 
 def changed_keys(before: Mapping[K, V], after: Mapping[K, V]) -> list[K]:
-    """The keys that only one table has, or whose values differ.  Quick for `edited` copies."""
+    """Return the keys that only one table has, or whose values differ.
+
+    This is fast if one table is an `edited` copy of the other.
+    """
     if before is after:
         return []
-    (base, *old) = _layers(before)
-    (other, *new) = _layers(after)
+    base, *old = _layers(before)
+    other, *new = _layers(after)
     if base is not other:
         old = [_plain(before)]
         new = [_plain(after)]
@@ -74,6 +80,7 @@ def _differs(first: object, other: object) -> bool:
 
 
 def _not_identical(old: Mapping[K, object], new: Mapping[K, object]) -> Iterator[K]:
+    # Iterators in C keep this fast: first the keys with a new value, then the keys that are gone.
     known = map(old.get, new, repeat(_ABSENT))
     replaced = compress(new, map(operator.is_not, known, new.values()))
     return chain(replaced, filterfalse(new.__contains__, old))
@@ -93,10 +100,12 @@ class Layered(MutableMapping[K, V]):  # noqa: PLW1641 - like a dict, it has no h
     def __init__(self, base: dict[K, V]) -> None:
         self._base = base
         self._size = len(base)
-        #: keys of the base; one that is set again stays here, because it moves to the end
+        #: The deleted keys of the base.  One that is set again stays here, because it moves to the
+        #: end.
         self._deleted: dict[K, None] = {}
         self._changed: dict[K, V] = {}
-        #: changes that were copied since the last merge, here and in the tables that this is from
+        #: How many changes were copied since the last merge, by this table and those that it was
+        #: copied from.
         self._copied = 0
 
     @property
@@ -105,7 +114,10 @@ class Layered(MutableMapping[K, V]):  # noqa: PLW1641 - like a dict, it has no h
         return self._base, self._changed, self._deleted
 
     def copy(self) -> MutableMapping[K, V]:
-        """An independent copy.  It merges once copying the changes has cost as much as that does."""
+        """Return an independent copy.
+
+        The changes are merged into a new base once copying them has cost as much as a merge does.
+        """
         changes = len(self._changed) + len(self._deleted)
         self._copied += changes
         if changes > LAYER_SIZE and self._copied > len(self._base):
@@ -118,7 +130,7 @@ class Layered(MutableMapping[K, V]):  # noqa: PLW1641 - like a dict, it has no h
         return other
 
     def merged(self) -> dict[K, V]:
-        """The content as one dict, which becomes the base.  Do not write to it."""
+        """Return the content as one dict, which becomes the base.  Do not write to it."""
         if self._changed or self._deleted:
             base = self._base.copy()
             for key in self._deleted:
@@ -137,11 +149,11 @@ class Layered(MutableMapping[K, V]):  # noqa: PLW1641 - like a dict, it has no h
         return default if key in self._deleted else self._base.get(key, default)
 
     def values(self) -> ValuesView[V]:
-        """As `dict.values`; free until it is iterated."""
+        """As `dict.values`.  The view costs nothing until it is iterated."""
         return _Values(self)
 
     def items(self) -> ItemsView[K, V]:
-        """The current items."""
+        """Return the current items."""
         return self.merged().items()
 
     def __getitem__(self, key: K) -> V:
@@ -192,7 +204,7 @@ class Members(Set[K]):  # noqa: PLW1641 - a hash would read all members
         self._table: Mapping[K, None] = dict.fromkeys(members)
 
     def edited(self, gone: Iterable[K], come: Iterable[K]) -> "Members[K]":
-        """This set without `gone` and then with `come`; the same object if that changes nothing."""
+        """Return this set without `gone` and then with `come`, or the set itself if nothing changes."""
         table = edited(self._table, gone, dict.fromkeys(come))
         if table is self._table:
             return self

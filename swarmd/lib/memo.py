@@ -22,7 +22,7 @@ class Memo(Generic[K, V]):
         self._known: dict[int, tuple[weakref.ref[K], V]] = {}
 
     def __call__(self, value: K) -> V:
-        """`make(value)`, from the cache if possible."""
+        """Return `make(value)`, from the cache if possible."""
         identity = id(value)
         known = self._known.get(identity)
         if known is None:

@@ -8,7 +8,7 @@ _SHA2_MIN_ROUNDS = 1000
 
 
 def estimate_hash_ms(hashed: str) -> float:
-    """For a valid hash of bcrypt or SHA-2, as crypt(3) writes it."""
+    """Estimate the time for a valid hash of bcrypt or SHA-2, as crypt(3) writes it."""
     _, scheme, parameter, _ = hashed.split("$", 3)
     if scheme.startswith("2"):
         return _BCRYPT_SETUP_MS + _BCRYPT_ROUND_MS * (1 << int(parameter))

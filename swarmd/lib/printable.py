@@ -13,12 +13,15 @@ _JSON_ESCAPES = {code: f"\\u{code:04x}" for code in _UNPRINTABLE if code >= ord(
 
 
 def one_line(text: str) -> str:
-    r"""`text` with control characters escaped: a line break becomes \n."""
+    r"""Return `text` with its control characters escaped, so that a line break becomes \n."""
     return text if text.isprintable() else text.translate(_ESCAPES)
 
 
 def quote_word(text: str) -> str:
-    """For a command to paste, even after `#`: an interactive zsh has no comments by default."""
+    """Quote a word for a command that the user will paste.
+
+    Use it even after `#`, because an interactive zsh has no comments by default.
+    """
     return shlex.quote(one_line(text))
 
 
@@ -28,7 +31,7 @@ def in_lines(text: str) -> str:
 
 
 def in_values(value: Any, escape: Callable[[str], str] = one_line) -> Any:
-    """Decoded JSON with each text and key escaped."""
+    """Return decoded JSON with each string and key escaped."""
     match value:
         case str():
             return escape(value)
@@ -41,5 +44,5 @@ def in_values(value: Any, escape: Callable[[str], str] = one_line) -> Any:
 
 
 def in_json(text: str) -> str:
-    """JSON text with escapes for the control characters that encoders leave as they are."""
+    """Escape the control characters in JSON text that encoders leave as they are."""
     return text if text.isprintable() else text.translate(_JSON_ESCAPES)

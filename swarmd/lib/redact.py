@@ -11,7 +11,7 @@ CONFIDENTIAL_NAME = re.compile(
 
 
 def redacted(record: object, *hidden: str) -> str:
-    """The record's `repr`, which shows only whether each hidden field is set."""
+    """Return the record's `repr`, which shows only whether each hidden field is set."""
     names: tuple[str, ...] = type(record).__struct_fields__  # type: ignore[attr-defined]
     parts = []
     for name in names:

@@ -11,18 +11,20 @@ import msgspec
 
 log = logging.getLogger(__name__)
 
-#: How long a repair is reported, and how many different repairs are kept.
+#: How long a repair is reported.
 TOLD_S = 3600.0
-_MOST = 20
-#: Full checks take no more than this part of the time, judged by so many of them.
-_PART = 50
-_CHECKS = 5
+#: How many different repairs are kept.
+_MAX_REPAIRS = 20
+#: The pause after a full check lasts at least this many times as long as the check.
+_PAUSE_FACTOR = 50
+#: How many recent checks are used to estimate that duration.
+_REMEMBERED_CHECKS = 5
 
 
 class Repair(msgspec.Struct, frozen=True):
     """An automatic repair: what was repaired, how long ago, and how often."""
 
-    #: "the forwarding entries of network web"
+    #: Such as "the forwarding entries of network web".
     what: str
     #: seconds since the last time
     ago_s: float
@@ -41,11 +43,11 @@ class Repairs:
     """Records one node's repairs and failures.  Times are on the event loop's clock."""
 
     def __init__(self) -> None:
-        #: what → (times, the last of them); the newest last
+        #: For each repaired item: how often, and when last.  The newest comes last.
         self._repairs: dict[str, tuple[int, float]] = {}
-        #: who keeps something right → why it cannot
+        #: The current failure of each loop that has one.
         self._failures: dict[str, str] = {}
-        #: who also failed the time before
+        #: The loops that also failed the time before.
         self._lasting: set[str] = set()
 
     def repaired(self, whats: Iterable[str], now: float) -> None:
@@ -53,10 +55,11 @@ class Repairs:
         for what in whats:
             times, at = self._repairs.pop(what, (0, -TOLD_S))
             self._repairs[what] = times + 1, now
-            # Where somebody undoes it again and again, that is said once an hour.
+            # If another program undoes the repair again and again, warn only the first time, and
+            # again after an hour without repairs.
             level = logging.WARNING if now - at >= TOLD_S else logging.DEBUG
             log.log(level, "repaired what another program had changed", extra={"what": what})
-        for what in list(self._repairs)[:-_MOST]:
+        for what in list(self._repairs)[:-_MAX_REPAIRS]:
             del self._repairs[what]
 
     def ended(self, who: str, failure: str = "") -> None:
@@ -69,14 +72,16 @@ class Repairs:
             self._failures[who] = failure
 
     def warnings(self, known: Sequence[str]) -> tuple[str, ...]:
-        """The `known` warnings, and one for each other failure that a second try did not end."""
-        said = [warning.removeprefix("WARNING: ") for warning in known]
+        """Return the `known` warnings, and one for each other failure that has outlasted a retry."""
+        known_texts = [warning.removeprefix("WARNING: ") for warning in known]
         lasting = (failure for who, failure in self._failures.items() if who in self._lasting)
-        others = (failure for failure in lasting if not any(text in failure for text in said))
+        others = (
+            failure for failure in lasting if not any(text in failure for text in known_texts)
+        )
         return (*known, *(f"WARNING: {failure}" for failure in others))
 
     def kept(self, now: float) -> Kept:
-        """The recent repairs, newest first, and the current failures."""
+        """Return the recent repairs, newest first, and the current failures."""
         return Kept(
             repairs=tuple(
                 Repair(what, now - at, times)
@@ -96,9 +101,9 @@ class Pace:
 
     def __init__(self, period_s: float) -> None:
         self._period_s = period_s
-        self._took_s = deque([0.0], maxlen=_CHECKS)
+        self._took_s = deque([0.0], maxlen=_REMEMBERED_CHECKS)
 
     def pause_after(self, took_s: float) -> float:
         """Record a check's duration and return the pause before the next one."""
         self._took_s.append(took_s)
-        return max(self._period_s, _PART * min(self._took_s))
+        return max(self._period_s, _PAUSE_FACTOR * min(self._took_s))

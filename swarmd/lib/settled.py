@@ -13,7 +13,7 @@ class Settled:
     def __init__(self) -> None:
         self._told = 0
         self._done = 0
-        #: notified with each end
+        #: Notified at each `end`.
         self._news = Broadcast()
 
     def tell(self) -> None:
@@ -21,7 +21,7 @@ class Settled:
         self._told += 1
 
     def begin(self) -> int:
-        """The number of the newest change, to be passed to `end`."""
+        """Return the number of the newest change, to be passed to `end`."""
         return self._told
 
     def end(self, number: int) -> None:

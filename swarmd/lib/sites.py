@@ -17,32 +17,32 @@ _PATH = re.compile(rf"(?:{_SEGMENT})*(?:{_SEGMENT}[*$]?|/\$)?")
 
 
 def is_host(text: str) -> bool:
-    """Whether it is a domain name in lower case.  It may begin with `*.`."""
+    """Whether the text is a domain name in lower case.  It may begin with `*.`."""
     return len(text) <= _HOST_CHARS and _HOST.fullmatch(text) is not None
 
 
 def wildcard_for(host: str) -> str:
-    """The wildcard that matches a host.  That of a wildcard is itself."""
+    """Return the wildcard that matches a host.  For a wildcard, that is the wildcard itself."""
     return f"*.{host.partition('.')[2]}"
 
 
 def is_path(text: str) -> bool:
-    """Whether it is a pattern of paths."""
+    """Whether the text is a valid path pattern."""
     return len(text) <= _PATH_CHARS and _PATH.fullmatch(text) is not None
 
 
 def beginning_with(prefix: str) -> str:
-    """The pattern for a plain prefix.  That for `/api/` also stands for `/api`."""
+    """Return the pattern for a plain prefix.  The pattern for `/api/` also matches `/api`."""
     return prefix.removesuffix("/") if prefix.endswith("/") else prefix + BEGINS
 
 
 def stem(path: str) -> str:
-    """`/api`, for each of its patterns."""
+    """Return a pattern's plain path, which is `/api` for `/api`, `/api*` and `/api$`."""
     return path.rstrip(BEGINS + ENDS).removesuffix("/")
 
 
 def path_key(path: str) -> str:
-    """A pattern matches a request's path if `PATH/?` begins with its key."""
+    """Return a pattern's key.  The pattern matches a request if `PATH/?` begins with that key."""
     if path.endswith(BEGINS):
         return path[:-1]
     return f"{path[:-1]}/?" if path.endswith(ENDS) else f"{path}/"

@@ -24,9 +24,9 @@ log = logging.getLogger(__name__)
 
 _T = TypeVar("_T")
 
-#: A loop keeps crashing if it crashed so often within so many minutes.
-_OFTEN = 3
-_MINUTES = 10
+#: A loop counts as crashing if it has crashed this often within `_CRASH_WINDOW_MINUTES`.
+_REPEATED_CRASHES = 3
+_CRASH_WINDOW_MINUTES = 10
 
 
 class Crashes:
@@ -42,16 +42,16 @@ class Crashes:
         """Count a crash.  The exception's text is only logged, since it may quote a secret."""
         self.counts[loop] += 1
         times, _ = self._last.get(loop, ((), ""))
-        self._last[loop] = (*times, now)[-_OFTEN:], type(leaves(error)[0]).__name__
+        self._last[loop] = (*times, now)[-_REPEATED_CRASHES:], type(leaves(error)[0]).__name__
 
     def repeated(self, now: float) -> tuple[str, ...]:
-        """A sentence, without its full stop, for each loop that keeps crashing."""
+        """Return a sentence, without its full stop, for each loop that keeps crashing."""
         return tuple(
             f'swarmd\'s "{loop}" loop keeps crashing ({self.counts[loop]} times, last with {kind} '
             f'{now - times[-1]:.0f} s ago): look for "internal error" in this node\'s log, and '
             "report it as a bug"
             for loop, (times, kind) in self._last.items()
-            if len(times) == _OFTEN and now - times[0] < _MINUTES * 60
+            if len(times) == _REPEATED_CRASHES and now - times[0] < _CRASH_WINDOW_MINUTES * 60
         )
 
 
@@ -108,7 +108,7 @@ async def convert_bugs(
 
 
 def log_bug(error: Exception) -> str:
-    """Log an unexpected exception.  Returns a text for users, without the exception's own."""
+    """Log an unexpected exception, and return a text for users that does not quote it."""
     log.error("internal error in an operation", exc_info=error)
     return (
         f"internal error ({type(leaves(error)[0]).__name__}): find its traceback with "
@@ -130,7 +130,7 @@ def expire(timeout: asyncio.Timeout | None, after_s: float = 0.0) -> None:
 
 
 def leaves(error: BaseException) -> list[BaseException]:
-    """The exceptions in a group, or the exception itself."""
+    """Return the exceptions in a group, or the exception itself."""
     if not isinstance(error, BaseExceptionGroup):
         return [error]
     return [leaf for inner in error.exceptions for leaf in leaves(inner)]

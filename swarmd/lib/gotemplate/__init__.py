@@ -2,14 +2,24 @@
 
     parse("{{range .Ports}}{{printf `%05d ` .}}{{end}}").render({"Ports": [80, 443]})
 
-    template    parse, render                     errors     what is wrong, in Go's words
-    lexer       source → tokens                   literals   strings, characters, numbers
-    parser      tokens → tree                     tree       what a template consists of
-    execution   tree and data → text              limits     how much one may do
-    functions   that every template has           compare    eq, lt and their like
-    values      what Go's types are here          verbs      printf and print
+A template gives the same output and the same error messages as in Go.  Its work is limited, so that
+no template can block the event loop.
 
-Data are Python's: mappings are Go's maps, sequences its slices, `Struct` a struct that refuses
-names it does not have.  Text is UTF-8; bytes that are none are kept as Python's surrogate escapes.
-Left out are complex numbers and `call`: no data hold functions but the methods of a `Struct`.
+    template    parses and renders a template
+    lexer       splits the source into tokens
+    parser      builds a tree from the tokens
+    tree        the nodes of that tree
+    execution   renders a tree with data
+    functions   the built-in functions
+    compare     eq, lt and the other comparisons
+    verbs       printf and print
+    literals    parses and quotes strings, characters and numbers
+    values      how Go's types are represented
+    limits      how much work a template may do
+    errors      the errors, in Go's words
+
+The data are Python values.  Mappings stand for Go's maps, sequences for its slices, and `Struct` for
+a struct, which refuses names that it does not have.  Text is UTF-8, and invalid bytes are kept as
+Python's surrogate escapes.  Complex numbers and `call` are left out, because the data hold no
+functions other than the methods of a `Struct`.
 """

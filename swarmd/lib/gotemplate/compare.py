@@ -1,4 +1,4 @@
-"""eq, ne, lt, le, gt, ge: values of one kind are compared, others refused."""
+"""The comparisons eq, ne, lt, le, gt and ge.  They refuse values of different kinds."""
 
 from collections.abc import Mapping
 
@@ -7,14 +7,14 @@ from swarmd.lib.gotemplate.values import NilPointer, is_list
 
 
 def equal(value: object, *others: object) -> bool:
-    """Whether the first one equals any of the others."""
+    """`eq`: whether `value` equals any of the others."""
     if not others:
         raise CallError("missing argument for comparison")
     return any(_is_equal(value, other) for other in others)
 
 
 def unequal(left: object, right: object) -> bool:
-    """Not equal."""
+    """`ne`: whether the values differ."""
     return not _is_equal(left, right)
 
 
@@ -34,17 +34,17 @@ def less(left: object, right: object) -> bool:
 
 
 def less_or_equal(left: object, right: object) -> bool:
-    """Less, or equal."""
+    """`le`: whether `left` is less than or equal to `right`."""
     return less(left, right) or _is_equal(left, right)
 
 
 def greater(left: object, right: object) -> bool:
-    """Neither less nor equal."""
+    """`gt`: whether `left` is neither less than nor equal to `right`."""
     return not less_or_equal(left, right)
 
 
 def greater_or_equal(left: object, right: object) -> bool:
-    """Not less."""
+    """`ge`: whether `left` is not less than `right`."""
     return not less(left, right)
 
 
@@ -59,5 +59,5 @@ def _is_equal(left: object, right: object) -> bool:
 
 
 def _kind(value: object) -> str:
-    """Empty for what has no order."""
+    """Return the name of a basic type, or "" for any other value."""
     return type(value).__name__ if isinstance(value, bool | int | float | str) else ""

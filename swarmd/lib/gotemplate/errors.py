@@ -5,8 +5,8 @@ class TemplateError(ValueError):
     """A template that cannot be parsed or executed.
 
     Attributes:
-        place: the template's name, the line, and when it was executed the column.
-        without_data: the whole sentence, made of the template's source alone.
+        place: the template's name and the line; for an error in the execution, also the column.
+        without_data: the whole message, with nothing from the data but only from the source.
     """
 
     def __init__(self, place: str, problem: str, without_data: str = "") -> None:
@@ -19,7 +19,7 @@ class CallError(ValueError):
     """Why a function of a template has no result, or a value cannot be used.
 
     Attributes:
-        without_data: the same, with "…" for what came from the template's data.
+        without_data: the same message, with "…" for what came from the template's data.
     """
 
     def __init__(self, problem: str, data: str = "", rest: str = "") -> None:
@@ -28,7 +28,7 @@ class CallError(ValueError):
         self.without_data = problem + ("…" if data else "") + rest
 
     def of(self, function: str) -> "CallError":
-        """This error, prefixed with the name of the function that raised it."""
-        told = CallError(f"error calling {function}: {self}")
-        told.without_data = f"error calling {function}: {self.without_data}"
-        return told
+        """Return this error, prefixed with the name of the function that raised it."""
+        prefixed = CallError(f"error calling {function}: {self}")
+        prefixed.without_data = f"error calling {function}: {self.without_data}"
+        return prefixed

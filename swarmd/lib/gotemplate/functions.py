@@ -35,7 +35,7 @@ def length(value: object) -> int:
 
 
 def index(value: object, *keys: object) -> object:
-    """`index x 1 "a"` is x[1]["a"]; a map has an empty value for what is not in it."""
+    """`index x 1 "a"` is x[1]["a"]. A map gives an empty value for a missing key."""
     if value is None:
         raise CallError("index of untyped nil")
     for key in keys:
@@ -82,7 +82,8 @@ def part(value: object, *bounds: object) -> object:
         raise CallError("cannot 3-index slice a string")
     items = utf8(value) if isinstance(value, str) else value
     places = [_position(bound, len(items)) for bound in bounds]
-    start, end, *_ = (*places, *(0, len(items))[len(places) :])
+    start = places[0] if places else 0
+    end = places[1] if len(places) > 1 else len(items)
     for low, high in zip((start, end), (end, *places[2:]), strict=False):
         if low > high:
             raise CallError("invalid slice index: ", f"{low} > {high}")
@@ -95,7 +96,7 @@ def _println(*values: object) -> str:
 
 
 def _shown(values: tuple[object, ...]) -> str:
-    """As `{{value}}` shows them."""
+    """Return the values as `{{value}}` shows them."""
     return sprint(*("<no value>" if value is None else value for value in values))
 
 
@@ -108,7 +109,7 @@ def _js(*values: object) -> str:
 
 
 class _JsEscapes(dict[int, str]):
-    """How each character is written; found out once for each that the text has."""
+    """A table for `str.translate` that computes each character's escape when it is first needed."""
 
     def __missing__(self, code: int) -> str:
         char = chr(code)
@@ -127,7 +128,7 @@ def _urlquery(*values: object) -> str:
 
 
 def escape_all(text: str) -> tuple[str, ...]:
-    """The text as each of the escaping functions writes it."""
+    """Return the text as each of the escaping functions writes it."""
     return _html(text), _js(text), _urlquery(text)
 
 
@@ -135,31 +136,31 @@ def _call(function: object, *_: object) -> object:
     raise CallError(f"non-function of type {type_name(function)}")
 
 
-def _both(*_: object) -> object:
+def _and_or(*_: object) -> object:
     raise AssertionError("`and` and `or` are evaluated where their arguments are")
 
 
-_ANY = ("any",)
-_TWO = ("any", "any")
+_ONE_ARGUMENT = ("any",)
+_TWO_ARGUMENTS = ("any", "any")
 
 BUILTINS: Mapping[str, Function] = {
-    "and": Function(_both, _ANY, "any"),
-    "or": Function(_both, _ANY, "any"),
-    "not": Function(lambda value: not is_true(value), _ANY),
-    "eq": Function(compare.equal, _ANY, "any"),
-    "ne": Function(compare.unequal, _TWO),
-    "lt": Function(compare.less, _TWO),
-    "le": Function(compare.less_or_equal, _TWO),
-    "gt": Function(compare.greater, _TWO),
-    "ge": Function(compare.greater_or_equal, _TWO),
-    "len": Function(length, _ANY),
-    "index": Function(index, _ANY, "any"),
-    "slice": Function(part, _ANY, "any"),
+    "and": Function(_and_or, _ONE_ARGUMENT, "any"),
+    "or": Function(_and_or, _ONE_ARGUMENT, "any"),
+    "not": Function(lambda value: not is_true(value), _ONE_ARGUMENT),
+    "eq": Function(compare.equal, _ONE_ARGUMENT, "any"),
+    "ne": Function(compare.unequal, _TWO_ARGUMENTS),
+    "lt": Function(compare.less, _TWO_ARGUMENTS),
+    "le": Function(compare.less_or_equal, _TWO_ARGUMENTS),
+    "gt": Function(compare.greater, _TWO_ARGUMENTS),
+    "ge": Function(compare.greater_or_equal, _TWO_ARGUMENTS),
+    "len": Function(length, _ONE_ARGUMENT),
+    "index": Function(index, _ONE_ARGUMENT, "any"),
+    "slice": Function(part, _ONE_ARGUMENT, "any"),
     "print": Function(sprint, (), "any"),
     "println": Function(_println, (), "any"),
     "printf": Function(sprintf, ("string",), "any"),
     "html": Function(_html, (), "any"),
     "js": Function(_js, (), "any"),
     "urlquery": Function(_urlquery, (), "any"),
-    "call": Function(_call, _ANY, "any"),
+    "call": Function(_call, _ONE_ARGUMENT, "any"),
 }

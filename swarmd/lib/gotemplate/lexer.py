@@ -1,4 +1,4 @@
-"""A template's source as tokens: texts, and what stands between `{{` and `}}`."""
+"""Splits a template's source into tokens: plain text, and what stands between `{{` and `}}`."""
 
 import re
 from collections.abc import Iterator
@@ -41,11 +41,11 @@ class Token:
     """A piece of a template.
 
     Attributes:
-        kind: text, open and close (the braces), end (of the source), error, keyword, or a group of
-            `_TOKEN`; a mark, or a character that means nothing, is its own kind.
-        text: as in the source; of an error what is wrong.
-        at: where it starts.
-        is_apart: blanks stand before it.
+        kind: "text", "open" or "close" (the braces), "end" (of the source), "error", "keyword", or
+            a group of `_TOKEN`.  For punctuation or a stray character, it is that text itself.
+        text: the text in the source; for an error, the message.
+        at: the offset at which it starts.
+        is_apart: whether white space precedes it.
     """
 
     kind: str
@@ -54,7 +54,7 @@ class Token:
     is_apart: bool = False
 
     def __str__(self) -> str:
-        """As Go names it in a complaint."""
+        """Return the token as Go names it in an error message."""
         if self.kind == "end":
             return "EOF"
         if self.kind == "keyword":
@@ -65,7 +65,7 @@ class Token:
 
 
 def tokens(source: str) -> Iterator[Token]:
-    """All tokens; the last one is an `end` or an `error`."""
+    """Yield all tokens.  The last one is an `end` or an `error`."""
     at = 0
     trims = False
     while True:
@@ -97,7 +97,7 @@ def tokens(source: str) -> Iterator[Token]:
             continue
         yield Token("open", "{{", start)
         last = Token("open", "{{", start)
-        for last in _action(source, inside):
+        for last in _scan_action(source, inside):
             yield last
         if last.kind != "close":
             return
@@ -105,8 +105,8 @@ def tokens(source: str) -> Iterator[Token]:
         trims = last.text != "}}"
 
 
-def _action(source: str, at: int) -> Iterator[Token]:
-    """Tokens up to and with the closing braces, or an error."""
+def _scan_action(source: str, at: int) -> Iterator[Token]:
+    """Yield the tokens up to and including the closing braces, or up to an error."""
     depth = 0
     while True:
         blanks = _SPACE.match(source, at)
@@ -114,9 +114,9 @@ def _action(source: str, at: int) -> Iterator[Token]:
         is_apart = start > at
         closing = "-}}" if is_apart and source.startswith("-}}", start) else "}}"
         if source.startswith(closing, start):
-            yield _closed(closing, start, depth, is_apart=is_apart)
+            yield _scan_closing(closing, start, depth, is_apart=is_apart)
             return
-        token = _next(source, start, is_apart=is_apart)
+        token = _scan_token(source, start, is_apart=is_apart)
         depth += {"(": 1, ")": -1}.get(token.kind, 0)
         if depth < 0:
             token = Token("error", "unexpected right paren", start)
@@ -126,16 +126,16 @@ def _action(source: str, at: int) -> Iterator[Token]:
         at = start + len(token.text)
 
 
-def _closed(braces: str, at: int, depth: int, *, is_apart: bool) -> Token:
+def _scan_closing(braces: str, at: int, depth: int, *, is_apart: bool) -> Token:
     if depth:
         return Token("error", "unclosed left paren", at)
     return Token("close", braces, at, is_apart)
 
 
-def _next(source: str, at: int, *, is_apart: bool) -> Token:
+def _scan_token(source: str, at: int, *, is_apart: bool) -> Token:
     match = _TOKEN.match(source, at)
     if match is None or match.lastgroup is None:
-        return _stray(source, at, is_apart=is_apart)
+        return _scan_stray(source, at, is_apart=is_apart)
     kind = match.lastgroup
     text = match[0]
     if kind == "mark":
@@ -148,8 +148,8 @@ def _next(source: str, at: int, *, is_apart: bool) -> Token:
     return Token(kind, text, at, is_apart)
 
 
-def _stray(source: str, at: int, *, is_apart: bool) -> Token:
-    """What begins no token."""
+def _scan_stray(source: str, at: int, *, is_apart: bool) -> Token:
+    """Return the token or the error for a position at which `_TOKEN` does not match."""
     if at == len(source):
         return Token("error", "unclosed action", at)
     char = source[at]
@@ -161,5 +161,5 @@ def _stray(source: str, at: int, *, is_apart: bool) -> Token:
 
 
 def code_point(char: str) -> str:
-    """The character as Go's %#U prints it."""
+    """Return the character as Go's %#U prints it."""
     return f"U+{ord(char):04X}" + (f" '{char}'" if char.isprintable() else "")

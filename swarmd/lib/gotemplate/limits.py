@@ -14,8 +14,9 @@ class Limits:
     """What one execution may use up.
 
     Attributes:
-        steps: actions and values evaluated, texts written; also how many tokens the source may have.
-        characters: read by functions, made by them, and written.
+        steps: the number of actions and values evaluated and of texts written.  It also limits
+            the number of tokens in the source.
+        characters: the number of characters that functions read or return, or that are written.
     """
 
     steps: int = 1_000_000

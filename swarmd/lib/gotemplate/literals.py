@@ -21,7 +21,7 @@ _HEX_FLOAT = re.compile(r"(?i)0x[\da-f.]+p[+-]?\d+")
 
 
 def utf8(text: str) -> bytes:
-    """The bytes of a text, its surrogate escapes included."""
+    """Encode a text as UTF-8, turning its surrogate escapes back into their bytes."""
     try:
         return text.encode("utf-8", "surrogateescape")
     except UnicodeEncodeError:  # other lone surrogates, which only JSON's escapes can make
@@ -36,7 +36,7 @@ def from_utf8(data: bytes) -> str:
 
 
 def unquoted(literal: str) -> str:
-    """The value of a quoted string or character.
+    """Return the value of a quoted string or character.
 
     Raises ValueError for an escape that Go does not have.
     """
@@ -52,12 +52,12 @@ def unquoted(literal: str) -> str:
         escape = _ESCAPE.match(text, match.start())
         if escape is None or (escape[1] in ("'", '"') and escape[1] != quote):
             raise ValueError("invalid syntax")
-        parts += (utf8(text[at : match.start()]), _meant(escape))
+        parts += (utf8(text[at : match.start()]), _decode_escape(escape))
         at = escape.end()
     return from_utf8(b"".join((*parts, utf8(text[at:]))))
 
 
-def _meant(escape: re.Match[str]) -> bytes:
+def _decode_escape(escape: re.Match[str]) -> bytes:
     name, octal, byte, short, long = escape.groups()
     if name:
         return _NAMED.get(name, name).encode()
@@ -73,7 +73,7 @@ def _meant(escape: re.Match[str]) -> bytes:
 
 
 def number(literal: str) -> int | float:
-    """The value of a number literal.  Raises ValueError if it is invalid."""
+    """Return the value of a number literal.  Raises ValueError if it is invalid."""
     sign, digits = (-1, literal[1:]) if literal[0] == "-" else (1, literal.lstrip("+"))
     if _OCTAL.fullmatch(digits):
         return sign * int(digits, 8)
@@ -87,12 +87,12 @@ def number(literal: str) -> int | float:
 
 
 def quoted(text: str, *, quote: str = '"', is_ascii: bool = False) -> str:
-    """A text as Go quotes it."""
+    """Quote a text as Go does."""
     return quote + text.translate(_Escapes(quote, is_ascii=is_ascii)) + quote
 
 
 class _Escapes(dict[int, str]):
-    """How each character is written; found out once for each that the text has."""
+    """A table for `str.translate` that computes each character's escape when it is first needed."""
 
     def __init__(self, quote: str, *, is_ascii: bool) -> None:
         super().__init__({ord(char): escape for char, escape in _ESCAPED.items()})

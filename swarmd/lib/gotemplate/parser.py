@@ -1,4 +1,7 @@
-"""Tokens → tree.  One token is looked at ahead; blanks count only where Go's grammar says so."""
+"""Builds a syntax tree from tokens, with one token of lookahead.
+
+White space matters only where Go's grammar says so.
+"""
 
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager
@@ -14,7 +17,7 @@ _INT64 = range(-(2**63), 2**63)
 
 
 class Parser:
-    """Parses one source; `templates` are those that it defines, the main one by the name given."""
+    """Parses one source into `templates`, where the main template has the given name."""
 
     def __init__(
         self,
@@ -25,7 +28,7 @@ class Parser:
         *,
         max_tokens: int = 0,
     ) -> None:
-        """A number of tokens stands for a budget of its own."""
+        """`budget` may also be a number of tokens, which gives the parser a budget of its own."""
         if isinstance(budget, int):
             budget = Budget(Limits(steps=budget or max_tokens))
         self.templates: dict[str, tree.Body] = {}
@@ -38,23 +41,23 @@ class Parser:
         self._variables = ["$"]
         self._opened = Token("open", "{{", 0)
         self._depth = 0
-        self._ranges = 0
+        self._range_depth = 0
 
     def parse(self) -> None:
-        """Fills `templates`.  Raises TemplateError."""
+        """Fill `templates`.  Raises TemplateError."""
         body: list[tree.Node] = []
         while self._peek().kind != "end":
             if self._peek().kind == "text":
                 body.append(self._next().text)
                 continue
             self._open()
-            if self._takes_keyword("define"):
-                self._definition()
+            if self._accept_keyword("define"):
+                self._parse_definition()
                 continue
-            end = self._action(body)
+            end = self._parse_action(body)
             if end is not None:
                 raise self._error(f"unexpected {{{{{end.text}}}}}", end)
-        self._add(self._name, tuple(body))
+        self._add_template(self._name, tuple(body))
 
     # ---- tokens
 
@@ -75,7 +78,7 @@ class Parser:
         return token
 
     def _where_opened(self, token: Token) -> str:
-        """An action over several lines is found by its first one."""
+        """Return the text that names the first line of an action, if the token is on a later one."""
         line = self._line(self._opened)
         if line == self._line(token):
             return ""
@@ -91,14 +94,14 @@ class Parser:
             raise self._unexpected(token, context)
         return token
 
-    def _takes_keyword(self, *keywords: str) -> bool:
+    def _accept_keyword(self, *keywords: str) -> bool:
         token = self._peek()
         if token.kind != "keyword" or token.text not in keywords:
             return False
         self._next()
         return True
 
-    def _takes(self, kind: str) -> bool:
+    def _accept(self, kind: str) -> bool:
         if self._peek().kind != kind:
             return False
         self._next()
@@ -114,8 +117,8 @@ class Parser:
         return self._error(f"unexpected {token} in {context}", token)
 
     @contextmanager
-    def _deeper(self) -> Iterator[None]:
-        """One level of nesting; variables declared in it end with it."""
+    def _nested(self) -> Iterator[None]:
+        """Enter one level of nesting.  The variables that are declared in it end with it."""
         self._depth += 1
         if self._depth > MAX_DEPTH:
             raise self._error(f"nested more than {MAX_DEPTH} levels deep", self._peek())
@@ -126,8 +129,8 @@ class Parser:
 
     # ---- bodies and what ends them
 
-    def _body(self) -> tuple[tree.Body, Token]:
-        """Up to `else` or `end`, which is given back."""
+    def _parse_body(self) -> tuple[tree.Body, Token]:
+        """Parse a body up to `else` or `end`, and return it with that token."""
         body: list[tree.Node] = []
         while True:
             token = self._next()
@@ -137,31 +140,31 @@ class Parser:
                 body.append(token.text)
                 continue
             self._opened = token
-            end = self._action(body)
+            end = self._parse_action(body)
             if end is not None:
                 return tuple(body), end
 
-    def _closed_body(self, context: str) -> tree.Body:
-        """Of a template of its own: no variables of the one around it, and no `else`."""
+    def _parse_template_body(self, context: str) -> tree.Body:
+        """Parse the body of a separate template, which sees no outer variables and has no `else`."""
         variables = self._variables
-        ranges = self._ranges
+        ranges = self._range_depth
         self._variables = ["$"]
-        self._ranges = 0
-        with self._deeper():
-            body, end = self._body()
+        self._range_depth = 0
+        with self._nested():
+            body, end = self._parse_body()
         if end.text != "end":
             raise self._error(f"unexpected {{{{{end.text}}}}} in {context}", end)
         self._variables = variables
-        self._ranges = ranges
+        self._range_depth = ranges
         return body
 
-    def _definition(self) -> None:
+    def _parse_definition(self) -> None:
         name = self._template_name("define clause")
         self._expect("close", "define clause")
-        self._add(name, self._closed_body("define clause"))
+        self._add_template(name, self._parse_template_body("define clause"))
 
-    def _add(self, name: str, body: tree.Body) -> None:
-        """An empty template never takes the place of another."""
+    def _add_template(self, name: str, body: tree.Body) -> None:
+        """Store a template.  An empty one never replaces another."""
         is_empty = all(isinstance(node, str) and not node.strip() for node in body)
         known = self.templates.get(name, ())
         if is_empty and name in self.templates:
@@ -179,11 +182,14 @@ class Parser:
 
     # ---- actions
 
-    def _action(self, body: list[tree.Node]) -> Token | None:
-        """Adds what follows the braces to `body`; an `else` or `end` is given back."""
+    def _parse_action(self, body: list[tree.Node]) -> Token | None:
+        """Parse what follows the braces into `body`.
+
+        If it is `else` or `end`, return that token.
+        """
         token = self._peek()
         if token.kind != "keyword":
-            body.append(tree.Action(self._pipeline("command")))
+            body.append(tree.Action(self._parse_pipeline("command")))
             self._expect("close", "command")
             return None
         self._next()
@@ -193,93 +199,96 @@ class Parser:
                     self._expect("close", token.text)
                 return token
             case "if" | "with":
-                body.append(self._branches(token.text))
+                body.append(self._parse_branches(token.text))
             case "range":
-                body.append(self._range())
+                body.append(self._parse_range())
             case "break" | "continue":
                 self._expect("close", f"{{{{{token.text}}}}}")
-                if not self._ranges:
+                if not self._range_depth:
                     raise self._error(f"{{{{{token.text}}}}} outside {{{{range}}}}", token)
                 body.append(tree.Leave(token.text))
             case "template" | "block":
-                body.append(self._include(token))
+                body.append(self._parse_include(token))
             case _:
                 raise self._unexpected(token, "command")
         return None
 
-    def _branches(self, keyword: str) -> tree.Branches:
+    def _parse_branches(self, keyword: str) -> tree.Branches:
         arms: list[tuple[tree.Pipeline, tree.Body]] = []
         otherwise: tree.Body = ()
-        with self._deeper():
+        with self._nested():
             while True:
-                pipeline = self._controlling(keyword)
-                body, end = self._body()
+                pipeline = self._parse_control_pipeline(keyword)
+                body, end = self._parse_body()
                 arms.append((pipeline, body))
                 if end.text == "else" and self._peek().kind == "keyword":
-                    if not self._takes_keyword(keyword):
+                    if not self._accept_keyword(keyword):
                         raise self._unexpected(self._next(), "input")
                     continue
                 if end.text == "else":
-                    otherwise = self._last_body()
+                    otherwise = self._parse_else_body()
                 return tree.Branches(keyword == "with", tuple(arms), otherwise)
 
-    def _range(self) -> tree.Range:
-        with self._deeper():
-            pipeline = self._controlling("range")
-            self._ranges += 1
-            body, end = self._body()
-            self._ranges -= 1
+    def _parse_range(self) -> tree.Range:
+        with self._nested():
+            pipeline = self._parse_control_pipeline("range")
+            self._range_depth += 1
+            body, end = self._parse_body()
+            self._range_depth -= 1
             otherwise: tree.Body = ()
             if end.text == "else":
                 if self._peek().kind == "keyword":
                     raise self._unexpected(self._next(), "input")
-                otherwise = self._last_body()
+                otherwise = self._parse_else_body()
         return tree.Range(pipeline, body, otherwise)
 
-    def _last_body(self) -> tree.Body:
-        body, end = self._body()
+    def _parse_else_body(self) -> tree.Body:
+        body, end = self._parse_body()
         if end.text != "end":
             raise self._error(f"expected end; found {{{{{end.text}}}}}", end)
         return body
 
-    def _controlling(self, keyword: str) -> tree.Pipeline:
-        pipeline = self._pipeline(keyword)
+    def _parse_control_pipeline(self, keyword: str) -> tree.Pipeline:
+        pipeline = self._parse_pipeline(keyword)
         self._expect("close", keyword)
         return pipeline
 
-    def _include(self, keyword: Token) -> tree.Include:
+    def _parse_include(self, keyword: Token) -> tree.Include:
         context = f"{keyword.text} clause"
         at = self._peek().at
         name = self._template_name(context)
         pipeline = None
         if keyword.text == "block" or self._peek().kind != "close":
-            pipeline = self._pipeline(context)
+            pipeline = self._parse_pipeline(context)
         self._expect("close", context)
         if keyword.text == "block":
-            self._add(name, self._closed_body(context))
+            self._add_template(name, self._parse_template_body(context))
         return tree.Include(at, name, pipeline)
 
     # ---- pipelines
 
-    def _pipeline(self, context: str) -> tree.Pipeline:
-        """Up to the closing braces or parenthesis, which stay."""
+    def _parse_pipeline(self, context: str) -> tree.Pipeline:
+        """Parse a pipeline up to the closing braces or parenthesis, without consuming them."""
         at = self._peek().at
         variables: tuple[str, ...] = ()
         declares = True
         first = None
         if self._peek().kind == "variable":
-            variables, declares, first = self._variables_given(context)
-        commands = [self._command(context, first)]
-        while self._takes("|") and self._peek().kind not in ("close", ")"):
-            commands.append(self._command(context, None))
+            variables, declares, first = self._parse_variables(context)
+        commands = [self._parse_command(context, first)]
+        while self._accept("|") and self._peek().kind not in ("close", ")"):
+            commands.append(self._parse_command(context, None))
             if isinstance(commands[-1].operands[0], tree.Dot | tree.Nil | tree.Literal):
                 stage = len(commands)
                 raise self._error(f"non executable command in pipeline stage {stage}", self._peek())
         self._variables += variables if declares else ()
         return tree.Pipeline(at, tuple(commands), variables, declares)
 
-    def _variables_given(self, context: str) -> tuple[tuple[str, ...], bool, Token | None]:
-        """`$x :=`, `$x =`, `$i, $x :=`; or a variable that begins the first command."""
+    def _parse_variables(self, context: str) -> tuple[tuple[str, ...], bool, Token | None]:
+        """Parse `$x :=`, `$x =` or `$i, $x :=`, or else a variable that begins the first command.
+
+        Returns the names, whether they are declared, and the token that begins the command.
+        """
         first = self._next()
         names = [first.text]
         if self._peek().kind == ",":
@@ -301,13 +310,13 @@ class Parser:
         if name not in self._variables:
             raise self._error(f"undefined variable {quoted(name)}", token)
 
-    def _command(self, context: str, first: Token | None) -> tree.Command:
+    def _parse_command(self, context: str, first: Token | None) -> tree.Command:
         at = first.at if first else self._peek().at
-        operands = [self._operand(first)] if first else []
+        operands = [self._parse_operand(first)] if first else []
         while self._peek().kind in _OPERANDS:
             if operands and not self._peek().is_apart:
                 raise self._unexpected(self._next(), "operand")
-            operands.append(self._operand(self._next()))
+            operands.append(self._parse_operand(self._next()))
         token = self._peek()
         if operands and token.kind not in ("|", ")", "close"):
             raise self._unexpected(self._next(), "operand")
@@ -317,9 +326,12 @@ class Parser:
             raise self._unexpected(self._next(), context)
         return tree.Command(at, tuple(operands))
 
-    def _operand(self, token: Token) -> tree.Operand:
-        """A term with the fields behind it: complaints point at the first of those."""
-        term = self._term(token)
+    def _parse_operand(self, token: Token) -> tree.Operand:
+        """Parse a term with the fields that follow it.
+
+        Errors point at the first of those fields.
+        """
+        term = self._parse_term(token)
         names: list[str] = []
         at = self._peek().at
         while self._peek().kind == "field" and not self._peek().is_apart:
@@ -332,7 +344,7 @@ class Parser:
             return tree.Fields(at, term.of, (*term.names, *names))
         return tree.Fields(at, term, tuple(names))
 
-    def _term(self, token: Token) -> tree.Operand:
+    def _parse_term(self, token: Token) -> tree.Operand:
         match token.kind:
             case "dot":
                 return tree.Dot(token.at)
@@ -342,16 +354,16 @@ class Parser:
                 self._check_variable(token.text, token)
                 return tree.Fields(token.at, token.text, ())
             case "(":
-                with self._deeper():
-                    pipeline = self._pipeline("parenthesized pipeline")
+                with self._nested():
+                    pipeline = self._parse_pipeline("parenthesized pipeline")
                 self._expect(")", "parenthesized pipeline")
                 return pipeline
             case "word":
-                return self._word(token)
+                return self._parse_word(token)
             case _:
-                return tree.Literal(token.at, token.text, self._value(token))
+                return tree.Literal(token.at, token.text, self._parse_literal(token))
 
-    def _word(self, token: Token) -> tree.Operand:
+    def _parse_word(self, token: Token) -> tree.Operand:
         if token.text == "nil":
             return tree.Nil(token.at)
         if token.text in ("true", "false"):
@@ -360,7 +372,7 @@ class Parser:
             raise self._error(f"function {quoted(token.text)} not defined", token)
         return tree.Name(token.at, token.text)
 
-    def _value(self, token: Token) -> str | int | float:
+    def _parse_literal(self, token: Token) -> str | int | float:
         if token.kind in ("string", "raw"):
             return self._unquoted(token)
         if token.kind == "char":

@@ -38,7 +38,7 @@ class Template:
         return utf8("".join(parts))
 
     def write(self, data: object, parts: list[str]) -> None:
-        """Adds the text to `parts`; if it raises, they hold what came before the problem."""
+        """Append the text to `parts`.  After an error, they hold the text that came before it."""
         Execution(self._program, parts, self._budget).run(data)
 
 

@@ -52,7 +52,7 @@ class Fields:
     """A variable or a chain of fields: `.A.B`, `$x.A`, `$x`, `(…).A`.
 
     Attributes:
-        of: None for the dot, a variable's name, or an operand.
+        of: where the fields are looked up: None for the dot, a variable's name, or an operand.
     """
 
     at: int
@@ -80,7 +80,8 @@ class Pipeline:
     """Commands; each gets the value of the one before it as its last argument.
 
     Attributes:
-        variables: that get the value; `declares` tells `:=` from `=`.
+        variables: the variables that get the value.
+        declares: True for `:=`, and False for `=`.
     """
 
     at: int
@@ -149,5 +150,5 @@ Located: TypeAlias = Operand | Command | Include
 
 
 def shown(operand: str | Operand) -> str:
-    """The operand as source text, with parentheses around a pipeline."""
+    """Return the operand as source text, with parentheses around a pipeline."""
     return f"({operand})" if isinstance(operand, Pipeline) else str(operand)

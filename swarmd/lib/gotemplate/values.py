@@ -26,9 +26,9 @@ class Function:
     """What a template can call.
 
     Attributes:
-        call: gets the arguments; raises CallError if they have no result.
+        call: gets the arguments, and raises CallError if there is no result for them.
         takes: the parameters' types: "string", "int" or "any".
-        rest: the type of any number of further ones, None if there are none.
+        rest: the type of any number of further parameters, or None if there are none.
     """
 
     call: Callable[..., object]
@@ -37,41 +37,41 @@ class Function:
 
 
 def is_list(value: object) -> TypeGuard[Sequence[object]]:
-    """Whether it is one of Go's slices."""
+    """Whether the value stands for one of Go's slices."""
     return isinstance(value, list | tuple)
 
 
 def is_true(value: object) -> bool:
-    """Go's truth: not zero, not empty, not nil.  A struct is never empty."""
+    """Whether Go takes the value for true: not zero, empty or nil.  A struct is always true."""
     return isinstance(value, Struct) or (bool(value) and not isinstance(value, NilPointer))
 
 
-#: In this order: Python's truths are integers, too.
+#: The order matters, because Python's booleans are integers too.
 _PLAIN = ((str, "string"), (bool, "bool"), (int, "int"), (float, "float64"), (type(None), "<nil>"))
 
 
 def type_name(value: object) -> str:
-    """The name of a value's type in Go."""
+    """Return the name of a value's type in Go."""
     match value:
         case Struct() | NilPointer():
             return value.type_name
         case Mapping():
-            return "map[string]" + _common(tuple(value.values()))
+            return "map[string]" + _find_common_type(tuple(value.values()))
         case list() | tuple():
-            return "[]" + _common(value)
+            return "[]" + _find_common_type(value)
         case _:
             return next(name for kind, name in _PLAIN if isinstance(value, kind))
 
 
-def _common(values: Sequence[object]) -> str:
-    """The type of all of them."""
+def _find_common_type(values: Sequence[object]) -> str:
+    """Return the type that all the values share, or `interface {}`."""
     names = {type_name(value) for value in values if not isinstance(value, Mapping | list | tuple)}
     is_plain = len(names) == 1 and all(not isinstance(value, Mapping | list) for value in values)
     return names.pop() if is_plain else "interface {}"
 
 
 def weight(value: object) -> int:
-    """The approximate number of characters in a value."""
+    """Return the approximate number of characters in a value."""
     match value:
         case str():
             return len(value)
