@@ -1,32 +1,43 @@
 """The ports: every effect that swarmd has on the world, as Protocols.
 
-clock    wall and monotonic time       random   choices and unguessable ids
-crypto   keys and certificates         disk     the node's files
-network  connections between nodes     engine   the local Docker Engine
-kernel   links, routes, rules           memory_files  files kept only in memory
-signers  external CAs                  meters   CPU, memory and disk in use
-prometheus  queries for the autoscaler   resolver  the sockets of DNS
-volumes  the files of local volumes, and their backups
-pool     the btrfs file system for mirrored volumes
-compose  the engine's containers that Docker Compose has made
-trees    single files of such a volume
-log_files    the kept logs of ended tasks, and grep
-task_probes  requests to the servers in tasks
-echo         the doctor's pings and test connections
-notifier     mail, chat and webhooks, for notifications
-follower     the process that deploys the commits of a git branch
-registries   logins at image registries, and credential programs
-proxy    the HTTP proxy of routes     acme     the CAs of their certificates
-dns_zones  the DNS providers and name servers that prove names to those CAs
-traffic  what that proxy counts and logs
-vrrp     elects the holder of the floating address
+No other effect differs between production and the simulator, so the simulator tests the real code.
+That holds as long as the daemon's logic reaches the world only through these ports.
 
-A `Daemon` is built from a `bundle` of ports and a config.  Production passes the real ones (`net`,
-`linux`, `engine`), the simulator its own; nothing else differs.  Time inside a process is the event
-loop's (`asyncio.sleep`, `asyncio.timeout` are virtual under the simulator); what is compared
+clock         wall and monotonic time
+random        choices and unguessable ids
+crypto        keys and certificates
+disk          the node's files
+network       connections between nodes
+engine        the local Docker Engine
+compose       the engine's containers that Docker Compose has made
+kernel        links, routes and rules
+memory_files  files kept only in memory
+signers       external CAs
+meters        CPU, memory and disk in use
+prometheus    queries for the autoscaler
+resolver      the sockets of DNS
+volumes       the files of local volumes, and their backups
+trees         single files of a local volume
+pool          the btrfs file system for mirrored volumes
+log_files     the kept logs of ended tasks, and grep
+task_probes   requests to the servers in tasks
+echo          the doctor's pings and test connections
+notifier      mail, chat and webhooks, for notifications
+follower      the process that deploys the commits of a git branch
+registries    logins at image registries, and credential programs
+proxy         the HTTP proxy of routes
+traffic       what that proxy counts and logs
+acme          the CAs that issue the certificates of routes
+dns_zones     the DNS providers and name servers that prove names to those CAs
+vrrp          elects the holder of the floating address
+
+A `Daemon` is built from a `bundle` of ports and a config.  Production passes the real ports (`net`,
+`linux`, `engine`), and the simulator passes its own.  Time inside a process is the event loop's, so
+`asyncio.sleep` and `asyncio.timeout` are virtual under the simulator.  A time that is compared
 across processes or restarts comes from `Clock`.
 
-Import every name from here: `from swarmd.ports import Clock`.
+Import the names in `__all__` from here, as in `from swarmd.ports import Clock`, and the others from
+their modules.
 """
 
 from swarmd.ports.clock import Clock, Seconds, Timestamp

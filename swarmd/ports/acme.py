@@ -16,7 +16,7 @@ class AcmeError(SwarmError):
 
     def __init__(self, text: str, *, is_down: bool = False, wait_s: Seconds = 0.0) -> None:
         super().__init__(text)
-        #: it would fail for any host
+        #: True if the request would fail for any host.
         self.is_down = is_down
         #: how long the CA asks to be left alone
         self.wait_s = wait_s
@@ -27,7 +27,8 @@ class Account(msgspec.Struct, frozen=True, kw_only=True):
 
     directory: str
     email: str
-    #: PEM of the roots of the directory's TLS; empty = the host's
+    #: The roots that the directory's TLS is verified against, as PEM.  If empty, the host's are
+    #: used.
     roots: str = ""
     #: (key id, HMAC key) of an external account
     binding: tuple[str, str] | None = None
@@ -40,43 +41,55 @@ class Account(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Acme(Protocol):
-    """A client.  The calls that take an account raise AcmeError."""
+    """An ACME client.  The calls that take an account raise AcmeError."""
 
     @property
     def dns(self) -> DnsZones:
-        """Where it answers DNS-01."""
+        """The DNS zones in which the client answers DNS-01."""
         ...
 
     async def new_key(self) -> tuple[str, str]:
-        """(PEM, thumbprint) of a key for an account or a certificate."""
+        """Return the PEM and the thumbprint of a new key for an account or a certificate."""
         ...
 
     async def check(self, host: str, thumbprint: str, address: str = "") -> str:
-        """Why the host's challenges are not answered, at `address` or where its name leads."""
+        """Return why the host's challenges are not answered, or "" if they are.
+
+        The check asks at `address`, or else at the addresses of the host's name.
+        """
         ...
 
     async def find_silent_addresses(self, host: str) -> list[str]:
-        """The addresses of the name that do not answer.  `check` allows them, but a CA may not."""
+        """Return the name's addresses that do not answer.
+
+        `check` allows them, but a CA may not.
+        """
         ...
 
     async def register(self, account: Account) -> str:
-        """Accept the CA's terms; returns the URL of the key's account, which gets the address."""
+        """Accept the CA's terms, set the email address, and return the URL of the key's account."""
         ...
 
     async def order(self, account: Account, host: str, key: str) -> str:
-        """The URL of a new order.  The CA issues nothing before `finish`."""
+        """Create an order, and return its URL.  The CA issues nothing before `finish`."""
         ...
 
     async def fetch_dns_value(self, account: Account, order: str) -> str:
-        """The TXT value that proves the order's name; empty if the CA awaits no proof."""
+        """Return the TXT value that proves the order's name, or "" if the CA awaits no proof."""
         ...
 
     async def finish(
         self, account: Account, host: str, key: str, order: str, by_dns: bool = False
     ) -> tuple[str, str]:
-        """(chain, issuer's name) of an order.  Repeating the call gives the same certificate."""
+        """Finish an order, and return the certificate chain and the issuer's name.
+
+        Repeating the call gives the same certificate.
+        """
         ...
 
     async def hint(self, account: Account, chain: str) -> tuple[Seconds | None, Seconds]:
-        """In how long to renew, if the CA says so (RFC 9773), and in how long to ask again."""
+        """Return the seconds until the renewal and until the next hint.
+
+        The first is None unless the CA names a time (RFC 9773).
+        """
         ...

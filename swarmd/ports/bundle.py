@@ -35,7 +35,7 @@ from swarmd.ports.vrrp import CheckVrrpConfig, Vrrp
 
 
 async def _import_on_use() -> None:
-    """In virtual time, an import stalls nothing."""
+    """Load nothing in advance, because an import stalls nothing in virtual time."""
 
 
 class Ports(msgspec.Struct, frozen=True, kw_only=True):
@@ -89,5 +89,5 @@ class Ports(msgspec.Struct, frozen=True, kw_only=True):
         await supervise(name, run, self.random.uniform, self.crashes)
 
     def crashing(self) -> tuple[str, ...]:
-        """A sentence for each loop that keeps crashing."""
+        """Return a sentence for each loop that keeps crashing."""
         return self.crashes.repeated(asyncio.get_running_loop().time())

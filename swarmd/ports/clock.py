@@ -12,13 +12,13 @@ class Clock(Protocol):
     """This machine's two clocks, and its boot id."""
 
     def monotonic(self) -> Seconds:
-        """Seconds since an arbitrary moment; never backwards while the process lives."""
+        """Return the seconds since an arbitrary moment.  They never decrease within a process."""
         ...
 
     def wall(self) -> Timestamp:
-        """The wall clock, which may jump."""
+        """Return the wall clock, which may jump."""
         ...
 
     def boot(self) -> str:
-        """An id that changes at each boot of the machine."""
+        """Return an id that changes at each boot of the machine."""
         ...

@@ -19,20 +19,21 @@ class ComposeMount(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     target: str
     is_writable: bool = True
     is_anonymous: bool = False
-    #: the node adds this
+    #: The node fills this in.
     content: Content = "other"
-    #: no mount, but a known store's directory in the container itself; `source` is only a key
+    #: True if this is not a mount, but a known database's directory inside the container itself.
+    #: `source` is then only a key.
     is_in_container: bool = False
 
 
 class Writes(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     """What a container has written outside its mounts."""
 
-    #: the first few with new or changed files, apart from temporary ones and caches
+    #: The first few directories with new or changed files, apart from temporary ones and caches.
     directories: tuple[str, ...] = ()
-    #: of all that it has written
+    #: The size of all that the container has written.
     size_bytes: int = 0
-    #: why the engine has not told
+    #: Why the engine could not list the changes.
     error: str = ""
 
 
@@ -42,33 +43,34 @@ class ComposeContainer(msgspec.Struct, frozen=True, kw_only=True, rename="pascal
     id: str
     name: str
     service: str
-    #: of the replica
+    #: The number of the replica.
     number: int = 1
     is_one_off: bool = False
-    #: also while it is paused or restarting
+    #: Also true while the container is paused or restarting.
     is_running: bool = False
     started_at: str = ""
     hostname: str = ""
-    #: as the file named it
+    #: The image as the compose file named it.
     image: str = ""
     image_id: str = ""
-    #: the node adds these, as `repository@digest`
+    #: The node fills these in, as `repository@digest`.
     repo_digests: tuple[str, ...] = ()
-    #: its name, and the limit of retries
+    #: The policy's name, and the limit of retries.
     restart_policy: tuple[str, int] = ("no", 0)
     depends_on: tuple[str, ...] = ()
     mounts: tuple[ComposeMount, ...] = ()
-    #: network → the JSON that connects it again
+    #: For each network, the JSON that connects the container to it again.
     endpoints: Mapping[str, str] = {}
-    #: of its platform's image; only the containerd store tells it
+    #: The digest of the image for its platform.  Only the containerd store reports it.
     manifest_digest: str = ""
-    #: the node adds these before a take-over; None if they are not known
+    #: The node fills this in before a take-over.  None if it is not known.
     writes: Writes | None = None
     #: by service, the conditions of `depends_on`
     conditions: Mapping[str, str] = {}
-    #: the JSON that creates it again.  It has the environment, and never leaves the node
+    #: The JSON that creates the container again.  It holds the environment, and never leaves the
+    #: node.
     request: str = ""
-    #: the id of the container in whose place a hand-back has created it
+    #: If a hand-back has created this container, the id of the one that it replaces.
     replaces: str = ""
 
     @property

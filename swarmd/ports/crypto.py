@@ -20,7 +20,7 @@ class CertificateFacts(msgspec.Struct, frozen=True, kw_only=True):
     serial: str
     not_before: Timestamp
     not_after: Timestamp
-    #: DER of issuer name and of the issuer's public key are in Docker's TLSInfo
+    #: The issuer's name and public key as DER, which Docker's TLSInfo shows.
     issuer_subject: bytes = b""
     issuer_public_key: bytes = b""
 
@@ -42,11 +42,14 @@ class Crypto(Protocol):
     """Keys, certificates and encryption.  A port because the results are random."""
 
     def new_root(self, cluster_id: str, now: Timestamp) -> tuple[str, str]:
-        """(certificate PEM, key PEM) of a self-signed root, 20 years."""
+        """Return the certificate and key of a new self-signed root, as PEM.
+
+        It is valid for 20 years.
+        """
         ...
 
     def new_request(self) -> tuple[str, str]:
-        """(request PEM, key PEM): a fresh key and a CSR that proves it."""
+        """Return a CSR and its fresh key, as PEM."""
         ...
 
     def check_request(self, request: str) -> None:
@@ -54,11 +57,14 @@ class Crypto(Protocol):
         ...
 
     def issue(self, request: str, root: tuple[str, str], facts: CertificateFacts) -> str:
-        """Certificate PEM for a CSR.  Raises InvalidArgumentError if the CSR does not verify."""
+        """Return a certificate for a CSR, as PEM.
+
+        Raises InvalidArgumentError if the CSR does not verify.
+        """
         ...
 
     def facts(self, certificate: str) -> CertificateFacts:
-        """Raises InvalidArgumentError if the text is not a certificate."""
+        """Read a certificate.  Raises InvalidArgumentError if the text is not one."""
         ...
 
     def own_root(self, certificate: str, key: str, now: Timestamp) -> tuple[str, str]:
@@ -69,19 +75,19 @@ class Crypto(Protocol):
         ...
 
     def issuer(self, certificate: str, trusted: str) -> CertificateFacts | None:
-        """Which of the trusted roots has signed the certificate; None if none of them."""
+        """Return the trusted root that has signed the certificate, or None if none has."""
         ...
 
     def root_name(self, certificate: str) -> tuple[str, str]:
-        """(common name, organization) of a root; the latter may be empty."""
+        """Return a root's common name and organization.  The organization may be empty."""
         ...
 
     def root_request(self, root: tuple[str, str]) -> str:
-        """PEM request for a certificate with a root's name and key, for an external CA."""
+        """Return a CSR with a root's name and key, as PEM, for an external CA."""
         ...
 
     def cross_sign(self, certificate: str, root: tuple[str, str], now: Timestamp) -> str:
-        """Another root's name and key in a certificate that `root` has signed, PEM."""
+        """Return a certificate with another root's name and key, signed by `root`, as PEM."""
         ...
 
     def can_sign_as(self, certificate: str, root: str) -> bool:
@@ -89,7 +95,7 @@ class Crypto(Protocol):
         ...
 
     def profile_problem(self, certificate: str, *, is_ca: bool) -> str:
-        """What an external CA's signing profile must change, in cfssl's terms; empty if nothing."""
+        """Return what an external CA's signing profile must change, in cfssl's terms, or ""."""
         ...
 
     def new_site_root(self, cluster_id: str, now: Timestamp) -> tuple[str, str]:
@@ -97,7 +103,7 @@ class Crypto(Protocol):
         ...
 
     def issue_site(self, host: str, root: tuple[str, str], now: Timestamp, until: Timestamp) -> str:
-        """A web server's certificate and its new key, as one PEM text."""
+        """Return a web server's certificate and its new key, as one PEM text."""
         ...
 
     def site_facts(self, text: str) -> SiteFacts:
@@ -105,9 +111,9 @@ class Crypto(Protocol):
         ...
 
     def seal(self, key: bytes, nonce: bytes, data: bytes) -> bytes:
-        """AES-256-GCM; 16 bytes longer than `data`.  A nonce is used once per key."""
+        """Encrypt with AES-256-GCM, which adds 16 bytes.  Use a nonce only once for each key."""
         ...
 
     def unseal(self, key: bytes, nonce: bytes, data: bytes) -> bytes:
-        """Raises WireError if key, nonce or data is wrong."""
+        """Decrypt what `seal` has encrypted.  Raises WireError if key, nonce or data is wrong."""
         ...

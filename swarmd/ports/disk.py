@@ -19,11 +19,14 @@ class DiskFile(Protocol):
     """An open file.  Calls block: make them inside `Disk.run`."""
 
     def size(self) -> int:
-        """Length in bytes."""
+        """Return length in bytes."""
         ...
 
     def pread(self, size: int, offset: int) -> bytes:
-        """At most `size` bytes from `offset`; shorter only at the end of the file."""
+        """Read at most `size` bytes from `offset`.
+
+        The result is shorter only at the end of the file.
+        """
         ...
 
     def pwrite(self, data: bytes, offset: int) -> None:
@@ -39,22 +42,24 @@ class DiskFile(Protocol):
         ...
 
     def close(self) -> None:
-        """Idempotent."""
+        """Close the file.  Closing it again does nothing."""
         ...
 
 
 class Disk(Protocol):
-    """A directory of files, flat: names may contain `/`, folders are made as needed, mode 0700/0600.
+    """A directory of files, whose names may contain `/`.
+
+    Folders are created as needed, with mode 0700.  Files have mode 0600.
 
     All methods but `run` block and raise OSError.
     """
 
     def list(self, prefix: str = "") -> Sequence[str]:
-        """Names that begin with `prefix`, sorted."""
+        """Return names that begin with `prefix`, sorted."""
         ...
 
     def read(self, name: str) -> bytes | None:
-        """The whole file, or None if there is none."""
+        """Return the whole file, or None if there is none."""
         ...
 
     def write(self, name: str, data: bytes) -> None:
@@ -62,11 +67,11 @@ class Disk(Protocol):
         ...
 
     def rename(self, old: str, new: str) -> None:
-        """Atomic and durable; replaces `new`."""
+        """Rename a file atomically and durably, replacing `new` if it exists."""
         ...
 
     def delete(self, name: str) -> None:
-        """Durable; no error if there is none."""
+        """Delete a file durably.  A missing file is no error."""
         ...
 
     def open(self, name: str) -> DiskFile:

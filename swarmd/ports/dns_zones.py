@@ -31,23 +31,31 @@ class TxtRecord(msgspec.Struct, frozen=True, kw_only=True):
 class NameFacts(msgspec.Struct, frozen=True, kw_only=True):
     """What a zone's servers say of a name."""
 
-    #: the target of its own CNAME record; one from a wildcard does not count
+    #: The target of the name's own CNAME record.  A record from a wildcard does not count.
     alias: str = ""
-    #: its parent resolves only by a wildcard, which a record at this name would end (RFC 4592)
+    #: True if the name's parent resolves only by a wildcard, which a record at this name would stop
+    #: (RFC 4592).
     hides_parent: bool = False
 
 
 class DnsZones(Protocol):
-    """All calls raise AcmeError.  `resolvers` are addresses; without any, the host's are used."""
+    """Reads and changes DNS zones.
+
+    All calls raise AcmeError.  `resolvers` are addresses.  Without any, the host's resolvers are
+    used.
+    """
 
     async def find_zone(self, domain: str, resolvers: Sequence[str]) -> str:
-        """The zone that contains the domain."""
+        """Return the zone that contains the domain."""
         ...
 
     async def inspect(self, zone: str, name: str, resolvers: Sequence[str]) -> NameFacts: ...
 
     async def poll(self, record: TxtRecord, resolvers: Sequence[str]) -> Mapping[str, bool]:
-        """For each server of the zone that answers, whether it has the record.  Never empty."""
+        """Return, for each server that answers, whether it has the record.
+
+        The result is never empty.
+        """
         ...
 
     async def check_installed(self, provider_name: str) -> None:
@@ -59,9 +67,9 @@ class DnsZones(Protocol):
         ...
 
     async def add(self, provider: DnsProvider, record: TxtRecord) -> None:
-        """Repeating the call adds no second record."""
+        """Add the record.  Repeating the call adds no second one."""
         ...
 
     async def remove(self, provider: DnsProvider, record: TxtRecord) -> None:
-        """The name's other values stay."""
+        """Remove the record.  The name's other values stay."""
         ...

@@ -4,7 +4,9 @@ from typing import Protocol
 
 
 class Echo(Protocol):
-    """Each call ends within seconds.  An unreachable host is a result, not an error.
+    """Sends test packets.
+
+    Each call ends within seconds, and an unreachable host is a result, not an error.
 
     Pings raise OSError if this process may not send any.  Sizes count the IP header too.
     """
@@ -18,5 +20,5 @@ class Echo(Protocol):
         ...
 
     async def find_largest_size(self, host: str, fits: int, too_large: int) -> int:
-        """The largest ping that `host` answers, between two sizes whose results are known."""
+        """Return the largest ping that `host` answers, between two sizes whose results are known."""
         ...

@@ -47,8 +47,9 @@ class Container(msgspec.Struct, frozen=True, kw_only=True):
     has_volumes: bool = False
     started_at: Timestamp = 0
     finished_at: Timestamp = 0
-    #: as the container was created with it, and the id of that image
+    #: The image reference that the container was created with.
     image: str = ""
+    #: The id of that image.
     image_id: str = ""
     #: the container's or its image's; empty = SIGTERM
     stop_signal: str = ""
@@ -98,11 +99,12 @@ class EngineInfo(msgspec.Struct, frozen=True, kw_only=True):
     root_dir: str = ""
     #: the data directory of the host's own containerd, if that holds the engine's images
     containerd_dir: str = ""
-    #: it filters with nftables, not iptables (possible from 29 on)
+    #: The engine filters with nftables instead of iptables, which is possible from version 29.
     has_nftables: bool = False
-    #: containers keep running while it is down
+    #: Containers keep running while the engine is down.
     has_live_restore: bool = False
-    #: by its own settings, the logs of containers grow without a limit; False if that is unknown
+    #: With the engine's own settings, the logs of containers grow without a limit.  False if
+    #: unknown.
     has_endless_logs: bool = False
     #: changes with each start of the engine; empty = unknown
     start_id: str = ""
@@ -173,16 +175,18 @@ class Volume(msgspec.Struct, frozen=True, kw_only=True):
     labels: Mapping[str, str] = {}
     #: where the host has its files: its mountpoint, or a directory of the pool
     path: str = ""
-    #: names of the containers that mount it; only in a list
+    #: The names of the running containers that mount the volume.  Only a list of volumes has them.
     running: tuple[str, ...] = ()
+    #: The same for the stopped containers.
     stopped: tuple[str, ...] = ()
     #: None unless it was measured
     size_bytes: int | None = None
-    #: where containers mount it; only in a list, and only if it is anonymous
+    #: Where containers mount the volume.  It is set only in a list, and only for an anonymous
+    #: volume.
     target: str = ""
     #: its mountpoint, if that is a link into the pool
     link: str = ""
-    #: the content of its stamp; only in a node's answer to a manager
+    #: The content of the volume's stamp.  It is set only in a node's answer to a manager.
     stamp: bytes | None = None
 
     @property
@@ -198,7 +202,7 @@ class Writer(msgspec.Struct, frozen=True, kw_only=True):
     name: str
     #: the names of those volumes, and the paths of the host
     sources: tuple[str, ...]
-    #: also while it is paused or restarting
+    #: Also true while the container is paused or restarting.
     is_running: bool = True
     #: empty for a container that is no task of this swarm
     task_id: str = ""
@@ -220,7 +224,7 @@ class Engine(Protocol):
     async def info(self) -> EngineInfo: ...
 
     async def list_containers(self, label: str) -> Sequence[str]:
-        """Ids of all containers, stopped ones too, with the label `key` or `key=value`."""
+        """Return the ids of all containers, stopped ones too, with the label `key` or `key=value`."""
         ...
 
     async def list_names(self, without_label: str) -> Mapping[str, str]:
@@ -228,20 +232,22 @@ class Engine(Protocol):
         ...
 
     async def list_members(self, networks: Sequence[str], without_label: str) -> Mapping[str, str]:
-        """All containers, stopped ones too, in any of the networks and without the label.
+        """List all containers, stopped ones too, that are in any of the networks and lack the label.
 
         Maps each id to a marker that changes on a start, stop, rename or change of networks.
         """
         ...
 
     async def inspect_container(self, reference: str) -> Container | None:
-        """By id or name; None if there is none (404)."""
+        """Inspect a container by id or name.  Return None if there is none (404)."""
         ...
 
     async def create_container(
         self, name: str, body: bytes, on_warning: Callable[[str], None] | None = None
     ) -> str:
-        """Returns the id.  EngineError 404 "No such image: …" if the image is not here.
+        """Create a container, and return its id.
+
+        Raises EngineError 404 "No such image: …" if the image is not here.
 
         `on_warning` gets each of the engine's warnings, such as that it has discarded a limit.
         """
@@ -250,47 +256,62 @@ class Engine(Protocol):
     async def start_container(self, container_id: str) -> None: ...
 
     async def kill_container(self, container_id: str, signal: str) -> None:
-        """No error if it does not run (409) or does not exist (404)."""
+        """Send a signal.  It is no error if the container does not run (409) or exist (404)."""
         ...
 
     async def remove_container(self, container_id: str, *, keeps_volumes: bool = False) -> None:
-        """Forced, with its anonymous volumes unless it keeps them; no error if it does not exist."""
+        """Remove a container by force, with its anonymous volumes unless `keeps_volumes` is set.
+
+        It is no error if the container does not exist.
+        """
         ...
 
     async def list_compose_containers(self, project: str) -> Sequence[ComposeContainer]:
-        """All containers that Docker Compose has made for a project, by name."""
+        """Return all containers that Docker Compose has made for a project, ordered by name."""
         ...
 
     async def inspect_writes(self, container: ComposeContainer) -> Writes:
-        """What it has written outside its mounts.  The engine may have to read all its files."""
+        """Return what a container has written outside its mounts.
+
+        The engine may read all its files.
+        """
         ...
 
     def export_directory(self, container_id: str, path: str) -> AsyncGenerator[bytes, None]:
-        """A tar archive of what is in that directory of a container, which may be stopped."""
+        """Stream a tar archive of a directory in a container, which may be stopped."""
         ...
 
     async def find_image_of(self, container: ComposeContainer) -> EngineImage | None:
-        """The image that it runs, or else one with the same content that has taken its tag."""
+        """Return the container's image, or else one with the same content that has taken its tag."""
         ...
 
     async def stop_container(self, container_id: str) -> None:
-        """With its own signal and grace period; no error if it is stopped or does not exist."""
+        """Stop a container with its own signal and grace period.
+
+        It is no error if the container is stopped or does not exist.
+        """
         ...
 
     async def set_restart_policy(self, container_id: str, name: str, max_retries: int) -> None:
-        """No error if the container does not exist."""
+        """Change a container's restart policy.  It is no error if the container does not exist."""
         ...
 
     async def create_exec(self, container_id: str, body: bytes) -> str:
-        """Returns the id.  EngineError 409 if the container does not run."""
+        """Create an exec, and return its id.
+
+        Raises EngineError 409 if the container does not run.
+        """
         ...
 
     async def start_exec(self, exec_id: str) -> None:
-        """Without waiting for its end.  No error, and no second run, if it was started before."""
+        """Start an exec without waiting for its end.  If it was started before, nothing happens."""
         ...
 
     async def inspect_exec(self, exec_id: str) -> Exec | None:
-        """None if there is none.  The engine forgets one when it restarts, and minutes after its end."""
+        """Return an exec's state, or None if the engine does not know it.
+
+        The engine forgets an exec when it restarts, and minutes after the exec has ended.
+        """
         ...
 
     async def pull_image(
@@ -304,11 +325,11 @@ class Engine(Protocol):
         ...
 
     async def list_images(self) -> Sequence[str]:
-        """The ids of all images."""
+        """Return the ids of all images."""
         ...
 
     async def image_names(self, prefix: str) -> Sequence[str]:
-        """The tags of all images that begin with `prefix`."""
+        """Return the tags of all images that begin with `prefix`."""
         ...
 
     async def inspect_image(self, reference: str) -> EngineImage | None:
@@ -316,7 +337,10 @@ class Engine(Protocol):
         ...
 
     async def keep_image(self, reference: str) -> str:
-        """Give an image a second name, if it would be lost when its tag moves; that name or ""."""
+        """Give an image a second name if it would be lost when its tag moves.
+
+        Return that name or "".
+        """
         ...
 
     async def hold_images(self, references: Collection[str]) -> None:
@@ -324,7 +348,7 @@ class Engine(Protocol):
         ...
 
     async def list_held_images(self) -> Collection[str]:
-        """The references that `hold_images` has kept."""
+        """Return the references that `hold_images` has kept."""
         ...
 
     async def remove_image(self, image_id: str) -> bool:
@@ -332,11 +356,11 @@ class Engine(Protocol):
         ...
 
     def save_image(self, image_id: str) -> AsyncGenerator[bytes, None]:
-        """The archive of `docker save`, in chunks."""
+        """Return the archive of `docker save`, in chunks."""
         ...
 
     async def image_manifests(self, digest: str) -> Sequence[bytes]:
-        """The registry's index and manifests of a pulled image; empty if they are not found."""
+        """Return the registry's index and manifests of a pulled image, or "" if they are not found."""
         ...
 
     async def load_image(self, archive: AsyncIterator[bytes]) -> str:
@@ -344,15 +368,19 @@ class Engine(Protocol):
         ...
 
     async def inspect_volume(self, name: str) -> Volume | None:
-        """None if there is none (404)."""
+        """Return the volume, or None if there is none (404)."""
         ...
 
     async def create_volume(self, name: str, labels: Mapping[str, str]) -> Volume:
-        """A local volume; the one of that name, if there is one."""
+        """Create a local volume, or return the existing one of that name."""
         ...
 
     async def remove_volume(self, name: str) -> None:
-        """No error if it does not exist; 409 while a container has it, other than its holder."""
+        """Remove a volume.
+
+        A missing volume is no error.  Raises EngineError 409 while a container other than its
+        holder has it.
+        """
         ...
 
     async def hold_volumes(self, names: Collection[str]) -> None:
@@ -360,28 +388,38 @@ class Engine(Protocol):
         ...
 
     async def list_volumes(self) -> Sequence[Volume]:
-        """All volumes with their containers.  Options have no values, which may be passwords."""
+        """Return all volumes with their containers.
+
+        Option values, which may be passwords, are left out.
+        """
         ...
 
     async def list_writers(
         self, cluster_id: str, *, with_stopped: bool = False
     ) -> Sequence[Writer]:
-        """The running writers except sidecars, and the tasks that are yet to start.
+        """Return the running writers except sidecars, and the tasks that are yet to start.
 
-        Empty if all of them are tasks.  `with_stopped` adds those that start with the engine.
+        The result is empty if all of them are tasks.  `with_stopped` adds the containers that start
+        with the engine.
         """
         ...
 
     async def disk_usage(self) -> Mapping[str, int]:
-        """Bytes by `images`, `containers`, `containers' logs`, `volumes` and `build cache`.  Slow."""
+        """Return the bytes that the engine uses, by category.  This is slow.
+
+        The keys are `images`, `containers`, `containers' logs`, `volumes` and `build cache`.
+        """
         ...
 
     async def volume_sizes(self) -> Mapping[str, int]:
-        """Bytes by name, of the volumes on the engine's own disk.  Reads all their directories."""
+        """Return the size of each volume on the engine's own disk.
+
+        This reads all their directories.
+        """
         ...
 
     def events(self) -> AsyncIterator[EngineEvent]:
-        """Container events from now on.  Ends with EngineError when the stream breaks."""
+        """Stream container events from now on.  Raises EngineError when the stream breaks."""
         ...
 
     def logs(
@@ -394,26 +432,30 @@ class Engine(Protocol):
         streams: tuple[bool, bool],
         details: bool = False,
     ) -> AsyncIterator[LogChunk]:
-        """Lines of (stdout, stderr); `tail` = "all" or a number, `since` as Docker's query.
+        """Stream a container's log.
 
-        Their `details` are empty unless asked for.
+        `streams` selects stdout and stderr.  `tail` is "all" or a number, and `since` is as in
+        Docker's query.  The lines' `details` are empty unless they are asked for.
         """
         ...
 
     async def list_networks(self, label: str) -> Sequence[EngineNetwork]: ...
 
     async def inspect_network(self, reference: str) -> bytes | None:
-        """Docker's JSON of any network, not only swarmd's; None if there is none."""
+        """Return Docker's JSON of any network, not only swarmd's, or None if there is none."""
         ...
 
     async def create_network(self, body: bytes) -> str: ...
 
     async def remove_network(self, network_id: str) -> None:
-        """No error if it does not exist; 403 while containers are attached."""
+        """Remove a network.
+
+        A missing network is no error.  Raises EngineError 403 while containers are attached.
+        """
         ...
 
     async def connect_network(self, network_id: str, body: bytes) -> None: ...
 
     async def disconnect_network(self, network_id: str, container_id: str) -> None:
-        """Forced; no error if either does not exist."""
+        """Disconnect a container by force.  It is no error if either does not exist."""
         ...

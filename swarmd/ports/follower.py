@@ -17,7 +17,7 @@ class FollowerJob(msgspec.Struct, frozen=True, kw_only=True):
     commit: str = ""
     credentials: bytes = b""
     variables: bytes = b""
-    #: of the project that runs; a commit with the same one is not deployed
+    #: The fingerprint of the project that runs.  A commit with the same one is not deployed.
     fingerprint: str = ""
     #: the commit is not deployed if it would drop data or a protection
     is_cautious: bool = False
@@ -32,7 +32,7 @@ class FollowerResult(msgspec.Struct, frozen=True, kw_only=True):
     commit: str
     #: why that commit cannot be deployed
     refusal: str = ""
-    #: the refusal is that of `FollowerJob.is_cautious`
+    #: True if the commit was refused because of `FollowerJob.is_cautious`.
     is_held: bool = False
     fingerprint: str = ""
 

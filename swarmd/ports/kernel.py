@@ -17,7 +17,7 @@ class Vxlan(msgspec.Struct, frozen=True, kw_only=True):
     port: int = 0
     learning: bool = True
     proxy: bool = False
-    #: the only one that it sends through; empty = what the routes say
+    #: The only link that the device sends through.  If it is empty, the routes decide.
     link: str = ""
 
 
@@ -34,7 +34,7 @@ class Link(msgspec.Struct, frozen=True, kw_only=True):
     #: the index of a veth pair's other end
     peer: int = 0
     alias: str = ""
-    #: "bridge", "tun"; empty for a card's
+    #: Such as "bridge" or "tun".  It is empty for a network card.
     kind: str = ""
     vxlan: Vxlan | None = None
     #: each address with its prefix length
@@ -78,7 +78,7 @@ class Entry(NamedTuple):
 
     device: str
     mac: str
-    #: of the neighbour, or of the host that frames for `mac` are sent to
+    #: The address of the neighbour, or of the host that frames for `mac` are sent to.
     address: str
 
 
@@ -120,7 +120,7 @@ class IdleRelay(Protocol):
     """Stands in for the relay of IPv6 clients until one arrives.  Its methods raise OSError."""
 
     async def listen(self) -> None:
-        """Listen at the relay's port, which nobody does."""
+        """Listen at the relay's port, where nobody listens yet."""
         ...
 
     async def take_over(self) -> None:
@@ -135,15 +135,16 @@ class Kernel(Protocol):
     """
 
     async def nft(self, text: str, *, pid: int = 0) -> None:
-        """One atomic nftables transaction, here or in the network namespace of process `pid`."""
+        """Run one atomic nftables transaction, here or in the network namespace of process `pid`."""
         ...
 
     async def nft_each(
         self, text: str, pids: Sequence[int], table: str = ""
     ) -> Mapping[int, Mapping[str, int]]:
-        """`nft`, then `container_counters` if `table` is given, at less cost.
+        """Run `nft` for each process, and then `container_counters` if `table` is given.
 
-        Leaves out the processes where that did not succeed.  Retry them with `nft`, which reports errors.
+        This costs less than separate calls.  The result leaves out the processes where it did not
+        succeed.  Retry those with `nft`, which reports errors.
         """
         ...
 
@@ -152,45 +153,51 @@ class Kernel(Protocol):
         ...
 
     async def touched(self, pids: Collection[int]) -> Collection[int]:
-        """The pids in whose namespace another program changed nftables since `nft`; 0 = the host.
+        """Return the pids in whose namespace another program has changed nftables since `nft`.
 
-        `pids` are all processes whose namespaces are of interest; those that are gone are left out.
-        Each change is reported once.
+        Pid 0 stands for the host.  `pids` are all processes whose namespaces are of interest, and
+        those that are gone are left out.  Each change is reported once.
         """
         ...
 
     async def counters(self, table: str) -> Mapping[str, int]:
-        """Packets by named counter in one of the host's IPv4 tables; empty without the table."""
+        """Return the packets of each named counter in one of the host's IPv4 tables, if it exists."""
         ...
 
     async def counter(self, table: str, name: str) -> int | None:
-        """One of `counters`, at less cost; None if it is missing or the kernel refuses the query."""
+        """Return one of `counters` at less cost, or None if it is missing or the kernel refuses."""
         ...
 
     async def container_counters(
         self, table: str, pids: Collection[int]
     ) -> Mapping[int, Mapping[str, int]]:
-        """`counters` in the namespace of each process; those that are gone are left out."""
+        """Return `counters` in the namespace of each process, leaving out those that are gone."""
         ...
 
     async def ip(self, lines: Sequence[str]) -> None:
-        """`ip -force -batch`: all lines are tried; raises if one failed."""
+        """Run `ip -force -batch`.  All lines are tried, and it raises if one has failed."""
         ...
 
     async def bridge(self, lines: Sequence[str]) -> None:
-        """`bridge -force -batch`, likewise.  `fdb del … master` may name an address that aged out."""
+        """Run `bridge -force -batch`, as `ip` does.
+
+        `fdb del … master` may name an address that has aged out.
+        """
         ...
 
     async def entries(self, neighbours: Sequence[str], forwarding: Sequence[str]) -> None:
-        """`ip(neighbours)`, then `bridge(forwarding)`, at less cost."""
+        """Run `ip(neighbours)` and then `bridge(forwarding)`, at less cost than the two calls."""
         ...
 
     async def list_links(self, *, pid: int = 0) -> Sequence[Link]:
-        """The links here, or in the network namespace of process `pid`."""
+        """Return the links here, or in the network namespace of process `pid`."""
         ...
 
     async def list_routes(self, *, pid: int = 0, is_ipv6: bool = False) -> Sequence[Route]:
-        """One family's routes in all tables, likewise; not the types local, broadcast and throw."""
+        """Return one family's routes in all tables, here or in the namespace of process `pid`.
+
+        Routes of the types local, broadcast and throw are left out.
+        """
         ...
 
     async def has_route_to(self, address: str) -> bool:
@@ -198,23 +205,26 @@ class Kernel(Protocol):
         ...
 
     async def list_rules(self, *, is_ipv6: bool = False) -> Sequence[RoutingRule]:
-        """One family's routing rules."""
+        """Return one family's routing rules."""
         ...
 
     async def list_neighbours(self) -> Sequence[Entry]:
-        """The permanent neighbour entries."""
+        """Return the permanent neighbour entries."""
         ...
 
     async def list_forwarding(self) -> Sequence[Entry]:
-        """The forwarding entries that lead to another host."""
+        """Return the forwarding entries that lead to another host."""
         ...
 
     async def port_users(self, protocol: str, port: int) -> Sequence[PortUser]:
-        """The sockets of both families that wait for clients at a TCP or UDP port."""
+        """Return the sockets of both families that wait for clients at a TCP or UDP port."""
         ...
 
     async def hairpin_modes(self, bridge: str) -> Mapping[str, bool]:
-        """The ports of a bridge, and whether each is in hairpin mode; raises without the bridge."""
+        """Return whether each port of a bridge is in hairpin mode.
+
+        Raises if the bridge is missing.
+        """
         ...
 
     async def forget_closed(self, backends: Collection[str]) -> None:
@@ -254,7 +264,7 @@ class Kernel(Protocol):
         ...
 
     async def output(self, *argv: str) -> str:
-        """Standard output of a read-only command (`iptables -S`, `nft list ...`)."""
+        """Run a read-only command such as `iptables -S`, and return its standard output."""
         ...
 
     async def launch(self, *argv: str, timeout_s: float) -> None:
@@ -262,11 +272,11 @@ class Kernel(Protocol):
         ...
 
     async def feed(self, text: str, *argv: str) -> str:
-        """Standard output of a command that gets `text` on stdin, hidden from process lists."""
+        """Run a command with `text` on stdin, where no process list shows it, and return its output."""
         ...
 
     async def run(self, *argv: str) -> int:
-        """Exit status of a command whose failure is an answer (`iptables -C ...`)."""
+        """Return the exit status of a command whose failure is an answer, such as `iptables -C`."""
         ...
 
     async def sysctl(self, name: str, value: str) -> None:
@@ -296,11 +306,11 @@ class Kernel(Protocol):
         ...
 
     def links_gone(self) -> AsyncGenerator[str, None]:
-        """Names of links deleted from now on; empty for a routing rule or for missed events."""
+        """Yield the names of links deleted from now on, and "" for a routing rule or missed events."""
         ...
 
     def rules_touched(self) -> AsyncGenerator[tuple[str, str], None]:
-        """(table, chain) where firewall rules are added or deleted from now on.
+        """Yield (table, chain) wherever firewall rules are added or deleted from now on.
 
         The chain is empty for a deleted table.  Both are empty if events were missed.
         """

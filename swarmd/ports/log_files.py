@@ -13,11 +13,11 @@ class LogFiles(Protocol):
     """
 
     async def list(self) -> Mapping[str, int]:
-        """The size of each file, by its name."""
+        """Return the size of each file, by its name."""
         ...
 
     async def read(self, name: str, offset: int, size: int) -> bytes:
-        """At most `size` bytes; none at the end of the file.  Raises FileNotFoundError."""
+        """Read at most `size` bytes, and none at the end of the file.  Raises FileNotFoundError."""
         ...
 
     async def write(self, name: str, data: bytes) -> None:
@@ -28,15 +28,15 @@ class LogFiles(Protocol):
         ...
 
     async def delete(self, names: Sequence[str]) -> None:
-        """No error for a file that is not there."""
+        """Delete these files.  A missing file is no error."""
         ...
 
     async def space(self) -> DiskSpace:
-        """Of the disk that holds the files."""
+        """Return the space of the disk that holds the files."""
         ...
 
     async def matching(self, pattern: str, text: bytes, *, ignores_case: bool) -> Sequence[int]:
-        """The indexes of the lines that an extended regular expression matches, from 0.
+        """Return the indexes, from 0, of the lines that an extended regular expression matches.
 
         Raises InvalidArgumentError if the pattern is malformed or too costly, and ProgramError.
         """

@@ -30,7 +30,7 @@ class MemoryFiles(Protocol):
     """
 
     def path(self, folder: str) -> str:
-        """Where other programs of this machine find a folder."""
+        """Return where other programs of this machine find a folder."""
         ...
 
     async def has(self, folder: str) -> bool:
@@ -44,15 +44,15 @@ class MemoryFiles(Protocol):
         ...
 
     async def read(self, folder: str, name: str) -> bytes:
-        """The content of one file."""
+        """Return the content of one file."""
         ...
 
     async def list(self) -> Sequence[str]:
-        """All folders, including those that a crash left unfinished."""
+        """Return all folders, including those that a crash left unfinished."""
         ...
 
     async def remove(self, folder: str) -> None:
-        """No error if there is none."""
+        """Remove a folder.  A missing folder is no error."""
         ...
 
     async def run(self, call: Callable[[], T]) -> T:

@@ -32,16 +32,16 @@ class Meters(Protocol):
     """Reads counters that the kernel keeps anyway."""
 
     def host(self) -> Reading:
-        """The whole host.  Raises OSError."""
+        """Read the counters of the whole host.  Raises OSError."""
         ...
 
     def containers(self, pids: Mapping[str, int]) -> Mapping[str, Reading]:
-        """Readings by container ID, given each container's main process.
+        """Return the readings by container id, given each container's main process.
 
         A container is left out if it has exited or its cgroup cannot be read.
         """
         ...
 
     async def disk(self, path: str) -> DiskSpace:
-        """The file system that holds `path`.  Raises OSError."""
+        """Return the space of the file system that holds `path`.  Raises OSError."""
         ...

@@ -13,7 +13,10 @@ Address = NewType("Address", str)
 
 
 class Peer(msgspec.Struct, frozen=True, kw_only=True):
-    """Who is at the other end of a connection, by certificate.  All empty: anonymous."""
+    """The other end of a connection, as its certificate names it.
+
+    If all is empty, it is anonymous.
+    """
 
     node_id: str = ""
     #: "manager", "worker" or ""
@@ -23,7 +26,8 @@ class Peer(msgspec.Struct, frozen=True, kw_only=True):
     serial: str = ""
     #: when the certificate expires; 0 = never
     expires_at: Timestamp = 0
-    #: since when it is valid: some time before it was issued (`ca.issue.BACK_DATE`)
+    #: When the certificate became valid, which is some time before it was issued
+    #: (`ca.issue.BACK_DATE`).
     valid_from: Timestamp = 0
     #: host part of the remote address
     host: str = ""
@@ -34,36 +38,43 @@ class Connection(Protocol):
 
     @property
     def peer(self) -> Peer:
-        """As authenticated when the connection was made."""
+        """The peer, as it was authenticated when the connection was made."""
         ...
 
     def send(self, frame: bytes) -> None:
-        """Queue a frame; lost silently if the connection ends.  At most `net.frames.MAX_FRAME_BYTES`."""
+        """Queue a frame of at most `net.frames.MAX_FRAME_BYTES`.
+
+        The frame is silently lost if the connection ends.
+        """
         ...
 
     def pending_bytes(self) -> int:
-        """Queued here and not yet taken by the kernel."""
+        """Return the bytes that are queued here and not yet taken by the kernel."""
         ...
 
     async def drain(self) -> None:
-        """Returns when the queue is short again.  Raises ConnectionError when the connection ended."""
+        """Wait until the queue is short again.
+
+        Raises ConnectionError if the connection has ended.
+        """
         ...
 
     async def receive(self) -> bytes:
-        """The next frame.  Raises ConnectionError when there will be none."""
+        """Return the next frame.  Raises ConnectionError when there will be none."""
         ...
 
     def close(self) -> None:
-        """Idempotent; frames already queued are still sent if the peer reads."""
+        """Close the connection, if it is open.  Queued frames are still sent if the peer reads."""
         ...
 
 
 class Credentials(msgspec.Struct, frozen=True, kw_only=True):
-    """A process's identity and trusted roots, as PEM; no certificate = anonymous."""
+    """A process's identity and trusted roots, as PEM.  Without a certificate it is anonymous."""
 
     certificate: str = ""
     key: str = ""
-    #: concatenated roots; empty = take any server (only the join call does, and compares the root)
+    #: The concatenated roots.  If there are none, any server is accepted.  Only the join call does
+    #: that, and it compares the root itself.
     trusted: str = ""
 
     def __repr__(self) -> str:
@@ -83,7 +94,7 @@ class Datagrams(Protocol):
     """A bound UDP port."""
 
     def send(self, data: bytes, to: Address) -> None:
-        """Best effort."""
+        """Send a datagram, which may be lost."""
         ...
 
     def close(self) -> None: ...
@@ -106,7 +117,10 @@ class Network(Protocol):
         ...
 
     async def connect(self, address: Address, credentials: Credentials) -> Connection:
-        """Raises ConnectionError (refused, no answer, handshake) naming the address."""
+        """Open a connection.
+
+        Raises ConnectionError, naming the address, if that or the handshake fails.
+        """
         ...
 
     async def knock(self, address: Address) -> bool:
@@ -116,7 +130,7 @@ class Network(Protocol):
     async def open_datagrams(
         self, address: Address, receive: Callable[[bytes, Address], None]
     ) -> Datagrams:
-        """Raises OSError if the address cannot be bound."""
+        """Bind a UDP port.  Raises OSError if the address cannot be bound."""
         ...
 
     def is_own(self, host: str) -> bool:
@@ -124,9 +138,9 @@ class Network(Protocol):
         ...
 
     def addresses(self) -> Collection[str]:
-        """This machine's current IP addresses."""
+        """Return this machine's current IP addresses."""
         ...
 
     def source_to(self, host: str) -> str:
-        """The source address that this machine uses to reach `host`; empty if there is no route."""
+        """Return the source address that this machine uses to reach `host`, or "" without a route."""
         ...

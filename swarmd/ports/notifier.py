@@ -17,10 +17,13 @@ class Message(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Notifier(Protocol):
-    """Both calls raise UnavailableError, whose text has no secret part of the address."""
+    """Sends messages.
+
+    Both calls raise UnavailableError, whose text has no secret of the address.
+    """
 
     async def check(self, address: str) -> str:
-        """The name of the service that the address leads to.  Sends nothing."""
+        """Return the name of the service that the address leads to.  Sends nothing."""
         ...
 
     async def send(self, address: str, message: Message) -> None:

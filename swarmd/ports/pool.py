@@ -24,9 +24,10 @@ class PoolFile(msgspec.Struct, frozen=True, kw_only=True):
     """The file of a pool that has no device."""
 
     size_bytes: int = 0
-    #: it was made to grow by itself
+    #: True if the pool was created to grow by itself.
     grows: bool = False
-    #: the goal of a growth that has begun and not ended, and at least `size_bytes`; else 0
+    #: The target size of a growth that has begun and not ended, which is at least `size_bytes`.
+    #: Otherwise 0.
     unfinished_bytes: int = 0
     #: the file system that holds it
     disk: DiskSpace = DiskSpace()
@@ -38,7 +39,7 @@ class PoolInfo(msgspec.Struct, frozen=True, kw_only=True):
     path: str
     #: why it cannot be used, and what to do
     problem: str = ""
-    #: it is a file system of its own, and not a part of the engine's disk
+    #: True if the pool is a file system of its own, and not a part of the engine's disk.
     is_separate: bool = True
     space: DiskSpace = DiskSpace()
     #: a node before `features.POOL_GROWTH_LEVEL` reports none
@@ -50,15 +51,21 @@ class Scrub(msgspec.Struct, frozen=True, kw_only=True):
 
     #: when it ended, by the host's clock; 0 if there was none
     at: Timestamp = 0
-    #: it has found blocks that btrfs cannot repair
+    #: True if the scrub has found blocks that btrfs cannot repair.
     has_found_damage: bool = False
 
 
 class PoolMaker(Protocol):
-    """Gives a host its pool: on an empty device, or without one in a file.  Raises SwarmError too."""
+    """Creates a host's pool, on an empty device or else in a file.
+
+    Methods also raise SwarmError.
+    """
 
     async def check(self, engine_root: str, device: str) -> int:
-        """Raise unless that can work, given room.  Returns the device's size in bytes."""
+        """Raise unless a pool can be created there, given enough room.
+
+        Return the device's size in bytes.
+        """
         ...
 
     async def create(
@@ -68,29 +75,34 @@ class PoolMaker(Protocol):
         ...
 
     async def grow(self, engine_root: str, size_bytes: int | None) -> None:
-        """Let a pool in use fill a file of at least that size, or with None its device.
+        """Grow a pool that is in use.
 
-        If that is interrupted, `PoolFile.unfinished_bytes` tells, and it can be repeated.
+        Its file grows to at least `size_bytes`.  With None, the pool fills its device.  After an
+        interruption, `PoolFile.unfinished_bytes` is set, and the call can be repeated.
         """
         ...
 
 
 class Pool(Protocol):
-    """Makes, copies and deletes trees and snapshots.  Each of those is complete, or has another name."""
+    """Creates, copies and deletes trees and snapshots.
+
+    A tree or snapshot has its final name only when it is complete.
+    """
 
     async def inspect(self, engine_root: str) -> PoolInfo | None:
-        """The pool of the engine with this data directory; None if it has none."""
+        """Return the pool of the engine with this data directory, or None if it has none."""
         ...
 
     async def probe(self, path: str, *, should_write: bool) -> str:
-        """Why the pool takes no writes, if that is its disk's fault; else empty.  It may never return.
+        """Return why the pool takes no writes if that is its disk's fault, or else "".
 
-        Only with `should_write` it reaches the disk, which each such probe wears a little.
+        The call may never return.  It reaches the disk only with `should_write`, and each such
+        probe wears the disk a little.
         """
         ...
 
     async def count_disk_writes(self, path: str) -> int:
-        """How many writes the disk below the pool has completed, for anybody; 0 if unknown."""
+        """Return how many writes the disk below the pool has completed for anybody, or 0 if unknown."""
         ...
 
     async def scrub(self, path: str) -> Scrub:
@@ -98,7 +110,7 @@ class Pool(Protocol):
         ...
 
     async def read_scrub(self, path: str) -> Scrub:
-        """The outcome that the pool has recorded last."""
+        """Return the outcome that the pool has recorded last."""
         ...
 
     async def mount(self, path: str) -> None:
@@ -110,7 +122,7 @@ class Pool(Protocol):
         ...
 
     async def list_names(self, directory: str) -> Sequence[str]:
-        """The entries of a directory; none if it is missing."""
+        """Return the entries of a directory, or none if it is missing."""
         ...
 
     async def create_tree(self, tree: str) -> None:
@@ -137,7 +149,10 @@ class Pool(Protocol):
         ...
 
     async def pass_owner(self, mountpoint: str) -> None:
-        """An engine that fills an empty volume from an image sets the link's owner: pass that on."""
+        """Give the volume's directory the owner of its link.
+
+        An engine that fills an empty volume from an image sets the owner on the link.
+        """
         ...
 
     async def take_snapshot(self, tree: str, snapshot: str) -> None:
@@ -149,7 +164,7 @@ class Pool(Protocol):
         ...
 
     async def send(self, snapshot: str, parent: str, connection: Connection) -> None:
-        """Let the peer `receive` it; only its changes, if the peer has the snapshot `parent`."""
+        """Send a snapshot to the peer's `receive`, or only its changes if the peer has `parent`."""
         ...
 
     async def receive(

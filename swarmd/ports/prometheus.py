@@ -7,5 +7,8 @@ class Prometheus(Protocol):
     """A client for instant queries."""
 
     async def query(self, url: str, expression: str) -> float:
-        """The one finite number that the query returns.  Raises UnavailableError, naming the URL."""
+        """Return the one finite number that the query gives.
+
+        Raises UnavailableError, naming the URL.
+        """
         ...

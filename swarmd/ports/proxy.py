@@ -9,11 +9,12 @@ from swarmd.defaults import MAX_HEADER_BYTES
 from swarmd.lib.redact import redacted
 from swarmd.ports.traffic import Traffic
 
-#: The IPv4 address of each ready task → None, or of a canary the percentage for all canaries.
+#: Maps the IPv4 address of each ready task to None or, for a canary, to the percentage of requests
+#: that all canaries get together.
 Tasks = Mapping[str, int | None]
-#: By service id.
+#: The tasks by service id.
 Servers = Mapping[str, Tasks]
-#: Where each class of answer times ends.  One more class has all that took longer.
+#: Where each class of answer times ends.  One more class has all answers that took longer.
 ANSWER_TIMES_MS = tuple(25 << number for number in range(12))
 
 
@@ -33,7 +34,7 @@ class Targets(msgspec.Struct, frozen=True):
     exceptions: Mapping[str, Target] = {}
 
     def get(self, address: str) -> Target:
-        """That of one task."""
+        """Return the target of one task."""
         return self.exceptions.get(address, self.default)
 
 
@@ -47,20 +48,20 @@ class RateLimit(msgspec.Struct, frozen=True):
 class ForwardAuth(msgspec.Struct, frozen=True):
     """The service that decides whether a request may pass."""
 
-    #: as the user has named it
+    #: The service's name, as the user wrote it.
     service: str
     port: int
     path: str
-    #: those of its answer that the task gets, in lower case
+    #: The headers of the auth service's answer that are passed to the task, in lower case.
     headers: tuple[str, ...] = ()
     #: the key of that service's route with `is_auth_server`
     route: tuple[str, str] = ("", "")
-    #: as in `ProxyRoute`, but set before the question
+    #: As in `ProxyRoute`, but set before the auth request.
     request_headers: tuple[tuple[str, str], ...] = ()
 
     @property
     def host(self) -> str:
-        """The header `Host` of the questions."""
+        """The `Host` header of the auth requests."""
         return f"{self.service}:{self.port}"
 
 
@@ -74,25 +75,27 @@ class ProxyRoute(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     #: every request gets 503
     is_closed: bool = False
     strips_path: bool = False
+    #: Plain HTTP is redirected to HTTPS.
     redirects: bool = False
     is_h2c: bool = False
     #: without a task, a request waits for one
     waits: bool = False
     cookie: str = ""
-    #: (name, hash of the password); none = no password is asked
+    #: The name and password hash of each user.  Without users, no password is asked.
     users: tuple[tuple[str, str], ...] = ()
-    #: networks of clients; none = all
+    #: The networks of the clients that are admitted.  Without any, all are.
     allowed: tuple[str, ...] = ()
     timeout_s: int = 60
     #: 0 = no limit
     max_body_bytes: int = 0
-    #: if the service may have canaries: for how many tasks to keep room, so that they need no start
+    #: How many slots to reserve if the service may have canaries, so that they need no restart of
+    #: the proxy.
     canary_room: int = 0
     #: the header by which a request asks for a canary, or for none
     canary_header: str = ""
-    #: it leads to canaries only
+    #: The route leads only to canaries.
     is_preview: bool = False
-    #: set with `users`: the routes of a stack share the time for checking passwords
+    #: Set only with `users`, because the routes of a stack share the time for checking passwords.
     stack: str = ""
     #: (version, target) for the service's versions that have another port or protocol
     other_targets: tuple[tuple[int, Target], ...] = ()
@@ -107,14 +110,14 @@ class ProxyRoute(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     uses_least_connections: bool = False
     rate: RateLimit | None = None
     forward_auth: ForwardAuth | None = None
-    #: its tasks also get the questions of a `ForwardAuth`
+    #: The route's tasks also get the auth requests of a `ForwardAuth`.
     is_auth_server: bool = False
     #: the `ForwardAuth.headers` of all routes of its service; None if none has forward auth
     identity_headers: tuple[str, ...] | None = None
 
     @property
     def target(self) -> Target:
-        """That of the service's current version."""
+        """The target of the service's current version."""
         return Target(self.port, self.is_h2c, self.is_tls)
 
     @property
@@ -124,7 +127,10 @@ class ProxyRoute(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return bool(guards or self.is_tls or self.redirect_to) and not self.is_closed
 
     def find_targets(self, versions: Mapping[str, int]) -> Targets:
-        """`versions` has the version of each task, by its address."""
+        """Return how to reach each task.
+
+        `versions` has the version of each task, by its address.
+        """
         others = dict(self.other_targets)
         tasks = versions.items() if others else ()
         exceptions = {address: others[version] for address, version in tasks if version in others}
@@ -132,7 +138,7 @@ class ProxyRoute(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def key(self) -> "RouteKey":
-        """What its requests are counted under."""
+        """The key under which the route's requests are counted."""
         return self.service_id, self.host + self.path
 
     def __repr__(self) -> str:
@@ -149,7 +155,7 @@ class SiteCertificate(msgspec.Struct, frozen=True, kw_only=True):
     host: str
     #: the chain, then the key
     pem: str
-    #: it came from a user, so its key may be of any type
+    #: The certificate came from a user, so its key may be of any type.
     is_own: bool = False
 
     def __repr__(self) -> str:
@@ -157,7 +163,7 @@ class SiteCertificate(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ProxyTable(msgspec.Struct, frozen=True, kw_only=True):
-    """All that a proxy serves, but for the tasks."""
+    """All that a proxy serves, except for the addresses of the tasks."""
 
     routes: tuple[ProxyRoute, ...] = ()
     certificates: tuple[SiteCertificate, ...] = ()
@@ -165,31 +171,34 @@ class ProxyTable(msgspec.Struct, frozen=True, kw_only=True):
     reserved: tuple[str, ...] = ()
     #: networks whose forwarded headers are believed
     trusted: tuple[str, ...] = ()
-    #: their connections begin with the PROXY protocol
+    #: Connections from the trusted networks begin with the PROXY protocol.
     expects_proxy_protocol: bool = False
     #: for a client that names no server, or an unknown one
     default_certificate: SiteCertificate | None = None
-    #: of one request or answer
+    #: The limit for the headers of one request or answer.
     max_header_bytes: int = MAX_HEADER_BYTES
-    #: the hosts whose ACME challenges the proxy answers, and the thumbprint of the account's key
+    #: The hosts whose ACME challenges the proxy answers.
     challenged: tuple[str, ...] = ()
+    #: The thumbprint of the ACME account's key.
     thumbprint: str = ""
 
 
 class Serving(msgspec.Struct, frozen=True):
     """What a proxy was started with."""
 
-    #: of its table, and of the swarmd that has configured it
+    #: Identifies the proxy's table, and the version of swarmd that has configured it.
     digest: str
     ports: tuple[int, ...]
-    #: it lacks a part of the table, so a swarmd that does not know why tries the whole again
+    #: The proxy lacks a part of the table.  A restarted swarmd does not know why, so it tries the
+    #: whole table again.
     has_refusals: bool = False
-    #: of its connections to tasks, which keeps them in the ingress network; empty = any
+    #: The source of its connections to tasks, which keeps them in the ingress network.  Empty for
+    #: any.
     source_address: str = ""
 
 
 class Counts(msgspec.Struct, frozen=True, gc=False):
-    """Of one route on one node.  They only grow while swarmd runs."""
+    """The counters of one route on one node.  They only grow while swarmd runs."""
 
     requests: int = 0
     #: answers with a status of 500 and above, and the dropped requests up to the last `pop_traffic`
@@ -198,18 +207,21 @@ class Counts(msgspec.Struct, frozen=True, gc=False):
     retries: int = 0
 
     def plus(self, other: "Counts", factor: int = 1) -> "Counts":
-        """The sum, or with `factor` -1 the difference."""
+        """Return the sum or, with `factor` -1, the difference."""
         pairs = zip(*map(msgspec.structs.astuple, (self, other)), strict=True)
         return Counts(*(mine + factor * theirs for mine, theirs in pairs))
 
 
 class Sample(msgspec.Struct, frozen=True, kw_only=True):
-    """The counters of a place for a task.  They grow, and may include tasks that had it before."""
+    """The counters of one server slot.
+
+    They grow, and may include tasks that had the slot before.
+    """
 
     service_id: str
-    #: names it among those of its node
+    #: A name that is unique on the slot's node.
     slot: str
-    #: of the task that has it now
+    #: The address of the task that has the slot now.
     address: str
     #: attempts that have ended
     requests: int
@@ -225,13 +237,14 @@ class Proxy(Protocol):
     """This node's proxy.  All coroutines raise OSError or ProgramError."""
 
     def may_run(self) -> bool:
-        """Whether one was started since the host's boot, and not stopped."""
+        """Whether a proxy was started since the host's boot, and not stopped."""
         ...
 
     async def serving(self) -> Serving | None:
-        """What it serves, also if an earlier swarmd started it; None if it does not run.
+        """Return what the proxy serves, even if an earlier swarmd started it, or None if none runs.
 
-        Once an update has replaced its program or a library, the digest is empty, and so unwanted.
+        Once an update has replaced its program or a library, the digest is empty.  It then matches
+        no wanted table, so the proxy is restarted.
         """
         ...
 
@@ -251,7 +264,7 @@ class Proxy(Protocol):
         ...
 
     def set_draining(self, *, is_draining: bool) -> None:
-        """Whether the health path fails, from the next `set_servers` or `start` on."""
+        """Set whether the health path fails, from the next `set_servers` or `start` on."""
         ...
 
     async def start(self, table: ProxyTable, serving: Serving, servers: Servers) -> None:
@@ -262,45 +275,60 @@ class Proxy(Protocol):
         ...
 
     async def refusal(self, table: ProxyTable) -> str:
-        """Why it would not start with this table; empty if it would."""
+        """Return why the proxy would not start with this table, or "" if it would."""
         ...
 
     async def identify_program(self) -> str:
-        """A text that changes when the installed program is replaced."""
+        """Return a text that changes when the installed program is replaced."""
         ...
 
     async def list_warnings(self) -> Sequence[str]:
-        """What the installed program cannot do for the routes, with the remedy."""
+        """Return what the installed program cannot do for the routes, with the remedy."""
         ...
 
     def set_targets(self, targets: Mapping[RouteKey, Targets]) -> None:
-        """They hold from the next `set_servers` or `start` on, also for an earlier table's clients."""
+        """Set how routes reach their tasks, from the next `set_servers` or `start` on.
+
+        The targets also apply to the clients of an earlier table.
+        """
         ...
 
     def set_trusted(self, networks: tuple[str, ...]) -> None:
-        """The part of the table's `trusted` that counts on this node.  It holds as `set_targets` does."""
+        """Set the part of the table's `trusted` that counts on this node.
+
+        It takes effect as `set_targets` does.
+        """
         ...
 
     async def set_servers(self, servers: Servers) -> bool:
-        """Send new requests to these tasks only.  False if some have no room before a `start`."""
+        """Send new requests to these tasks only.
+
+        Return False if some have no slot until a `start`.
+        """
         ...
 
     async def list_busy_addresses(self) -> set[str]:
-        """The tasks with open requests.  WebSockets, and requests over 11 minutes old, do not count."""
+        """Return the addresses of the tasks with open requests.
+
+        WebSockets, and requests over 11 minutes old, do not count.
+        """
         ...
 
     async def counts(self, routes: Collection[ProxyRoute]) -> Mapping[RouteKey, Counts]:
-        """The counters of these routes."""
+        """Return the counters of these routes."""
         ...
 
     async def samples(self, services: Collection[str]) -> Sequence[Sample]:
-        """The counters for the tasks of these services, if they may have canaries."""
+        """Return the counters for the tasks of these services, if they may have canaries."""
         ...
 
     async def pop_traffic(
         self, routes: Collection[ProxyRoute]
     ) -> Sequence[tuple[RouteKey, Traffic]]:
-        """What these routes have done since the last call, which must have ended.  A key may repeat."""
+        """Return what these routes have done since the last call, which must have ended.
+
+        A key may appear several times.
+        """
         ...
 
     async def stop(self) -> None:

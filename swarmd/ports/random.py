@@ -10,17 +10,17 @@ class Random(Protocol):
     """Seedable randomness.  Ids that need to be unguessable come from `token`."""
 
     def uniform(self, low: float, high: float) -> float:
-        """A float in [low, high)."""
+        """Return a float in [low, high)."""
         ...
 
     def below(self, count: int) -> int:
-        """An integer in [0, count)."""
+        """Return an integer in [0, count)."""
         ...
 
     def shuffled(self, items: Sequence[T]) -> list[T]:
-        """The items in a random order."""
+        """Return the items in a random order."""
         ...
 
     def token(self, size_bytes: int) -> bytes:
-        """Unguessable bytes."""
+        """Return unguessable bytes."""
         ...

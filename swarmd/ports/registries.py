@@ -1,4 +1,4 @@
-"""Image registries, as far as logins and tags concern them, and the programs that hand out their tokens."""
+"""Logins and tags at image registries, and the programs that hand out their tokens."""
 
 from collections.abc import Sequence
 from typing import NamedTuple, Protocol
@@ -33,7 +33,7 @@ class RegistryError(UnavailableError):
     """A registry gave no digest.
 
     Attributes:
-        retry_after_s: how long it wants no request; None if it has set no limit.
+        retry_after_s: how long the registry wants no requests, or None if it has set no limit.
     """
 
     def __init__(self, message: str, retry_after_s: float | None = None) -> None:
@@ -42,28 +42,30 @@ class RegistryError(UnavailableError):
 
 
 class Registries(Protocol):
-    """No call has a time limit: the caller sets one."""
+    """Talks to registries.  No call has a time limit, so the caller must set one."""
 
     async def verify(self, account: Account) -> None:
         """Log in, as `docker login` does.  Raises EngineError with the registry's message."""
         ...
 
     async def fetch_digest(self, image: str, auth: str) -> str:
-        """The digest of `HOST/REPOSITORY:TAG`, with `auth` as in X-Registry-Auth.
+        """Return the digest of `HOST/REPOSITORY:TAG`.  `auth` is as in X-Registry-Auth.
 
         Raises RegistryError.
         """
         ...
 
     async def fetch_manifests(self, image: str, auth: str) -> Sequence[Manifest]:
-        """What `HOST/REPOSITORY@DIGEST` consists of.  A registry may count this as a pull.
+        """Return the manifests of `HOST/REPOSITORY@DIGEST`.
+
+        A registry may count this as a pull.
 
         Where the digest of a manifest is unknown, `DIGEST` stands in.  Raises RegistryError.
         """
         ...
 
     async def ask_program(self, name: str, server: str) -> Account:
-        """What `docker-credential-NAME get` answers.
+        """Return what `docker-credential-NAME get` answers.
 
         Raises ProgramError, also if this node's operator has not allowed the program.
         """

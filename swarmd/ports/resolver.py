@@ -25,7 +25,8 @@ class Listening(Protocol):
 #: Binds a port of an address, for UDP and TCP.  Raises OSError if it is in use.
 Listen = Callable[[str, int, Answer], Awaitable[Listening]]
 
-#: Whether anything comes back from a node's own address in a cluster network; takes some seconds if not.
+#: Returns whether anything comes back from a node's own address in a cluster network.  It takes
+#: some seconds if nothing does.
 Probe = Callable[[str], Awaitable[bool]]
 
 
@@ -37,9 +38,15 @@ class StandbyResolver(Protocol):
         ...
 
     def save(self, known: bytes) -> None:
-        """Keep what the resolver knows in case of a crash; empty to forget it.  Raises OSError."""
+        """Keep what the resolver knows in case of a crash, or forget it if `known` is empty.
+
+        Raises OSError.
+        """
         ...
 
     def take(self) -> bytes:
-        """What the previous daemon's resolver knew, once; empty if it left nothing."""
+        """Return, only once, what the previous daemon's resolver knew.
+
+        Empty if it left nothing.
+        """
         ...

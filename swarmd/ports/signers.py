@@ -13,7 +13,7 @@ class Signers(Protocol):
     """HTTPS client.  The server needs a certificate for the URL's host from the trusted root."""
 
     async def ask(self, url: str, body: bytes, shown: Credentials) -> bytes:
-        """The answer to a POST of JSON.  Raises UnavailableError, naming the URL."""
+        """Return the answer to a POST of JSON.  Raises UnavailableError, naming the URL."""
         ...
 
     async def reach(self, url: str, shown: Credentials) -> None:

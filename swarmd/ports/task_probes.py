@@ -26,7 +26,7 @@ class TaskProbes(Protocol):
     """Probes containers of this host."""
 
     async def ask(self, request: ProbeRequest) -> str:
-        """Why the probe failed, with no text from the task; empty if it passed.
+        """Return why the probe failed, with no text from the task, or "" if it passed.
 
         Raises ProcessLookupError if the process is not the container's any more, and OSError if
         this host cannot make the probe.

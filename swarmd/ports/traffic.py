@@ -17,21 +17,23 @@ Text = Annotated[str, msgspec.Meta(max_length=MAX_TEXT_LENGTH)]
 class Tally(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False):
     """The requests of a route, or the attempts at a task, in some period."""
 
-    #: those that got an answer or have failed
+    #: The requests that got an answer or have failed.
     requests: Count = 0
-    #: with a status of 500 and above, `dropped` or `unreachable`
+    #: Those with a status of 500 and above, and those that are `dropped` or `unreachable`.
     errors: Count = 0
     #: the task gave no answer, or only a part
     dropped: Count = 0
-    #: of a task: it took no connection, even if another task then answered
+    #: For a task, the attempts in which it took no connection, even if another task then answered.
     unreachable: Count = 0
     #: with a status from 400 to 499
     client_errors: Count = 0
-    #: those that were sent to a task; of a route without one, those that began to wait for it
+    #: The requests that were sent to a task.  For a route without tasks, those that began to wait
+    #: for one.
     started: Count = 0
     #: a sample of the answers below 500, by the classes of `proxy.ANSWER_TIMES_MS`
     times: Annotated[tuple[Count, ...], msgspec.Meta(max_length=32)] = ()
-    #: of a task: an estimate of the `client_errors` with 401, from the log; 0 from a node of 0.4
+    #: For a task, how many of the `client_errors` were 401, estimated from the log.  A node of 0.4
+    #: reports 0.
     unauthorized: Count = 0
 
     def __add__(self, other: "Tally") -> "Tally":
@@ -61,14 +63,16 @@ class Ending(StrEnum):
     """How a request has ended."""
 
     ANSWERED = "answered"
-    #: the task closed the connection before its answer, or in the middle of it
+    #: The task closed the connection before its answer.
     DROPPED = "dropped"
+    #: The task closed the connection in the middle of its answer.
     TRUNCATED = "truncated"
     #: the task's answer was not valid HTTP, or its headers were too large
     INVALID = "invalid"
     TIMED_OUT = "timed-out"
-    #: the task refused the connection, or did not react to it
+    #: The task refused the connection.
     REFUSED = "refused"
+    #: The task did not react to the connection.
     UNREACHABLE = "unreachable"
     NO_TASK = "no-task"
     #: the service of the route's forward auth gave no answer, 404, 405, or one from 500 on
@@ -89,10 +93,10 @@ class LoggedRequest(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     #: until the answer began, or the request failed
     duration_ms: Count = 0
     ending: Ending = Ending.ANSWERED
-    #: 0 if the client got none
+    #: The HTTP status, or 0 if the client got none.
     status: Count = 0
     client: Text = ""
-    #: of the last task that was tried; empty if there was none
+    #: The address of the last task that was tried.  Empty if there was none.
     address: Text = ""
     port: Count = 0
     host: Text = ""

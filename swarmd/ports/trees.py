@@ -33,9 +33,9 @@ class Entry(msgspec.Struct, frozen=True, array_like=True):
     uid: _ID = 0
     gid: _ID = 0
     modified_at: Annotated[int, msgspec.Meta(ge=0, le=1 << 62)] = 0
-    #: a file's bytes; in a volume also the number of a directory's entries
+    #: A file's size in bytes.  In a volume, also the number of a directory's entries.
     size: int = 0
-    #: the checkout that has sent it first; empty if the volume had it before
+    #: The checkout that first sent the entry.  Empty if the volume had it before.
     origin: str = ""
 
 
@@ -43,23 +43,23 @@ class Tree(Protocol):
     """A volume's files, by relative paths.  No link is followed.  Methods block, and raise OSError."""
 
     def inspect(self, path: str) -> Entry | None:
-        """None if it is missing, or if one of its parents is no directory."""
+        """Return the entry at a path, or None if it is missing or a parent is not a directory."""
         ...
 
     def list_names(self, path: str = ROOT) -> Sequence[str]:
-        """A directory's entries; none if it is no directory."""
+        """Return a directory's entries, or none if the path is not a directory."""
         ...
 
     def read(self, path: str, max_bytes: int, offset: int = 0) -> bytes:
-        """A part of a regular file; empty for anything else."""
+        """Read a part of a regular file.  For anything else, the result is empty."""
         ...
 
     def is_new(self) -> bool:
-        """Whether it is empty, and neither `put` nor an operation has ever filled it."""
+        """Whether the volume is empty, and neither `put` nor an operation has ever filled it."""
         ...
 
     def get_arrival_time(self) -> Timestamp:
-        """When it was created or imported on this node, or later."""
+        """Return when the volume was created or imported on this node, or a later time."""
         ...
 
     def stage(self, path: str, source: "bytes | tuple[Tree, str]") -> str:
@@ -67,7 +67,10 @@ class Tree(Protocol):
         ...
 
     def put(self, path: str, entry: Entry) -> None:
-        """Create or replace it at once.  A directory, or a file that is not staged, keeps its content."""
+        """Create or replace an entry atomically.
+
+        A directory, or a file that is not staged, keeps its content.
+        """
         ...
 
     def remove(self, path: str) -> None:

@@ -14,7 +14,7 @@ from swarmd.ports.clock import Timestamp
 from swarmd.ports.network import Connection
 
 _T = TypeVar("_T")
-#: How the extended attributes begin that imports and exports keep.  Others belong to a host.
+#: The prefixes of the extended attributes that imports and exports keep.  Others belong to a host.
 ARCHIVED_ATTRIBUTES = ("user.", "security.capability", "system.posix_acl_")
 #: Called with the bytes that are done so far.
 Progress: TypeAlias = Callable[[int], None]
@@ -28,7 +28,7 @@ class VolumeFiles(Protocol):
         ...
 
     async def has_files(self, path: str) -> bool | None:
-        """None if the directory is missing."""
+        """Return whether the volume has any files, or None if its directory is missing."""
         ...
 
     async def is_marked(self, path: str) -> bool:
@@ -36,7 +36,7 @@ class VolumeFiles(Protocol):
         ...
 
     async def mark(self, path: str) -> None:
-        """Note beside its files that it has the data which the slot's backups are of."""
+        """Note beside the volume's files that the slot's backups were made of this data."""
         ...
 
     async def can_stamp(self, mountpoint: str) -> bool:
@@ -44,7 +44,7 @@ class VolumeFiles(Protocol):
         ...
 
     async def read_stamp(self, mountpoint: str) -> bytes | None:
-        """The stamp beside a volume's files; None if it has none."""
+        """Return the stamp beside a volume's files, or None if it has none."""
         ...
 
     async def write_stamp(self, mountpoint: str, data: bytes) -> None:
@@ -52,39 +52,48 @@ class VolumeFiles(Protocol):
         ...
 
     async def list_stamps(self, engine_root: str) -> Mapping[str, bytes | None] | None:
-        """`read_stamp` of each local volume, by name.  None if swarmd does not see them."""
+        """Return the stamp of each local volume by name, or None if swarmd does not see the volumes."""
         ...
 
     async def size(self, path: str) -> int:
-        """The bytes that it takes on the disk."""
+        """Return the bytes that the volume takes on the disk."""
         ...
 
     async def sync(self, path: str) -> None:
-        """Write it to the disk.  Any later change of a file then changes the file's time."""
+        """Write the volume to the disk.
+
+        Any later change of a file then changes the file's time.
+        """
         ...
 
     async def send(self, path: str, connection: Connection) -> None:
-        """Let the peer `receive` it.  The peer can read nothing else, and write nothing."""
+        """Send the volume to the peer's `receive`.
+
+        The peer can read nothing else, and write nothing.
+        """
         ...
 
     async def receive(
         self, path: str, connection: Connection, progress: Progress, *, live_since: Timestamp | None
     ) -> None:
-        """Make it a durable copy of what the peer sends.
+        """Make the volume a durable copy of what the peer sends.
 
-        `live_since` is the sender's time of its `sync`, if its files may change meanwhile.  The next
-        call compares the content of the files that changed since.
+        If the sender's files may change meanwhile, `live_since` is the time of its `sync`.  The
+        next call compares the content of the files that have changed since then.
         """
         ...
 
     async def resolve(self, source: str) -> str:
-        """Any directory or regular file of the host, without links; empty if it is neither."""
+        """Resolve the links in a host's path.
+
+        Return "" unless it is a directory or a regular file.
+        """
         ...
 
     async def copy(
         self, source: str, path: str, progress: Progress, *, is_live: bool, file_name: str = ""
     ) -> None:
-        """Make it a durable copy of a resolved directory, or give it that file as `file_name`.
+        """Copy a resolved directory durably to the volume, or a file into it as `file_name`.
 
         With `is_live` the source may change meanwhile, and the next call brings those changes.
         """
@@ -93,23 +102,35 @@ class VolumeFiles(Protocol):
     async def pack(
         self, path: str, write: Callable[[bytes], Awaitable[None]], *, is_live: bool
     ) -> None:
-        """Write it as a tar archive.  A file that changes meanwhile is an error, unless `is_live`."""
+        """Write the volume as a tar archive.
+
+        A file that changes meanwhile is an error, unless `is_live`.
+        """
         ...
 
     async def unpack(self, path: str, chunks: AsyncIterator[bytes]) -> None:
-        """Fill an empty one durably from a tar archive, which must be complete and stay inside."""
+        """Fill an empty volume durably from a tar archive.
+
+        The archive must be complete, and must not lead out of the volume.
+        """
         ...
 
     async def edit(self, paths: Sequence[str], work: Callable[..., _T]) -> _T:
-        """Call `work` with a `Tree` of each, after any other such work.  It cannot be cancelled."""
+        """Call `work` with a `Tree` of each volume, after any other such work.
+
+        It cannot be cancelled.
+        """
         ...
 
     async def rename(self, renames: Sequence[tuple[str, str]]) -> None:
-        """Rename directories or links, in order, durably, all or none.  A target is empty or missing."""
+        """Rename directories or links in order, durably, and all or none.
+
+        Each target must be empty or missing.
+        """
         ...
 
     async def find_newer(self, source: str, since: Timestamp) -> str:
-        """Any file at or below a host's path that was modified after that time; else empty.
+        """Return any file at or below a host's path that was modified after `since`, or "".
 
         Raises ProgramError if the search fails.
         """
@@ -129,9 +150,10 @@ class VolumeFiles(Protocol):
     async def install_staged(
         self, root: str, name: str, path: str, suffix: str, file_name: str
     ) -> str:
-        """Give the host's `path` that content, or its file `file_name`, durably.
+        """Replace the host's `path` durably with the staged content, or with its file `file_name`.
 
-        Returns where the former content is now, under a name with the suffix; empty if there was none.
+        Returns where the former content is now, under a name with the suffix, or "" if there was
+        none.
         """
         ...
 
@@ -146,7 +168,8 @@ class Repository(msgspec.Struct, frozen=True, kw_only=True):
     location: str
     #: the password, and the credentials of the storage
     environment: Mapping[str, str]
-    #: of one in a directory: a path that must exist, or the directory is not mounted
+    #: For a repository in a directory, a path that must exist.  If it is missing, the directory is
+    #: not mounted.
     landmark: str = ""
 
     def __repr__(self) -> str:
@@ -180,22 +203,23 @@ class Archive(Protocol):
     """Makes backups, and reads them."""
 
     async def open(self, repository: Repository, *, creates: bool) -> None:
-        """Verify that it can be written to.  Removes stale locks."""
+        """Verify that the repository can be written to, and remove stale locks."""
         ...
 
     async def probe(self, repository: Repository, *, tries_password: bool) -> None:
-        """Verify that it exists, and that the storage accepts the keys.  Writes nothing, not even a lock.
+        """Verify that the repository exists, and that the storage accepts the keys.
 
-        It is cheap unless it also `tries_password`.
+        This writes nothing, not even a lock.  It is cheap unless it also `tries_password`.
         """
         ...
 
     async def snapshots(
         self, repository: Repository, *, skips_unreadable: bool = False
     ) -> Sequence[Snapshot]:
-        """Oldest first; none if the repository does not exist.
+        """Return the snapshots, oldest first, or none if the repository does not exist.
 
-        Raises UnreadableSnapshotError, unless it `skips_unreadable`.  Delete nothing by such a list.
+        Raises UnreadableSnapshotError, unless `skips_unreadable` is set.  A list that skips
+        snapshots must not be used to decide what to delete.
         """
         ...
 
@@ -208,7 +232,11 @@ class Archive(Protocol):
         host: str,
         tags: Sequence[str],
     ) -> Snapshot:
-        """Leaves no snapshot unless it is complete.  A command that fails or prints nothing is not."""
+        """Save the content as a snapshot.
+
+        An incomplete save leaves no snapshot.  That includes a command that fails or prints
+        nothing.
+        """
         ...
 
     async def restore(
@@ -222,15 +250,15 @@ class Archive(Protocol):
         ...
 
     async def read(self, repository: Repository, snapshot_id: str) -> bytes:
-        """Saved bytes."""
+        """Return the bytes that a snapshot has saved."""
         ...
 
     def stream(self, repository: Repository, snapshot_id: str) -> AsyncGenerator[bytes, None]:
-        """Saved bytes of any size, in chunks."""
+        """Stream the bytes that a snapshot has saved, in chunks, whatever their size."""
         ...
 
     async def check(self, repository: Repository, part: int, parts: int) -> None:
-        """Verify its structure, and read one part of its data, at a low priority.
+        """Verify the repository's structure, and read one part of its data, at a low priority.
 
         The first part is 1.  Raises DamagedRepositoryError.
         """
@@ -241,8 +269,9 @@ class Archive(Protocol):
     ) -> None:
         """Delete the host's snapshots, except those of its last day and those that `keep` counts.
 
-        Its keys are last, hourly, daily, weekly, monthly and yearly, and `within` for more days than one.
-        With a `tag`, the snapshots that lack it are neither counted nor deleted.
+        The keys of `keep` are last, hourly, daily, weekly, monthly and yearly, and `within` for
+        more than one day.  With a `tag`, the snapshots that lack it are neither counted nor
+        deleted.
         """
         ...
 

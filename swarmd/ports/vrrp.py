@@ -18,7 +18,7 @@ class Fitness(IntEnum):
     """The fittest node holds the address.  Among equals it stays where it is."""
 
     FAILING = 0
-    #: also of a node that reaches most services, but not all
+    #: Also the fitness of a node that reaches most services, but not all.
     DRAINING = 1
     READY = 2
 
@@ -27,7 +27,7 @@ class VrrpConfig(msgspec.Struct, frozen=True, kw_only=True):
     """One node's part.  All addresses are IPv4, and have been validated."""
 
     address: str
-    #: has `source`, and gets `address`
+    #: The interface that has `source`, and gets `address`.
     interface: str
     source: str
     peers: tuple[str, ...]
@@ -43,15 +43,15 @@ class Vrrp(Protocol):
     """This node's router.  All coroutines raise OSError or ProgramError."""
 
     def may_run(self) -> bool:
-        """Whether one was started since the host's boot, and not stopped."""
+        """Whether a router was started since the host's boot, and not stopped."""
         ...
 
     def check_installed(self) -> None:
-        """Raise ProgramError if it cannot be started."""
+        """Raise ProgramError if the router cannot be started."""
         ...
 
     async def read_config(self) -> VrrpConfig | None:
-        """What it was last given, also by an earlier swarmd; None unless it `may_run`."""
+        """Return the router's last config, even from an earlier swarmd, or None unless it `may_run`."""
         ...
 
     async def is_running(self) -> bool:
@@ -59,11 +59,11 @@ class Vrrp(Protocol):
         ...
 
     async def start(self, config: VrrpConfig) -> None:
-        """Start it as `FAILING`."""
+        """Start the router with the fitness `FAILING`."""
         ...
 
     async def is_outdated(self) -> bool:
-        """Whether it needs a restart, as after an update of its program or a library."""
+        """Whether the router needs a restart, as after an update of its program or a library."""
         ...
 
     async def restart(self, config: VrrpConfig) -> None:
@@ -75,15 +75,15 @@ class Vrrp(Protocol):
         ...
 
     async def set_fitness(self, fitness: Fitness | None) -> None:
-        """None renews the last one."""
+        """Set the node's fitness.  None renews the last one."""
         ...
 
     async def stop(self) -> None:
-        """End it, and release the address, also if it has crashed."""
+        """End the router and release the address, even if the router has crashed."""
         ...
 
     async def probe(self, interface: str, addresses: Collection[str]) -> Mapping[str, set[str]]:
-        """For each address, the MAC addresses that answer ARP for it."""
+        """Return for each address, the MAC addresses that answer ARP for it."""
         ...
 
     async def relay_connections(self, config: VrrpConfig, old_holder: str) -> None:
