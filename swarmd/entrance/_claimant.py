@@ -17,12 +17,12 @@ class Standing(Record, frozen=True, kw_only=True):
     address: str = ""
     #: a `Fitness`
     fitness: int = 0
-    #: it is the one that runs its program
+    #: True if this node is the one that runs the program.
     is_claimant: bool = False
 
 
 def choose_claimant(holders: Mapping[NodeID, Standing]) -> NodeID:
-    """The fittest.  Among equals the address stays where it is, as in the routers' election."""
+    """Return the fittest holder.  Among equals the claimant stays, as in the routers' election."""
     return max(
         holders,
         key=lambda node_id: (holders[node_id].fitness, holders[node_id].is_claimant, node_id),

@@ -1,7 +1,7 @@
 """Finds out whether this node reaches the tasks that its clients need.
 
-It is no reason to move the floating address that all nodes lose a task, or find it again, a few seconds
-apart.  So the holder counts with its best recent result, and any other node with its worst.
+All nodes may lose a task, or find it again, a few seconds apart.  That is no reason to move the
+floating address.  So the holder is judged by its best recent result, and any other node by its worst.
 """
 
 import asyncio
@@ -14,22 +14,28 @@ from swarmd.ports import Seconds
 from swarmd.ports.resolver import Probe
 
 _INTERVAL_S: Seconds = 2.0
-#: Longer than two rounds whose probes fail, and than the leader takes to give up a dead host's tasks.
-_MEMORY_S: Seconds = 12.0
-#: They bound a round's work.  The node's filter has left only the best backends.
+#: This is longer than two rounds whose probes fail, and longer than the leader takes to give up a
+#: dead host's tasks.
+_RESULT_LIFETIME_S: Seconds = 12.0
+#: These two limits bound a round's work.  The node's filter has already left only the best
+#: backends.
 _MAX_SERVICES = 50
 _MAX_NODES = 2
 
-#: The leader's data plane, and what this node's filter leaves of it; None before the first.
+#: Returns the leader's data plane and what this node's filter leaves of it, or None before the
+#: first plane.
 ReadPlanes = Callable[[], tuple[DataPlane, DataPlane] | None]
-#: Addresses of nodes, one of which must answer for a service to be reached; None if it runs here.
+#: The addresses of nodes, one of which must answer for a service to be reached.  None if the
+#: service runs on this node.
 Need = Sequence[str] | None
 
 
 def list_needs(told: DataPlane, usable: DataPlane) -> Iterator[Need]:
-    """Yield one for each service with a route or a port, and for the neighbours of their local tasks.
+    """Yield a need for each service that this node's clients depend on.
 
-    A service of which the leader names no task is missing on every node, and is left out.
+    Those are the services with a route or a port, and the services that share a network with their
+    local tasks.  `told` is the leader's plane, and `usable` is what this node's filter leaves of
+    it.  A service of which the leader names no task is missing on every node, and is left out.
     """
     exposed = {service.id for service in told.services if service.ports or service.routed_ports}
     entered = {
@@ -39,7 +45,8 @@ def list_needs(told: DataPlane, usable: DataPlane) -> Iterator[Need]:
         for part in service.networks
         if any(backend.node_id == told.node_id for backend in part.backends)
     }
-    # A node's address in a segment may be every node's.
+    # Networks with segments are not probed, because all nodes may have the same address in a
+    # segment.
     networks = {network.id: network for network in told.networks if not network.segments}
     for service, left in zip(told.services, usable.services, strict=True):
         for part, usable_part in zip(service.networks, left.networks, strict=True):
@@ -60,7 +67,7 @@ def _find_need(plane: DataPlane, network: PlaneNetwork, part: ServiceNetwork) ->
 
 
 def count_shortfall(needs: Sequence[Need], answered: Collection[str]) -> int:
-    """By how many steps the node's fitness falls: one if it misses a service, two if it misses most."""
+    """Return how many steps the fitness falls: one if a service is missed, and two if most are."""
     missed = sum(
         need is not None and not any(address in answered for address in need) for need in needs
     )
@@ -68,7 +75,10 @@ def count_shortfall(needs: Sequence[Need], answered: Collection[str]) -> int:
 
 
 class Reach:
-    """Probes the nodes that have those tasks.  A host whose swarmd is away answers too."""
+    """Probes the nodes that have the needed tasks.
+
+    A host answers even while its swarmd is away.
+    """
 
     def __init__(self, probe: Probe, read_planes: ReadPlanes) -> None:
         self._probe = probe
@@ -77,7 +87,7 @@ class Reach:
         self._results: deque[tuple[Seconds, int]] = deque()
 
     def judge(self, *, is_holder: bool) -> int | None:
-        """The shortfall that counts; None before the first round has ended."""
+        """Return the shortfall that counts, or None before the first round has ended."""
         choose = min if is_holder else max
         return choose((shortfall for _, shortfall in self._results), default=None)
 
@@ -97,7 +107,7 @@ class Reach:
         answered = {address for address, probe in probes.items() if probe.result()}
         now = asyncio.get_running_loop().time()
         self._results.append((now, count_shortfall(needs, answered)))
-        while now - self._results[0][0] > _MEMORY_S:
+        while now - self._results[0][0] > _RESULT_LIFETIME_S:
             self._results.popleft()
 
     async def _ask(self, address: str) -> bool:

@@ -20,13 +20,14 @@ from swarmd.routes.loop import ProxyLoop
 
 log = logging.getLogger(__name__)
 
-#: A load balancer gets this long to notice, and then its connections this long to end.
+#: A load balancer gets this long to notice that the health path fails.
 _NOTICE_S = 10.0
+#: Its connections then get this long to end.
 _CLOSE_S = 2.0
-#: As the agent's wait for its tasks, which runs meanwhile.
+#: The same as the agent's wait for its tasks, which runs at the same time.
 _VACATE_TIMEOUT_S: Seconds = 15.0
-#: If the host has not stopped by then, it was a false alarm.
-_VACANT_S: Seconds = 60.0
+#: If the host has not stopped after this long, it was a false alarm.
+_MAX_VACANCY_S: Seconds = 60.0
 
 
 class Entrance:
@@ -47,7 +48,7 @@ class Entrance:
         self._floating = ports.vrrp and FloatingLoop(
             ports.vrrp, ports.kernel, proxy, call_node, node_id=node_id, program=program
         )
-        #: for other nodes' calls, by method
+        #: The handlers of other nodes' calls, by method.
         self.handlers: dict[str, Callable[[Peer | None, bytes], Awaitable[bytes]]] = {}
         if floating := self._floating:
             floating.check_config = ports.check_vrrp_config
@@ -64,19 +65,19 @@ class Entrance:
         self._draining_since: Seconds = 0.0
 
     def start(self, group: asyncio.TaskGroup, is_removed: Callable[[], bool]) -> None:
-        """Run the loop of the floating address in this group, as soon as there is one."""
+        """Run the loop of the floating address in this group, as soon as the loop is needed."""
         self._pending = group, is_removed
         self._start_if_needed()
 
     def _start_if_needed(self) -> None:
         if self._pending and self._floating and self._floating.is_needed:
-            (group, is_removed) = self._pending
+            group, is_removed = self._pending
             self._pending = None
             run = partial(self._floating.run, is_removed)
             group.create_task(self._ports.supervise("floating address", run))
 
     def on_session(self, message: SessionMessage) -> None:
-        """Take the node's availability and the plan."""
+        """Apply the node's availability and the floating address's plan from the leader."""
         self._is_drained = message.availability is Availability.DRAIN
         self._update_draining()
         if self._floating:
@@ -84,7 +85,7 @@ class Entrance:
             self._start_if_needed()
 
     def list_faults(self) -> Iterable[Fault]:
-        """For the leader."""
+        """Return the faults of the floating address, for the leader."""
         return self._floating.list_faults() if self._floating else ()
 
     @contextlib.asynccontextmanager
@@ -97,7 +98,7 @@ class Entrance:
         deadline = loop.time() + _VACATE_TIMEOUT_S
         if self._vacancy:
             self._vacancy.cancel()
-        self._vacancy = loop.call_later(_VACANT_S, self._end_vacancy)
+        self._vacancy = loop.call_later(_MAX_VACANCY_S, self._end_vacancy)
         self._update_draining()
         yield
         with contextlib.suppress(TimeoutError):

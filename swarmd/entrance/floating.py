@@ -1,6 +1,7 @@
 """Keeps this node's VRRP router in line with the leader's plan, and tells it how fit the node is.
 
-The routers elect the holder without swarmd.  Until a leader has spoken, a node keeps the one that it has.
+The routers elect the holder without swarmd.  Until a node has heard from a leader, it keeps the
+router that it has.
 """
 
 import asyncio
@@ -37,15 +38,18 @@ _RIVALS_INTERVAL_S: Seconds = 2.0
 _LISTENING_S: Seconds = 10.0
 #: How long a swarmd that has just started waits for the plan, which names the other candidates.
 _PLAN_TIMEOUT_S: Seconds = 5.0
-#: The steps of a hand-over.  Together they must take less than `RELAY_LIFETIME_S`.
+#: The time-outs of the three steps of a hand-over.  Together they must be less than
+#: `RELAY_LIFETIME_S`.
 _CALL_TIMEOUT_S: Seconds = 3.0
 _ELECTION_TIMEOUT_S: Seconds = 4.0
 _FINISH_REQUESTS_S: Seconds = 8.0
 _POLL_INTERVAL_S: Seconds = 0.2
 #: After an update of keepalived the holder restarts last, when the others can take the address.
 _HOLDER_RESTART_DELAY_S: Seconds = 10.0
-#: So long it also waits for peers that cannot relay its connections, as in an upgrade of swarmd.
+#: The holder waits this long at most for peers that cannot relay its connections, as during an
+#: upgrade of swarmd.
 _MAX_RESTART_DELAY_S: Seconds = 300.0
+#: How long the router keeps a peer that the plan no longer has.
 _FORMER_PEER_S: Seconds = 2 * FITNESS_LIFETIME_S
 
 #: Calls a method of another node without a payload, and returns the answer.  Raises SwarmError or OSError.
@@ -53,7 +57,10 @@ CallNode = Callable[[NodeID, str], Awaitable[bytes]]
 
 
 class FloatingLoop:
-    """One node's part in the floating address.  `program` is the operator's; empty for none."""
+    """One node's part in the floating address.
+
+    `program` is the operator's program that moves the address, or "" if there is none.
+    """
 
     def __init__(
         self,
@@ -76,31 +83,36 @@ class FloatingLoop:
         self._settled = Settled()
         self._plan: FloatingPlan | None = None
         self._knows_plan = False
-        #: of the router, while this node is the holder
+        #: The router's config while this node is the holder.
         self._held: VrrpConfig | None = None
-        #: it becomes `DRAINING` only when the hand-over has ended
+        #: The fitness that the router was last told.  It becomes `DRAINING` only when the hand-over
+        #: has ended.
         self._fitness: Fitness | None = None
         #: whether that fitness takes a drain into account
         self._has_drained = False
         self._is_retaining = False
         #: when this swarmd began to supervise the present router
         self._supervised_since: Seconds = 0.0
-        #: the address has just come from a holder that the router heard, so VRRP passes
+        #: True if the address has just come from a holder that the router heard, which proves that
+        #: VRRP passes.
         self._is_elected = False
-        #: whether it has run the program, and no other holder has taken that over since
+        #: True if this node has run the program, and no other holder has taken that over since.
         self._is_claimant = False
         self._has_rivals = False
         #: when the program is due again
         self._claim_at: Seconds = 0.0
         #: when each peer that the plan no longer has is dropped
         self._former_peers: dict[str, Seconds] = {}
-        self._router_problem = self._claim_problem = self._restart_problem = ""
-        #: since when the router needs a restart, and when to try that next
+        self._router_problem = ""
+        self._claim_problem = ""
+        self._restart_problem = ""
+        #: Since when the router has needed a restart.
         self._outdated_since: Seconds | None = None
+        #: When to try that restart next.
         self._restart_at: Seconds = 0.0
-        #: for `answer_check` and before a restart; a start checks by itself
+        #: Used by `answer_check` and before a restart.  A start checks the config by itself.
         self.check_config: CheckVrrpConfig | None = None
-        #: None takes all tasks for reachable
+        #: With None, all tasks count as reachable.
         self.reach: Reach | None = None
 
     @property
@@ -133,7 +145,7 @@ class FloatingLoop:
             await self._settled.wait()
 
     def list_faults(self) -> Iterator[Fault]:
-        """For the leader."""
+        """Yield the faults of the floating address, for the leader."""
         if self._router_problem:
             yield Fault(kind=FaultKind.FLOATING_ROUTER, detail=self._router_problem)
         if self._held:
@@ -142,7 +154,7 @@ class FloatingLoop:
                 yield Fault(kind=FaultKind.FLOATING_CLAIM, detail=self._claim_problem)
 
     async def answer_check(self, _peer: Peer | None, payload: bytes) -> bytes:
-        """`FloatingPlan` → why this node could not follow it; empty if it could."""
+        """Answer a `FloatingPlan` with why this node could not follow it, or with "" if it could."""
         plan = unpack(payload, FloatingPlan)
         try:
             links = await self._kernel.list_links()
@@ -172,13 +184,13 @@ class FloatingLoop:
         return b""
 
     async def answer_standing(self, peer: Peer | None, _payload: bytes) -> bytes:
-        """→ `Standing`.  Raises PreconditionError."""
+        """Answer another candidate with this node's `Standing`.  Raises PreconditionError."""
         if not (self._plan and peer and peer.node_id in self._plan.candidates):
             raise PreconditionError("only candidates ask each other about the floating address")
         return pack(self._describe_standing())
 
     async def run(self, is_removed: Callable[[], bool]) -> None:
-        """Supervise the router until cancelled; it goes on afterwards."""
+        """Supervise the router until cancelled.  The router keeps running afterwards."""
         self._supervised_since = asyncio.get_running_loop().time()
         async with asyncio.TaskGroup() as group:
             group.create_task(self._claim_while_holding())
@@ -238,7 +250,11 @@ class FloatingLoop:
         return wanted == replace(current, peers=wanted.peers) and await self._vrrp.is_running()
 
     def _keep_former_peers(self, current: VrrpConfig, wanted: VrrpConfig) -> VrrpConfig:
-        """A holder without swarmd does not learn of its removal.  It yields only to a peer."""
+        """Return `wanted`, with the peers that were removed only recently.
+
+        A holder without swarmd does not learn of its removal, and gives up the address only to a
+        peer.
+        """
         now = asyncio.get_running_loop().time()
         self._former_peers = {
             peer: self._former_peers.get(peer, now + _FORMER_PEER_S)
@@ -278,7 +294,10 @@ class FloatingLoop:
         return not problem
 
     async def _prepare_restart(self, config: VrrpConfig, waited_s: Seconds) -> str:
-        """Returns why a restart would do harm now; empty if it would not."""
+        """Prepare a restart of the router.
+
+        Return why it would do harm now, or "" if it would not.
+        """
         try:
             if self.check_config:
                 await self.check_config(config)
@@ -299,22 +318,25 @@ class FloatingLoop:
             await self._vrrp.set_fitness(self._judge_fitness())
 
         log.info("restarting keepalived, because it was updated")
-        await (self._hand_over(config, restart) if self.is_holder else restart())
+        if self.is_holder:
+            await self._hand_over(config, restart)
+        else:
+            await restart()
 
     def _judge_fitness(self) -> Fitness | None:
-        """None while a swarmd that has just started does not know."""
+        """Return the node's fitness, or None while a swarmd that has just started does not know it."""
         is_answering = self._proxy.is_answering
         if is_answering is False:
             return Fitness.FAILING
         shortfall = self.reach.judge(is_holder=self.is_holder) if self.reach else 0
         if self._proxy.is_draining:
             return Fitness.FAILING if shortfall else Fitness.DRAINING
-        return (
-            Fitness(Fitness.READY - shortfall) if is_answering and shortfall is not None else None
-        )
+        if is_answering and shortfall is not None:
+            return Fitness(Fitness.READY - shortfall)
+        return None
 
     async def _request_relays(self, config: VrrpConfig) -> bool:
-        """Returns whether each peer would pass the open connections on to this host."""
+        """Ask the peers to relay the open connections to this host, and return whether all agreed."""
         if self._plan is None or config.is_routed:  # a relay needs a shared link
             return False
         peers = (node_id for node_id in self._plan.candidates if node_id != self._node_id)
@@ -350,7 +372,7 @@ class FloatingLoop:
         return True
 
     async def _wait_for_move(self, config: VrrpConfig, timeout_s: Seconds) -> bool:
-        """Whether the address leaves this host, or comes to it, within that time."""
+        """Wait for the address to leave this host or come to it.  Return whether it did in time."""
         loop = asyncio.get_running_loop()
         deadline = loop.time() + timeout_s
         was_holder = self.is_holder
@@ -372,7 +394,10 @@ class FloatingLoop:
             self._claim_bell.ring()
 
     async def _claim_while_holding(self) -> None:
-        """Runs beside the rounds, because a provider may take long."""
+        """Keep claiming the address while this node holds it.
+
+        This runs beside the rounds, because a provider may take long.
+        """
         while True:
             try:
                 if (config := self._held) and self._program:
@@ -389,7 +414,8 @@ class FloatingLoop:
 
     async def _claim(self, address: str) -> None:
         """Run the program if it is due, unless that falls to another holder."""
-        # A question would only wait for the dead holder, after an election and in its retries.
+        # Ask no other node just after an election, or while retrying a failed program without
+        # rivals.  The question would only wait for the dead holder.
         is_alone = self._is_elected or (bool(self._claim_problem) and not self._has_rivals)
         self._is_elected = False
         rivals = {} if is_alone else await self._find_rivals(address)
@@ -414,7 +440,7 @@ class FloatingLoop:
         )
 
     async def _find_rivals(self, address: str) -> dict[NodeID, Standing]:
-        """The other holders that answer."""
+        """Return the other nodes that answer and also hold the address."""
         loop = asyncio.get_running_loop()
         while not self._knows_plan and loop.time() < self._supervised_since + _PLAN_TIMEOUT_S:  # noqa: ASYNC110 - only after a start
             await asyncio.sleep(_POLL_INTERVAL_S)
@@ -429,7 +455,11 @@ class FloatingLoop:
         return {key: standing for key, standing in standings.items() if standing.address == address}
 
     async def _ask_standing(self, node_id: NodeID) -> Standing:
-        """A node that does not answer holds nothing: two claimants do less harm than none."""
+        """Ask a node for its standing.
+
+        A node that does not answer counts as holding nothing, because two claimants do less harm
+        than none.
+        """
         try:
             async with asyncio.timeout(_CALL_TIMEOUT_S):
                 return unpack(await self._call_node(node_id, methods.FLOATING_STANDING), Standing)

@@ -17,7 +17,7 @@ _UNCONFIGURE = (
 
 
 def configure(plan: FloatingPlan, node_id: NodeID, links: Sequence[Link]) -> VrrpConfig:
-    """A candidate's part of the plan.  Raises PreconditionError."""
+    """Return a candidate's part of the plan.  Raises PreconditionError."""
     source = plan.candidates[node_id]
     link = next((link for link in links if link.is_up and source in link.addresses), None)
     if link is None:
@@ -46,7 +46,10 @@ async def check_start(vrrp: Vrrp, config: VrrpConfig, links: Sequence[Link]) -> 
 
 
 async def check_unused(vrrp: Vrrp, config: VrrpConfig, links: Sequence[Link]) -> None:
-    """Raise PreconditionError if a machine that is no candidate has the address; or OSError."""
+    """Raise PreconditionError if a machine that is not a candidate has the address.
+
+    May raise OSError.
+    """
     if config.is_routed:  # a provider's router may answer for any address
         return
     owners = await vrrp.probe(config.interface, (config.address, *config.peers))
