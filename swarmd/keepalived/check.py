@@ -13,7 +13,7 @@ from swarmd.ports.vrrp import VrrpConfig
 
 
 def find_program() -> str:
-    """The path of keepalived.  Raises ProgramError if it is not installed."""
+    """Return the path of keepalived.  Raises ProgramError if it is not installed."""
     found = shutil.which("keepalived") or shutil.which("keepalived", path="/usr/sbin")
     if found is None:
         raise ProgramError("keepalived is not installed: install the package keepalived")
@@ -35,7 +35,7 @@ async def run_config_test(kernel: Kernel, command: Sequence[str], folder: str) -
 
 
 async def check_config(kernel: Kernel, config: VrrpConfig) -> None:
-    """Raise ProgramError if keepalived refuses it; or OSError."""
+    """Raise ProgramError if keepalived refuses the configuration.  May also raise OSError."""
     program = find_program()
     # Only root can write there, and /run is in memory, so a full disk does not matter.
     folder = await asyncio.to_thread(tempfile.mkdtemp, prefix="swarmd-check-", dir="/run")

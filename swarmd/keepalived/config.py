@@ -86,7 +86,7 @@ vrrp_instance swarmd {{
 
 
 def build_config(config: VrrpConfig, folder: str) -> str:
-    """The text of `CONFIG`.  Raises ProgramError."""
+    """Return the text of `CONFIG`.  Raises ProgramError."""
     if not re.fullmatch(r"\w[\w.-]*", config.interface, re.ASCII):
         raise ProgramError(f"keepalived cannot use the interface {config.interface!r}: rename it")
     address = IPv4Address(config.address)
@@ -113,7 +113,7 @@ def build_config(config: VrrpConfig, folder: str) -> str:
 
 
 def build_files(config: VrrpConfig, folder: str, uptime_s: int) -> dict[str, str]:
-    """The files that must be in `folder` at the start, by name.  Raises ProgramError."""
+    """Return the files that must be in `folder` at the start, by name.  Raises ProgramError."""
     return {
         CONFIG: build_config(config, folder),
         FITNESS: f"{Fitness.FAILING}\n",

@@ -61,7 +61,7 @@ async def stop_relay(kernel: Kernel) -> None:
 
 
 def read_arp_settings(interface: str) -> dict[str, int]:
-    """The present values of the settings that `retain` must change.  Blocks."""
+    """Return the present values of the settings that `retain` must change.  Blocks."""
 
     def read(scope: str, name: str) -> int:
         return int(Path("/proc/sys", _locate_setting(scope, name)).read_bytes())
@@ -82,7 +82,7 @@ async def retain(kernel: Kernel, config: VrrpConfig, saved: Mapping[str, int]) -
 
 
 async def release(kernel: Kernel, config: VrrpConfig, saved: Mapping[str, int]) -> None:
-    """Undo `retain`, however far that has come."""
+    """Undo `retain`, even if it was interrupted."""
     route = _ROUTE.format(config.address)
     await kernel.ip([f"route replace {route}", f"route del {route}"])
     for name, value in saved.items():

@@ -24,9 +24,10 @@ from swarmd.ports.vrrp import Fitness, VrrpConfig
 
 _FOLDER = "keepalived"
 _SAVED_CONFIG = "config.json"
-#: It exists while the address is retained, so that the next swarmd can undo that.
+#: This file exists while the address is retained, so that the next swarmd can end the retention.
 _SAVED_ARP = "arp.json"
-#: Missing if 0.4.0 has started it, in a unit with a random name, which needrestart would restart.
+#: This file is missing if 0.4.0 started keepalived.  Its unit then has a random name, and
+#: needrestart would restart it.
 _HAS_NAMED_UNIT = "has-named-unit"
 #: The parent starts the child again if that crashes.
 _PARENT_PID = "parent.pid"
@@ -98,7 +99,8 @@ class Keepalived:
         return texts | {_SAVED_CONFIG: msgspec.json.encode(config).decode(), _HAS_NAMED_UNIT: ""}
 
     async def _launch(self, command: Sequence[str]) -> None:
-        # It would skip the lines that it does not understand.
+        # Test the configuration first, because keepalived would skip the lines that it does not
+        # understand.
         await run_config_test(self._kernel, command, self._folder)
         unit = await apart(self._kernel, "Floating address of the swarm", STOPS_LAST, "keepalived")
         await self._kernel.launch(*unit, *command, timeout_s=_START_TIMEOUT_S)
@@ -173,10 +175,10 @@ class Keepalived:
         if ended.status:  # its output may hold the provider's credentials
             raise ProgramError(f"{path} {ended.how}: run it with the address there to see why")
 
-    # ---- in the thread of the files
+    # ---- blocking calls, which run in the thread of `_files`
 
     def _find_pid(self, pid_file: str) -> int | None:
-        """None unless that process is still our keepalived."""
+        """Return the pid in the file, or None unless that process is still our keepalived."""
         with contextlib.suppress(FileNotFoundError, ProcessLookupError, ValueError):
             pid = int(Path(self._folder, pid_file).read_bytes())
             if f"={self._folder}/{CONFIG}".encode() in Path(f"/proc/{pid}/cmdline").read_bytes():
@@ -197,7 +199,7 @@ class Keepalived:
         return pid is not None and (not is_named or runs_replaced_code(pid))
 
     def _signal(self, pid_files: Collection[str], number: signal.Signals) -> bool:
-        """Returns whether any of the processes exists."""
+        """Send a signal to the processes, and return whether any of them exists."""
         pids = list(filter(None, map(self._find_pid, pid_files)))
         for pid in pids:
             with contextlib.suppress(ProcessLookupError):
