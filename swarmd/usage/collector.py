@@ -30,8 +30,9 @@ CollectUsage = Callable[[View], Awaitable[Usage]]
 T = TypeVar("T")
 
 SAMPLE_S: Seconds = 5.0
-#: The longest wait for one node, and for all of them.
+#: The longest wait for one node.
 ANSWER_S: Seconds = 2.0
+#: The longest wait for all nodes.
 COLLECT_S: Seconds = 15.0
 
 
@@ -117,7 +118,10 @@ class Sampler:
         )
 
     async def _watch_disk(self) -> None:
-        """Runs apart from the samples, which must go on while the engine or its disk hangs."""
+        """Measure the disk until cancelled.
+
+        This runs apart from the samples, which must go on while the engine or its disk hangs.
+        """
         info = None
         while True:
             try:
@@ -133,7 +137,10 @@ class Sampler:
         return self.report(payload)
 
     def report(self, service_id: bytes) -> bytes:
-        """A service's `Series`, or `Current` for an empty ID.  Raises UnavailableError."""
+        """Return a service's packed `Series`, or `Current` for an empty id.
+
+        Raises UnavailableError.
+        """
         if service_id:
             return pack(self.recorder.series(ServiceID(service_id.decode("ascii", "replace"))))
         if self.recorder.current is None:
@@ -155,16 +162,23 @@ class Collector:
         self._collecting = asyncio.Lock()
 
     async def current(self, view: View) -> Mapping[NodeID, Current]:
-        """The latest sample of each node.  Callers share one collection for half a period."""
+        """Return the latest sample of each node.
+
+        Callers share one collection for half a period.
+        """
         now = asyncio.get_running_loop().time
         async with self._collecting:
             if now() >= self._fresh_until:
                 found: dict[NodeID, Current] = {}
 
-                def keep(node_id: NodeID, one: Current) -> None:
+                def keep(node_id: NodeID, reported: Current) -> None:
                     # A faulty node could fill the cache with services that do not exist.
-                    known = {i: load for i, load in one.services.items() if view.service(i)}
-                    found[node_id] = msgspec.structs.replace(one, services=known)
+                    known = {
+                        service_id: load
+                        for service_id, load in reported.services.items()
+                        if view.service(service_id)
+                    }
+                    found[node_id] = msgspec.structs.replace(reported, services=known)
 
                 await self._collect(view, b"", Current, keep)
                 self._current = found
@@ -172,7 +186,7 @@ class Collector:
         return self._current
 
     async def series(self, view: View, service_id: ServiceID) -> tuple[Series, set[NodeID]]:
-        """A service's load summed over nodes, and the nodes that answered."""
+        """Return a service's load summed over the nodes, and the nodes that answered."""
         total = Series()
         answered = set()
 
@@ -201,7 +215,10 @@ class Collector:
 
 
 async def measure_engine_disk(meters: Meters, info: EngineInfo) -> DiskSpace:
-    """The engine's disk, or that of its images if they have one that is fuller.  Raises OSError."""
+    """Return the space of the engine's disk, or of the images' disk if that is fuller.
+
+    Raises OSError.
+    """
     spaces = [await meters.disk(info.root_dir)]
     if info.image_dir != info.root_dir:
         with contextlib.suppress(FileNotFoundError):  # containerd has another mount namespace

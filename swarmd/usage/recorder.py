@@ -1,4 +1,7 @@
-"""A core that turns one node's counters into rates, and keeps a day of them for each service."""
+"""Turns one node's counters into rates, and keeps a day of them for each service.
+
+It does no I/O.
+"""
 
 from array import array
 from collections import defaultdict
@@ -12,7 +15,7 @@ from swarmd.model.usage import POINTS, STEP_S, Current, Load, Series
 from swarmd.ports import DiskSpace, Reading, Seconds
 from swarmd.ports.traffic import Tally
 
-#: Series are kept for so many services that no longer use this node.  A full one takes 23 KiB,
+#: Series are kept for this many services that no longer use this node.  A full series takes 23 KiB,
 #: and 6 KiB more for each of the 16 counts that it has had.
 MOST_IDLE = 100
 
@@ -41,9 +44,9 @@ class Sample(msgspec.Struct, frozen=True, kw_only=True):
     packets: Mapping[ServiceID, int] = {}
     #: requests that this node's proxy has got so far
     requests: Mapping[ServiceID, int] = {}
-    #: what the clients of each routed service have got from it so far
+    #: What the clients of each routed service have got from the proxy so far.
     answers: Mapping[str, Tally] = {}
-    #: so far, of the services that had any
+    #: The OOM kills so far, for the services that had any.
     oom_kills: Mapping[ServiceID, int] = {}
 
 
@@ -51,10 +54,12 @@ class _Track:
     """The points of one service, up to the current step."""
 
     def __init__(self) -> None:
+        #: The averages of cores, memory, connections and requests.
         self.columns = tuple(array("f", [0]) for _ in range(4))
-        #: in the order of `_list_totals`; each is empty until it has counted something
+        #: The counts, in the order of `_list_totals`.  Each is empty until it has counted
+        #: something.
         self.counts: list[array[float]] = []
-        #: samples in the last point
+        #: The number of samples in the last point.
         self._count = 0
 
     def advance(self, steps: int) -> None:
@@ -94,7 +99,7 @@ class Recorder:
         self.sample = sample
         if before is None or sample.at <= before.at:
             return
-        self.current = _between(before, sample)
+        self.current = _compute_rates(before, sample)
         if steps := int(sample.at // STEP_S - before.at // STEP_S):
             for track in self._tracks.values():
                 track.advance(steps)
@@ -110,7 +115,7 @@ class Recorder:
             track.add_counts(counts.get(service_id, ()))
 
     def series(self, service_id: ServiceID) -> Series:
-        """A service's load since it first used this node, for at most a day."""
+        """Return a service's load since it first used this node, for at most a day."""
         track = self._tracks.get(service_id)
         is_counted = self.sample is not None and service_id in self.sample.requests
         no_answers = [0.0] if self.sample and service_id in self.sample.answers else ()
@@ -135,7 +140,7 @@ def _list_totals(oom_kills: int, tally: Tally) -> tuple[int, ...]:
 
 
 def _count_growth(before: Sample, after: Sample) -> dict[ServiceID, list[int]]:
-    """How far the totals have grown, for the services where any has."""
+    """Return how far the totals have grown, for the services where any has."""
     growth = {}
     for service_id in map(ServiceID, (*after.answers, *after.oom_kills)):
         tally = after.answers.get(service_id, Tally())
@@ -151,13 +156,15 @@ def _count_growth(before: Sample, after: Sample) -> dict[ServiceID, list[int]]:
     return growth
 
 
-def _between(before: Sample, after: Sample) -> Current:
+def _compute_rates(before: Sample, after: Sample) -> Current:
     def rate(old: int, new: int) -> float:
         # A counter that went down has started again from zero.
         return (new - old if new >= old else new) / (after.at - before.at)
 
     def rates(old: Mapping[ServiceID, int], new: Mapping[ServiceID, int]) -> dict[ServiceID, float]:
-        return {i: rate(old[i], count) for i, count in new.items() if old.get(i, count) != count}
+        return {
+            key: rate(old[key], count) for key, count in new.items() if old.get(key, count) != count
+        }
 
     # A task counts from its second sample: after a restart of swarmd its counters may be days old.
     tasks: dict[ServiceID, list[tuple[Reading, Reading]]] = defaultdict(list)
