@@ -19,7 +19,8 @@ from swarmd.model.usage import Load, Usage
 from swarmd.store.view import View
 
 #: A demand below this does not keep the last task running: an idle process uses some of both.
-_IDLE = {"cpu": 0.1, "memory": 1.0}
+_IDLE_DEMAND = {"cpu": 0.1, "memory": 1.0}
+#: How many nodes a message names.
 _NAMED_NODES = 3
 _NO_LOAD = Load()
 
@@ -36,36 +37,36 @@ class Demand(msgspec.Struct, frozen=True):
 
 
 def queried(result: float) -> Demand:
-    """The demand for the result of a Prometheus query."""
+    """Return the demand for the result of a Prometheus query."""
     return Demand(max(0, result), max(0, result), f"the Prometheus query returned {result:.4g}")
 
 
 def measured(view: View, service: Service, policy: Policy, usage: Usage) -> Iterator[Demand]:
-    """The demands that follow from the usage figures of the nodes."""
+    """Return the demands that follow from the usage figures of the nodes."""
     loads = {
         node_id: current.services.get(service.id, _NO_LOAD) for node_id, current in usage.items()
     }
     if policy.counts_connections:
-        yield _connections(view, policy, loads)
+        yield _measure_connections(view, policy, loads)
     if "requests" in policy.targets:
-        yield _requests(view, policy.targets["requests"], loads)
+        yield _measure_requests(view, policy.targets["requests"], loads)
     elif view.scaled_spec(service).replicas and any(load.requests for load in loads.values()):
         yield Demand(0, 1, "requests arrived")
     # Packets never wake a service: clients still send some after its last task has stopped.
     if view.scaled_spec(service).replicas and any(load.packets for load in loads.values()):
         yield Demand(0, 1, "open connections were in use")
     for metric, target in policy.targets.items():
-        if metric in _IDLE and view.scaled_spec(service).replicas:
-            yield _resource(view, service, metric, target, loads)
+        if metric in _IDLE_DEMAND and view.scaled_spec(service).replicas:
+            yield _measure_resource(view, service, metric, target, loads)
 
 
-def _connections(view: View, policy: Policy, loads: Mapping[NodeID, Load]) -> Demand:
+def _measure_connections(view: View, policy: Policy, loads: Mapping[NodeID, Load]) -> Demand:
     target = policy.targets.get("connections")
     rate = sum(load.connections for load in loads.values())
     ready = (node.id for node in view.nodes().values() if node.status.state is NodeState.READY)
     # A queue's worker follows its query or timetable, even if a node does not answer.
     is_server = policy.is_published or policy.needs_vip_counts
-    problem = _unanswered(view, ready, loads) if is_server else ""
+    problem = _describe_missing_nodes(view, ready, loads) if is_server else ""
     text = f"{rate:.1f} connections arrived per second" if rate else "no connections arrived"
     if target is None:  # any traffic needs one task
         return Demand(int(rate > 0), int(rate > 0 or bool(problem)), text, problem)
@@ -73,41 +74,53 @@ def _connections(view: View, policy: Policy, loads: Mapping[NodeID, Load]) -> De
     return Demand(rate / target, high, f"{text} (target: {target:g} per task)", problem)
 
 
-def _requests(view: View, target: float, loads: Mapping[NodeID, Load]) -> Demand:
+def _measure_requests(view: View, target: float, loads: Mapping[NodeID, Load]) -> Demand:
     rate = sum(load.requests for load in loads.values())
     ready = (node.id for node in view.nodes().values() if node.status.state is NodeState.READY)
-    problem = _unanswered(view, ready, loads)
+    problem = _describe_missing_nodes(view, ready, loads)
     text = f"{rate:.1f} requests arrived per second (target: {target:g} per task)"
     return Demand(rate / target, math.inf if problem else rate / target, text, problem)
 
 
-def _resource(
+def _measure_resource(
     view: View, service: Service, metric: str, target: float, loads: Mapping[NodeID, Load]
 ) -> Demand:
-    tasks = [t for t in view.tasks_of(service.id).values() if t.is_wanted and t.has_process]
+    tasks = [
+        task for task in view.tasks_of(service.id).values() if task.is_wanted and task.has_process
+    ]
     expected = Counter(task.node_id for task in tasks)
-    problem = _unanswered(view, expected, loads)
+    problem = _describe_missing_nodes(view, expected, loads)
     count = sum(load.tasks for load in loads.values())
     if not count:
         hint = f"no task reports its {metric} usage: see `swarmd service ps {service.name}`"
         return Demand(problem=problem or hint)
-    used = {i: load.cores if metric == "cpu" else load.memory_bytes for i, load in loads.items()}
+    used = {
+        node_id: load.cores if metric == "cpu" else load.memory_bytes
+        for node_id, load in loads.items()
+    }
     total = sum(used.values())
     # Neither the work of starting up nor extra tasks during an update may cause more tasks.
     starting = {task.node_id for task in tasks if not task.is_running}
     # A node without a task of the service can neither cause growth nor prevent it.
-    hosts = [i for i in loads if i in expected]
-    low = sum(used[i] for i in hosts if i not in starting) / target
-    low *= min(1, view.scaled_spec(service).replicas / max(1, sum(loads[i].tasks for i in hosts)))
-    unmeasured = sum(max(0, n - loads.get(i, _NO_LOAD).tasks) for i, n in expected.items())
+    hosts = [node_id for node_id in loads if node_id in expected]
+    low = sum(used[node_id] for node_id in hosts if node_id not in starting) / target
+    measured_tasks = sum(loads[node_id].tasks for node_id in hosts)
+    low *= min(1, view.scaled_spec(service).replicas / max(1, measured_tasks))
+    unmeasured = sum(
+        max(0, expected_count - loads.get(node_id, _NO_LOAD).tasks)
+        for node_id, expected_count in expected.items()
+    )
     high = math.inf if problem else total / target + unmeasured
     show = "{:.3g} cores".format if metric == "cpu" else size_text
     text = f"a task used {show(total / count)} on average (target: {show(target)})"
-    return Demand(0, 0, text) if high < _IDLE[metric] else Demand(low, high, text, problem)
+    return Demand(0, 0, text) if high < _IDLE_DEMAND[metric] else Demand(low, high, text, problem)
 
 
-def _unanswered(view: View, node_ids: Iterable[NodeID], loads: Mapping[NodeID, Load]) -> str:
-    names = sorted(n.hostname or i for i in node_ids if i not in loads and (n := view.node(i)))
+def _describe_missing_nodes(
+    view: View, node_ids: Iterable[NodeID], loads: Mapping[NodeID, Load]
+) -> str:
+    missing = (view.node(node_id) for node_id in node_ids if node_id not in loads)
+    names = sorted(node.hostname or node.id for node in missing if node)
     if not names:
         return ""
     more = f" and {len(names) - _NAMED_NODES} more" if len(names) > _NAMED_NODES else ""

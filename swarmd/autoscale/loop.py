@@ -51,8 +51,9 @@ class Autoscaler:
                 while True:
                     while not self._scalers:
                         await self._bell.wait()
-                    # All start together, to share one collection.  A slow one skips its turn.
-                    busy = {i: task for i, task in busy.items() if not task.done()}
+                    # All services start together, so that they share one collection of usage.  A
+                    # service that is still busy skips its turn.
+                    busy = {key: task for key, task in busy.items() if not task.done()}
                     for service_id, scaler in self._scalers.items():
                         if service_id not in busy:
                             busy[service_id] = group.create_task(self._scale(service_id, scaler))
@@ -83,15 +84,15 @@ class Autoscaler:
         service = view.service(service_id)
         if service is None or (policy := policy_of(view.spec(service))) is None:
             return
-        demands = await self._demands(view, service, policy)
+        demands = await self._read_demands(view, service, policy)
         current = current_scaling(view, service)
         room = room_for(view, service)
         decided = scaler.decide(policy, current, demands, self._store.now(), room)
         if decided != service.scaling:
             await self._write(lambda newest: rescaled(newest, service, decided))
-            _log(service.name, current, decided)
+            _log_decision(service.name, current, decided)
 
-    async def _demands(self, view: View, service: Service, policy: Policy) -> list[Demand]:
+    async def _read_demands(self, view: View, service: Service, policy: Policy) -> list[Demand]:
         demands: list[Demand] = []
         async with asyncio.TaskGroup() as group:
             query = group.create_task(self._query(policy)) if policy.query else None
@@ -112,7 +113,7 @@ class Autoscaler:
         await self._store.write(Write(request_id=RequestID(""), principal=PRINCIPAL, decide=decide))
 
 
-def _log(name: str, before: Scaling, after: Scaling) -> None:
+def _log_decision(name: str, before: Scaling, after: Scaling) -> None:
     if after.replicas != before.replicas:
         extra = {"service": name, "replicas": after.replicas, "reason": after.why}
         log.info("scaling a service", extra=extra)

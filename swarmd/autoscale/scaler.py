@@ -1,4 +1,4 @@
-"""A core that turns demands into a number of replicas, by the rules of Kubernetes' HPA.
+"""Turns demands into a number of replicas, by the rules of Kubernetes' HPA.  It does no I/O.
 
 Each metric recommends a number, and the highest counts.  A service shrinks to the highest
 recommendation of its scale-down window, and grows to the lowest of its scale-up window.  The
@@ -32,9 +32,9 @@ class Scaler:
     """The recent recommendations for one service."""
 
     def __init__(self) -> None:
-        #: when each number was last recommended
+        #: When each number of replicas was last recommended.
         self._recommended: dict[int, Timestamp] = {}
-        #: when the service last had each number
+        #: When the service last had each number of replicas.
         self._had: dict[int, Timestamp] = {}
         self._decided: int | None = None
         self._problem_since: Timestamp | None = None
@@ -47,16 +47,18 @@ class Scaler:
         now: Timestamp,
         room: Room | None = None,
     ) -> Scaling:
-        """The next decision; equal to `current` if there is nothing to record."""
-        have = current.replicas
+        """Return the next decision, which equals `current` if there is nothing to record."""
+        current_replicas = current.replicas
         replicas = 0
         why = ""
         if zone := policy.unknown_zone:
             problem = unknown_zone_problem(zone, "it cannot follow the timetable")
             demands = [*demands, Demand(problem=problem)]
         if demands:
-            highest = max(demands, key=lambda demand: _recommendation(policy, have, demand))
-            replicas = self._stabilized(policy, have, _recommendation(policy, have, highest), now)
+            highest = max(demands, key=lambda demand: _recommend(policy, current_replicas, demand))
+            replicas = self._stabilize(
+                policy, current_replicas, _recommend(policy, current_replicas, highest), now
+            )
             why = highest.text
         scheduled = policy.scheduled(now)
         if scheduled > replicas or not demands:
@@ -69,22 +71,26 @@ class Scaler:
         self._decided = replicas
         return Scaling(
             replicas=replicas,
-            why=current.why if replicas == have else why,
-            problem=self._problem(current.problem, demands, now),
+            why=current.why if replicas == current_replicas else why,
+            problem=self._debounce_problem(current.problem, demands, now),
             bound=bound,
         )
 
-    def _stabilized(self, policy: Policy, have: int, wanted: int, now: Timestamp) -> int:
-        if have != self._decided:  # the first decision, or the service was woken
-            self._recommended[have] = now - 1
-        self._recommended[wanted] = self._had[have] = now
-        lowest = min(n for n, at in self._recommended.items() if at >= now - policy.up_window)
-        highest = max(n for n, at in self._recommended.items() if at >= now - policy.down_window)
-        base = min(n for n, at in self._had.items() if at > now - GROWTH_PERIOD)
+    def _stabilize(self, policy: Policy, current_replicas: int, wanted: int, now: Timestamp) -> int:
+        if current_replicas != self._decided:  # the first decision, or the service was woken
+            self._recommended[current_replicas] = now - 1
+        self._recommended[wanted] = self._had[current_replicas] = now
+        lowest = min(
+            count for count, at in self._recommended.items() if at >= now - policy.up_window
+        )
+        highest = max(
+            count for count, at in self._recommended.items() if at >= now - policy.down_window
+        )
+        base = min(count for count, at in self._had.items() if at > now - GROWTH_PERIOD)
         grown = min(lowest, max(2 * base, base + GROWTH_TASKS))
-        return min(max(have, grown), highest)
+        return min(max(current_replicas, grown), highest)
 
-    def _problem(self, recorded: str, demands: Sequence[Demand], now: Timestamp) -> str:
+    def _debounce_problem(self, recorded: str, demands: Sequence[Demand], now: Timestamp) -> str:
         problem = "; ".join(dict.fromkeys(demand.problem for demand in demands if demand.problem))
         if problem in ("", recorded):
             self._problem_since = None
@@ -97,18 +103,19 @@ class Scaler:
         return problem
 
 
-def _recommendation(policy: Policy, have: int, demand: Demand) -> int:
+def _recommend(policy: Policy, current_replicas: int, demand: Demand) -> int:
+    # Round, because sums of floats are inexact.
     low = round(demand.low, 9)
-    high = round(demand.high, 9)  # sums of floats are inexact
-    if low > have * (1 + policy.tolerance):
+    high = round(demand.high, 9)
+    if low > current_replicas * (1 + policy.tolerance):
         return policy.limited(math.ceil(low))
-    if high < have * (1 - policy.tolerance):
+    if high < current_replicas * (1 - policy.tolerance):
         return policy.limited(math.ceil(high))
-    return have
+    return current_replicas
 
 
 def current_scaling(view: View, service: Service) -> Scaling:
-    """The stored decision, or the number that replaces it under the current limits."""
+    """Return the stored decision, or the number that replaces it under the current limits."""
     replicas = view.scaled_spec(service).replicas
     stored = service.scaling
     if stored is None:
@@ -119,7 +126,7 @@ def current_scaling(view: View, service: Service) -> Scaling:
 
 
 def rescaled(view: View, seen: Service, scaling: Scaling | None) -> list[Change]:
-    """The change that stores a decision; none if the service has changed since it was `seen`."""
+    """Return the change that stores a decision, or none if the service has changed since `seen`."""
     service = view.service(seen.id)
     if not service or (service.spec_version, service.scaling) != (seen.spec_version, seen.scaling):
         return []
@@ -134,7 +141,7 @@ def rescaled(view: View, seen: Service, scaling: Scaling | None) -> list[Change]
 
 
 def woken(view: View, service_id: str) -> list[Change]:
-    """The change that starts one task, if the service is at zero and connections wake it."""
+    """Return the change that starts one task, if the service is at zero and connections wake it."""
     service = view.service(service_id)
     policy = policy_of(view.spec(service)) if service else None
     if not (service and policy and policy.wakes) or view.scaled_spec(service).replicas:

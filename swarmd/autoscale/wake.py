@@ -40,11 +40,15 @@ class Waker:
 
     def follow(self, plane: DataPlane) -> None:
         """Take the leader's newest data plane."""
-        gone, come = map(_at_zero, changed_services(self._plane, plane))
+        before, after = map(_find_services_at_zero, changed_services(self._plane, plane))
         self._plane = plane
-        if gone != come:
-            kept = {i: count for i, count in self._reported.items() if i in come or i not in gone}
-            self._reported = {**come, **kept}
+        if before != after:
+            kept = {
+                service_id: count
+                for service_id, count in self._reported.items()
+                if service_id in after or service_id not in before
+            }
+            self._reported = {**after, **kept}
             self._bell.ring()
 
     async def run(self) -> None:
@@ -69,10 +73,13 @@ class Waker:
                 self._reported[service_id] = count
 
 
-def _at_zero(plane: DataPlane) -> dict[ServiceID, None]:
+def _find_services_at_zero(plane: DataPlane) -> dict[ServiceID, None]:
     return {
         service.id: None
         for service in plane.services
-        if (any(port.wakes for port in service.ports) or any(n.wakes for n in service.networks))
+        if (
+            any(port.wakes for port in service.ports)
+            or any(network.wakes for network in service.networks)
+        )
         and not any(part.backends for part in service.networks)
     }
