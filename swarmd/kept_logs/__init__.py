@@ -1,6 +1,10 @@
 """Logs that outlive their task: each node keeps them as compressed files, and searches them.
 
-lines    a line as it is kept and sent, and the engine's log in that form
+A task's log stays searchable after its container is gone, until it is too old or its room is needed.
+A node copies the log from the engine when the container ends.  A file's name says all that a search
+must know, so there is no index that could disagree with the files.
+
+lines    the format in which a line is kept and sent, and the engine's log in that format
 parts    the files' names, and which files go when the budget or the disk is full
 query    what a search asks for, and what a node answers
 merge    puts several sources in the order of time

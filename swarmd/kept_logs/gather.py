@@ -22,21 +22,25 @@ from swarmd.ports.bundle import Ports
 from swarmd.store.view import View
 from swarmd.wire.packed import pack, unpack
 
-#: The longest wait for a node's first answer, and for each later one.
+#: The longest wait for a node's first answer.
 FIRST_S: Seconds = 5.0
+#: The longest wait for each later answer.
 NEXT_S: Seconds = lines.ENGINE_S + 30.0
 #: The longest that all waits for one node take together.  Waits for the reader do not count.
 ALL_S: Seconds = 15 * 60.0
-#: A search whose reader takes nothing for so long is ended, and makes room for others.
+#: A search whose reader takes nothing for this long is ended, to make room for others.
 IDLE_S: Seconds = 10 * 60.0
-#: Searches at a time: of one caller, and of all callers together that are limited to stacks.
+#: The most searches that one caller may run at a time.
 MOST_OF_CALLER = 3
+#: The most searches that all callers who are limited to stacks may run together.
 MOST_LIMITED = MOST_SEARCHES - 2
-_AT_ONCE = 64
-#: So many problems of one node are told, each with so many characters.
-_PROBLEMS = 5
-_PROBLEM_CHARS = 500
-#: What is shown of an origin, all in one.
+#: How many nodes are contacted at a time.
+_MAX_PARALLEL_CONNECTS = 64
+#: How many problems of one node are reported.
+_MAX_PROBLEMS = 5
+#: The length at which a problem's text is cut.
+_MAX_PROBLEM_CHARS = 500
+#: Matches the concatenated names of an origin, which are shown to the user.
 _NAMES = re.compile(r"[\w.-]{1,400}", re.ASCII)
 
 #: A line, with the node and the task that it comes from.
@@ -60,11 +64,12 @@ class Gatherer:
         self._running: list[tuple[str, bool]] = []
 
     async def begin(self, query: Query, caller: str) -> "Gathering":
-        """A search that has asked no node yet.
+        """Return a search that has asked no node yet.
 
         Raises InvalidArgumentError for a bad pattern, and PreconditionError for too many searches.
         """
-        # Counted here, and again while it runs: a search that is never read is never closed.
+        # The search is counted only for this check, and again while it runs.  A search that is
+        # never read is never closed, and would otherwise count for ever.
         with self._counted(query, caller):
             try:
                 if query.pattern:
@@ -81,7 +86,8 @@ class Gatherer:
             )
         if query.limit and sum(is_limited for _, is_limited in self._running) >= MOST_LIMITED:
             raise PreconditionError("too many searches are running: try again later")
-        self._running.append(entry := (caller, query.limit is not None))
+        entry = (caller, query.limit is not None)
+        self._running.append(entry)
         try:
             yield
         finally:
@@ -104,7 +110,7 @@ class Gathering:
     """One search.  Its attributes are complete once `lines` has ended.
 
     Attributes:
-        silent: why each node that has not searched at all has not, in words that name it.
+        silent: for each node that has not searched at all, a sentence that names it and says why.
         problems: why lines of the other nodes are missing.
         unreadable: the services whose log driver cannot be read.
     """
@@ -118,10 +124,11 @@ class Gathering:
         self.unreadable: set[str] = set()
 
     async def lines(self, view: View, nodes: Sequence[Node]) -> AsyncGenerator[list[Found], None]:
-        """The lines of these nodes, in the order of time."""
+        """Yield the lines of these nodes, in the order of time."""
         loop = asyncio.get_running_loop()
-        merged = self._merged(view, nodes)
-        # This generator does not run while its reader is idle, so a task has to close the other.
+        merged = self._merge(view, nodes)
+        # This generator does not run while its reader is idle, so a separate task has to close
+        # `merged`.
         closing: list[asyncio.Task[None]] = []
 
         def give_up() -> None:
@@ -141,8 +148,8 @@ class Gathering:
                     if closing:
                         await closing[0]
 
-    async def _merged(self, view: View, nodes: Sequence[Node]) -> AsyncGenerator[list[Found], None]:
-        lane = asyncio.Semaphore(_AT_ONCE)
+    async def _merge(self, view: View, nodes: Sequence[Node]) -> AsyncGenerator[list[Found], None]:
+        connect_limit = asyncio.Semaphore(_MAX_PARALLEL_CONNECTS)
         async with contextlib.AsyncExitStack() as stack:
             try:
                 stack.enter_context(self._counted())
@@ -155,9 +162,11 @@ class Gathering:
             asked = list(zip(nodes, streams, strict=True))
             async with asyncio.TaskGroup() as group:
                 for node, stream in asked:
-                    group.create_task(self._open(node, stream, lane))
+                    group.create_task(self._open(node, stream, connect_limit))
             sources = [
-                Source(self._of(view, n, stream)) for n, stream in asked if n.id not in self.silent
+                Source(self._read_node(view, node, stream))
+                for node, stream in asked
+                if node.id not in self.silent
             ]
             merged = rounds(sources, _stamp)
             stack.push_async_callback(merged.aclose)
@@ -165,7 +174,7 @@ class Gathering:
                 yield sorted((line for _, own in taken for line in own), key=_stamp)
 
     async def _open(
-        self, node: Node, stream: AsyncGenerator[Batch, None], lane: asyncio.Semaphore
+        self, node: Node, stream: AsyncGenerator[Batch, None], connect_limit: asyncio.Semaphore
     ) -> None:
         try:
             if node.status.state is NodeState.DOWN:
@@ -173,16 +182,16 @@ class Gathering:
             elif node.feature_level < KEPT_LOGS_LEVEL:
                 why = "runs an older swarmd"
             else:
-                async with lane, asyncio.timeout(FIRST_S):
+                async with connect_limit, asyncio.timeout(FIRST_S):
                     await anext(stream, None)
                 return
         except TimeoutError:
             why = "did not answer"
         except SwarmError as error:
-            why = f"did not answer ({str(error)[:_PROBLEM_CHARS]})"
+            why = f"did not answer ({str(error)[:_MAX_PROBLEM_CHARS]})"
         self.silent[node.id] = f"node {node.hostname or node.id} {why}"
 
-    async def _of(
+    async def _read_node(
         self, view: View, node: Node, stream: AsyncGenerator[Batch, None]
     ) -> AsyncGenerator[list[Found], None]:
         problems: list[str] = []
@@ -196,10 +205,10 @@ class Gathering:
                     batch = await anext(stream, None)
                 if batch is None:
                     break
-                problems = [*problems, *batch.problems][:_PROBLEMS]
-                unreadable = [*unreadable, *batch.unreadable][:_PROBLEMS]
+                problems = [*problems, *batch.problems][:_MAX_PROBLEMS]
+                unreadable = [*unreadable, *batch.unreadable][:_MAX_PROBLEMS]
                 left_s -= now() - began
-                yield self._checked(view, node, batch)
+                yield self._validate(view, node, batch)
                 if left_s < 0:
                     problems.append(
                         f"it has not finished in {ALL_S / 60:g} minutes: search a shorter time"
@@ -210,23 +219,26 @@ class Gathering:
         except SwarmError as error:
             problems.append(str(error))
         name = node.hostname or node.id
-        self.problems += (f"node {name}: {problem[:_PROBLEM_CHARS]}" for problem in problems)
-        self.unreadable.update(problem[:_PROBLEM_CHARS] for problem in unreadable)
+        self.problems += (f"node {name}: {problem[:_MAX_PROBLEM_CHARS]}" for problem in problems)
+        self.unreadable.update(problem[:_MAX_PROBLEM_CHARS] for problem in unreadable)
 
-    def _checked(self, view: View, node: Node, batch: Batch) -> list[Found]:
-        """Raises WireError if the node sends what was not asked for."""
+    def _validate(self, view: View, node: Node, batch: Batch) -> list[Found]:
+        """Return a batch's lines.  Raises WireError if the node has sent what was not asked for."""
         origins = {
             index: origin
             for index, origin in enumerate(batch.origins)
-            if self._query.selects(origin) and _may_be_of(view, node, origin)
+            if self._query.selects(origin) and _is_plausible_origin(view, node, origin)
         }
         if not all(index in origins and lines.is_line(line) for index, line in batch.lines):
             raise WireError("it sent lines that are damaged, or were not asked for")
         return [(node.id, origins[index], line) for index, line in batch.lines]
 
 
-def _may_be_of(view: View, node: Node, origin: Origin) -> bool:
-    """The swarm does not remember where a past task ran, so there the node is believed."""
+def _is_plausible_origin(view: View, node: Node, origin: Origin) -> bool:
+    """Whether the origin has safe names, and its task may have run on this node.
+
+    The swarm does not remember where a past task ran, so for such a task the node is believed.
+    """
     if not _NAMES.fullmatch(origin.service + origin.service_id + origin.slot + origin.task_id):
         return False
     task = view.task(origin.task_id)

@@ -1,7 +1,7 @@
 """Copies the log of each ended task from the engine into files, and drops old files.
 
 A log is copied when its container has ended, so `docker container prune` loses nothing.  A copy
-goes on after the last line that is on the disk, so a restart or a power cut only delays it.  The
+resumes after the last line that is on the disk, so a restart or a power cut only delays it.  The
 agent waits for a copy only before it removes that container, and not for long.
 """
 
@@ -28,18 +28,19 @@ log = logging.getLogger(__name__)
 
 #: Of a longer log only the end is kept: reading it costs the engine and the daemon CPU time.
 MOST_LINES = 500_000
-#: How long a removal waits for the whole log, and then for its last lines alone.
-#: Together they are less than `swarmd down` waits for a volume to be free.
+#: How long a removal waits for the whole log.  Together with `LAST_S` it is less than `swarmd down`
+#: waits for a volume to be free.
 WHOLE_S = 15.0
+#: How long a removal then waits for the last `LAST_LINES` lines alone.
 LAST_S = 10.0
 LAST_LINES = 1_000
-#: Interval of looks at the free space.
+#: How often the free space is checked.
 TIDY_S: Seconds = 10.0
-#: On a disk with room, the files are gone through only once in so many intervals.
+#: On a disk with room, the files are reviewed only once in this many checks.
 _REVIEW_INTERVALS = 60
-#: Logs that are younger than this do not give way to an image.
+#: Logs that are younger than this are not dropped to make room for an image.
 _SPARED_FOR_IMAGES = 24 * HOUR
-_AT_ONCE = 2
+_MAX_PARALLEL_COPIES = 2
 _ENDED = ("exited", "dead")
 #: zlib's setting for the format of gzip.
 GZIP = 31
@@ -58,19 +59,20 @@ class Keeper:
         self._ports = ports
         self._config = config
         self._cluster_id = cluster_id
-        #: those that the agent has now
+        #: Returns the tasks that the agent has now.
         self.tasks = tasks
-        #: by task and number; None until the disk was read
+        #: The parts by task and number.  None until the disk has been read.
         self._parts: dict[TaskID, dict[int, Part]] | None = None
-        #: of the agent's tasks, those that were tried, and those with nothing left to copy
+        #: The agent's tasks whose log it has tried to copy.
         self._tried: set[TaskID] = set()
+        #: The agent's tasks with nothing left to copy.
         self._done: set[TaskID] = set()
         self._copying: dict[TaskID, asyncio.Lock] = {}
-        self._lane = asyncio.Semaphore(_AT_ONCE)
+        self._copy_limit = asyncio.Semaphore(_MAX_PARALLEL_COPIES)
         #: held while files are listed, written or deleted
         self._changing = asyncio.Lock()
         self._bell = Bell()
-        #: set by the pruner: removes old images, which go before any log
+        #: The pruner sets this.  It removes old images, which go before any log.
         self.free_images: Callable[[], Awaitable[None]] | None = None
 
     def look(self) -> None:
@@ -85,7 +87,7 @@ class Keeper:
                 here = {local.task.id: local for local in self.tasks()}
                 self._tried &= here.keys()
                 self._done &= here.keys()
-                self._copying = {i: lock for i, lock in self._copying.items() if i in here}
+                self._copying = {key: lock for key, lock in self._copying.items() if key in here}
                 for task_id, local in here.items():
                     has_ended = local.container and local.container.status in _ENDED
                     if has_ended and task_id not in self._tried:
@@ -119,18 +121,19 @@ class Keeper:
         self._done.add(local.task.id)
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(LAST_S):
-                await self._try(local, LAST_LINES)
+                await self._try_copy(local, LAST_LINES)
 
     async def parts(self) -> Mapping[TaskID, Sequence[Part]]:
-        """The parts of each task, in their order.  Raises OSError."""
-        return {i: [own[n] for n in sorted(own)] for i, own in (await self._known()).items()}
+        """Return the parts of each task, in their order.  Raises OSError."""
+        known = await self._load_parts()
+        return {task_id: [own[number] for number in sorted(own)] for task_id, own in known.items()}
 
     async def drop_oldest(self, disk: DiskSpace) -> bool:
         """Drop the oldest logs on this disk, for an image.  Returns whether there were any.
 
         Those of the last day stay: the image may be one that can never fit.  Raises OSError.
         """
-        known = await self._known()
+        known = await self._load_parts()
         if not known or (await self._ports.log_files.space()).total_bytes != disk.total_bytes:
             return False
         async with self._changing:
@@ -151,8 +154,11 @@ class Keeper:
         await files.delete([name for name in await files.list() if part_named(name, 0)])
         self._parts = None
 
-    async def _known(self) -> dict[TaskID, dict[int, Part]]:
-        """Reads the disk once.  Logs of another swarm, which an interrupted leave has left, go."""
+    async def _load_parts(self) -> dict[TaskID, dict[int, Part]]:
+        """Return the parts, reading the disk on the first call.
+
+        Logs of another swarm, which an interrupted leave has left behind, are deleted.
+        """
         if self._parts is not None:
             return self._parts
         async with self._changing:
@@ -175,12 +181,12 @@ class Keeper:
         task_id = local.task.id
         async with self._copying.setdefault(task_id, asyncio.Lock()):
             if task_id not in self._done:
-                async with self._lane:
-                    if await self._try(local, MOST_LINES):
+                async with self._copy_limit:
+                    if await self._try_copy(local, MOST_LINES):
                         self._done.add(task_id)
 
-    async def _try(self, local: Local, tail: int) -> bool:
-        """False if another try might keep more."""
+    async def _try_copy(self, local: Local, tail: int) -> bool:
+        """Copy the log.  Return False if another attempt might keep more."""
         try:
             await self._copy(local, tail)
         except (EngineError, OSError) as error:
@@ -195,7 +201,7 @@ class Keeper:
         assert local.container is not None
         origin = origin_of(local.task, local.spec)
         ports = self._ports
-        kept = (await self._known()).get(origin.task_id, {}).values()
+        kept = (await self._load_parts()).get(origin.task_id, {}).values()
         oldest = oldest_kept(self._config, ports.clock.wall())
         since = max([oldest, *(part.last + 1 for part in kept)])
         pieces = lines.from_engine(ports.engine, local.container.id, tail=tail, since=since)
@@ -217,7 +223,7 @@ class Keeper:
     async def _write(self, origin: Origin, draft: "_Draft") -> None:
         if not draft.lines:
             return
-        known = await self._known()
+        known = await self._load_parts()
         data = draft.finish()
         async with self._changing:
             name = Part(
@@ -229,11 +235,13 @@ class Keeper:
                 lines=draft.lines,
                 size_bytes=len(data),
             ).name
-            # As a restart would read it.  No name may lead out of the folder.
+            # Parse the name as a restart would.  That also refuses a name that leads out of the
+            # folder.
             if (part := part_named(name, len(data))) is None:
                 raise OSError(f"{name!r} is no name for a file")
             if await self._make_room(known, part):
-                # First, because a write that is cancelled still makes the file.
+                # Record the part before the write, because a cancelled write still creates the
+                # file.
                 known.setdefault(origin.task_id, {})[part.number] = part
                 try:
                     await self._ports.log_files.write(name, data)
@@ -242,7 +250,10 @@ class Keeper:
                     raise
 
     async def _make_room(self, known: dict[TaskID, dict[int, Part]], new: Part | None) -> bool:
-        """Drop what must go; False if `new` is among that.  Call with `changing` held."""
+        """Drop the parts that must go, and return False if `new` is one.
+
+        Call with `_changing` held.
+        """
         files = self._ports.log_files
         parts = [*(part for own in known.values() for part in own.values()), *filter(None, [new])]
         lacking = lacking_bytes(await files.space()) + (new.size_bytes if new else 0)
@@ -266,7 +277,7 @@ class Keeper:
         has_failed = False
         for count in itertools.count():
             try:
-                known = await self._known()
+                known = await self._load_parts()
                 is_full = bool(known) and lacking_bytes(await self._ports.log_files.space()) > 0
                 if is_full and self.free_images:
                     await self.free_images()
@@ -294,9 +305,12 @@ class _Draft:
     def __init__(self) -> None:
         self._compressor = zlib.compressobj(wbits=GZIP)
         self._data: list[bytes] = []
-        self.text_bytes = self.lines = 0
-        #: its earliest and its latest line
-        self.first = self.last = b""
+        self.text_bytes = 0
+        self.lines = 0
+        #: The earliest line.
+        self.first = b""
+        #: The latest line.
+        self.last = b""
 
     def add(self, piece: Sequence[bytes]) -> None:
         text = b"\n".join([*piece, b""])

@@ -24,8 +24,9 @@ STDERR = b"stderr"
 PIECE_BYTES = 128 * 1024
 #: The longest wait for a piece from the engine, which reads a log from its start to find a time.
 ENGINE_S: Seconds = 60.0
-#: The engine's answers if the container is gone or going, and if its log driver only writes.
+#: The engine's statuses if the container is gone or being removed.
 GONE = (404, 409)
+#: The engine's status if the container's log driver cannot be read.
 UNREADABLE = 501
 
 _HEAD = re.compile(rb"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{9}Z std(?:out|err) [FP] ")
@@ -34,41 +35,42 @@ _LAST_TIME = 2**63 - 1
 
 
 def stamp(at: Timestamp) -> bytes:
-    """A time as lines begin with it."""
+    """Format a time as it appears at the start of a line."""
     return rfc3339_fixed(min(at, _LAST_TIME)).encode()
 
 
 def time_of(line: bytes) -> Timestamp:
-    """When a line was written."""
+    """Return when a line was written."""
     return parse_rfc3339(line[STAMP].decode())
 
 
 def is_line(data: bytes) -> bool:
-    """Whether it has the head of a line, and is only one."""
+    """Whether the data begins with a line's head, and holds only one line."""
     return _HEAD.match(data) is not None and b"\n" not in data
 
 
 def is_whole(line: bytes) -> bool:
-    """Whether the container wrote a newline after it."""
+    """Whether the container wrote a newline after the line."""
     return line[38:39] == b"F"
 
 
 def encoded(chunk: LogChunk) -> Iterator[bytes]:
-    """The lines for a message of the engine."""
+    """Yield the lines for a message of the engine.  A long line is cut into several."""
     head = b"%b %b " % (stamp(chunk.at), STDERR if chunk.stream == 2 else STDOUT)
     texts = chunk.data.split(b"\n")
-    for left, text in zip(range(len(texts) - 1, -1, -1), texts, strict=True):
+    for number, text in enumerate(texts, 1):
+        has_newline = number < len(texts)
         cut = max(0, len(text) - 1) // _LINE_BYTES * _LINE_BYTES
         for start in range(0, cut, _LINE_BYTES):
             yield b"%bP %b" % (head, text[start : start + _LINE_BYTES])
-        if left or text:
-            yield b"%b%b %b" % (head, b"F" if left else b"P", text[cut:])
+        if has_newline or text:
+            yield b"%b%b %b" % (head, b"F" if has_newline else b"P", text[cut:])
 
 
 async def from_engine(
     engine: Engine, container_id: str, *, tail: int | None, since: Timestamp
 ) -> AsyncGenerator[list[bytes], None]:
-    """A container's lines, in pieces that are not empty.  Raises EngineError."""
+    """Return a container's lines, in pieces that are not empty.  Raises EngineError."""
     chunks = engine.logs(
         container_id,
         follow=False,
@@ -81,7 +83,7 @@ async def from_engine(
         while size >= PIECE_BYTES:
             piece: list[bytes] = []
             size = 0
-            with _in_time():
+            with _convert_timeout():
                 async with asyncio.timeout(ENGINE_S):
                     while size < PIECE_BYTES and (chunk := await anext(stream, None)):
                         piece += encoded(chunk)
@@ -91,7 +93,7 @@ async def from_engine(
 
 
 @contextlib.contextmanager
-def _in_time() -> Iterator[None]:
+def _convert_timeout() -> Iterator[None]:
     try:
         yield
     except TimeoutError:

@@ -18,11 +18,11 @@ class Source(Generic[T]):
     def __init__(self, pieces: AsyncGenerator[list[T], None], begins: bytes = b"") -> None:
         self.pieces = pieces
         self.begins = begins
-        #: read, and not yet passed on
+        #: The items that were read and not yet passed on.
         self.held: list[T] = []
 
     async def fill(self) -> bool:
-        """Read until it holds something; False at its end."""
+        """Read until `held` has an item.  Return False at the end of the source."""
         while not self.held:
             if (piece := await anext(self.pieces, None)) is None:
                 return False

@@ -19,11 +19,11 @@ from swarmd.model.ids import ClusterID, ServiceID, TaskID
 from swarmd.model.spec import SECOND
 from swarmd.ports import DiskSpace, Timestamp
 
-#: The text in one part.
+#: The amount of text in one part.
 PART_BYTES = 4 << 20
 #: A file counts as at least this, which limits the number of files and the memory for their names.
 LEAST_BYTES = 64 << 10
-#: Of one service, such as a frequent job, a node keeps the logs of so many tasks.
+#: A node keeps the logs of at most this many tasks of one service, such as a frequent job.
 MAX_TASKS = 2_000
 #: Kept logs leave a twentieth of their disk free, but no more than this.
 _RESERVE_BYTES = 1 << 30
@@ -43,32 +43,33 @@ class Part(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
     cluster_id: ClusterID
     origin: Origin
-    #: counts the parts of its task
+    #: Numbers the parts of one task.
     number: int
-    #: the times of its earliest and latest line
+    #: The time of the earliest line.
     first: Timestamp
+    #: The time of the latest line.
     last: Timestamp
     lines: int
     size_bytes: int
 
     @property
     def name(self) -> str:
-        """Its path among the kept logs."""
-        of = self.origin
-        stack = of.stack if re.fullmatch(_WORD, of.stack, re.ASCII) else _NO_STACK
+        """The file's path among the kept logs."""
+        origin = self.origin
+        stack = origin.stack if re.fullmatch(_WORD, origin.stack, re.ASCII) else _NO_STACK
         return (
-            f"{self.cluster_id}/{stack}/{of.service}.{of.service_id}/"
-            f"{of.slot}.{of.task_id}.{self.number}.{self.first}-{self.last}.{self.lines}.log.gz"
+            f"{self.cluster_id}/{stack}/{origin.service}.{origin.service_id}/"
+            f"{origin.slot}.{origin.task_id}.{self.number}.{self.first}-{self.last}.{self.lines}.log.gz"
         )
 
     @property
     def cost_bytes(self) -> int:
-        """What it takes of the budget."""
+        """How much of the budget the file takes."""
         return max(self.size_bytes, LEAST_BYTES)
 
 
 def part_named(name: str, size_bytes: int) -> Part | None:
-    """None for a file that swarmd has not written."""
+    """Parse a file's name.  Return None for a file that swarmd has not written."""
     if (match := _NAME.fullmatch(name)) is None:
         return None
     cluster_id, stack, service, service_id, slot, task_id = match.groups()[:6]
@@ -92,24 +93,24 @@ def part_named(name: str, size_bytes: int) -> Part | None:
 
 
 def oldest_kept(config: KeptLogsConfig, now: Timestamp) -> Timestamp:
-    """Lines from before this time are not kept."""
+    """Return the time before which no lines are kept."""
     return now - config.days * _DAY
 
 
 def lacking_bytes(space: DiskSpace) -> int:
-    """How much the disk lacks of its reserve; negative if it has more."""
+    """Return how much the disk lacks of its reserve, which is negative if it has more."""
     return min(space.total_bytes // 20, _RESERVE_BYTES) - (space.total_bytes - space.used_bytes)
 
 
 def to_drop(
     parts: Iterable[Part], config: KeptLogsConfig, now: Timestamp, lacking: int
 ) -> list[Part]:
-    """The parts that must go.
+    """Return the parts that must go.
 
-    First those that are too old, or beyond `MAX_TASKS`.  Then the oldest, until the disk no longer
-    lacks anything.  Then, while the budget is exceeded, the oldest of the largest service in the
-    largest stack.  A service without a stack counts as a stack.  Both count by their names, so one
-    that is created again gets no second share.
+    First come those that are too old, or beyond `MAX_TASKS`.  Then come the oldest, until the disk
+    has gained `lacking` bytes.  Then, while the budget is exceeded, come the oldest of the largest
+    service in the largest stack.  A service without a stack counts as a stack.  Services and stacks
+    count by their names, so one that is created again gets no second share.
     """
     dropped = []
     kept = []
@@ -124,10 +125,11 @@ def to_drop(
             kept.append(part)
     excess = sum(part.cost_bytes for part in kept) - config.size_bytes
     if excess > 0:
-        kept = _largest_first(kept, lambda of: (of.stack, of.service))
-        for part in _largest_first(kept, lambda of: of.stack or ("", of.service)):
+        kept = _largest_first(kept, lambda origin: (origin.stack, origin.service))
+        for part in _largest_first(kept, lambda origin: origin.stack or ("", origin.service)):
             dropped.append(part)
-            if (excess := excess - part.cost_bytes) <= 0:
+            excess -= part.cost_bytes
+            if excess <= 0:
                 break
     return dropped
 
@@ -142,7 +144,7 @@ def _list_surplus_tasks(oldest_first: Sequence[Part]) -> set[TaskID]:
 
 
 def _largest_first(parts: Sequence[Part], group_of: Callable[[Origin], Hashable]) -> list[Part]:
-    """Each next part is of the group that has the most left.  A group keeps its order."""
+    """Order the parts so that each is from the group with most left.  A group keeps its order."""
     left: dict[Hashable, int] = {}
     ranked = []
     for part in reversed(parts):

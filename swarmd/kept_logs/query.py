@@ -11,7 +11,7 @@ from swarmd.ports import Timestamp
 class Origin(Record, frozen=True, kw_only=True):
     """The task that wrote a log, with the names that it had."""
 
-    #: empty if the service was in none
+    #: Empty if the service was in no stack.
     stack: str
     service: str
     service_id: ServiceID
@@ -21,7 +21,7 @@ class Origin(Record, frozen=True, kw_only=True):
 
 
 def origin_of(task: Task, spec: ServiceSpec) -> Origin:
-    """By the spec that the task was made from."""
+    """Return a task's origin.  `spec` is the one that the task was made from."""
     return Origin(
         stack=spec.labels.get(NAMESPACE_LABEL, ""),
         service=spec.name,
@@ -54,7 +54,7 @@ class Selector(Record, frozen=True, kw_only=True):
 class Limit(Record, frozen=True, kw_only=True):
     """What a caller that is limited to stacks may read.
 
-    It has no removed service: whoever has a stack's name today may not be who had it then.
+    It includes no removed service, because a stack's name may belong to somebody else today.
     """
 
     stacks: frozenset[str]
@@ -68,7 +68,7 @@ class Query(Record, frozen=True, kw_only=True):
     limit: Limit | None = None
     since: Timestamp = 0
     until: Timestamp | None = None
-    #: only so many lines from the end of each log are looked at
+    #: Only this many lines from the end of each log are searched.
     tail: int | None = None
     stdout: bool = True
     stderr: bool = True
@@ -84,12 +84,15 @@ class Query(Record, frozen=True, kw_only=True):
         return any(selector.selects(origin) for selector in self.any_of)
 
     def overlaps(self, first: Timestamp, last: Timestamp) -> bool:
-        """Whether a line from that time may be wanted."""
+        """Whether a line from between `first` and `last` may be wanted."""
         return last >= self.since and (self.until is None or first <= self.until)
 
 
 class Batch(Record, frozen=True, kw_only=True):
-    """A node's next lines, in the order of time.  An empty batch says that it is still at work."""
+    """A node's next lines, in the order of time.
+
+    An empty batch says that the node is still at work.
+    """
 
     origins: tuple[Origin, ...] = ()
     #: (index in `origins`, line)

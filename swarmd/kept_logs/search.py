@@ -31,7 +31,8 @@ BLOCK_BYTES = 4 << 20
 _BLOCK_S: Seconds = 2.0
 MOST_SEARCHES = 8
 _READ_BYTES = 64 * 1024
-#: The engine notes a container's start and end a little apart from its first and last line.
+#: The engine's times for a container's start and end may differ a little from those of its first
+#: and last line.
 _SLACK = 60 * SECOND
 
 _Round = list[tuple[Source[bytes], list[bytes]]]
@@ -46,13 +47,16 @@ class Searcher:
         self._searches = 0
 
     async def answer(self, _peer: Peer, payload: bytes) -> AsyncGenerator[bytes, None]:
-        """Query → a stream of Batch."""
+        """Answer a manager's `Query` with a stream of `Batch`."""
         async with contextlib.aclosing(self.search(unpack(payload, Query))) as batches:
             async for batch in batches:
                 yield pack(batch)
 
     async def search(self, query: Query) -> AsyncGenerator[Batch, None]:
-        """The matching lines.  The first batch is empty, and comes at once.  Raises SwarmError."""
+        """Yield the matching lines.
+
+        The first batch is empty, and comes at once.  Raises SwarmError.
+        """
         if self._searches >= MOST_SEARCHES:
             raise UnavailableError(f"it runs {MOST_SEARCHES} searches already: end one first")
         self._searches += 1
@@ -76,9 +80,9 @@ class _Block:
 
     def add(self, taken: _Round) -> None:
         self.rounds.append(taken)
-        for _, own in taken:
-            self.texts += b"\n".join([line[TEXT] for line in own]), b"\n"
-            self.size_bytes += len(self.texts[-2]) + len(own) * TEXT.start
+        for _, source_lines in taken:
+            self.texts += b"\n".join([line[TEXT] for line in source_lines]), b"\n"
+            self.size_bytes += len(self.texts[-2]) + len(source_lines) * TEXT.start
 
 
 class _Search:
@@ -88,24 +92,31 @@ class _Search:
         self._ports = ports
         self._query = query
         self._since = lines.stamp(query.since)
+        # "~" sorts after every time.
         self._until = b"~" if query.until is None else lines.stamp(query.until)
-        self._streams = (lines.STDOUT * query.stdout, lines.STDERR * query.stderr)
+        self._streams = (
+            lines.STDOUT if query.stdout else b"",
+            lines.STDERR if query.stderr else b"",
+        )
         self._origins: dict[Source[bytes], Origin] = {}
         self._problems: dict[str, None] = {}
         self._unreadable: dict[str, None] = {}
 
     async def batches(self, keeper: Keeper) -> AsyncGenerator[Batch, None]:
-        await self._choose(keeper)
-        async with contextlib.aclosing(self._searched()) as blocks:
+        await self._choose_sources(keeper)
+        async with contextlib.aclosing(self._search_blocks()) as blocks:
             async for block, numbers in blocks:
                 yield Batch()
-                for batch in self._found(block, numbers):
+                for batch in self._build_batches(block, numbers):
                     yield batch
                     await asyncio.sleep(0)
         yield Batch(problems=tuple(self._problems), unreadable=tuple(self._unreadable))
 
-    async def _choose(self, keeper: Keeper) -> None:
-        """Make a source of each selected task.  The engine has all of a log, so it comes first."""
+    async def _choose_sources(self, keeper: Keeper) -> None:
+        """Make a source of each selected task.
+
+        A container is preferred, as the engine has the whole log.
+        """
         query = self._query
         try:
             kept = dict(await keeper.parts())
@@ -115,18 +126,18 @@ class _Search:
         for local in keeper.tasks():
             origin = origin_of(local.task, local.spec)
             if local.memory.container_id and query.selects(origin):
-                first, last = _span(local)
+                first, last = _find_time_span(local)
                 if query.overlaps(first, last):
-                    pieces = self._of_container(keeper, origin, local.memory.container_id)
+                    pieces = self._read_container(keeper, origin, local.memory.container_id)
                     self._origins[Source(pieces, lines.stamp(first))] = origin
                     kept.pop(origin.task_id, None)
         for parts in kept.values():
             first = min(part.first for part in parts)
             last = max(part.last for part in parts)
             if query.selects(parts[0].origin) and query.overlaps(first, last):
-                self._origins[Source(self._of_files(parts), lines.stamp(first))] = parts[0].origin
+                self._origins[Source(self._read_parts(parts), lines.stamp(first))] = parts[0].origin
 
-    async def _of_container(
+    async def _read_container(
         self, keeper: Keeper, origin: Origin, container_id: str
     ) -> AsyncGenerator[list[bytes], None]:
         query = self._query
@@ -143,25 +154,25 @@ class _Search:
                         break
         except EngineError as error:
             parts: Sequence[Part] = ()
-            with contextlib.suppress(OSError):  # `choose` has said so
+            with contextlib.suppress(OSError):  # `_choose_sources` has reported that.
                 parts = () if has_lines else (await keeper.parts()).get(origin.task_id, ())
             if error.status == lines.UNREADABLE:
                 self._unreadable[origin.service] = None
             elif not parts and error.status not in lines.GONE:
                 self._problems[error.message] = None
-            async for piece in self._of_files(parts):
+            async for piece in self._read_parts(parts):
                 yield piece
 
-    async def _of_files(self, parts: Sequence[Part]) -> AsyncGenerator[list[bytes], None]:
+    async def _read_parts(self, parts: Sequence[Part]) -> AsyncGenerator[list[bytes], None]:
         tail = self._query.tail
         unwanted = 0 if tail is None else sum(part.lines for part in parts) - tail
         for part in parts:
             skip = max(0, unwanted)
-            unwanted = unwanted - part.lines
+            unwanted -= part.lines
             if skip >= part.lines or not self._query.overlaps(part.first, part.last):
                 continue
             try:
-                async for piece in self._of_file(part.name):
+                async for piece in self._read_file(part.name):
                     yield piece[skip:]
                     skip = max(0, skip - len(piece))
             except FileNotFoundError:
@@ -169,7 +180,7 @@ class _Search:
             except (OSError, zlib.error) as error:
                 self._problems[f"the kept log {part.name} cannot be read: {error}"] = None
 
-    async def _of_file(self, name: str) -> AsyncGenerator[list[bytes], None]:
+    async def _read_file(self, name: str) -> AsyncGenerator[list[bytes], None]:
         inflater = zlib.decompressobj(GZIP)
         offset = 0
         rest = b""
@@ -186,36 +197,36 @@ class _Search:
             yield piece
             await asyncio.sleep(0)
 
-    async def _blocks(self) -> AsyncGenerator[_Block, None]:
+    async def _read_blocks(self) -> AsyncGenerator[_Block, None]:
         now = asyncio.get_running_loop().time
-        most = BLOCK_BYTES if self._query.pattern else PIECE_BYTES
+        max_bytes = BLOCK_BYTES if self._query.pattern else PIECE_BYTES
         block = _Block()
         due = now() + _BLOCK_S
         async with contextlib.aclosing(rounds(self._origins, lambda line: line[STAMP])) as merged:
             async for taken in merged:
                 block.add(taken)
-                if block.size_bytes >= most or now() > due:
+                if block.size_bytes >= max_bytes or now() > due:
                     yield block
                     block = _Block()
                     due = now() + _BLOCK_S
         if block.rounds:
             yield block
 
-    async def _searched(self) -> AsyncGenerator[tuple[_Block, Sequence[int]], None]:
-        """Each block with the indexes of its matching lines.  grep runs while the next is read."""
-        async with contextlib.aclosing(self._blocks()) as blocks:
+    async def _search_blocks(self) -> AsyncGenerator[tuple[_Block, Sequence[int]], None]:
+        """Yield each block with the indexes of its matching lines. grep runs while the next is read."""
+        async with contextlib.aclosing(self._read_blocks()) as blocks:
             block = await anext(blocks, None)
             while block is not None:
                 try:
                     async with asyncio.TaskGroup() as group:
-                        matching = group.create_task(self._matching(block))
+                        matching = group.create_task(self._match_block(block))
                         following = await anext(blocks, None)
                 except ExceptionGroup as errors:
                     raise leaves(errors)[0] from None
                 yield block, matching.result()
                 block = following
 
-    async def _matching(self, block: _Block) -> Sequence[int]:
+    async def _match_block(self, block: _Block) -> Sequence[int]:
         query = self._query
         if not query.pattern:
             return range(sum(len(own) for taken in block.rounds for _, own in taken))
@@ -228,17 +239,18 @@ class _Search:
         except OSError as error:
             raise ProgramError(f"grep could not start: {error}") from error
 
-    def _found(self, block: _Block, numbers: Sequence[int]) -> Iterator[Batch]:
-        """The block's lines with these indexes, in the order of time."""
-        start = at = 0
+    def _build_batches(self, block: _Block, numbers: Sequence[int]) -> Iterator[Batch]:
+        """Yield the block's lines with these indexes as batches, in the order of time."""
+        start = 0
+        position = 0
         for taken in block.rounds:
             found: list[tuple[int, bytes]] = []
-            for index, (_, own) in enumerate(taken):
-                stop = bisect.bisect_left(numbers, start + len(own), at)
-                matching = (own[number - start] for number in numbers[at:stop])
+            for index, (_, source_lines) in enumerate(taken):
+                stop = bisect.bisect_left(numbers, start + len(source_lines), position)
+                matching = (source_lines[number - start] for number in numbers[position:stop])
                 found += ((index, line) for line in matching if self._is_wanted(line))
-                start = start + len(own)
-                at = stop
+                start += len(source_lines)
+                position = stop
             found.sort(key=lambda pair: pair[1][STAMP])
             origins = tuple(self._origins[source] for source, _ in taken)
             size = first = 0
@@ -253,12 +265,12 @@ class _Search:
         return self._since <= line[STAMP] <= self._until and line[STREAM] in self._streams
 
 
-def _span(local: Local) -> tuple[int, int]:
-    """The times between which a container has written, as far as the agent knows."""
+def _find_time_span(local: Local) -> tuple[int, int]:
+    """Return the times between which a container has written, as far as the agent knows."""
     container = local.container
     if container is None:
         return 0, 2**63
     has_ended = container.status == "exited" and container.finished_at > 0
-    return max(0, container.started_at - _SLACK), (
-        container.finished_at + _SLACK if has_ended else 2**63
-    )
+    first = max(0, container.started_at - _SLACK)
+    last = container.finished_at + _SLACK if has_ended else 2**63
+    return first, last
