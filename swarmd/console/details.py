@@ -152,8 +152,15 @@ def _without_specs(event: Json) -> Json:
 
 
 async def revisions(client: Client, user: User, stack: str) -> list[Json]:
-    """A stack's revisions.  The cause of a failure may quote a spec, so it needs the role operate."""
+    """A stack's revisions.
+
+    A warning may quote a file, so it needs the role deploy.  The cause of a failure may quote a
+    spec, so it needs the role operate.
+    """
     found: list[Json] = await client.get(f"/swarmd/stacks/{stack}/revisions")
+    if not user.role.includes(UserRole.DEPLOY):
+        for revision in found:
+            revision.pop("Warnings", None)
     if user.role.includes(UserRole.OPERATE):
         return found
     return [
