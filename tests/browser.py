@@ -6,6 +6,7 @@ import shutil
 import subprocess
 import sys
 from collections.abc import Iterator, Sequence
+from pathlib import Path
 from typing import NamedTuple
 from urllib.parse import urlsplit
 
@@ -57,6 +58,12 @@ def console(
             sys.stderr.write(log)
     assert process.returncode == 0
     assert "Traceback" not in log
+
+
+def tls_flags(folder: Path) -> tuple[str, str]:
+    request = "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=console -keyout key -out cert"
+    subprocess.run(request.split(), cwd=folder, check=True)
+    return f"--tls-cert={folder}/cert", f"--tls-key={folder}/key"
 
 
 @contextlib.contextmanager

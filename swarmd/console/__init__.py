@@ -17,11 +17,14 @@ For a user who is limited to stacks or has the role deploy, it asks with that us
     operations backs up, restores and moves a slot's data, each with its plan
     losses     accepts the loss of a slot's data, or returns to it, as a problem advises
     actions    scale, update, restart, roll back, steer an update and drain, each with its plan
+    _service_files  has Scale and Update change a project's file, or says what a deployment undoes
     stacks     deploys uploaded Compose files, and rolls stacks back
     planner    plans an upload with `swarmd.deploy`, in a process with limits
     projects   plans and deploys one there as `swarmd up` does, if that has made the stack
     applications  what the page of a stack loads and asks for
     chores     stops, starts, edits, protects and removes a stack, in the planner's process
+    _compose_text  writes a service's replicas or image into a stored file, for a chore
+    _repository    the form for the swarm's first repository, for a chore
     apps       offers the templates of the operator's catalogue
     installer  plans and installs one of them with `swarmd.apps`, in the planner's process
     logs terminal    the two streams from containers

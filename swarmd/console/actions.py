@@ -20,7 +20,8 @@ log = logging.getLogger(__name__)
 
 class _Action(msgspec.Struct, kw_only=True, tag_field="action", tag=str.lower):
     id: Annotated[str, msgspec.Meta(pattern=rf"\A{ID}\Z")]
-    version: int | None = None
+    #: the object's version, or that of a plan which changes its project's file
+    version: int | str | None = None
 
 
 class Scale(_Action):

@@ -4,16 +4,20 @@ import hashlib
 import logging
 import re
 import tempfile
+from collections.abc import Sequence
 from typing import Literal
 
 import msgspec
 
 from swarmd.compose.reading.envfile import format_variables
+from swarmd.console._repository import NewRepository
 from swarmd.console.access import require
 from swarmd.console.client import Client, HttpError, Json
 from swarmd.console.stacks import DEPLOY_TIMEOUT_S, PLANNER_TIMEOUT_S, StackChange, run_planner
 from swarmd.deploy.sources import DeployedProject
+from swarmd.model.deployment.files import StackFile
 from swarmd.model.deployment.project import Source
+from swarmd.model.deployment.stack import AtomicState
 from swarmd.model.user import User, UserRole
 
 log = logging.getLogger(__name__)
@@ -28,15 +32,29 @@ _REPOSITORY = re.compile(
 )
 
 
+class ServiceEdit(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """A new value for one service in its project's files."""
+
+    #: its full name
+    service: str
+    #: a number of replicas, or an image
+    value: int | str
+
+
 class Chore(StackChange, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """A change of a whole stack.  A protection may also name a service."""
 
-    action: Literal["stop", "start", "remove", "pull", "edit", "protect", "unprotect", "trial"]
+    action: Literal[
+        "stop", "start", "remove", "pull", "edit", "edit-service", "protect", "unprotect", "trial"
+    ]
     #: see `stored.Edit`
     texts: dict[str, str] = {}
     variables: str | None = None
     #: identifies the files from which the edit began
     base: str = ""
+    service_edit: ServiceEdit | None = None
+    #: for a protection in a swarm that has none
+    repository: NewRepository | None = None
 
 
 def identify_files(deployed: DeployedProject) -> str:
@@ -82,8 +100,37 @@ async def describe_source(client: Client, stack: str) -> Json:
 async def load_files(client: Client, stack: str) -> Json:
     """The stack's Compose files and variables."""
     deployed = await _fetch(client, stack)
-    files = {"base": identify_files(deployed), "texts": {f.name: f.text for f in deployed.files}}
-    if (inputs := deployed.inputs) is None:
+    return {
+        **_describe_files(deployed.files),
+        "base": identify_files(deployed),
+        "failedRevision": await _find_failed_revision(client, stack),
+    }
+
+
+async def load_revision_files(client: Client, stack: str, number: str) -> Json:
+    """The files that a revision has deployed, with their variables if the leader tells them."""
+    found = await client.get(f"/swarmd/stacks/{stack}/revisions/{number}", {"inputs": "1"})
+    return _describe_files(msgspec.convert(found["Files"], tuple[StackFile, ...]))
+
+
+async def _find_failed_revision(client: Client, stack: str) -> int | None:
+    """The last deployment of files, if it was taken back."""
+    try:
+        revisions = await client.get(f"/swarmd/stacks/{stack}/revisions")
+    except HttpError as error:
+        if error.status != 404:
+            raise
+        return None
+    for revision in reversed(revisions):
+        if revision["FileNames"] and "rollback" not in revision["Action"]:
+            state = (revision.get("Atomic") or {}).get("State")
+            return revision["Number"] if state == AtomicState.UNDONE else None
+    return None
+
+
+def _describe_files(stored: Sequence[StackFile]) -> Json:
+    files = {"texts": {file.name: file.text for file in stored}}
+    if not stored or (inputs := stored[0].inputs) is None:
         return files
     return {
         **files,

@@ -6,42 +6,49 @@ Applying plans again, and goes on only if it arrives at the plan that the user h
 import graphlib
 import hashlib
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 
 import msgspec
 
-from swarmd.client.http import Client, Json, filters, path
+from swarmd.client.http import ApiError, Client, Json, filters, path
 from swarmd.client.planned import PlannedClient
 from swarmd.client.polling import poll
-from swarmd.console.applications import Chore, identify_files
+from swarmd.compose.dialects.relations import name_in
+from swarmd.console._compose_text import set_value
+from swarmd.console._repository import has_repository
+from swarmd.console.applications import Chore, ServiceEdit, identify_files
 from swarmd.console.projects import compute_version
 from swarmd.defaults import STOP_GRACE
 from swarmd.deploy.down import external_objects
 from swarmd.deploy.messages import SILENT
+from swarmd.deploy.pipeline import ProjectPlan
 from swarmd.deploy.protect import apply_protection, end_protection, plan_protection, try_copies
 from swarmd.deploy.remove import name_of, remove_all
 from swarmd.deploy.request import PULL_IF_ALLOWED, Request
-from swarmd.deploy.revision import DeploymentClient, terms_of
+from swarmd.deploy.revision import DeploymentClient, fetch_progress, terms_of
 from swarmd.deploy.sources import DeployedProject
 from swarmd.deploy.stored import Edit, load_stored, plan_stored
 from swarmd.deploy.wording import FileNames, word_differences, word_plan
-from swarmd.errors import PreconditionError
+from swarmd.errors import BadRequestError, PreconditionError
 from swarmd.model.deployment.project import Source
-from swarmd.model.names import NAMESPACE_LABEL
+from swarmd.model.names import NAMESPACE_LABEL, STACK_IMAGE_LABEL
 from swarmd.model.settings import (
     BACKUP,
     BACKUP_COMMAND,
-    BACKUP_TO,
     DEPENDS_ON,
     DEPENDS_ON_OPTIONAL,
     is_one_off,
 )
 from swarmd.model.spec import SECOND
+from swarmd.model.storage.credentials import KEY_ID
 from swarmd.model.storage.protection import Options
 
 #: In the order of their removal.
 _KINDS = ("service", "secret", "config", "network")
 _POLL_INTERVAL_S = 0.3
+#: What a plan shows of a new number of replicas, and of a new image.
+_REPLICA_FIELDS = frozenset({"deploy.replicas"})
+_IMAGE_FIELDS = frozenset({"image", f"deploy.labels.{STACK_IMAGE_LABEL}"})
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -51,6 +58,8 @@ class _Plan:
     risks: Sequence[str] = ()
     lines: Sequence[str] = ()
     differences: Sequence[Json] = ()
+    #: further fields for the page
+    extras: Json = field(default_factory=dict)
     #: what the user agrees to
     terms: object
 
@@ -63,7 +72,7 @@ def run(client: Client, job: Json) -> Json:
         msgspec.json.encode([chore.action, plan.terms], order="sorted")
     ).hexdigest()
     if not chore.version:
-        shown = {"lines": plan.lines, "differences": plan.differences}
+        shown = {"lines": plan.lines, "differences": plan.differences, **plan.extras}
         return {**shown, "risks": list(dict.fromkeys(plan.risks)), "version": version}
     if chore.version != version:
         raise PreconditionError("The stack has changed since this plan. Show the plan again.")
@@ -85,7 +94,7 @@ def _plan_deployment(client: Client, chore: Chore) -> _Plan:
     is_edit = chore.action == "edit"
     if is_edit and chore.base != identify_files(deployed):
         raise PreconditionError(
-            "Other files were deployed since you began. Copy your changes, and press Discard to see them."
+            "Other files were deployed since you began. Close this dialog to compare them."
         )
     edit = Edit(texts=chore.texts, variables=chore.variables) if is_edit else Edit()
     pull = "" if is_edit else PULL_IF_ALLOWED
@@ -93,14 +102,20 @@ def _plan_deployment(client: Client, chore: Chore) -> _Plan:
     request = Request(deployed=deployed, pull=pull, remove_orphans=is_edit)
     plan = plan_stored(client, chore.stack, edit, request, warnings.append)
     outcome = plan.preview(warnings.append).outcome(needs_of=chore.stack)
+    message = "edited in the console" if is_edit else "pulled in the console"
+    return _word_deployment(plan, outcome, warnings, message)
+
+
+def _word_deployment(
+    plan: ProjectPlan, outcome: Json, warnings: Sequence[str], message: str
+) -> _Plan:
     differences = outcome["Differences"]
     # Somebody with fewer rights may have stored files that were never deployed.
-    warnings += (
+    needs = (
         f"{need['Object']} gets access beyond its stack: {need['Grant'] or need['Field']}"
         for need in outcome["Needs"]
     )
-    message = "edited in the console" if is_edit else "pulled in the console"
-    worded = word_plan(plan, [*plan.list_warnings(), *warnings])
+    worded = word_plan(plan, [*plan.list_warnings(), *warnings, *needs])
     return _Plan(
         risks=worded.risks,
         lines=worded.lines,
@@ -108,6 +123,87 @@ def _plan_deployment(client: Client, chore: Chore) -> _Plan:
         terms=compute_version(differences),
         apply=lambda: plan.apply(terms_of(message, is_atomic=False, timeout=0), SILENT),
     )
+
+
+def _plan_service_edit(client: Client, chore: Chore) -> _Plan:
+    """Deploy the files with one new value.  Raises SwarmError if that would change anything else."""
+    if (change := chore.service_edit) is None:
+        raise BadRequestError("name the service and its new value")
+    deployed = _fetch_project(client, chore.stack)
+    edit = Edit(texts=_write_value(chore.stack, deployed, change))
+    _check_grants(client, chore.stack)
+    # Another deployment would end its watch, and so its rollback.
+    if watched := (fetch_progress(client, chore.stack) or {}).get("Revision"):
+        raise PreconditionError(f"the deployment of revision {watched['Number']} has not ended yet")
+    warnings = list[str]()
+    plan = plan_stored(client, chore.stack, edit, Request(deployed=deployed), warnings.append)
+    outcome = plan.preview(warnings.append).outcome(needs_of=chore.stack)
+    _check_only_change(plan, outcome["Differences"], change)
+    verb = "updated" if isinstance(change.value, str) else "scaled"
+    worded = _word_deployment(plan, outcome, warnings, f"{change.service} {verb} in the console")
+    return replace(worded, extras={"editedFile": min(edit.texts)})
+
+
+def _write_value(stack: str, deployed: DeployedProject, change: ServiceEdit) -> dict[str, str]:
+    if deployed.source is not Source.FILES:
+        raise PreconditionError(f"{stack} {deployed.describe_source()}")
+    if deployed.inputs is None or (loaded := load_stored(stack, deployed)) is None:
+        raise PreconditionError("the swarm keeps only a project of `swarmd up` ready to deploy")
+    services = loaded.written["services"]
+    name = next((name for name in services if name_in(stack, name) == change.service), None)
+    if name is None:
+        raise PreconditionError(f"they do not deploy {change.service}")
+    if isinstance(change.value, int):
+        scale = ("services", name, "scale")
+        has_scale = any(document.depth(scale) == len(scale) for document in loaded.documents)
+        key = ["scale"] if has_scale else ["deploy", "replicas"]
+    elif "build" in services[name]:
+        raise PreconditionError(f"they build the image of {name}")
+    else:
+        key = ["image"]
+    main = deployed.inputs.main_files
+    files = sorted(deployed.files, key=lambda file: file.name in main)
+    texts = {file.name: file.text for file in files}
+    return set_value(texts, ["services", name, *key], change.value)
+
+
+def _check_grants(client: Client, stack: str) -> None:
+    """Scaling needs no grant, but the leader trusts only the files of one who may remove the services."""
+    if not client.is_limited():
+        return
+    planned = PlannedClient(client.host)
+    for service in _list_members(client, stack, "service"):
+        try:
+            planned.delete(path("services", service["ID"]))
+        except ApiError as error:
+            if error.status != 403:
+                raise
+            raise PreconditionError(f"{name_of(service)} needs grants that you lack") from error
+
+
+def _check_only_change(plan: ProjectPlan, differences: Sequence[Json], change: ServiceEdit) -> None:
+    name = change.service
+    if (spec := plan.specs.services.get(name)) is None:
+        raise PreconditionError(f"they do not deploy {name}")
+    if isinstance(change.value, str):
+        expected = _IMAGE_FIELDS
+        is_effective = spec["Labels"][STACK_IMAGE_LABEL] == change.value
+    else:
+        expected = _REPLICA_FIELDS
+        is_effective = spec["Mode"].get("Replicated", {}).get("Replicas") == change.value
+    if not is_effective:
+        raise PreconditionError("another of their settings would override the new one")
+    if plan.tasks.starts_services:
+        raise PreconditionError("deploying them would also start what has stopped")
+    others = list[str]()
+    for found in differences:
+        if (found["Kind"], found["Name"], found["Action"]) == ("service", name, "update"):
+            keys = {changed["Field"] for changed in found["Fields"]}
+            others += (f"{key} of {name}" for key in sorted(keys - expected))
+        elif found["Action"]:
+            others.append(found["Name"])
+    if others:
+        raise PreconditionError(f"deploying them would also change {', '.join(others)}")
 
 
 def _list_needs(service: Json) -> list[str]:
@@ -218,23 +314,29 @@ def _plan_removal(client: Client, chore: Chore) -> _Plan:
 
 
 def _plan_protection(client: Client, chore: Chore) -> _Plan:
-    plan = plan_protection(client, chore.stack, Options())
-    has_repository = (client.get("/swarm")["Spec"].get("Labels") or {}).get(BACKUP_TO)
-    first = (
-        "This makes no backups, because the swarm has no repository. Its password has to be kept "
-        f"outside the swarm, so run `swarmd protect {chore.stack} --backup-to LOCATION` once."
-    )
+    swarm = client.get("/swarm")
+    if chore.repository and has_repository(swarm):
+        raise PreconditionError(
+            "The swarm has a repository by now. Keep the file that you have downloaded for it, "
+            "close this dialog, and press Protect again."
+        )
+    options = chore.repository.make_options() if chore.repository else Options()
+    plan = plan_protection(client, chore.stack, options)
 
     def apply() -> list[str]:
-        status = apply_protection(client, chore.stack, plan, Options(), SILENT.progress)
+        status = apply_protection(client, chore.stack, plan, options, SILENT.progress)
         return [*status.outcomes, *status.details, *status.exposures]
 
     # A pool's size follows the free space, which changes all the time.
     terms = [[pool.node for pool in plan.pools], plan.new_homes, plan.moves, plan.settings]
     risks = [*plan.costs, *(f"Without a copy: {gap}" for gap in plan.gaps)]
-    if not has_repository:
-        risks.insert(0, first)
-    return _Plan(risks=risks, lines=plan.lines, terms=terms, apply=apply)
+    extras = {}
+    if plan.creates_repository:
+        extras["rebuildFile"] = {"name": f"backups-{swarm['ID']}.env", "text": options.credentials}
+    elif not has_repository(swarm):
+        risks.insert(0, "This makes no backups. To get them, go back and enter a location.")
+    lines = [line.replace(f"in ${KEY_ID}", "that you have entered") for line in plan.lines]
+    return _Plan(risks=risks, lines=lines, extras=extras, terms=[terms, extras], apply=apply)
 
 
 def _plan_trial(client: Client, chore: Chore) -> _Plan:
@@ -272,4 +374,5 @@ _PLANNERS: Mapping[str, Callable[[Client, Chore], _Plan]] = {
     "trial": _plan_trial,
     "pull": _plan_deployment,
     "edit": _plan_deployment,
+    "edit-service": _plan_service_edit,
 }

@@ -14,6 +14,8 @@ from aiohttp.typedefs import Handler
 
 from swarmd.client.polling import is_outage
 from swarmd.console import (
+    _repository,
+    _service_files,
     actions,
     applications,
     assets,
@@ -27,7 +29,7 @@ from swarmd.console import (
 )
 from swarmd.console.access import Authenticator
 from swarmd.console.apps import Apps, Form, Step
-from swarmd.console.client import ID, Client, HttpError
+from swarmd.console.client import ID, Client, HttpError, Json
 from swarmd.console.feed import Feed
 from swarmd.console.volumes import Volumes
 from swarmd.lib.decoding import UNREADABLE
@@ -52,6 +54,7 @@ _UNCONFIRMED_S = 60
 _LOOPBACK = re.compile(r"(localhost|127\.0\.0\.1|\[::1\])(:\d+)?")
 _ROLES = (UserRole.READ, UserRole.OPERATE, UserRole.DEPLOY, UserRole.ADMINISTER)
 _ID = f"{{id:{ID}}}"
+_NUMBER = "{number:[0-9]+}"
 #: Endpoints below `/swarmd` that need only the role read.  The API limits them to a user's stacks.
 _FORWARDED = (
     "/usage",
@@ -130,8 +133,8 @@ class Console:
             ("GET", f"/services/{_ID}/tasks", read, self._detail(details.tasks)),
             ("GET", f"/services/{_ID}/routes", read, self._detail(details.routes)),
             ("GET", f"/services/{_ID}/specs", operate, self._detail(details.specs)),
-            ("POST", "/actions/plan", operate, self._change(actions.plan, actions.Action)),
-            ("POST", "/actions/apply", operate, self._change(actions.apply, actions.Action)),
+            ("POST", "/actions/plan", operate, self._change(self._plan_action, actions.Action)),
+            ("POST", "/actions/apply", operate, self._change(self._apply_action, actions.Action)),
             ("GET", "/apps", deploy, lambda _request, _user: self._apps.list_templates()),
             ("POST", "/apps/form", deploy, self._app_step("form")),
             ("POST", "/apps/plan", deploy, self._app_step("plan")),
@@ -151,16 +154,19 @@ class Console:
         read = UserRole.READ
         operate = UserRole.OPERATE
         deploy = UserRole.DEPLOY
+        root = UserRole.ADMINISTER
         return [
             ("GET", "/protections", read, self._list(applications.list_protections)),
             ("GET", f"/stacks/{_ID}/source", deploy, self._detail(applications.describe_source)),
             ("GET", f"/stacks/{_ID}/files", deploy, self._detail(applications.load_files)),
+            ("GET", f"/stacks/{_ID}/revisions/{_NUMBER}/files", deploy, self._revision_files),
+            ("GET", "/repository", root, self._list(_repository.describe_repository)),
             ("POST", "/chores/plan", operate, self._chore(is_applied=False)),
             ("POST", "/chores/apply", operate, self._chore(is_applied=True)),
             ("GET", f"/services/{_ID}/tail", read, self._detail(partial(logs.tail, "service"))),
             ("GET", f"/services/{_ID}/failure", read, self._detail(logs.tail_failure)),
             ("GET", f"/tasks/{_ID}/tail", read, self._detail(partial(logs.tail, "task"))),
-            ("GET", f"/nodes/{_ID}/tail", UserRole.ADMINISTER, self._detail(logs.tail_node)),
+            ("GET", f"/nodes/{_ID}/tail", root, self._detail(logs.tail_node)),
         ]
 
     def application(self) -> web.Application:
@@ -287,6 +293,17 @@ class Console:
     async def _revisions(self, request: web.Request, user: User) -> object:
         return await details.revisions(self._client.of(user), user, request.match_info["id"])
 
+    async def _revision_files(self, request: web.Request, user: User) -> object:
+        names = request.match_info
+        client = self._client.of(user)
+        return await applications.load_revision_files(client, names["id"], names["number"])
+
+    async def _plan_action(self, client: Client, user: User, action: actions.Action) -> object:
+        return await _service_files.plan(client, user, action, self._run_chore)
+
+    async def _apply_action(self, client: Client, user: User, action: actions.Action) -> None:
+        await _service_files.apply(client, user, action, self._run_chore)
+
     async def _deployments(self, _request: web.Request, user: User) -> object:
         return await details.deployments(self._client.of(user), user)
 
@@ -307,11 +324,13 @@ class Console:
         return self._change(run, Form)
 
     def _chore(self, *, is_applied: bool) -> _Call:
-        async def run(client: Client, user: User, chore: applications.Chore) -> object:
-            with self._reserve_planner(user):
-                return await applications.run(client, user, chore, is_applied=is_applied)
+        return self._change(partial(self._run_chore, is_applied=is_applied), applications.Chore)
 
-        return self._change(run, applications.Chore)
+    async def _run_chore(
+        self, client: Client, user: User, chore: applications.Chore, *, is_applied: bool
+    ) -> Json:
+        with self._reserve_planner(user):
+            return await applications.run(client, user, chore, is_applied=is_applied)
 
     @contextlib.contextmanager
     def _reserve_planner(self, user: User) -> Iterator[None]:

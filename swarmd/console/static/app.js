@@ -3,6 +3,7 @@ import { render } from "preact";
 import { hasSession, logIn, logOut, useEvent, useLoaded } from "./api.js";
 import { Apps } from "./apps.js";
 import { Deploy, dropped } from "./deploy.js";
+import { discardDrafts, DraftNotices, setAuthor } from "./drafts.js";
 import { HistoryPage } from "./history.js";
 import { Configs, Networks, Nodes, Secrets, Services, Stacks } from "./lists.js";
 import { Node } from "./node.js";
@@ -65,6 +66,7 @@ function Login({ reason, onLogin }) {
 
 function Console() {
   const user = useLoaded("/session").data;
+  if (user) setAuthor(user.name);
   const [swarm, error] = useSwarm(user);
   const [hash, setHash] = useState(location.hash);
   const [upload, setUpload] = useState(null);
@@ -81,6 +83,7 @@ function Console() {
   useEvent("hashchange", () => setHash(location.hash));
   useEvent("click", ({ target }) => setMenuOpen(!isMenuOpen && target.matches(".menu")));
   useEvent("keydown", ({ key }) => key === "Escape" && setMenuOpen(false));
+  useEvent("filepaste", () => setUpload([]));
   useEvent("dragover", (event) => event.preventDefault());
   useEvent("drop", async (event) => {
     if (!event.dataTransfer.files.length) return;
@@ -105,7 +108,7 @@ function Console() {
       <div class="row">
         <span class="muted user" title=${user && [user.roles.at(-1), ...user.stacks].join(", ")}>${user?.name}</span>
         <button class="quiet" onClick=${switchTheme} aria-label="Switch between dark and light"><i class="theme" /></button>
-        <button class="quiet" onClick=${logOut}>Log out</button>
+        <button class="quiet" onClick=${() => discardDrafts() && logOut()}>Log out</button>
         ${may("deploy") && html`<button onClick=${() => setUpload([])}>Deploy</button>`}
       </div>
     </header>
@@ -113,7 +116,7 @@ function Console() {
       <b>${swarm ? "This page is out of date." : "The swarm cannot be shown."}</b> ${error} Retrying…
     </p>`}</div>
     <main ref=${main} tabindex="-1">${swarm && user
-      ? html`<${Page} key="${path}/${id}" kind="page" ...${{ swarm, user, may, id, tab }} />`
+      ? html`<${DraftNotices} hash=${hash} /><${Page} key="${path}/${id}" kind="page" ...${{ swarm, user, may, id, tab }} />`
       : error ? html`<h1>Waiting for the swarm</h1>` : html`<${Loading} />`}
     </main>
     ${upload && html`<${Deploy} key=${upload} files=${upload} stacks=${user.stacks} onFiles=${setUpload} onClose=${() => setUpload(null)} />`}`;

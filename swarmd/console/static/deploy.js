@@ -1,10 +1,18 @@
-// Deploys a Compose file that was dropped on the page or chosen, with the files that it names.
+// Deploys a Compose file that was dropped on the page, chosen or pasted, with the files that it names.
+import { DiscardButton, finishDraft, replaceDraft, setDraft, useDraft } from "./drafts.js";
+import { Editor } from "./editor.js";
 import { Change, Lines } from "./plan.js";
 import { html } from "./ui.js";
 
 const MAX_FILES = 200;
 const MAX_BYTES = 5 << 20;
 const USUAL_NAME = /^(docker-)?(compose|stack)\.ya?ml$/;
+const PASTED = "pasted";
+
+const makeDraft = (fields) => ({ title: "a pasted file", hint: "Deploy leads back to it.", isInDialog: true, ...fields });
+
+/** Opens the dialog with a stack's text. Returns false if the user keeps an earlier draft. */
+export const pasteFile = (stack, text) => replaceDraft(PASTED, makeDraft({ stack, text })) && dispatchEvent(new Event("filepaste"));
 
 const named = (files) => [...files].map((file) => ({ path: file.name, file }));
 
@@ -46,26 +54,44 @@ const drawLines = ({ lines }) => lines?.length > 0 && html`
   <p>This stack is a Compose project, and is deployed as by <code>swarmd up</code>.</p>
   <${Lines} lines=${lines} />`;
 
-export function Deploy({ files, stacks, onFiles, onClose }) {
-  const candidates = files
-    .filter(({ path }) => /\.ya?ml$/.test(path))
-    .sort((a, b) => USUAL_NAME.test(b.file.name) - USUAL_NAME.test(a.file.name));
-  const suggested = candidates[0] && suggestedName(candidates[0]);
+const isYaml = ({ path }) => /\.ya?ml$/.test(path);
+
+function Paste({ draft, hasVariables }) {
+  const { stack, text = "", variables = "" } = draft ?? {};
+  function edit(change) {
+    const fields = { stack, text, variables, ...change };
+    setDraft(PASTED, (fields.text || fields.variables) && makeDraft(fields));
+  }
+  return html`<${Editor} label="Or paste a Compose file" minRows=${6} text=${text} onChange=${(edited) => edit({ text: edited })} />
+    ${draft && !hasVariables && html`<${Editor} label="Its variables, as in a .env" text=${variables} onChange=${(edited) => edit({ variables: edited })} />`}
+    ${draft && html`<${DiscardButton} draftKey=${PASTED} kind="link" />`}`;
+}
+
+export function Deploy({ files: chosen, stacks, onFiles, onClose }) {
+  const draft = useDraft(PASTED);
+  const isPasting = !chosen.some(isYaml);
+  const hasVariables = chosen.some(({ path }) => path === ".env");
+  const texts = Object.entries({ "compose.yaml": draft?.text, ".env": !hasVariables && draft?.variables }).filter(([, text]) => isPasting && text);
+  const files = [...chosen, ...named(texts.map(([name, text]) => new File([text], name)))];
+  const candidates = files.filter(isYaml).sort((a, b) => USUAL_NAME.test(b.file.name) - USUAL_NAME.test(a.file.name));
+  const suggested = (isPasting && draft?.stack) || (candidates[0] && suggestedName(candidates[0]));
   async function build({ stack, main, prune }) {
-    if (!main) throw new Error("Choose a Compose file. Its name must end in .yml or .yaml.");
+    if (!main) throw new Error("Paste a Compose file, or choose one whose name ends in .yml or .yaml.");
     if (files.length > MAX_FILES || files.reduce((sum, { file }) => sum + file.size, 0) > MAX_BYTES) {
       throw new Error(`An upload has at most ${MAX_FILES} files and ${MAX_BYTES >> 20} MiB.`);
     }
     const contents = await Promise.all(files.map(async (one) => [one.path, await base64(one)]));
     return { stack, main, prune: Boolean(prune), files: Object.fromEntries(contents) };
   }
-  return html`<${Change} title="Deploy a stack" verb="Deploy" endpoint="/api/stacks" build=${build} describe=${drawLines} onClose=${onClose}>
+  return html`<${Change} title="Deploy a stack" verb="Deploy" endpoint="/api/stacks" build=${build} describe=${drawLines} onClose=${onClose}
+    onApplied=${() => isPasting && finishDraft(PASTED, draft)}>
     <label class="empty dropzone">
-      <b>${files.slice(0, 8).map(({ path }) => path).join(", ") || "Drop a Compose file here, or click to choose"}
-        ${files.length > 8 && ", …"}</b>
+      <b>${chosen.slice(0, 8).map(({ path }) => path).join(", ") || "Drop a Compose file here, or click to choose"}
+        ${chosen.length > 8 && ", …"}</b>
       Include the files that it needs, such as .env, or drop their directory.
       <input type="file" multiple onChange=${(event) => onFiles(named(event.target.files))} />
     </label>
+    ${isPasting && html`<${Paste} ...${{ draft, hasVariables }} />`}
     ${candidates.length > 0 && html`
       <label hidden=${candidates.length < 2}>Compose file
         <select name="main">${candidates.map(({ path }) => html`<option value=${path}>${path}</option>`)}</select>
@@ -73,7 +99,7 @@ export function Deploy({ files, stacks, onFiles, onClose }) {
       <label>Stack name${stacks.length && !stacks.some((name) => name.endsWith("*"))
         ? html`<select name="stack">${stacks.toSorted((a, b) => (b === suggested) - (a === suggested))
             .map((name) => html`<option value=${name}>${name}</option>`)}</select>`
-        : html`<input name="stack" required autofocus defaultValue=${suggested} />`}</label>
+        : html`<input name="stack" required autofocus=${!isPasting} defaultValue=${suggested} />`}</label>
       <label class="row"><input type="checkbox" name="prune" />Remove the stack's services that are not in the file</label>`}
   <//>`;
 }

@@ -1,5 +1,6 @@
 // What happened, who did it, and why.
 import { useLoaded } from "./api.js";
+import { RevisionFiles } from "./files.js";
 import { Change, Fields } from "./plan.js";
 import { Badge, count, Heading, html, Loading, shortenBuilt, Table, time, useFirst, useState } from "./ui.js";
 
@@ -72,14 +73,17 @@ const drawLoss = ({ data }) => html`${data.map(({ Slot, Services = [Slot], Sourc
   html`<p class="alert">${Services.join(", ")} will lack all that was written since the ${Source} of ${time(Time)}.</p>`)}
   <p>The stack stops meanwhile. The present data is set aside.</p>`;
 
-export function Revisions({ stack, stamp, may }) {
+export function Revisions({ stack, stamp, may, source }) {
   const { data, error } = useLoaded(`/stacks/${stack}/revisions`, { stamp, everyMs: 10000 });
   const [{ to, withData }, setTarget] = useState({});
+  const [opened, setOpened] = useState();
   const [rows, more] = useFirst(data?.toReversed() ?? [], 6);
   if (!data) return html`<${Loading} error=${error} />`;
   const rollback = (one) => one !== rows[0] && one.Action !== "remove" && !one.IsEmpty &&
-    html`<div class="links"><button class="link" onClick=${() => setTarget({ to: one.Number })}>Roll back to ${one.Number}</button>
-      ${one.HasData && html`<button class="link" onClick=${() => setTarget({ to: one.Number, withData: true })}>Roll back with data</button>`}</div>`;
+    html`<button class="link" onClick=${() => setTarget({ to: one.Number })}>Roll back to ${one.Number}</button>
+      ${one.HasData && html`<button class="link" onClick=${() => setTarget({ to: one.Number, withData: true })}>Roll back with data</button>`}`;
+  const files = (one) => one.FileNames?.length > 0 && html`<button class="link" onClick=${() => setOpened(one.Number)}>Show files</button>`;
+  const buttons = (one) => (files(one) || rollback(one)) && html`<div class="links">${files(one)}${rollback(one)}</div>`;
   return html`<${Table} rows=${rows} empty="No revisions are recorded." columns=${{
       Revision: (one) => `${one.Number}: ${one.Action}`,
       Outcome: (one) => html`<${Outcome} revision=${one} isFull />`,
@@ -90,8 +94,9 @@ export function Revisions({ stack, stamp, may }) {
         ${one.Warnings && html`<details><summary>${count(one.Warnings.length, "warning")}</summary>
           ${one.Warnings.map((text) => html`<p>${text}</p>`)}</details>`}</div>`,
       Images: (one) => one.Images?.length > 0 && html`<div>${one.Images.map((image) => html`<p><code>${shortenBuilt(image.split("@")[0])}</code></p>`)}</div>`,
-      ...(may("deploy") && { Action: rollback }),
+      ...(may("deploy") && { Action: buttons }),
     }} />${more}
+    ${opened && html`<${RevisionFiles} ...${{ stack, source }} number=${opened} onClose=${() => setOpened()} />`}
     ${to && html`<${Change} title="Roll ${stack} back to revision ${to}" verb="Roll back" isDangerous=${withData} effect=${withData && drawLoss}
       endpoint="/api/revert" build=${() => ({ stack, to, with_data: withData })} onClose=${() => setTarget({})} />`}`;
 }

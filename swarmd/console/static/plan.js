@@ -47,8 +47,9 @@ function Difference({ one }) {
 /** `build` makes the request from the form's values. Without a form the plan is loaded at once.
  * `effect` says what a change does that its plan may not show: a text, or a function that draws it from the plan.
  * `advice` draws a better way, and gets the function that closes the dialog.
- * `consent` adds to the applying request, from the fields that `effect` has drawn. */
-export function Change({ title, verb, endpoint, build, effect, describe, advice, consent, isDangerous, onClose, onApplied, children }) {
+ * `consent` adds to the applying request, from the fields that `effect` has drawn.
+ * `isBlocked` tells from the plan whether the user has yet to do something that `effect` asks for. */
+export function Change({ title, verb, endpoint, build, effect, describe, advice, consent, isBlocked, isDangerous, onClose, onApplied, children }) {
   const [{ plan, request, error, isBusy }, setState] = useState({});
   async function attempt(work) {
     setState({ plan, request, isBusy: true });
@@ -72,7 +73,7 @@ export function Change({ title, verb, endpoint, build, effect, describe, advice,
     else makePlan(Object.fromEntries(form));
   }
   useEffect(() => void (children || makePlan({})), []);
-  const isIdle = plan && !plan.differences.length && !effect && !isDangerous;
+  const isIdle = plan && !plan.differences.length && !plan.editedFile && !effect && !isDangerous;
   const down = plan?.differences.filter((difference) => difference.GoesDown).map((difference) => difference.Name) ?? [];
   // A double click must not apply the plan that its first click loaded.
   const ignoreDouble = (event) => event.detail > 1 && event.preventDefault();
@@ -82,6 +83,8 @@ export function Change({ title, verb, endpoint, build, effect, describe, advice,
       <p class="muted">${isBusy ? "This is being carried out." : "This is the plan. Nothing has changed yet."} ${plan.notes && "See the warnings at its end."}</p>
       ${down.length > 0 && html`<p class="alert"><b>${new Intl.ListFormat("en").format(down)} will be down.</b></p>`}
       ${plan.risks?.map((text) => html`<p class="alert warn">${withCode(text)}</p>`)}
+      ${plan.editedFile && html`<p>This also changes the project's <b>${plan.editedFile}</b>. Copy that into its folder afterwards:
+        ${" "}until then, <code>swarmd up</code> asks before it deploys.</p>`}
       ${advice?.(onClose)}
       ${typeof effect === "function" ? effect(plan) : effect && html`<p>${effect}</p>`}
       ${describe?.(plan)}
@@ -95,7 +98,7 @@ export function Change({ title, verb, endpoint, build, effect, describe, advice,
       <button type="button" onClick=${onClose}>${plan && isBusy ? "Close" : "Cancel"}</button>
       ${plan && children && html`<button type="button" onClick=${() => setState({})}>Back</button>`}
       <button class=${plan && (isDangerous || down.length) ? "primary danger" : "primary"} aria-disabled=${Boolean(isBusy)} onClick=${ignoreDouble}
-        disabled=${isIdle}>
+        disabled=${isIdle || (plan && isBlocked?.(plan))}>
         ${isBusy ? "Working…" : plan ? verb : "Show plan"}
       </button>
     </footer>
@@ -109,18 +112,14 @@ export function ChangeButton({ label, kind, isHidden, ...change }) {
     ${isOpen && html`<${Change} ...${change} onClose=${() => setOpen(false)} />`}`;
 }
 
-export const Lines = ({ lines }) => html`<ul>${lines.map((line) => html`<li class=${line.startsWith(" ") ? "nested" : null}>${withCode(line)}</li>`)}</ul>`;
+export const Lines = ({ lines = [] }) => html`<ul>${lines.map((line) => html`<li class=${line.startsWith(" ") ? "nested" : null}>${withCode(line)}</li>`)}</ul>`;
 
 /** A button that changes a whole stack. */
-export const Chore = ({ stack, action, request, ...rest }) => html`<${ChangeButton} title="${rest.verb} ${stack}" ...${rest}
-  endpoint="/api/chores" build=${(values) => ({ stack, action, ...request, ...values })} describe=${Lines} />`;
-
-/** A button that protects a stack or a service. */
-export const Protect = ({ name, ...rest }) => html`<${Chore} stack=${name} action="protect" verb="Protect" ...${rest}
-  effect="The first copies take some minutes, and go on if you close this. If they need over half an hour, press Protect again." />`;
+export const Chore = ({ stack, action, request, ...rest }) => html`<${ChangeButton} title="${rest.verb} ${stack}"
+  endpoint="/api/chores" build=${() => ({ stack, action, ...request })} describe=${Lines} ...${rest} />`;
 
 /** A button that changes a service or node. `request` is an object, or a function of the form's values. */
 export function Action({ title, target, request, ...rest }) {
   const build = (values) => ({ id: target.id, ...(rest.children ? request(values) : request) });
-  return html`<${ChangeButton} ...${rest} title=${title || `${rest.verb} ${target.name}`} endpoint="/api/actions" build=${build} />`;
+  return html`<${ChangeButton} ...${rest} title=${title || `${rest.verb} ${target.name}`} endpoint="/api/actions" build=${build} describe=${Lines} />`;
 }

@@ -2,12 +2,15 @@
 import { useLoaded } from "./api.js";
 import { useProtections } from "./applications.js";
 import { Usage } from "./charts.js";
+import { DiscardButton, finishDraft, setDraft, useDraft } from "./drafts.js";
+import { Editor } from "./editor.js";
 import { History } from "./history.js";
 import { modeText, stackLink } from "./lists.js";
 import { Logs } from "./logs.js";
 import { usagePeriodMs } from "./node.js";
-import { Action, Lines, Protect } from "./plan.js";
+import { Action, Lines } from "./plan.js";
 import { EXPLAINED, Problems } from "./problems.js";
+import { Protect } from "./protect.js";
 import { Routes } from "./routes.js";
 import { Runs } from "./runs.js";
 import { Slots, useSlots } from "./slots.js";
@@ -54,18 +57,34 @@ function Automation({ service }) {
   </p>`;
 }
 
-function UpdateForm({ service }) {
+function UpdateForm({ service, draftKey, draft }) {
   // Keeps the version that the user started from, so that a concurrent change is refused.
   const first = useRef();
+  const [hadDraft] = useState(Boolean(draft));
   const { data, error } = useLoaded(`/services/${service.id}/specs`);
   first.current ??= data;
   if (!first.current) return html`<${Loading} error=${error} />`;
-  const { current, version } = first.current;
+  const deployed = JSON.stringify(first.current.current, null, 2);
+  const { text = deployed, version = first.current.version } = draft ?? {};
+  const edit = (edited) => setDraft(draftKey, edited !== deployed && {
+    title: `the spec of ${service.name}`, link: href("services", service.id), hint: "Update leads back to it.", isInDialog: true, text: edited, version,
+  });
   return html`<input type="hidden" name="version" value=${version} />
     <label>New image<input name="image" placeholder=${service.image} spellcheck=${false} /></label>
-    <details><summary>Edit the whole spec</summary>
-      <textarea name="spec" aria-label="Spec" rows="18" spellcheck=${false} defaultValue=${JSON.stringify(current, null, 2)} />
-    </details>`;
+    <details open=${hadDraft}><summary>Edit the whole spec</summary><section>
+      <${Editor} label="Spec" name="spec" text=${text} onChange=${edit} />
+      ${draft && html`<div class="links"><span class="muted">This is your draft.
+        ${version !== first.current.version && " The service has changed since you began: copy what you need, and discard it."}</span>
+        <${DiscardButton} draftKey=${draftKey} kind="link" /></div>`}
+    </section></details>`;
+}
+
+function Update({ service }) {
+  const draftKey = `spec/${service.id}`;
+  const draft = useDraft(draftKey);
+  return html`<${Action} verb="Update" target=${service} request=${updateRequest} onApplied=${() => finishDraft(draftKey, draft)}>
+    <${UpdateForm} ...${{ service, draftKey, draft }} />
+  <//>`;
 }
 
 function updateRequest({ spec: text, image, version }) {
@@ -91,9 +110,7 @@ const Actions = ({ service, may }) => html`
     request=${({ replicas }) => ({ action: "scale", replicas: Number(replicas) })}>
     <label>Replicas<input name="replicas" type="number" min="0" required defaultValue=${service.desired} /></label>
   <//>`}
-  ${may("deploy", service) && html`<${Action} verb="Update" target=${service} request=${updateRequest}>
-    <${UpdateForm} service=${service} />
-  <//>`}
+  ${may("deploy", service) && html`<${Update} service=${service} />`}
   <${Action} verb=${service.jobState ? "Run now" : "Restart"} title=${service.jobState && `Run ${service.name} now`}
     target=${service} request=${{ action: "restart" }} />
   ${service.canRollBack && html`<${Action} verb="Roll back" label="Roll back to ${service.rollbackTarget}"

@@ -1,6 +1,7 @@
 // The data of sticky slots, and the dialogs that back it up, restore it and move it.
 import { useLoaded } from "./api.js";
 import { ChangeButton } from "./plan.js";
+import { useRepository } from "./protect.js";
 import { Alert, Badge, byName, bytes, duration, Empty, html, Loading, NodeLink, ServiceLink, Table, time } from "./ui.js";
 
 const REFRESH_MS = 3000;
@@ -131,9 +132,10 @@ function describeLatest({ operations }) {
 const describeMirror = ({ mirror }) => mirror && (mirror.Time ? `on ${mirror.Node}, from ${describeBackup(mirror)}` : "no copy yet");
 
 export function Slots({ swarm, may, slots, error }) {
+  const lacksRepository = useRepository(slots.length > 0 && may("administer")).data?.isSet === false;
   const buttons = (slot) => may("deploy", slot.service) && html`<div class="links">
-    ${isAtHome(slot) && html`<${BackupButton} ...${{ swarm, slot }} kind="link" />`}
-    <${RestoreButton} ...${{ swarm, slot }} kind="link" />
+    ${isAtHome(slot) && html`<${BackupButton} ...${{ swarm, slot }} kind="link" isHidden=${lacksRepository} />`}
+    <${RestoreButton} ...${{ swarm, slot }} kind="link" isHidden=${lacksRepository} />
     ${isAtHome(slot) && swarm.nodes.length > 1 && html`<${MoveButton} ...${{ swarm, slot }} kind="link" />`}
     ${slot.operations.filter((operation) => !hasEnded(operation)).map((operation) => html`<${CancelButton} key=${operation.ID} operation=${operation} />`)}
   </div>`;
@@ -145,7 +147,8 @@ export function Slots({ swarm, may, slots, error }) {
       ...(slots.some((slot) => slot.mirror) && { Mirror: describeMirror }),
       Latest: describeLatest,
       Actions: buttons,
-    }} /></section>`}`;
+    }} />
+    ${lacksRepository && html`<p class="muted">The swarm has no place for backups yet. Protect, on the page of a stack or a service, sets one.</p>`}</section>`}`;
 }
 
 /** `{slots, error}` for `Slots`. No request is made unless `isNeeded`. */

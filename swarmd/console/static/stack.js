@@ -1,20 +1,22 @@
 // A stack: its chores, and tabs for its services and revisions, its joint log, its files and its data.
 import { useLoaded } from "./api.js";
 import { DataState, findWorst, Health, isStopped, Level, listAddresses, shortName, useProtections } from "./applications.js";
-import { Files } from "./files.js";
+import { useDraft } from "./drafts.js";
+import { draftKeyOf, Files } from "./files.js";
 import { Revisions } from "./history.js";
 import { networkColumns, payloadColumns, serviceColumns, useStacks } from "./lists.js";
 import { LogView } from "./logs.js";
-import { Chore, Lines, Protect } from "./plan.js";
+import { Chore, Lines } from "./plan.js";
 import { Problems } from "./problems.js";
+import { Protect } from "./protect.js";
 import { Slots, useSlots } from "./slots.js";
 import { Alert, Badge, Empty, Heading, href, html, Loading, Missing, Table, useState } from "./ui.js";
 
-function Status({ swarm, may, id, stack, services }) {
+function Status({ swarm, may, id, stack, services, source }) {
   const section = (title, all, columns, rows = all.filter((row) => row.stack === stack)) =>
     rows.length > 0 && html`<section><h2>${title}</h2><${Table} rows=${rows} columns=${columns} /></section>`;
   return html`${section("Services", services, serviceColumns)}
-    <section><h2>Revisions</h2><${Revisions} stack=${id} stamp=${services.map(({ stamp }) => stamp)} may=${may} /></section>
+    <section><h2>Revisions</h2><${Revisions} stack=${id} stamp=${services.map(({ stamp }) => stamp)} ...${{ may, source }} /></section>
     <details><summary>Networks, secrets and configs</summary><section>
       ${section("Networks", swarm.networks, networkColumns(swarm))}
       ${section("Secrets", swarm.secrets, payloadColumns(swarm, "secrets"))}
@@ -75,11 +77,11 @@ export function Stack({ swarm, may, id, tab }) {
   const stack = services[0]?.stack ?? listed?.Name;
   const origin = useLoaded(stack && may("deploy") && `/stacks/${id}/source`, { stamp: services.map(({ stamp }) => stamp[0]), everyMs: 15000 });
   const protections = useProtections(swarm);
-  const [draft, setDraft] = useState(null); // it outlasts a look at the logs
+  const draft = useDraft(draftKeyOf(stack));
   if (!stack) return data ? html`<${Missing} kind="stack" />` : html`<${Loading} error=${error} />`;
   const source = origin.data;
   const branch = source?.branch && describeBranch(source.branch);
-  const tabs = services.length ? TABS.filter(({ role }) => may(role)) : [];
+  const tabs = services.length || draft ? TABS.filter(({ role }) => may(role)) : [];
   const current = tabs.find(({ path }) => path === tab) ?? TABS[0];
   const badge = services.length ? html`<${Health} ...${{ swarm, stack, services }} /><${DataState} ...${{ stack, protections }} />`
     : html`<${Badge} tone="plain" text=${listed.IsRemoved ? "removed" : "no services"} />`;
@@ -92,5 +94,5 @@ export function Stack({ swarm, may, id, tab }) {
     <nav class="tabs" aria-label="Stack" hidden=${!tabs.length}>${tabs.map(({ path, title }) => html`
       <a href=${href("stacks", stack, path)} aria-current=${path === current.path && "page"}>${title}</a>`)}
     </nav>
-    <${current.View} ...${{ swarm, may, id, stack, services, source, branch, protections, draft, setDraft }} />`;
+    <${current.View} ...${{ swarm, may, id, stack, services, source, branch, protections }} />`;
 }

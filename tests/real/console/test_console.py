@@ -11,7 +11,7 @@ import pytest
 from playwright.sync_api import Browser, Page, expect
 
 from swarmd.model.networking.devices import RESOLVER_PORT
-from tests.browser import SET_HIDDEN, checked_page, confirm, console, follow, press, sees
+from tests.browser import SET_HIDDEN, checked_page, confirm, console, follow, press, sees, tls_flags
 from tests.real.swarm import LONGEST_S, SLEEP, RealSwarm
 from tests.unit.console.helpers.apps import write_template
 
@@ -50,12 +50,6 @@ def swarm(hosts: RealSwarm) -> RealSwarm:
 def page(browser: Browser) -> Iterator[Page]:
     with checked_page(browser, LONGEST_S) as opened:
         yield opened
-
-
-def tls_flags(folder: Path) -> tuple[str, str]:
-    request = "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=console -keyout key -out cert"
-    subprocess.run(request.split(), cwd=folder, check=True)
-    return f"--tls-cert={folder}/cert", f"--tls-key={folder}/key"
 
 
 def test_a_daemon_opens_no_port_for_the_console_or_metrics(swarm: RealSwarm) -> None:

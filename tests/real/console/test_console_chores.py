@@ -14,7 +14,7 @@ from playwright.sync_api import Browser, Page, expect
 from tests.browser import checked_page, confirm, console, follow, press, sees
 from tests.real.pools import cleaning_pools, run_on
 from tests.real.registry import ADDRESS, PASSWORD, USER, registry
-from tests.real.s3 import s3
+from tests.real.s3 import KEYS, serve_bucket
 from tests.real.swarm import LONGEST_S, RealSwarm
 
 pytestmark = [pytest.mark.real, pytest.mark.timeout(1800)]
@@ -60,6 +60,8 @@ class Week:
     swarm: RealSwarm
     page: Page
     folder: Path
+    #: of a bucket without backups
+    location: str
 
     def look(self, name: str) -> None:
         """The chores go on at a phone's width."""
@@ -141,6 +143,11 @@ def make_a_mistake(week: Week) -> None:
     week.await_page("Tuesday opensesame")
     week.look("problem")
     expect(week.page.get_by_role("region", name="Problems")).not_to_contain_text("Next:")
+    follow(week.page, "Files")
+    press(week.page, "Take it up again")
+    expect(week.page.get_by_role("dialog").get_by_label("compose.yaml")).to_have_value(COMPOSE)
+    week.look("failed-edit")
+    press(week.page, "Close")
 
 
 def edit_the_file(week: Week) -> None:
@@ -160,6 +167,23 @@ def edit_the_file(week: Week) -> None:
     week.await_state("healthy")
 
 
+def scale(week: Week) -> None:
+    page = week.page
+    expect(page.get_by_role("row").filter(has_text="5: deploy").locator(".good")).to_be_visible()
+    follow(page, "blog_web")
+    press(page, "Scale")
+    page.get_by_label("Replicas").fill("2")
+    press(page, "Show plan")
+    week.agree("also changes the project's compose.yaml", "Scale")
+    sees(page, "2/2 running")
+    follow(page, "blog")
+    follow(page, "Files")
+    expect(page.get_by_label("compose.yaml")).to_have_value(re.compile("replicas: 2"))
+    follow(page, "Status")
+    scaled = page.get_by_role("row").filter(has_text="scaled in the console")
+    expect(scaled.locator(".good")).to_be_visible()
+
+
 def stop_and_start(week: Week) -> None:
     press(week.page, "Stop")
     week.agree("blog_db.1 stops", "Stop")
@@ -167,6 +191,30 @@ def stop_and_start(week: Week) -> None:
     press(week.page, "Start")
     week.agree("blog_db.1 starts", "Start")
     week.await_state("healthy")
+
+
+def set_repository(week: Week) -> None:
+    page = week.page
+    sees(page, "The swarm has no place for backups yet.")
+    press(page, "Protect")
+    page.get_by_label("Location").fill(week.location)
+    page.get_by_label("Access key").fill(KEYS.key_id)
+    page.get_by_label("Secret key").fill("a mistyped key")
+    week.look("repository")
+    press(page, "Show plan")
+    dialog = page.get_by_role("dialog")
+    expect(dialog).to_contain_text("cannot be used for backups")
+    page.get_by_label("Secret key").fill(KEYS.secret)
+    press(page, "Show plan")
+    expect(dialog).to_contain_text("This is the plan")
+    expect(dialog.get_by_role("button", name="Protect")).to_be_disabled()
+    week.look("plan-protect")
+    with page.expect_download() as download:
+        press(page, "Download the file")
+    download.value.save_as(week.folder / "rebuild.env")
+    assert "swarmd-backups" not in week.type("swarmd secret ls")
+    page.get_by_label("I have the file in a safe place").check()
+    press(page, "Protect")
 
 
 def protect_and_restore(week: Week) -> None:
@@ -177,14 +225,14 @@ def protect_and_restore(week: Week) -> None:
     week.look("data")
     for number in week.swarm.numbers:  # the default size is too much for three hosts on one disk
         run_on(week.swarm, number, "swarmd volume pool create --size 1G")
-    press(page, "Protect")
-    expect(page.get_by_role("dialog")).to_contain_text("This is the plan")
-    week.look("plan-protect")
-    press(page, "Protect")
+    set_repository(week)
     expect(page.get_by_role("main")).to_contain_text("another host starts db", timeout=600_000)
     week.await_state("protected")
     week.await_state("healthy")
     week.look("protected")
+    keys = week.folder / "rebuild.env"
+    restic = f"restic --no-cache -r {week.location}/swarm snapshots"
+    assert "swarm" in week.type(f"set -a && . {keys} && {restic}")
     follow(page, "swarmd")
     sees(page, "Dataprotected")
     week.look("overview-protected")
@@ -231,14 +279,12 @@ def test_a_week_needs_no_shell(hosts: RealSwarm, browser: Browser, tmp_path: Pat
     with (
         cleaning_pools(hosts),
         registry(hosts, tmp_path),
-        s3(hosts, tmp_path) as store,
+        serve_bucket(hosts, tmp_path, KEYS) as location,
         console(hosts.daemons[2].url) as served,
         checked_page(browser, 2 * LONGEST_S) as page,
     ):
-        week = Week(hosts, page, tmp_path)
+        week = Week(hosts, page, tmp_path, location)
         page.goto(served.url)
-        week.type(f"swarmd secret create store {store.secret_file}")
-        week.type(f"swarmd swarm update --backup-to {store.location} --backup-secret store")
         week.push("first")
         week.type(f"echo {PASSWORD} | swarmd registry login -u {USER} --password-stdin {ADDRESS}")
         week.type("swarmd up")
@@ -247,6 +293,7 @@ def test_a_week_needs_no_shell(hosts: RealSwarm, browser: Browser, tmp_path: Pat
             change_a_variable,
             make_a_mistake,
             edit_the_file,
+            scale,
             stop_and_start,
             protect_and_restore,
             pull_and_undo,

@@ -216,3 +216,41 @@ def test_the_cost_of_a_failover_is_told_once(site: Site) -> None:
     update = "swarmd service update -d --no-resolve-image blog_db --mirror 10s --failover-max-loss"
     assert "while swarmd stays off" in run(site, f"{update} 1m")
     assert "while swarmd stays off" not in run(site, f"{update} 2m")
+
+
+def edit_service(name: str, value: int | str) -> dict:
+    return {"service_edit": {"service": f"blog_{name}", "value": value}}
+
+
+def test_a_scale_and_an_update_outlast_the_next_deployment(site: Site) -> None:
+    assert do(site, "edit-service", **edit_service("web", 2))["editedFile"] == "compose.yaml"
+    assert len(site.find_hosts()) == 3
+    shown = do(site, "edit-service", **edit_service("db", "busybox:2"))
+    assert shown["editedFile"] == "db/compose.yaml"
+    assert read_container("blog_db")["Image"].startswith("busybox:2")
+    assert plan("edit")["differences"] == []
+    assert "console's edits of compose.yaml" in run(site, UP, 1)
+
+
+def test_a_scale_that_would_deploy_more_leaves_the_files_alone(site: Site) -> None:
+    with pytest.raises(SwarmError, match="they build the image of web"):
+        plan("edit-service", **edit_service("web", "busybox:2"))
+    for command, other in [
+        ("service update -d --env-add A=1 blog_web", "change environment.A of blog_web"),
+        ("service update -d --env-add A=1 blog_db", "change blog_db"),
+        ("stop db", "start what has stopped"),
+    ]:
+        run(site, f"swarmd {command}")
+        with pytest.raises(SwarmError, match=f"would also {other}$"):
+            plan("edit-service", **edit_service("web", 2))
+        run(site, UP)
+        site.user.wait(20)
+
+
+def test_a_scale_does_not_end_the_watch_of_a_release(site: Site) -> None:
+    edit = set_variables(TITLE="new")
+    plan("edit", **edit, version=plan("edit", **edit)["version"])
+    with pytest.raises(SwarmError, match="revision 2 has not ended"):
+        plan("edit-service", **edit_service("web", 2))
+    site.user.wait(60)
+    assert plan("edit-service", **edit_service("web", 2))["editedFile"]

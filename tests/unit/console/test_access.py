@@ -29,6 +29,7 @@ async def test_no_route_reaches_the_daemon_without_a_session(
     console = Console(client, local.access, Feed(client), Volumes(client))
     for route in console.application().router.routes():
         path = route.resource.canonical.replace("slots/{id}", "slots/x.1").replace("{id}", "x")
+        path = path.replace("{number}", "1")
         if path.startswith("/stream/"):
             async with local.page.stream(path.removeprefix("/stream")) as stream:
                 statuses.append((await stream.receive_json())["status"])

@@ -2,10 +2,20 @@
 
 import pytest
 
+from swarmd.errors import SwarmError
+from swarmd.model.storage.credentials import read_credentials
+from swarmd.volumes.repository import find_credentials, location_of
 from tests.unit.advice.helpers.chores import do, judge, plan
 from tests.unit.protection.conftest import PROTECT, Blog
 
 pytestmark = pytest.mark.data
+
+BUCKET = {
+    "location": "s3:https://127.0.0.1:1/bucket",
+    "password": "0123456789abcdef" * 4,
+    "key_id": "an id",
+    "secret_key": "a key",
+}
 
 
 def test_the_mark_is_green_only_with_a_backup_and_a_fail_over(blog: Blog) -> None:
@@ -16,3 +26,20 @@ def test_the_mark_is_green_only_with_a_backup_and_a_fail_over(blog: Blog) -> Non
     assert not [d for d in plan("edit")["differences"] if "swarmd.mirror" in str(d["Fields"])]
     do(blog, "unprotect")
     assert judge() == ("ageing", "no further backup is scheduled")
+
+
+def test_the_first_repository_opens_with_the_file_of_its_plan(blog: Blog) -> None:
+    blog.user.turn_to(blog.swarm.first)
+    shown = plan("protect", repository=BUCKET)
+    assert "$AWS" not in str(shown["lines"])
+    assert (location_of(blog.view), list(blog.view.secrets())) == ("", [])
+    with pytest.raises(SwarmError, match="since this plan"):
+        plan("protect", repository=BUCKET | {"password": "x" * 20}, version=shown["version"])
+    plan("protect", repository=BUCKET, version=shown["version"])
+    blog.user.wait(30)
+    assert judge() == ("protected", "")
+    downloaded = read_credentials(shown["rebuildFile"]["text"].encode(), "the file")
+    assert downloaded == find_credentials(blog.view, blog.swarm.first.daemon._ports.crypto)
+    assert downloaded["AWS_SECRET_ACCESS_KEY"] == "a key"
+    with pytest.raises(SwarmError, match="has a repository by now"):
+        plan("protect", repository=BUCKET)

@@ -1,0 +1,96 @@
+"""Changes one value in the text of a Compose file, and keeps its comments and layout.  Pure.
+
+The new text is parsed again.  It counts only if it has the old values but for that one, so an anchor
+or a merge never spreads the change to another service.
+"""
+
+import json
+import re
+from collections.abc import Mapping, Sequence
+
+import yaml
+
+from swarmd.compose.reading.document import Document, Json, parse
+from swarmd.errors import InvalidArgumentError, PreconditionError
+
+_PLAIN = re.compile(r"[A-Za-z][\w./:@-]*\w")
+
+
+def set_value(texts: Mapping[str, str], path: Sequence[str], value: int | str) -> dict[str, str]:
+    """Return the changed file, by its name.  Raises PreconditionError with a clause that says why not.
+
+    `path` begins with `services` and a service's name.  A later one of `texts` overrides an earlier one.
+    """
+    documents = [
+        document
+        for name, text in texts.items()
+        for document in parse(name, text, is_compose=True)
+        if _look_up(document.values, path[:2]) is not None
+    ]
+    if not documents:
+        raise PreconditionError(f"they have no service {path[1]}")
+    setting = [found for found in documents if _look_up(found.values, path) is not None]
+    document = setting[-1] if setting else documents[0]
+    key = ".".join(path[2:])
+    if "$" in str(_look_up(document.values, path)):
+        raise PreconditionError(f"{key} comes from a variable")
+    text = _rewrite(texts[document.name], document.root, path, value)
+    if not _has_only_change(document, text, path, value):
+        raise PreconditionError(f"{document.name} sets {key} in a way that only you can edit")
+    return {document.name: text}
+
+
+def _look_up(values: Json, path: Sequence[str]) -> Json:
+    for key in path:
+        values = values.get(key) if isinstance(values, Mapping) else None
+    return values
+
+
+def _rewrite(text: str, node: yaml.Node, path: Sequence[str], value: int | str) -> str:
+    """The text stays as it is if the path leads through something other than a mapping with keys."""
+    if not path:
+        is_plain = isinstance(node, yaml.ScalarNode) and not node.style
+        written = _format_scalar(value) if is_plain else json.dumps(value)
+        return text[: node.start_mark.index] + written + text[node.end_mark.index :]
+    if not (isinstance(node, yaml.MappingNode) and node.value):
+        return text
+    for key, child in node.value:
+        if key.value == path[0]:
+            return _rewrite(text, child, path[1:], value)
+    first = node.value[0][0].start_mark
+    if node.flow_style:
+        entry = json.dumps(_replace({}, path, value))[1:-1]
+        return f"{text[: first.index]}{entry}, {text[first.index :]}"
+    lines = [f"{' ' * (first.column + 2 * depth)}{key}:" for depth, key in enumerate(path)]
+    lines[-1] += f" {_format_scalar(value)}"
+    return _append(text, node.end_mark.index, lines)
+
+
+def _format_scalar(value: int | str) -> str:
+    return value if isinstance(value, str) and _PLAIN.fullmatch(value) else json.dumps(value)
+
+
+def _append(text: str, end: int, added: Sequence[str]) -> str:
+    """A block ends where the next key begins, so the blank lines and comments before that stay there."""
+    lines = text[:end].splitlines(keepends=True)
+    while lines and (not lines[-1].strip() or lines[-1].lstrip().startswith("#")):
+        lines.pop()
+    before = "".join(lines)
+    newline = "\r\n" if "\r\n" in text else "\n"
+    separator = "" if before.endswith("\n") else newline
+    return before + separator + newline.join(added) + newline + text[len(before) :]
+
+
+def _replace(values: Json, path: Sequence[str], value: int | str) -> Json:
+    if not path:
+        return value
+    old = values if isinstance(values, Mapping) else {}
+    return {**old, path[0]: _replace(old.get(path[0]), path[1:], value)}
+
+
+def _has_only_change(old: Document, text: str, path: Sequence[str], value: int | str) -> bool:
+    try:
+        documents = parse(old.name, text, is_compose=True)
+    except InvalidArgumentError:
+        return False
+    return [new.values for new in documents] == [_replace(old.values, path, value)]

@@ -1,0 +1,62 @@
+"""The swarm's first repository for backups, as an administrator enters it.
+
+The browser makes the password, and the plan returns the file for a rebuild.  Nothing keeps either
+until the plan is applied, so the file is with its user before any backup depends on it.
+"""
+
+import msgspec
+
+from swarmd.console.client import Client, Json
+from swarmd.errors import InvalidArgumentError
+from swarmd.model.setting_types import LOCATION
+from swarmd.model.settings import BACKUP_TO
+from swarmd.model.storage.credentials import (
+    LASTING_KEYS,
+    PASSWORD,
+    REGION,
+    format_credentials,
+    read_credentials,
+)
+from swarmd.model.storage.protection import Options
+
+
+class NewRepository(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """The fields of the form.  Only S3 has keys and a region."""
+
+    location: str
+    password: str
+    key_id: str = ""
+    secret_key: str = ""
+    region: str = ""
+
+    def __repr__(self) -> str:
+        return "NewRepository(...)"
+
+    def make_options(self) -> Options:
+        """Raises InvalidArgumentError."""
+        location = LOCATION.parse("Location", self.location.strip())
+        variables = {PASSWORD: self.password.strip()}
+        if location.startswith("s3:"):
+            keys = (self.key_id.strip(), self.secret_key.strip())
+            if not all(keys):
+                raise InvalidArgumentError(
+                    "A bucket needs keys. Enter its access key and secret key."
+                )
+            variables.update(zip(LASTING_KEYS, keys, strict=True))
+            if region := self.region.strip():
+                variables[REGION] = region
+        if not all(text.isprintable() for text in variables.values()):
+            raise InvalidArgumentError("A field has a line break or the like. Copy it again.")
+        credentials = format_credentials(location, variables)
+        read_credentials(credentials.encode(), "The repository")
+        return Options(location=location, credentials=credentials)
+
+
+def has_repository(swarm: Json) -> bool:
+    """`swarm` is the answer of `GET /swarm`."""
+    return bool((swarm["Spec"].get("Labels") or {}).get(BACKUP_TO))
+
+
+async def describe_repository(client: Client) -> Json:
+    """Whether a protection has to ask for a location."""
+    return {"isSet": has_repository(await client.get("/swarm"))}

@@ -1,0 +1,60 @@
+// Protects a stack or a service. In a swarm without a repository for backups, it sets the first one.
+import { useLoaded } from "./api.js";
+import { Chore } from "./plan.js";
+import { html, useState } from "./ui.js";
+
+const PASSWORD_BYTES = 32;
+
+const makePassword = () => Array.from(crypto.getRandomValues(new Uint8Array(PASSWORD_BYTES)), (byte) => byte.toString(16).padStart(2, "0")).join("");
+/** The same for each attempt in this tab, since one that has failed may have created the repository. */
+const generatedPassword = makePassword();
+
+/** `{data: {isSet}, error}`, which only an administrator may load. */
+export const useRepository = (isNeeded) => useLoaded(isNeeded && "/repository", { everyMs: 10000 });
+
+const Field = ({ label, ...input }) => html`<label>${label}<input autocomplete="off" autocapitalize="off" spellcheck=${false} ...${input} /></label>`;
+
+function RepositoryForm() {
+  const [place, setPlace] = useState("");
+  return html`<p>The swarm has no place for backups yet. The one that you enter must be empty, and serves all projects. Without one, the data only gets a mirror.</p>
+    <${Field} label="Location" name="location" onInput=${(event) => setPlace(event.target.value.trim())} />
+    <p class="muted">A bucket, <code>s3:https://HOST/BUCKET</code>; a server, <code>sftp:USER@HOST:/DIRECTORY</code>; or a <code>/DIRECTORY</code> that all hosts have mounted.</p>
+    ${place.startsWith("s3:") && html`<${Field} label="Access key" name="key_id" required />
+      <${Field} label="Secret key" name="secret_key" type="password" required />
+      <${Field} label="Region, if the bucket needs one" name="region" />`}
+    ${place && html`<details><summary>Go on with an attempt that has failed</summary><section>
+      <${Field} label="RESTIC_PASSWORD of the file that you downloaded then" name="password" type="password" />
+    </section></details>`}`;
+}
+
+function download({ name, text }) {
+  const link = Object.assign(document.createElement("a"), { href: URL.createObjectURL(new Blob([text])), download: name });
+  link.click();
+  setTimeout(() => URL.revokeObjectURL(link.href), 60000);
+}
+
+const RebuildFile = ({ file, isDownloaded, onDownload }) => html`<section class="card" aria-label="File for a rebuild">
+  <p><b>First download the file for a rebuild, and keep it outside the swarm.</b> It has the password of the backups, without which none opens.
+    ${" "}If all hosts are lost, <code>swarmd restore --from</code> needs it as its <code>--secret-file</code>.</p>
+  <div class="row"><button type="button" onClick=${onDownload}>Download the file</button><span class="muted">${file.name}</span></div>
+  <label class="row"><input key=${file.text} type="checkbox" required disabled=${!isDownloaded} />I have the file in a safe place</label>
+</section>`;
+
+export function Protect({ name, isHidden, ...rest }) {
+  const { data, error } = useRepository(true);
+  const [downloaded, setDownloaded] = useState();
+  const isFirst = data?.isSet === false;
+  function drawEffect({ rebuildFile: file }) {
+    function onDownload() {
+      download(file);
+      setDownloaded(file.text);
+    }
+    return html`${file && html`<${RebuildFile} ...${{ file, onDownload }} isDownloaded=${downloaded === file.text} />`}
+      <p>The first copies take some minutes, and go on if you close this. If they need over half an hour, press Protect again.</p>`;
+  }
+  const build = (values) => ({
+    stack: name, action: "protect", repository: values.location?.trim() ? { ...values, password: values.password || generatedPassword } : null,
+  });
+  return html`<${Chore} stack=${name} verb="Protect" ...${rest} isHidden=${isHidden || !(data || error)} build=${build} effect=${drawEffect}
+    isBlocked=${({ rebuildFile }) => rebuildFile && rebuildFile.text !== downloaded} children=${isFirst ? html`<${RepositoryForm} />` : undefined} />`;
+}
