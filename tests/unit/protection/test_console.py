@@ -1,12 +1,16 @@
 """The console protects a project, and its edits keep that."""
 
+from types import SimpleNamespace
+
 import pytest
 
+from swarmd.cli.commands import rebuild
 from swarmd.errors import SwarmError
 from swarmd.model.storage.credentials import read_credentials
+from swarmd.sim.fakes.volumes import SimArchive
 from swarmd.volumes.repository import find_credentials, location_of
 from tests.unit.advice.helpers.chores import do, judge, plan
-from tests.unit.protection.conftest import PROTECT, Blog
+from tests.unit.protection.conftest import DB, PROTECT, Blog
 
 pytestmark = pytest.mark.data
 
@@ -43,3 +47,21 @@ def test_the_first_repository_opens_with_the_file_of_its_plan(blog: Blog) -> Non
     assert downloaded["AWS_SECRET_ACCESS_KEY"] == "a key"
     with pytest.raises(SwarmError, match="has a repository by now"):
         plan("protect", repository=BUCKET)
+
+
+def test_the_downloaded_file_rebuilds_the_swarm(
+    one_host: Blog, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    blog = one_host
+    blog.up(db=DB)
+    blog.write("db", "data", "a row")
+    file = blog.folder / "downloaded.env"
+    file.write_text(do(blog, "protect", repository=BUCKET)["rebuildFile"]["text"])
+    blog.stop(blog.swarm.first, power=True)
+    new = blog.swarm.first = blog.world.machines[1]
+    new.engine.images.add("mariadb")
+    archive = SimArchive(new.engine, lambda: True, blog.world.storage)
+    monkeypatch.setattr(rebuild, "Restic", lambda: archive)
+    monkeypatch.setattr(rebuild, "asyncio", SimpleNamespace(run=blog.swarm.loop.run_until_complete))
+    blog.run(f"swarmd restore --from {BUCKET['location']} --secret-file {file} --nodes 1")
+    assert "a row" in blog.read("db", "data")
