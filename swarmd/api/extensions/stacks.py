@@ -118,7 +118,9 @@ async def inspect(call: Call) -> Response:
         stored = member.service if call.request.flag("specs") else None
         spec = {"Spec": to_docker(stored.spec)} if stored else {}
         objects.append({"Kind": member.kind, "Name": member.name, **spec})
-    files = [replace(file, inputs=None) for file in revision.files]
+    files = revision.files
+    if not call.request.flag("inputs"):
+        files = tuple(replace(file, inputs=None) for file in files)
     return respond.json(
         {**_summary(view, revision, call.rights), "Files": files, "Objects": objects}
     )

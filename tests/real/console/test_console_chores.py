@@ -147,7 +147,11 @@ def make_a_mistake(week: Week) -> None:
     press(week.page, "Take it up again")
     expect(week.page.get_by_role("dialog").get_by_label("compose.yaml")).to_have_value(COMPOSE)
     week.look("failed-edit")
-    press(week.page, "Close")
+    press(week.page, "Edit these files")
+    expect(week.page.get_by_role("dialog")).to_have_count(0)
+    expect(week.page.get_by_label("Variables")).to_have_value("TITLE=\n")
+    week.page.once("dialog", lambda question: question.accept())
+    press(week.page, "Discard")
 
 
 def edit_the_file(week: Week) -> None:

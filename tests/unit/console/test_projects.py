@@ -148,12 +148,14 @@ async def test_a_failed_edit_keeps_its_files_until_the_next_deployment(
     daemon: Daemon, page: Page
 ) -> None:
     texts = {"compose.yaml": COMPOSE.replace("busybox:1", "busybox:typo")}
-    await asyncio.to_thread(edit_project, daemon.host, texts=texts)
+    variables = "PASSWORD=other\nTAG=1\n"
+    await asyncio.to_thread(edit_project, daemon.host, texts=texts, variables=variables)
     assert (await page.ok("/api/stacks/shop/files"))["failedRevision"] is None
     await take_back(daemon)
     files = await page.ok("/api/stacks/shop/files")
     assert (files["texts"], files["failedRevision"]) == ({"compose.yaml": COMPOSE}, 3)
-    assert (await page.ok("/api/stacks/shop/revisions/3/files"))["texts"] == texts
+    failed = await page.ok("/api/stacks/shop/revisions/3/files")
+    assert (failed["texts"], failed["variables"]) == (texts, variables)
     assert await page.status("/api/stacks/shop/revisions/9/files") >= 400
     await asyncio.to_thread(edit_project, daemon.host, texts=texts)
     assert (await page.ok("/api/stacks/shop/files"))["failedRevision"] is None
