@@ -1,4 +1,4 @@
-"""Finds where the services of a Docker swarm have their data, and words the steps about it.
+"""Finds where the services of a Docker swarm keep their data, and writes the steps about it.
 
 Users paste the steps into a shell, so they have no quotes, and no backticks around commands.
 """
@@ -22,7 +22,7 @@ def _join(names: Iterable[str]) -> str:
 
 
 def index_containers(containers: object) -> dict[str, Mapping[str, Any]]:
-    """An engine's containers by the id of their task.  Raises InvalidArgumentError."""
+    """Return an engine's containers by the id of their task. Raises InvalidArgumentError."""
     found = {}
     for container in Field(containers, "the engine's response", "containers").each():
         for mount in container["Mounts"].each():
@@ -35,7 +35,7 @@ def index_containers(containers: object) -> dict[str, Mapping[str, Any]]:
 
 
 class ServiceData:
-    """What the tasks of one service, and those containers that the engine shows, say of its data."""
+    """Where one service keeps its data, judging by its tasks and the local engine's containers."""
 
     def __init__(
         self,
@@ -47,8 +47,9 @@ class ServiceData:
         placed = [Field(task, "a task") for task in tasks if task.get("NodeID") in hostnames]
         current = [task for task in placed if task["DesiredState"].text() == "running"]
         started = [task for task in placed if task["Status.State"].text() not in _NOT_STARTED]
-        #: where it runs, and where it has only run before
+        #: The hosts on which the service runs now.
         self.hosts = {hostnames[task["NodeID"].text()] for task in current}
+        #: The hosts on which it has run before, but runs no longer.
         self.former_hosts = {hostnames[task["NodeID"].text()] for task in started} - self.hosts
 
         # A copy, because the report counts each field that is read as translated.
@@ -64,7 +65,7 @@ class ServiceData:
         ]
         # Several tasks have a volume each, and one name would make them share it.
         is_single = not spec["Mode.Global"] and spec["Mode.Replicated.Replicas"].count(1) == 1
-        #: by path, the anonymous volumes that can be mounted by their names
+        #: The names of the anonymous volumes that the new stack can mount, by their mount paths.
         self.anonymous_volumes = volumes[0] if is_single and len(writers) == len(shown) == 1 else {}
         declared = {
             target
@@ -72,18 +73,22 @@ class ServiceData:
             if mount["Type"].text() == "volume" and not mount["Source"].text()
             if writers and not mount["ReadOnly"].flag()
         }
-        #: the paths of the others
+        #: The mount paths of the other anonymous volumes, whose data stays behind.
         self.lost_paths = declared.union(*volumes) - self.anonymous_volumes.keys()
-        #: whether its image may have a VOLUME that no container here shows
+        #: Whether none of its containers is on this engine. Its image may then have a VOLUME that
+        #: the import cannot see.
         self.is_hidden = bool(writers and not shown)
 
     def choose_host(self) -> str:
-        """The one host where it runs, or else has run; empty if there are several or none."""
+        """Return the host where the service runs, or else where it has run.
+
+        The result is empty if there are several such hosts, or none.
+        """
         hosts = self.hosts or self.former_hosts
         return min(hosts) if len(hosts) == 1 else ""
 
     def advise_on_hosts(self, name: str) -> list[str]:
-        """The steps for a service with local volumes."""
+        """Return the steps for a service with local volumes."""
         hosts = self.hosts or self.former_hosts
         if not hosts:
             step = (
@@ -103,7 +108,7 @@ class ServiceData:
         return steps
 
     def advise_on_anonymous_volumes(self, name: str) -> list[str]:
-        """The steps for the anonymous volumes that it is known to have."""
+        """Return the steps for the service's known anonymous volumes."""
         steps = []
         if self.anonymous_volumes:
             steps.append(
@@ -121,7 +126,7 @@ class ServiceData:
 
 
 def advise_on_hidden(names: Collection[str]) -> str:
-    """The step for the services of which the engine shows no container."""
+    """Return the step for the services that have no container on this engine."""
     return (
         f"This engine shows no container of {_join(names)}. Data in a VOLUME of their images stays "
         "behind in anonymous volumes, unless the file mounts that path. Look for such volumes with "
@@ -130,7 +135,7 @@ def advise_on_hidden(names: Collection[str]) -> str:
 
 
 def advise_on_name(name: str) -> str:
-    """The step for a service that has belonged to no stack."""
+    """Return the step for a service that belonged to no stack."""
     return (
         f"{name} gets the prefix of the stack that you deploy, and its old name still resolves. To "
         f"keep the name itself, {_TAKE_OVER}"

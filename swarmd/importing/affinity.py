@@ -9,13 +9,13 @@ from swarmd.model import settings
 
 _REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
 _PREFERRED = "preferredDuringSchedulingIgnoredDuringExecution"
-_KEYS = {
+_CONSTRAINT_KEYS = {
     "kubernetes.io/hostname": "node.hostname",
     "kubernetes.io/os": "node.platform.os",
     "kubernetes.io/arch": "node.platform.arch",
     "topology.kubernetes.io/zone": "node.labels.zone",
 }
-_MANAGERS = ("node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/master")
+_MANAGER_LABELS = ("node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/master")
 #: Engines report the kernel's names.
 _ARCHITECTURES = {"amd64": "x86_64", "arm64": "aarch64"}
 _OPERATORS = {
@@ -32,55 +32,62 @@ def translate_placement(pod: Pod, pods: Pods) -> None:
     """Set the placement of the pod's main service; `pods` are those in its namespace."""
     for key, value in pod.spec["nodeSelector"].entries().items():
         form = "== {}" if value.text() else _OPERATORS["Exists"]
-        pod.main.constrain(value, _comparison(pod, key, form, [value.text()]))
+        pod.main.constrain(value, _build_comparison(pod, key, form, [value.text()]))
     if name := pod.spec["nodeName"]:
         pod.main.constrain(name, f"node.hostname == {name.text()}")
-    _node_affinity(pod, pod.spec["affinity.nodeAffinity"])
-    _tolerations(pod)
+    _translate_node_affinity(pod, pod.spec["affinity.nodeAffinity"])
+    _translate_tolerations(pod)
     if pod.mode == "global":
         return
     for kind, operator in (("podAffinity", "CLUSTER"), ("podAntiAffinity", "UNIQUE")):
         pod.spec[f"affinity.{kind}.{_PREFERRED}"].left_out("tasks spread over nodes by default")
         for term in pod.spec[f"affinity.{kind}.{_REQUIRED}"].each():
             if [other.main for other in selected(term["labelSelector"], pods)] == [pod.main]:
-                pod.main.constrain(term, f"{_key(pod, term['topologyKey'].required())} {operator}")
+                pod.main.constrain(
+                    term, f"{_translate_label(pod, term['topologyKey'].required())} {operator}"
+                )
             else:
                 term.left_out("it selects other pods: add NEAR or APART with their full names")
     for rule in pod.spec["topologySpreadConstraints"].each():
-        _spread(pod, rule)
+        _translate_spread(pod, rule)
 
 
-def _key(pod: Pod, label: str, value: str = "VALUE") -> str:
-    """The key of a constraint.  With a `value`, a step asks for nodes with that label."""
-    key = _KEYS.get(label.removeprefix("beta."), "node.labels." + re.sub(r"[^\w.-]", ".", label))
+def _translate_label(pod: Pod, label: str, value: str = "VALUE") -> str:
+    """Return the constraint key for a node label.
+
+    Unless `value` is empty, also add a step that gives nodes the label.
+    """
+    key = _CONSTRAINT_KEYS.get(
+        label.removeprefix("beta."), "node.labels." + re.sub(r"[^\w.-]", ".", label)
+    )
     if value and (name := key.removeprefix("node.labels.")) != key:
         pod.stack.steps.append(f"swarmd node update --label-add {name}={shlex.quote(value)} NODE")
     return key
 
 
-def _comparison(pod: Pod, label: str, form: str, values: list[str]) -> str:
-    if label in _MANAGERS:
+def _build_comparison(pod: Pod, label: str, form: str, values: list[str]) -> str:
+    if label in _MANAGER_LABELS:
         return f"node.role IS {'worker' if form.startswith('!') else 'manager'}"
     needed = values[0] if len(values) == 1 and form.startswith(("==", "in")) else "VALUE"
-    key = _key(pod, label, "" if form.startswith("!") else needed)
+    key = _translate_label(pod, label, "" if form.startswith("!") else needed)
     if key == "node.platform.arch":
         values = [_ARCHITECTURES.get(value, value) for value in values]
     return f"{key} {form.format(', '.join(values))}"
 
 
-def _expressions(pod: Pod, term: Field) -> list[str]:
+def _translate_term(pod: Pod, term: Field) -> list[str]:
     found = []
     for expression in (*term["matchExpressions"].each(), *term["matchFields"].each()):
         if (form := _OPERATORS.get(expression["operator"].text())) is None:
             raise expression["operator"].error(f"must be one of {', '.join(_OPERATORS)}")
         label = expression["key"].required().replace("metadata.name", "kubernetes.io/hostname")
-        found.append(_comparison(pod, label, form, expression["values"].texts()))
+        found.append(_build_comparison(pod, label, form, expression["values"].texts()))
     return found
 
 
-def _node_affinity(pod: Pod, affinity: Field) -> None:
+def _translate_node_affinity(pod: Pod, affinity: Field) -> None:
     source = affinity[f"{_REQUIRED}.nodeSelectorTerms"]
-    terms = [_expressions(pod, term) for term in source.each()]
+    terms = [_translate_term(pod, term) for term in source.each()]
     if len(terms) == 1:
         pod.main.constrain(source, *terms[0])
     elif terms and all(len(term) == 1 for term in terms):
@@ -89,14 +96,14 @@ def _node_affinity(pod: Pod, affinity: Field) -> None:
         source.left_out("each alternative of a constraint can have only one condition")
     preferences = []
     for preference in affinity[_PREFERRED].each():
-        if len(found := _expressions(pod, preference["preference"])) == 1:
+        if len(found := _translate_term(pod, preference["preference"])) == 1:
             preferences.append(f"{preference['weight'].count(1)}: {found[0]}")
             pod.main.setting(preference, settings.PREFER, "; ".join(preferences))
         else:
             preference.left_out("a preference can have only one condition")
 
 
-def _tolerations(pod: Pod) -> None:
+def _translate_tolerations(pod: Pod) -> None:
     taints = []
     for toleration in pod.spec["tolerations"].each():
         if "kubernetes.io/" in (key := toleration["key"].text() or "*"):
@@ -111,7 +118,7 @@ def _tolerations(pod: Pod) -> None:
 
 
 def selected(selector: Field, pods: Pods) -> list[Pod]:
-    """The pods that a label selector matches."""
+    """Return the pods that a label selector matches."""
     return [pod for pod in pods.candidates(selector["matchLabels"]) if _selects(selector, pod)]
 
 
@@ -121,19 +128,19 @@ def _selects(selector: Field, pod: Pod) -> bool:
     for expression in selector["matchExpressions"].each():
         value = labels.get(expression["key"].text())
         operator = expression["operator"].text()
-        has = (
+        is_present = (
             value in expression["values"].texts() if operator.endswith("In") else value is not None
         )
-        if has == ("Not" in operator):
+        if is_present == ("Not" in operator):
             return False
     return bool(selector) and selector["matchLabels"].pairs().items() <= labels.items()
 
 
-def _spread(pod: Pod, rule: Field) -> None:
+def _translate_spread(pod: Pod, rule: Field) -> None:
     if not _selects(rule["labelSelector"], pod):
         rule.left_out("it selects other pods")
         return
-    key = _key(pod, rule["topologyKey"].required())
+    key = _translate_label(pod, rule["topologyKey"].required())
     rule["labelSelector"].to("the tasks of this service")
     rule["maxSkew"].to("the most even spread")
     if rule["whenUnsatisfiable"].to("deploy.placement").text() != "ScheduleAnyway":

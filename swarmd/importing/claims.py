@@ -7,8 +7,8 @@ from swarmd.model import settings
 
 
 def storage_of(pod: Pod, claim: Field) -> Field | None:
-    """The spec of the claim's PersistentVolume, if a mount can lead to its data."""
-    volume = _bound(pod, claim.text())
+    """Return the spec of the claim's PersistentVolume, or None if no mount can reach its data."""
+    volume = _find_bound_volume(pod, claim.text())
     if volume is None or not any(volume["spec"][key] for key in ("nfs", "hostPath", "local")):
         return None
     name = identity(volume)[1]
@@ -22,7 +22,7 @@ def storage_of(pod: Pod, claim: Field) -> Field | None:
 
 def ask_data(pod: Pod, claim: str, source: str) -> None:
     """Add a step if the volume `source` starts empty, although its claim has data somewhere."""
-    volume = _bound(pod, claim)
+    volume = _find_bound_volume(pod, claim)
     found = pod.find("PersistentVolumeClaim", claim)
     if volume:
         volume.left_out("this type of volume needs Kubernetes")
@@ -33,41 +33,49 @@ def ask_data(pod: Pod, claim: str, source: str) -> None:
         )
 
 
-def _bound(pod: Pod, name: str) -> Field | None:
-    """The volume that the claim names, that names the claim, or that alone fits it."""
+def _find_bound_volume(pod: Pod, name: str) -> Field | None:
+    """Return the PersistentVolume that is bound to the claim `name`, or None.
+
+    That is the volume which the claim names, or else the one which names the claim, or else the
+    only one which fits it.
+    """
     claim = pod.find("PersistentVolumeClaim", name)
     volumes = pod.neighbours.volumes
     if claim and (wanted := claim["spec.volumeName"].text()):
         return next((volume for volume in volumes if identity(volume)[1] == wanted), None)
     for volume in volumes:
-        space = volume["spec.claimRef.namespace"].text(pod.namespace)
-        if (space, volume["spec.claimRef.name"].text()) == (pod.namespace, name):
+        volume_namespace = volume["spec.claimRef.namespace"].text(pod.namespace)
+        if (volume_namespace, volume["spec.claimRef.name"].text()) == (pod.namespace, name):
             return volume
     fitting = [volume for volume in volumes if claim and _fits(claim, volume)]
     if len(fitting) != 1:
         return None
     # A volume serves one claim, and the input does not say which of several got it.
-    claims = (c for (kind, _), c in pod.neighbours.named.items() if kind == "PersistentVolumeClaim")
-    is_sure = sum(_fits(other, fitting[0]) for other in claims) == 1
+    claims = (
+        candidate
+        for (kind, _), candidate in pod.neighbours.named.items()
+        if kind == "PersistentVolumeClaim"
+    )
+    is_only_claim = sum(_fits(other, fitting[0]) for other in claims) == 1
     is_taken = pod.stack.claimed.setdefault(identity(fitting[0])[1], pod.namespace) != pod.namespace
-    return fitting[0] if is_sure and not is_taken else None
+    return fitting[0] if is_only_claim and not is_taken else None
 
 
 def _fits(claim: Field, volume: Field) -> bool:
-    wanted = claim["spec"]
+    requested = claim["spec"]
     offered = volume["spec"]
     labels = volume["metadata.labels"].pairs()
     return (
-        wanted["volumeName"].text() in ("", identity(volume)[1])
-        and not (offered["claimRef"] or wanted["selector.matchExpressions"])
-        and wanted["storageClassName"].text() == offered["storageClassName"].text()
-        and set(wanted["accessModes"].texts()) <= set(offered["accessModes"].texts())
-        and wanted["selector.matchLabels"].pairs().items() <= labels.items()
+        requested["volumeName"].text() in ("", identity(volume)[1])
+        and not (offered["claimRef"] or requested["selector.matchExpressions"])
+        and requested["storageClassName"].text() == offered["storageClassName"].text()
+        and set(requested["accessModes"].texts()) <= set(offered["accessModes"].texts())
+        and requested["selector.matchLabels"].pairs().items() <= labels.items()
     )
 
 
 def _keep_on_host(pod: Pod, volume: Field) -> None:
-    """A directory is on one host.  Constrain the pod to it, or ask which one it is."""
+    """Constrain the pod to the host that has the volume's directory, or ask the user to."""
     affinity = volume["spec.nodeAffinity"]
     if pod.mode == "replicated":
         pod.main.put("deploy.update_config.order", "stop-first")

@@ -33,21 +33,21 @@ def expose(stack: Stack, service: Field, pods: Pods) -> None:
         _ask_rename(stack, name, reachable[0])
     service["metadata.name"].to("network aliases")
     spec["selector"].to(", ".join(f"the service {pod.main.name}" for pod in reachable))
-    _ports(stack, service, reachable)
+    _translate_ports(stack, service, reachable)
     if is_headless(service):
         for pod in reachable:
-            _headless(service, pod)
+            _translate_headless(service, pod)
 
 
-def _ports(stack: Stack, service: Field, reachable: Sequence[Pod]) -> None:
+def _translate_ports(stack: Stack, service: Field, reachable: Sequence[Pod]) -> None:
     spec = service["spec"]
     name = service["metadata.name"].text()
     kind = spec["type"].text()
     is_published = kind in ("NodePort", "LoadBalancer")
     spec["type"].to(f"ports of {reachable[0].main.name}" if is_published else "network aliases")
     for port in spec["ports"].each():
-        serving = _map_all(reachable, service, port)
-        if serving and is_published and not _is_guarded(service, port, *serving[0]):
+        serving = _map_port_for_pods(reachable, service, port)
+        if serving and is_published and not _withhold_if_restricted(service, port, *serving[0]):
             _publish(*serving[0], port, kind)
             _ask_one_backend(f"port {port['port'].count()} of {name}", [pod for pod, _ in serving])
     if addresses := spec["externalIPs"].texts():
@@ -58,7 +58,7 @@ def _ports(stack: Stack, service: Field, reachable: Sequence[Pod]) -> None:
 
 
 def _ask_one_backend(entrance: str, pods: Sequence[Pod]) -> None:
-    """Add a step if requests from outside were for several workloads.  They reach the first."""
+    """Add a step if external requests went to several workloads: only the first now gets them."""
     first, *others = (pod.main.name for pod in pods)
     if others:
         pods[0].stack.steps.append(
@@ -67,17 +67,20 @@ def _ask_one_backend(entrance: str, pods: Sequence[Pod]) -> None:
         )
 
 
-def _is_guarded(service: Field, port: Field, pod: Pod, target: int) -> bool:
-    """Whether a load balancer admitted only some clients.  A published port would admit all."""
+def _withhold_if_restricted(service: Field, port: Field, pod: Pod, target: int) -> bool:
+    """Return whether the load balancer admitted only some clients, and if so add a step.
+
+    The caller must not publish such a port, because a published port admits all clients.
+    """
     if service["spec.type"].text() != "LoadBalancer":
         return False
     source = service["spec.loadBalancerSourceRanges"]
     ranges = source.texts()
-    notes = service["metadata.annotations"].pairs()
-    ranges = ranges or notes.get(_SOURCE_RANGES, "").replace(",", " ").split()
+    annotations = service["metadata.annotations"].pairs()
+    ranges = ranges or annotations.get(_SOURCE_RANGES, "").replace(",", " ").split()
     is_internal = any(
         "internal" in (key.rpartition("/")[2] if value == "true" else value).lower()
-        for key, value in notes.items()
+        for key, value in annotations.items()
         if re.search("load-?balancer", key) and re.search("internal|scheme|type", key)
     )
     if not is_internal and (not ranges or "0.0.0.0/0" in ranges):
@@ -94,27 +97,30 @@ def _is_guarded(service: Field, port: Field, pod: Pod, target: int) -> bool:
 
 
 def separate_namespaces(stack: Stack, pods: Sequence[Pod]) -> None:
-    """A stack has one network, so a short name must not lead into several namespaces."""
-    named: dict[str, list[Pod]] = {}
+    """Remove each short alias that would resolve to pods of several namespaces.
+
+    A stack has only one network, so namespaces no longer keep equal names apart.
+    """
+    pods_by_alias: dict[str, list[Pod]] = {}
     for pod in pods:
-        for name in dict.fromkeys(alias.partition(".")[0] for alias in _aliases(pod)):
-            named.setdefault(name, []).append(pod)
-    own = {pod.main.name: pod.namespace for pod in pods}
-    for name, targets in named.items():
-        spaces = dict.fromkeys(pod.namespace for pod in targets)
-        if len(spaces) > 1:
-            for aliases in map(_aliases, targets):
+        for name in dict.fromkeys(alias.partition(".")[0] for alias in _get_aliases(pod)):
+            pods_by_alias.setdefault(name, []).append(pod)
+    namespaces_by_service = {pod.main.name: pod.namespace for pod in pods}
+    for name, targets in pods_by_alias.items():
+        namespaces = dict.fromkeys(pod.namespace for pod in targets)
+        if len(namespaces) > 1:
+            for aliases in map(_get_aliases, targets):
                 aliases[:] = [alias for alias in aliases if alias != name]
-            full = " or ".join(f"{name}.{space}" for space in spaces)
+            full_names = " or ".join(f"{name}.{space}" for space in namespaces)
             stack.steps.append(
-                f"Point clients of {inert(name)} at {inert(full)}, "
+                f"Point clients of {inert(name)} at {inert(full_names)}, "
                 "or import each namespace into its own stack."
             )
-        elif name in own and own[name] not in spaces:
+        elif name in namespaces_by_service and namespaces_by_service[name] not in namespaces:
             _ask_rename(stack, name, targets[0])
 
 
-def _aliases(pod: Pod) -> list[str]:
+def _get_aliases(pod: Pod) -> list[str]:
     aliases: list[str] = pod.main.body.get("networks", {}).get("default", {}).get("aliases", [])
     return aliases
 
@@ -126,7 +132,10 @@ def _ask_rename(stack: Stack, name: str, meant: Pod) -> None:
 
 
 def is_headless(service: Field) -> bool:
-    """Whether a Service resolves to its pods.  Expose these last: others may need a virtual IP."""
+    """Whether a Service resolves directly to its pods.
+
+    Expose such Services last, because the others decide whether a pod needs a virtual IP.
+    """
     return service["spec.clusterIP"].text() == "None"
 
 
@@ -138,11 +147,13 @@ def _ask_one_task(stack: Stack, service: Field, pods: Pods) -> bool:
     ordinal = labels.pop(_POD_INDEX, ordinal)
     if ordinal:
         for pod in pods:
-            kind, own = identity(pod.owner)
-            is_meant = owner in ("", own) and (pod.has_labels(labels) if labels else bool(owner))
-            if kind == "StatefulSet" and is_meant:
+            kind, workload_name = identity(pod.owner)
+            is_selected = owner in ("", workload_name) and (
+                pod.has_labels(labels) if labels else bool(owner)
+            )
+            if kind == "StatefulSet" and is_selected:
                 service.left_out("it selects one pod, and an alias stands for all tasks")
-                task = f"{slug(own)}-{ordinal}"
+                task = f"{slug(workload_name)}-{ordinal}"
                 stack.steps.append(
                     f"Point clients of {inert(name)} at {inert(task)}, with the port of the container."
                 )
@@ -166,7 +177,7 @@ def _leave_out(stack: Stack, service: Field, *, is_on_host: bool) -> None:
         service.left_out("it selects no imported workload")
 
 
-def _headless(service: Field, pod: Pod) -> None:
+def _translate_headless(service: Field, pod: Pod) -> None:
     main = pod.main
     name = service["metadata.name"].text()
     source = service["spec.clusterIP"]
@@ -183,18 +194,18 @@ def _headless(service: Field, pod: Pod) -> None:
         main.setting(early, EARLY_NAMES, "yes")
 
 
-def _map_all(pods: Sequence[Pod], service: Field, port: Field) -> list[tuple[Pod, int]]:
-    """Map the port for each pod that has its target; returns them, with their targets."""
+def _map_port_for_pods(pods: Sequence[Pod], service: Field, port: Field) -> list[tuple[Pod, int]]:
+    """Map the port for each pod that has its target. Return those pods with their target ports."""
     reference = port["targetPort"] or port["port"]
     serving = [(pod, target) for pod in pods if (target := pod.port(reference))]
     for pod, target in serving:
-        _map(pod, service, port, target)
+        _map_port(pod, service, port, target)
     if not serving:
         port.left_out("no container declares its target port")
     return serving
 
 
-def _map(pod: Pod, service: Field, port: Field, target: int) -> None:
+def _map_port(pod: Pod, service: Field, port: Field, target: int) -> None:
     number = port["port"].count()
     name = service["metadata.name"].text()
     for key in ("port", "targetPort", "protocol", "name"):

@@ -57,17 +57,17 @@ class Field:
     def __getitem__(self, path: str) -> "Field":
         """The descendant at a dotted path."""
         key, _, rest = path.partition(".")
-        child = self._child(key, self._typed(dict, "a mapping", {}).get(key), f".{key}")
+        child = self._child(key, self._check_type(dict, "a mapping", {}).get(key), f".{key}")
         return child[rest] if rest else child
 
     def entries(self) -> dict[str, "Field"]:
         """The fields of a mapping."""
-        found = self._typed(dict, "a mapping", {})
+        found = self._check_type(dict, "a mapping", {})
         return {str(key): self._child(key, value, f".{key}") for key, value in found.items()}
 
     def each(self) -> list["Field"]:
         """The fields of a list."""
-        found = self._typed(list, "a list", [])
+        found = self._check_type(list, "a list", [])
         return [self._child(index, value, f"[{index}]") for index, value in enumerate(found)]
 
     def _child(self, key: object, value: object, suffix: str) -> "Field":
@@ -75,14 +75,14 @@ class Field:
             self._children[key] = Field(value, self.origin, (self.path + suffix).removeprefix("."))
         return self._children[key]
 
-    def _typed(self, kind: type | tuple[type, ...], description: str, default: object) -> Any:
+    def _check_type(self, kind: type | tuple[type, ...], description: str, default: object) -> Any:
         if self and not isinstance(self.value, kind):
             raise self.error(f"must be {description}")
         return self.value if self else default
 
     def text(self, default: str = "") -> str:
         """A scalar, as a string."""
-        value = self._typed((str, int, float), "a string", default)
+        value = self._check_type((str, int, float), "a string", default)
         return self._spelling or (str(value).lower() if isinstance(value, bool) else str(value))
 
     def required(self) -> str:
@@ -101,7 +101,7 @@ class Field:
 
     def number(self, default: float = 0) -> float:
         """A finite number that is not negative."""
-        value: float = self._typed((int, float), "a number", default)
+        value: float = self._check_type((int, float), "a number", default)
         if not 0 <= value < 2**63:
             raise self.error("is out of range: write 0 or a positive number")
         return value
@@ -113,12 +113,12 @@ class Field:
         return int(self.number(default))
 
     def seconds(self, default: int = 0) -> str:
-        """A number of seconds, as a Compose duration."""
+        """Read a number of seconds, and return it as a Compose duration."""
         return f"{self.number(default)}s"
 
     def flag(self) -> bool:
         """A boolean; false if absent."""
-        return bool(self._typed(bool, "true or false", False))
+        return bool(self._check_type(bool, "true or false", False))
 
     def error(self, problem: str) -> InvalidArgumentError:
         """An error that names this field."""
@@ -129,7 +129,10 @@ class Field:
         return self._mark(Outcome.KEPT, where)
 
     def to(self, what: str) -> "Field":
-        """Record that the field is translated, with those fields in it that were read."""
+        """Record that the field is translated to `what`.
+
+        This covers the fields inside it that have been read.
+        """
         return self._mark(Outcome.TRANSLATED, what)
 
     def left_out(self, why: str) -> "Field":
@@ -147,11 +150,14 @@ class Field:
         return bool(self) and (self._line is not None or any(child.is_marked for child in children))
 
     def lines(self, reasons: Mapping[str, str]) -> Iterator[ReportLine]:
-        """Lines that cover all fields.  `reasons` says by key why an unmarked one is left out."""
+        """Yield report lines that cover this field and all fields inside it.
+
+        `reasons` maps the key of an unmarked field to the reason why it is left out.
+        """
         if self._line is not None:
             yield self._line
             if self._line.outcome is not Outcome.LEFT_OUT:
-                yield from self._unread(reasons)
+                yield from self._list_unread(reasons)
         elif self.is_marked:
             children = self.each() if isinstance(self.value, list) else self.entries().values()
             for child in children:
@@ -163,21 +169,21 @@ class Field:
                 Outcome.LEFT_OUT, self.path, reasons.get(key, "a stack has no equivalent")
             )
 
-    def _unread(self, reasons: Mapping[str, str]) -> Iterator[ReportLine]:
-        """Lines for the fields in a translated one that are left out or were never read."""
+    def _list_unread(self, reasons: Mapping[str, str]) -> Iterator[ReportLine]:
+        """Yield lines for the parts of a translated field that are left out or were never read."""
         for child in self._children.values():
             line = child._line  # noqa: SLF001 - of the same class
             if child and line and line.outcome is Outcome.LEFT_OUT:
                 yield line
             else:
-                yield from Field._unread(child, reasons)
+                yield from Field._list_unread(child, reasons)
         if isinstance(self.value, dict):
             for key, value in self.value.items():
                 if key not in self._children and value not in (None, [], {}):
                     yield from Field(value, self.origin, f"{self.path}.{key}").lines(reasons)
 
 
-#: Path in the input → path in the Compose service, and the reader of the value.
+#: Maps a path in the input to a path in the Compose service and a function that reads the value.
 Table: TypeAlias = Mapping[str, tuple[str, Callable[[Field], object]]]
 
 

@@ -1,7 +1,8 @@
 """Translates Kubernetes Ingress objects to routes.
 
-An Ingress has its own annotations, but all routes of a service share their options.  Where a guard
-would get lost, the service's routes are closed: they ask for a secret that does not exist.
+Each Ingress has its own annotations, but all routes of a service share their options. If an access
+restriction would be lost, the service's routes are closed: they require passwords from a secret
+that does not exist.
 """
 
 import re
@@ -15,25 +16,28 @@ from swarmd.importing.stack import Stack, inert
 from swarmd.lib.sites import BEGINS, ENDS, beginning_with, is_host, is_path, stem
 from swarmd.model.routing import routes
 
-_CLOSED = "closed-by-import"
-#: Another value of these would let other clients in, or send them to another page.
-_STRICT = (routes.AUTH, routes.ALLOW, routes.STRIP_PATH, routes.PROTOCOL)
-#: The end of a path, and the `rewrite-target` with which it strips the rest → its pattern's end
-_STRIPPING = {("(/|$)(.*)", "/$2"): "", ("/(.*)", "/$1"): "", ("/?(.*)", "/$1"): BEGINS}
+#: The value of the auth label on closed routes. No secret has this name.
+_CLOSING_AUTH = "closed-by-import"
+#: All paths of a service must agree on these labels. A wrong value would let other clients in, or
+#: send them to another page.
+_STRICT_LABELS = (routes.AUTH, routes.ALLOW, routes.STRIP_PATH, routes.PROTOCOL)
+#: The rewrites that strip a prefix. The key is the end of the Ingress path and its
+#: `rewrite-target`. The value is the end of the route's pattern.
+_STRIPPING_REWRITES = {("(/|$)(.*)", "/$2"): "", ("/(.*)", "/$1"): "", ("/?(.*)", "/$1"): BEGINS}
 
 
-class _LostError(Exception):
+class _NoRouteError(Exception):
     """A path gets no route.  The text says why."""
 
 
 @dataclass
-class _Served:
+class _WorkloadRoutes:
     """The routes of one workload."""
 
     pod: Pod
-    #: by host and path
+    #: The container port for each host and path.
     ports: dict[str, int] = field(default_factory=dict)
-    #: label → value; empty = the default
+    #: The values of the route labels. An empty value stands for the default.
     labels: dict[str, str] = field(default_factory=dict)
     closed_because: str = ""
 
@@ -43,61 +47,68 @@ class Ingresses:
 
     def __init__(self, stack: Stack) -> None:
         self._stack = stack
-        self._served: dict[str, _Served] = {}
-        #: hosts with a guarded path that has no route, and why; their other routes would get it
-        self._unsafe: dict[str, str] = {}
+        self._served: dict[str, _WorkloadRoutes] = {}
+        #: The hosts with a restricted path that got no route, each with the reason. Their other
+        #: routes would receive that path's requests without the restriction.
+        self._unsafe_hosts: dict[str, str] = {}
 
     def add(self, ingress: Field, neighbours: Neighbours, pods: Pods) -> None:
         """Translate one Ingress."""
         name = inert(identity(ingress)[1])
         spec = ingress["spec"]
-        lost = f"Replace the Ingress {name} where it is left out: add routes by hand."
+        manual_step = f"Replace the Ingress {name} where it is left out: add routes by hand."
         options = options_of(self._stack, ingress, neighbours)
         for default in filter(None, (spec["defaultBackend"], spec["backend"])):
             default.left_out("a route needs a host")
-            self._stack.steps.append(lost)
-        for host, entry in _paths(spec):
+            self._stack.steps.append(manual_step)
+        for host, entry in _list_paths(spec):
             try:
-                served = self._route(host, entry, options, _backend(entry, neighbours, pods))
-            except _LostError as error:
+                served = self._add_route(
+                    host, entry, options, _find_backend(entry, neighbours, pods)
+                )
+            except _NoRouteError as error:
                 entry.left_out(str(error))
-                self._stack.steps.append(lost)
+                self._stack.steps.append(manual_step)
                 if options.is_guarded:
-                    self._unsafe[host.text().lower()] = f"a guarded path of {name} is left out"
+                    self._unsafe_hosts[host.text().lower()] = (
+                        f"a guarded path of {name} is left out"
+                    )
                 continue
-            tls = [entry for entry in spec["tls"].each() if _is_for(entry, host.text())]
+            tls = [entry for entry in spec["tls"].each() if _covers_host(entry, host.text())]
             redirects = bool(tls) if options.redirects is None else options.redirects
-            self._share(served, routes.HTTP, "" if redirects else "serve")
+            self._set_shared_label(served, routes.HTTP, "" if redirects else "serve")
             for item in tls:
-                self._secure(served, item, neighbours)
+                self._add_certificate(served, item, neighbours)
 
-    def _route(
+    def _add_route(
         self, host: Field, entry: Field, options: Options, target: tuple[Pod, int]
-    ) -> _Served:
+    ) -> _WorkloadRoutes:
         pod, port = target
         if options.is_canary:
-            raise _LostError("a canary is a version of one service: use `service update --canary`")
+            raise _NoRouteError(
+                "a canary is a version of one service: use `service update --canary`"
+            )
         if not is_host(host.text().lower()):
-            raise _LostError("a route needs a domain name as its host")
-        path, strips = _path(entry, options)
+            raise _NoRouteError("a route needs a domain name as its host")
+        path, strips = _translate_path(entry, options)
         address = host.text().lower() + path
         if any(address in other.ports for other in self._served.values()):
-            raise _LostError("an earlier rule has the same host and path")
-        served = self._served.setdefault(pod.main.name, _Served(pod))
+            raise _NoRouteError("an earlier rule has the same host and path")
+        served = self._served.setdefault(pod.main.name, _WorkloadRoutes(pod))
         served.ports[address] = port
         served.closed_because = served.closed_because or options.closed_because
         for label, value in options.labels.items():
-            self._share(served, label, value)
+            self._set_shared_label(served, label, value)
         if stem(path):
-            self._share(served, routes.STRIP_PATH, "yes" if strips else "")
+            self._set_shared_label(served, routes.STRIP_PATH, "yes" if strips else "")
         for source in (host, entry):
             source.to(f"the label {routes.ROUTE} of {pod.main.name}")
         return served
 
-    def _share(self, served: _Served, label: str, value: str) -> None:
+    def _set_shared_label(self, served: _WorkloadRoutes, label: str, value: str) -> None:
         if served.labels.setdefault(label, value) == value:
             return
-        if label in _STRICT:
+        if label in _STRICT_LABELS:
             served.closed_because = served.closed_because or f"its paths differ in {label}"
             return
         if label == routes.HTTP:
@@ -106,63 +117,68 @@ class Ingresses:
             f"Check {label} of {served.pod.main.name}: its paths had different values."
         )
 
-    def _secure(self, served: _Served, tls: Field, neighbours: Neighbours) -> None:
+    def _add_certificate(self, served: _WorkloadRoutes, tls: Field, neighbours: Neighbours) -> None:
         tls["hosts"].to("routes, which all answer HTTPS")
         if name := certificate(self._stack, tls["secretName"], neighbours):
-            self._share(served, routes.CERTIFICATE, name)
+            self._set_shared_label(served, routes.CERTIFICATE, name)
 
     def finish(self) -> None:
         """Write the labels."""
         for name, served in self._served.items():
             labels = served.pod.main.at("deploy.labels")
-            labels[routes.ROUTE] = ", ".join(f"{at}:{port}" for at, port in served.ports.items())
+            labels[routes.ROUTE] = ", ".join(
+                f"{address}:{port}" for address, port in served.ports.items()
+            )
             labels |= {label: value for label, value in served.labels.items() if value}
             hosts = [address.partition("/")[0] for address in served.ports]
             unsafe = (
                 why
-                for guarded, why in self._unsafe.items()
+                for guarded, why in self._unsafe_hosts.items()
                 if any(routes.host_matches(host, guarded) for host in hosts)
             )
             if why := served.closed_because or next(unsafe, ""):
-                labels[routes.AUTH] = _CLOSED
+                labels[routes.AUTH] = _CLOSING_AUTH
                 self._stack.steps.append(
                     f"The routes of {name} are closed, because {why}. Guard them as before, and "
                     f"then replace or remove its label {routes.AUTH}."
                 )
 
 
-def _paths(spec: Field) -> Iterator[tuple[Field, Field]]:
+def _list_paths(spec: Field) -> Iterator[tuple[Field, Field]]:
     for rule in spec["rules"].each():
         yield from ((rule["host"], entry) for entry in rule["http.paths"].each())
 
 
-def _is_for(tls: Field, host: str) -> bool:
+def _covers_host(tls: Field, host: str) -> bool:
     names = tls["hosts"].texts()
     return not names or any(routes.host_matches(name.lower(), host.lower()) for name in names)
 
 
-def _path(entry: Field, options: Options) -> tuple[str, bool]:
-    """Its pattern, and whether the tasks get the request without it."""
+def _translate_path(entry: Field, options: Options) -> tuple[str, bool]:
+    """Return the route's path pattern, and whether the proxy strips it from requests."""
     text = entry["path"].text() or "/"
     kind = entry["pathType"].text()
     path = {"Exact": text + ENDS, "Prefix": text.removesuffix("/")}.get(kind, beginning_with(text))
     strips = False
-    for (end, target), pattern in _STRIPPING.items():
+    for (end, target), pattern in _STRIPPING_REWRITES.items():
         if options.rewrite == target and text.endswith(end):
             text = text.removesuffix(end).removesuffix("/")
             strips = True
             path = text and text + pattern
             break
-    # ingress-nginx would send every path to `/`.  For the root, files mean no change by that.
+    # ingress-nginx would rewrite every path to the target. The exception is a rewrite of `/` to
+    # `/`, by which manifests mean that nothing changes.
     if options.rewrite and not strips and (text, options.rewrite) != ("/", "/"):
-        raise _LostError("a route can only strip its path, as `/api(/|$)(.*)` with `/$2` does")
+        raise _NoRouteError("a route can only strip its path, as `/api(/|$)(.*)` with `/$2` does")
     if not is_path(path) or re.search(r"[*$+]" if options.has_patterns else r"[*$]", text):
-        raise _LostError("a route's path is no pattern, and has only letters, digits and ._~@+=-")
+        raise _NoRouteError(
+            "a route's path is no pattern, and has only letters, digits and ._~@+=-"
+        )
     return path, strips
 
 
-def _backend(entry: Field, neighbours: Neighbours, pods: Pods) -> tuple[Pod, int]:
-    """The workload behind a path's Service, and the port of its container."""
+def _find_backend(entry: Field, neighbours: Neighbours, pods: Pods) -> tuple[Pod, int]:
+    """Return the workload behind a path's Service, and the port of its container."""
     backend = entry["backend"]
     name = backend["service.name"] or backend["serviceName"]
     wanted = (
@@ -170,14 +186,20 @@ def _backend(entry: Field, neighbours: Neighbours, pods: Pods) -> tuple[Pod, int
     )
     service = neighbours.named.get(("Service", name.text()))
     if service is None:
-        raise _LostError("its backend is no Service in the input")
+        raise _NoRouteError("its backend is no Service in the input")
     selector = service["spec.selector"]
-    chosen: Sequence[Pod] = [p for p in pods.candidates(selector) if p.has_labels(selector.pairs())]
+    chosen: Sequence[Pod] = [
+        pod for pod in pods.candidates(selector) if pod.has_labels(selector.pairs())
+    ]
     if len(chosen) != 1 or chosen[0].main.is_on_host_network:
-        raise _LostError("its Service must select one workload, outside the host's network")
+        raise _NoRouteError("its Service must select one workload, outside the host's network")
     for port in service["spec.ports"].each():
-        is_meant = wanted.text() in (port["port"].text(), port["name"].text())
+        is_wanted_port = wanted.text() in (port["port"].text(), port["name"].text())
         is_tcp = port["protocol"].text("TCP") == "TCP"
-        if is_meant and is_tcp and (target := chosen[0].port(port["targetPort"] or port["port"])):
+        if (
+            is_wanted_port
+            and is_tcp
+            and (target := chosen[0].port(port["targetPort"] or port["port"]))
+        ):
             return chosen[0], target
-    raise _LostError("its Service or its container lacks that port")
+    raise _NoRouteError("its Service or its container lacks that port")

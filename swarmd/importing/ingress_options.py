@@ -14,21 +14,21 @@ _NGINX = "nginx.ingress.kubernetes.io/"
 _NAME_LENGTH = 40
 _PROTOCOLS = {"HTTP": "", "GRPC": "h2c", "HTTPS": "https", "GRPCS": "https"}
 #: The annotations, of any controller, that may keep clients out or answer in the backend's place.
-_GUARD = re.compile(
+_RESTRICTING_ANNOTATION = re.compile(
     r"auth|(allow|white|deny|black|block)-?list|source-range|cidr|snippet|middleware|plugin|oidc"
     r"|security|waf|access|polic|verify|tls\.options|backend-config|passthrough|-redirect$",
     re.IGNORECASE,
 )
-_PRIVATE = re.compile("internal|private|intranet|vpn|tailscale", re.IGNORECASE)
+_PRIVATE_CONTROLLER = re.compile("internal|private|intranet|vpn|tailscale", re.IGNORECASE)
 
 
 @dataclass
 class Options:
-    """What an Ingress says of all its paths."""
+    """The options that an Ingress sets for all of its paths."""
 
-    #: label → value; empty = the default
+    #: The values of the route labels. An empty value stands for the default.
     labels: dict[str, str] = field(default_factory=dict)
-    #: None = where it has TLS
+    #: Whether HTTP is redirected to HTTPS. With None, it is for the hosts that have TLS.
     redirects: bool | None = None
     rewrite: str = ""
     has_patterns: bool = False
@@ -37,16 +37,16 @@ class Options:
 
     @property
     def is_guarded(self) -> bool:
-        """Whether it keeps some clients out, or may."""
+        """Whether the Ingress keeps some clients out, or might do so."""
         return bool(self.closed_because or self.labels[routes.AUTH] or self.labels[routes.ALLOW])
 
     def close(self, source: Field, why: str) -> None:
-        """Leave out a field without which the routes must not answer."""
+        """Leave out a field that restricts access, and therefore close the routes."""
         source.left_out(f"{why}: the routes are closed")
         self.closed_because = self.closed_because or f"{inert(source.path)} is left out"
 
     def put(self, source: Field, label: str, value: str) -> None:
-        """Translate a field to a label, if a manager would take it."""
+        """Translate a field to a label, if a manager would accept the value."""
         self.labels[label] = ""
         try:
             routes.option({label: value}, label)
@@ -61,12 +61,12 @@ class Options:
 
 
 def options_of(stack: Stack, ingress: Field, neighbours: Neighbours) -> Options:
-    """Read the annotations, and declare the secret of its passwords."""
-    notes = ingress["metadata.annotations"].entries()
+    """Read the annotations of an Ingress, and declare the secret that holds its passwords."""
+    annotations = ingress["metadata.annotations"].entries()
     options = Options()
 
     def note(name: str) -> Field:
-        return notes.get(_NGINX + name, Field(None, ingress.origin))
+        return annotations.get(_NGINX + name, Field(None, ingress.origin))
 
     allowed = note("allowlist-source-range") or note("whitelist-source-range")
     options.put(allowed, routes.ALLOW, allowed.text())
@@ -88,7 +88,7 @@ def options_of(stack: Stack, ingress: Field, neighbours: Neighbours) -> Options:
             note(name).to(f"the label {routes.AUTH}")
         note("auth-realm").left_out("the realm is the host")
         is_map = note("auth-secret-type").text() == "auth-map"
-        _passwords(
+        _translate_passwords(
             stack, options, note("auth-secret") or note("auth-type"), neighbours, is_map=is_map
         )
     for name, value in (("ssl-redirect", "false"), ("force-ssl-redirect", "true")):
@@ -97,27 +97,29 @@ def options_of(stack: Stack, ingress: Field, neighbours: Neighbours) -> Options:
     options.rewrite = note("rewrite-target").to(f"{routes.STRIP_PATH}, where it strips").text()
     options.has_patterns = note("use-regex").text() == "true" or bool(options.rewrite)
     options.is_canary = note("canary").text() == "true"
-    _others(options, ingress)
+    _close_for_unknown_guards(options, ingress)
     return options
 
 
-def _others(options: Options, ingress: Field) -> None:
+def _close_for_unknown_guards(options: Options, ingress: Field) -> None:
     """Close the routes for each unread field that may guard them."""
-    notes = ingress["metadata.annotations"].entries()
-    chosen = (note for key, note in notes.items() if re.search("(class|scheme|entrypoints)$", key))
+    annotations = ingress["metadata.annotations"].entries()
+    chosen = (
+        note for key, note in annotations.items() if re.search("(class|scheme|entrypoints)$", key)
+    )
     for source in (ingress["spec.ingressClassName"], *chosen):
-        if _PRIVATE.search(source.text()):
+        if _PRIVATE_CONTROLLER.search(source.text()):
             options.close(source, "that controller may be private, and routes are public")
         else:
             source.to("the swarm's proxy")
-    for key, source in notes.items():
-        if not source.is_marked and _GUARD.search(key):
+    for key, source in annotations.items():
+        if not source.is_marked and _RESTRICTING_ANNOTATION.search(key):
             options.close(source, "routes have no such rule")
         elif not source.is_marked:
             source.left_out("routes have no such option")
 
 
-def _passwords(
+def _translate_passwords(
     stack: Stack, options: Options, source: Field, neighbours: Neighbours, *, is_map: bool
 ) -> None:
     space, _, name = source.text().rpartition("/")
@@ -134,7 +136,7 @@ def _passwords(
     except InvalidArgumentError as error:
         options.close(source, str(error))
         return
-    options.labels[routes.AUTH] = _declare(stack, secret, "users", data, neighbours)
+    options.labels[routes.AUTH] = _declare_secret(stack, secret, "users", data, neighbours)
     for entry, _data in entries.values():
         entry.to(f"the secret {options.labels[routes.AUTH]}")
 
@@ -147,14 +149,16 @@ def certificate(stack: Stack, source: Field, neighbours: Neighbours) -> str:
     if secret is None or len(parts) <= 1:
         source.left_out("the input lacks its certificate or key: the swarm provides a certificate")
         return ""
-    name = _declare(stack, secret, "tls", b"\n".join(data for _, data in parts), neighbours)
+    name = _declare_secret(stack, secret, "tls", b"\n".join(data for _, data in parts), neighbours)
     source.to(f"the label {routes.CERTIFICATE}")
     for entry in (secret["type"], *(entry for entry, _ in parts)):
         entry.to(f"the secret {name}")
     return name
 
 
-def _declare(stack: Stack, secret: Field, kind: str, data: bytes, neighbours: Neighbours) -> str:
+def _declare_secret(
+    stack: Stack, secret: Field, kind: str, data: bytes, neighbours: Neighbours
+) -> str:
     name = identity(secret)[1]
     key = hashed(name, (neighbours.namespace, name, kind), _NAME_LENGTH)
     stack.payload("secrets", key, data)

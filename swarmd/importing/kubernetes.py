@@ -46,7 +46,7 @@ _REASONS = reasons_by_key(
         "data stringData binaryData": "no imported container uses it",
     }
 )
-_UNUSED = {
+_UNUSED_REASONS = {
     **dict.fromkeys(("ConfigMap", "Secret", "PersistentVolumeClaim"), _REASONS["data"]),
     "PersistentVolume": "no imported claim is bound to it",
     "Ingress": "it has no rule with a path",
@@ -67,7 +67,7 @@ def translate(stack: Stack, manifests: Sequence[Field]) -> None:
     ingresses = Ingresses(stack)
     accounts = Accounts(objects)
     volumes = [manifest for manifest in objects if manifest["kind"].text() == "PersistentVolume"]
-    for members in _by_namespace(objects):
+    for members in _group_by_namespace(objects):
         neighbours = Neighbours(members, volumes)
         pods += _translate_namespace(stack, members, neighbours, classes, ingresses)
     for pod in pods:
@@ -77,7 +77,7 @@ def translate(stack: Stack, manifests: Sequence[Field]) -> None:
     for manifest in objects:
         if not manifest.is_marked:
             manifest.left_out(
-                _UNUSED.get(manifest["kind"].text(), "a stack has no object of this kind")
+                _UNUSED_REASONS.get(manifest["kind"].text(), "a stack has no object of this kind")
             )
             add_step(stack, manifest)
         for key in ("apiVersion", "kind", "metadata.name", "metadata.namespace"):
@@ -85,8 +85,12 @@ def translate(stack: Stack, manifests: Sequence[Field]) -> None:
                 manifest[key].to("a part of the stack")
 
 
-def _by_namespace(objects: Sequence[Field]) -> list[Sequence[Field]]:
-    """Charts often name their namespace on only some objects, and the others belong to it too."""
+def _group_by_namespace(objects: Sequence[Field]) -> list[Sequence[Field]]:
+    """Group the objects by their namespace.
+
+    Charts often name their namespace on only some objects. If only one namespace is named, and no
+    two objects clash, all objects therefore belong to it.
+    """
     named = {manifest["metadata.namespace"].text() for manifest in objects} - {""}
     if len(named) == 1 and len(set(map(identity, objects))) == len(objects):
         return [objects]
@@ -103,7 +107,9 @@ def _translate_namespace(
     classes: Sequence[Field],
     ingresses: Ingresses,
 ) -> list[Pod]:
-    pods = Pods([pod for manifest in objects if (pod := _workload(stack, neighbours, manifest))])
+    pods = Pods(
+        [pod for manifest in objects if (pod := _translate_workload(stack, neighbours, manifest))]
+    )
     for pod in pods:
         translate_placement(pod, pods)
         translate_priority(pod, classes)
@@ -117,7 +123,7 @@ def _translate_namespace(
             translate_budget(manifest, pods)
         elif manifest["kind"].text() == "Ingress":
             ingresses.add(manifest, neighbours, pods)
-        elif manifest["kind"].text() == "HorizontalPodAutoscaler" and not _autoscaler(
+        elif manifest["kind"].text() == "HorizontalPodAutoscaler" and not _translate_autoscaler(
             manifest, pods
         ):
             add_step(stack, manifest)
@@ -125,12 +131,15 @@ def _translate_namespace(
 
 
 def _reason_to_skip(manifest: Field, neighbours: Neighbours) -> str:
-    """Why deploying must not run this workload; empty if it must."""
+    """Return why a deployment must not run this workload, or an empty string if it may."""
     owners = {
-        (o["kind"].text(), o["name"].text()) for o in manifest["metadata.ownerReferences"].each()
+        (reference["kind"].text(), reference["name"].text())
+        for reference in manifest["metadata.ownerReferences"].each()
     }
     # `kubectl get deployments,pods` lacks the ReplicaSets between the two.
-    owners |= {("Deployment", n.rpartition("-")[0]) for kind, n in owners if kind == "ReplicaSet"}
+    owners |= {
+        ("Deployment", name.rpartition("-")[0]) for kind, name in owners if kind == "ReplicaSet"
+    }
     if any(owner in neighbours.named for owner in owners):
         return "its owner is imported"
     hook = manifest["metadata.annotations"].entries().get("helm.sh/hook")
@@ -141,7 +150,7 @@ def _reason_to_skip(manifest: Field, neighbours: Neighbours) -> str:
     return ""
 
 
-def _workload(stack: Stack, neighbours: Neighbours, manifest: Field) -> Pod | None:
+def _translate_workload(stack: Stack, neighbours: Neighbours, manifest: Field) -> Pod | None:
     kind, name = identity(manifest)
     if kind not in _WORKLOADS:
         return None
@@ -156,13 +165,13 @@ def _workload(stack: Stack, neighbours: Neighbours, manifest: Field) -> Pod | No
     return pod
 
 
-def _replicated(pod: Pod, spec: Field) -> None:
+def _translate_replicated(pod: Pod, spec: Field) -> None:
     pod.main.put("deploy.replicas", spec["replicas"].kept("deploy.replicas").count(1))
     pod.main.copy(spec, {"minReadySeconds": ("deploy.update_config.delay", Field.seconds)})
 
 
-def _deployment(pod: Pod, spec: Field) -> None:
-    _replicated(pod, spec)
+def _translate_deployment(pod: Pod, spec: Field) -> None:
+    _translate_replicated(pod, spec)
     if deadline := spec["progressDeadlineSeconds"]:
         pod.main.setting(deadline, settings.PROGRESS_DEADLINE, deadline.seconds())
     config = pod.main.at("deploy.update_config")
@@ -170,18 +179,18 @@ def _deployment(pod: Pod, spec: Field) -> None:
     if spec["strategy.type"].to("deploy.update_config").text() == "Recreate":
         config.update(order="stop-first", parallelism=0)
         return
-    extra, fewer = (
+    max_surge, max_unavailable = (
         pod_count(spec[f"strategy.rollingUpdate.{key}"].to("deploy.update_config"), replicas)
         for key in ("maxSurge", "maxUnavailable")
     )
-    surge = math.ceil(extra)
-    missing = math.floor(fewer)
+    surge = math.ceil(max_surge)
+    missing = math.floor(max_unavailable)
     config.update(order="start-first" if surge else "stop-first", parallelism=surge or missing or 1)
 
 
-def _stateful_set(pod: Pod, spec: Field) -> None:
-    _replicated(pod, spec)
-    _update_strategy(spec)
+def _translate_stateful_set(pod: Pod, spec: Field) -> None:
+    _translate_replicated(pod, spec)
+    _mark_update_strategy(spec)
     pod.main.put("hostname", slug(identity(pod.owner)[1]) + "-{{ordinal .Task.Slot}}")
     policy = spec["podManagementPolicy"]
     pod.main.setting(policy, settings.ORDERED, "no" if policy.text() == "Parallel" else "yes")
@@ -191,17 +200,17 @@ def _stateful_set(pod: Pod, spec: Field) -> None:
         )
 
 
-def _daemon_set(pod: Pod, spec: Field) -> None:
+def _translate_daemon_set(pod: Pod, spec: Field) -> None:
     pod.main.put("deploy.mode", "global")
-    _update_strategy(spec)
+    _mark_update_strategy(spec)
 
 
-def _update_strategy(spec: Field) -> None:
+def _mark_update_strategy(spec: Field) -> None:
     if spec["updateStrategy.type"].text() == "RollingUpdate":
         spec["updateStrategy.type"].to("the default: one task at a time")
 
 
-def _job(pod: Pod, spec: Field) -> None:
+def _translate_job(pod: Pod, spec: Field) -> None:
     total = (spec["completions"] or spec["parallelism"]).count(1)
     pod.main.at("deploy").update(mode="replicated-job", replicas=total)
     spec["completions"].to("deploy.replicas; all run at the same time")
@@ -214,21 +223,21 @@ def _job(pod: Pod, spec: Field) -> None:
     if spec["completionMode"].text() == "Indexed":
         spec["completionMode"].to("the variable JOB_COMPLETION_INDEX")
         pod.main.put("environment.JOB_COMPLETION_INDEX", "{{.Task.Slot}}")
-    _suspend(pod, spec)
-    _time_limit(pod, spec)
+    _translate_suspend(pod, spec)
+    _translate_time_limit(pod, spec)
     retries = spec["backoffLimit"].to("deploy.restart_policy, for each slot").count(6)
     policy = {"condition": "on-failure", "max_attempts": retries}
     pod.main.put("deploy.restart_policy", policy if retries else {"condition": "none"})
 
 
-def _time_limit(pod: Pod, spec: Field) -> None:
+def _translate_time_limit(pod: Pod, spec: Field) -> None:
     if (limit := spec["activeDeadlineSeconds"]).count():
         pod.main.setting(limit, settings.TIME_LIMIT, limit.seconds())
 
 
-def _cron_job(pod: Pod, spec: Field) -> None:
-    _job(pod, spec["jobTemplate.spec"])
-    schedule, zone = _schedule(spec["schedule"].required())
+def _translate_cron_job(pod: Pod, spec: Field) -> None:
+    _translate_job(pod, spec["jobTemplate.spec"])
+    schedule, zone = _convert_schedule(spec["schedule"].required())
     zone = spec["timeZone"].text() or zone
     try:
         read_schedule(schedule, zone)
@@ -244,11 +253,11 @@ def _cron_job(pod: Pod, spec: Field) -> None:
         pod.main.setting(policy, settings.CONCURRENCY, "allow")  # the default in Kubernetes
     if not spec["startingDeadlineSeconds"].left_out("a run starts at most five minutes late"):
         pod.main.at("deploy.labels")[settings.CATCH_UP] = "yes"
-    _suspend(pod, spec)
+    _translate_suspend(pod, spec)
 
 
-def _schedule(text: str) -> tuple[str, str]:
-    """A schedule that means in Debian's cron what it means in Kubernetes, and its `CRON_TZ`."""
+def _convert_schedule(text: str) -> tuple[str, str]:
+    """Convert a Kubernetes schedule to Debian's cron syntax. Return it with its `CRON_TZ`."""
     fields = text.replace("?", "*").split()
     zone = ""
     if fields and fields[0].startswith(("TZ=", "CRON_TZ=")):
@@ -257,7 +266,8 @@ def _schedule(text: str) -> tuple[str, str]:
         case [minute, hour, day, month, weekday]:
             # In Kubernetes the week ends with 6, so `1/2` does not reach Sunday.
             weekday = re.sub(r"(^|,)(\w+)/", r"\1\2-6/", weekday)
-            # There one of two restricted day fields has to match, even if it begins with a star.
+            # If both day fields are restricted, Kubernetes needs only one to match, even one that
+            # begins with a star.
             if not {day, weekday} & {"*", "*/1"}:
                 day = day.replace("*/", "1-31/")
                 weekday = weekday.replace("*/", "0-6/")
@@ -265,32 +275,32 @@ def _schedule(text: str) -> tuple[str, str]:
     return " ".join(fields), zone
 
 
-def _suspend(pod: Pod, spec: Field) -> None:
+def _translate_suspend(pod: Pod, spec: Field) -> None:
     if spec["suspend"].to("deploy.replicas, which is 0 for a suspended job").flag():
         pod.main.put("deploy.replicas", 0)
 
 
-def _bare_pod(pod: Pod, spec: Field) -> None:
+def _translate_bare_pod(pod: Pod, spec: Field) -> None:
     conditions = {"Never": "none", "OnFailure": "on-failure"}
     condition = conditions.get(spec["restartPolicy"].text(), "any")
     pod.main.put("deploy.restart_policy.condition", condition)
 
 
-#: Kind → the path of its pod template, and its translator.
+#: Maps each kind of workload to the path of its pod template and to its translator.
 _WORKLOADS = {
-    "Deployment": ("spec.template", _deployment),
-    "ReplicaSet": ("spec.template", _replicated),
-    "ReplicationController": ("spec.template", _replicated),
-    "StatefulSet": ("spec.template", _stateful_set),
-    "DaemonSet": ("spec.template", _daemon_set),
-    "Job": ("spec.template", _job),
-    "CronJob": ("spec.jobTemplate.spec.template", _cron_job),
-    "Pod": ("", _bare_pod),
+    "Deployment": ("spec.template", _translate_deployment),
+    "ReplicaSet": ("spec.template", _translate_replicated),
+    "ReplicationController": ("spec.template", _translate_replicated),
+    "StatefulSet": ("spec.template", _translate_stateful_set),
+    "DaemonSet": ("spec.template", _translate_daemon_set),
+    "Job": ("spec.template", _translate_job),
+    "CronJob": ("spec.jobTemplate.spec.template", _translate_cron_job),
+    "Pod": ("", _translate_bare_pod),
 }
 
 
-def _autoscaler(manifest: Field, pods: Pods) -> bool:
-    """Translate an autoscaler; false if it is left out."""
+def _translate_autoscaler(manifest: Field, pods: Pods) -> bool:
+    """Translate an autoscaler. Return False if it is left out."""
     spec = manifest["spec"]
     target = spec["scaleTargetRef.kind"].text(), spec["scaleTargetRef.name"].text()
     pod = pods.owned.get(target)
@@ -300,29 +310,29 @@ def _autoscaler(manifest: Field, pods: Pods) -> bool:
         )
         return False
     spec["scaleTargetRef.apiVersion"].to("the target")
-    least = spec["minReplicas"]
-    most = spec["maxReplicas"]
-    if most.count() < least.count(1):
-        raise most.error("is less than minReplicas: raise it, or swap the two")
-    if least.count(1) and not pod.owner["spec.replicas"].count(1):
+    minimum = spec["minReplicas"]
+    maximum = spec["maxReplicas"]
+    if maximum.count() < minimum.count(1):
+        raise maximum.error("is less than minReplicas: raise it, or swap the two")
+    if minimum.count(1) and not pod.owner["spec.replicas"].count(1):
         manifest.left_out("Kubernetes does not autoscale a workload that is set to 0 replicas")
         return False
-    targets = _targets(pod, spec)
+    targets = _translate_metrics(pod, spec)
     if not targets:
         manifest.left_out(
             "it needs a CPU or memory target, and resources.requests for a percentage"
         )
         return False
     pod.main.setting(spec["scaleTargetRef"], settings.AUTOSCALE, ",".join(targets))
-    pod.main.setting(least, settings.MIN, least.count(1))
-    pod.main.setting(most, settings.MAX, most.count())
+    pod.main.setting(minimum, settings.MIN, minimum.count(1))
+    pod.main.setting(maximum, settings.MAX, maximum.count())
     for key, label in (("Up", settings.SCALE_UP_WINDOW), ("Down", settings.SCALE_DOWN_WINDOW)):
         if window := spec[f"behavior.scale{key}.stabilizationWindowSeconds"]:
             pod.main.setting(window, label, window.seconds())
     return True
 
 
-def _targets(pod: Pod, spec: Field) -> list[str]:
+def _translate_metrics(pod: Pod, spec: Field) -> list[str]:
     reserved = pod.main.at("deploy").get("resources", {}).get("reservations", {})
     label = f"the label {settings.AUTOSCALE}"
     if not spec["metrics"].each() and "cpus" in reserved:

@@ -6,7 +6,7 @@ from typing import Any
 
 from swarmd.importing.fields import Field
 
-#: API list → the strings that each of its objects has.
+#: For each list of the API, the string fields that all of its objects have.
 _REQUIRED = {
     "services": ("ID", "Spec.Name"),
     "networks": ("Id", "Name"),
@@ -30,7 +30,7 @@ def check_lists(lists: Mapping[str, object]) -> None:
 
 
 def used_networks(services: object) -> set[str]:
-    """The ids or names of the services' networks.  Raises InvalidArgumentError."""
+    """Return the ids or names of the services' networks. Raises InvalidArgumentError."""
     return {
         attachment["Target"].required()
         for service in Field(services, "the engine's response", "services").each()
@@ -42,7 +42,10 @@ def used_networks(services: object) -> set[str]:
 def find_anonymous_volumes(
     spec: Mapping[str, Any], task: Mapping[str, Any], container: Mapping[str, Any]
 ) -> dict[str, str]:
-    """By path, the volumes that a task's container writes to, and that neither it nor its service names."""
+    """Return the names of a container's writable anonymous volumes, by their mount paths.
+
+    A volume is anonymous if neither the task's spec nor the service's gives its mount a source.
+    """
     templates = (spec["TaskTemplate"], task.get("Spec") or {})
     containers = (template.get("ContainerSpec") or {} for template in templates)
     mounts = (mount for given in containers for mount in given.get("Mounts") or ())

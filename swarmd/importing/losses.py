@@ -8,7 +8,7 @@ from swarmd.importing.stack import inert
 
 #: Where Kubernetes puts the token for its API.
 TOKEN_PATH = "/secrets/kubernetes.io/serviceaccount"  # noqa: S105 - a path
-#: A switch of the pod → what its containers lose.
+#: Maps a flag of the pod spec to what its containers can no longer see without it.
 _SWITCHES = {
     "hostPID": "the processes of its node",
     "hostIPC": "the shared memory of its node",
@@ -32,18 +32,20 @@ class Accounts:
                     self._bound.add((space, subject["name"].text()))
 
     def uses_api(self, pod: Pod) -> bool:
-        """Whether the pod has a token that may be good for something."""
+        """Whether the pod has a service account token that may grant it some rights."""
         spec = pod.spec
         sources = (
-            s for volume in spec["volumes"].each() for s in volume["projected.sources"].each()
+            projection
+            for volume in spec["volumes"].each()
+            for projection in volume["projected.sources"].each()
         )
         # Kubernetes itself adds a token at its usual path to each running pod.
-        is_added = any(
+        has_default_token = any(
             mount["mountPath"].text().endswith(TOKEN_PATH)
             for container in spec["containers"].each()
             for mount in container["volumeMounts"].each()
         )
-        if not is_added and any(source["serviceAccountToken"] for source in sources):
+        if not has_default_token and any(source["serviceAccountToken"] for source in sources):
             return True
         name = (spec["serviceAccountName"] or spec["serviceAccount"]).text() or "default"
         account = pod.find("ServiceAccount", name)
@@ -81,7 +83,7 @@ def add_steps(pod: Pod, accounts: Accounts) -> None:
             f"Check that {name} may run without the runtime class {inert(runtime)}: "
             "it gets the default runtime of its node."
         )
-    if (own := spec["hostUsers"]) and not own.flag():
+    if (host_users := spec["hostUsers"]) and not host_users.flag():
         steps.append(f"Check that {name} may run without a user namespace of its own.")
     for container in (*spec["containers"].each(), *spec["initContainers"].each()):
         title = f"the container {inert(container['name'].text())} of {name}"

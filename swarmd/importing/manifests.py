@@ -22,13 +22,14 @@ class Neighbours:
     def __init__(self, objects: Sequence[Field], volumes: Sequence[Field] = ()) -> None:
         #: the PersistentVolumes, which belong to no namespace
         self.volumes = volumes
-        #: by kind and name; the first of several
+        #: The objects by kind and name. Of several with the same key, the first wins.
         self.named = {identity(manifest): manifest for manifest in reversed(objects)}
         self.stateful_sets = [
             manifest for manifest in objects if manifest["kind"].text() == "StatefulSet"
         ]
-        #: empty if none of them names it
-        self.namespace = next(filter(None, (o["metadata.namespace"].text() for o in objects)), "")
+        namespaces = (manifest["metadata.namespace"].text() for manifest in objects)
+        #: The name of the namespace. It is empty if none of the objects names it.
+        self.namespace = next(filter(None, namespaces), "")
 
 
 @dataclass
@@ -55,7 +56,7 @@ class Pod:
 
     @property
     def namespace(self) -> str:
-        """Its namespace, which perhaps only its neighbours name."""
+        """The pod's namespace, which may be named only by other objects of the input."""
         return self.neighbours.namespace or namespace(self.owner)
 
     def find(self, kind: str, name: str) -> Field | None:
@@ -94,7 +95,7 @@ class Pods:
     def __init__(self, pods: Sequence[Pod]) -> None:
         self._all = pods
         self.names = {pod.main.name for pod in pods}
-        #: by the kind and name of their workloads
+        #: The pods by the kind and name of their workloads.
         self.owned = {identity(pod.owner): pod for pod in reversed(pods)}
         self._labelled: dict[tuple[str, str], list[Pod]] = {}
         for pod in pods:
@@ -105,13 +106,13 @@ class Pods:
         return iter(self._all)
 
     def candidates(self, labels: Field) -> Sequence[Pod]:
-        """Those with the rarest of these labels; without labels, all."""
+        """Return the pods that carry the rarest of these labels, or all pods if there is no label."""
         found = (self._labelled.get(label, []) for label in labels.pairs().items())
         return min(found, key=len, default=self._all)
 
 
 def identity(manifest: Field) -> tuple[str, str]:
-    """Kind and name."""
+    """Return the object's kind and name."""
     name = manifest["metadata.name"] or manifest["metadata.generateName"]
     return manifest["kind"].text(), name.text()
 
@@ -137,7 +138,7 @@ def data_of(manifest: Field) -> dict[str, tuple[Field, bytes]]:
 
 
 def quantity(source: Field) -> float:
-    """A quantity such as `100m` or `64Mi`."""
+    """Parse a quantity such as `100m` or `64Mi`."""
     match = re.fullmatch(r"(\d{0,19}\.?\d{1,19}(?:[eE][-+]?\d{1,2})?)(\w*)", source.text("0"))
     if match is None or match[2] not in _UNITS:
         raise source.error("must be a quantity such as 500m or 64Mi")
@@ -145,7 +146,7 @@ def quantity(source: Field) -> float:
 
 
 def pod_count(source: Field, whole: int) -> float:
-    """A number of pods, or a percentage of `whole`; by default a quarter."""
+    """Parse a number of pods, or a percentage of `whole`. The default is 25%."""
     match = re.fullmatch("([0-9]{1,9})(%?)", source.text("25%"))
     if match is None:
         raise source.error("must be a count or a percentage")

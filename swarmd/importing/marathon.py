@@ -27,9 +27,9 @@ _REASONS = reasons_by_key(
     }
 )
 _NO_IMAGE = "it has no Docker image: build one for its command"
-_KEYS = {"hostname": "node.hostname", "@hostname": "node.hostname"}
+_CONSTRAINT_KEYS = {"hostname": "node.hostname", "@hostname": "node.hostname"}
 _TASK_VARIABLES = {"MESOS_TASK_ID": "{{.Task.Name}}"}
-_APP: Table = {
+_APP_FIELDS: Table = {
     "labels": ("deploy.labels", Field.pairs),
     "instances": ("deploy.replicas", Field.count),
     "user": ("user", Field.text),
@@ -39,15 +39,15 @@ _APP: Table = {
     "container.docker.image": ("image", image),
     "container.docker.privileged": ("privileged", Field.flag),
 }
-_POD: Table = {
+_POD_FIELDS: Table = {
     "labels": ("deploy.labels", Field.pairs),
     "scaling.instances": ("deploy.replicas", Field.count),
 }
-_EVERY_CONTAINER: Table = {
+_SHARED_CONTAINER_FIELDS: Table = {
     "user": ("user", Field.text),
     "scheduling.backoff.backoff": ("deploy.restart_policy.delay", Field.seconds),
 }
-_CONTAINER: Table = {
+_CONTAINER_FIELDS: Table = {
     "image.id": ("image", image),
     "user": ("user", Field.text),
     "labels": ("labels", Field.pairs),
@@ -70,7 +70,7 @@ def translate(stack: Stack, definitions: Sequence[Field]) -> None:
     for definition in definitions:
         titled = Field(definition.value, f"{definition.origin}: {definition['id'].text('/')}")
         stack.objects.append((titled, _REASONS))
-        imported += _walk(stack, titled, "/", [])
+        imported += _translate_definition(stack, titled, "/", [])
     for _, service, dependencies in imported:
         for source, path in dependencies:
             source.left_out("it names no imported app")
@@ -80,25 +80,36 @@ def translate(stack: Stack, definitions: Sequence[Field]) -> None:
                     source.to("depends_on")
 
 
-def _absolute(base: str, path: str) -> str:
+def _resolve_path(base: str, path: str) -> str:
     return posixpath.normpath(posixpath.join(base, path))
 
 
-def _walk(
-    stack: Stack, definition: Field, base: str, above: list[tuple[Field, str]]
+def _translate_definition(
+    stack: Stack, definition: Field, base: str, inherited_dependencies: list[tuple[Field, str]]
 ) -> list[_Imported]:
-    path = _absolute(base, definition["id"].text())
+    path = _resolve_path(base, definition["id"].text())
     is_group = any(definition[key] for key in ("apps", "pods", "groups"))
     start = path if is_group else posixpath.dirname(path)
-    needs = [*above, *((d, _absolute(start, d.text())) for d in definition["dependencies"].each())]
+    dependencies = [
+        *inherited_dependencies,
+        *(
+            (dependency, _resolve_path(start, dependency.text()))
+            for dependency in definition["dependencies"].each()
+        ),
+    ]
     if is_group:
         definition["id"].to("a prefix of service names")
         members = (
             member for key in ("apps", "pods", "groups") for member in definition[key].each()
         )
-        return [found for member in members for found in _walk(stack, member, path, needs)]
+        return [
+            found
+            for member in members
+            for found in _translate_definition(stack, member, path, dependencies)
+        ]
     containers = definition["containers"].each()
-    if not all([c["image.id"] for c in containers] or [definition["container.docker.image"]]):
+    images = [container["image.id"] for container in containers]
+    if not all(images or [definition["container.docker.image"]]):
         definition.left_out(_NO_IMAGE)
         stack.steps.append(f"Add a service for {inert(path)}, which has no Docker image.")
         return []
@@ -114,17 +125,20 @@ def _walk(
     )
     if any(source.each() for source in downloads):
         stack.steps.append(f"Put the files that {inert(path)} downloads into its image.")
-    (_pod if containers else _app)(stack, definition, service)
-    return [_Imported(path, service, needs)]
+    if containers:
+        _translate_pod(stack, definition, service)
+    else:
+        _translate_app(stack, definition, service)
+    return [_Imported(path, service, dependencies)]
 
 
-def _app(stack: Stack, app: Field, service: Section) -> None:
-    service.copy(app, _APP)
+def _translate_app(stack: Stack, app: Field, service: Section) -> None:
+    service.copy(app, _APP_FIELDS)
     app["container.type"].to("a Docker container")
-    _shell(app["cmd"], service)
-    _resources(app, service)
+    _translate_shell(app["cmd"], service)
+    _translate_resources(app, service)
     stack.ask_grants(service)
-    _upgrade(app["upgradeStrategy"], service)
+    _translate_upgrade(app["upgradeStrategy"], service)
     for constraint in app["constraints"].each():
         _constrain(stack, service, constraint, constraint.texts())
     ports = tasks.app_ports(stack, app, service)
@@ -137,10 +151,10 @@ def _app(stack: Stack, app: Field, service: Section) -> None:
             tasks.app_check(stack, check, service, ports)
 
 
-def _pod(stack: Stack, pod: Field, main: Section) -> None:
-    main.copy(pod, _POD)
+def _translate_pod(stack: Stack, pod: Field, main: Section) -> None:
+    main.copy(pod, _POD_FIELDS)
     pod["scaling.kind"].to("deploy.replicas")
-    _upgrade(pod["scheduling.upgrade"], main)
+    _translate_upgrade(pod["scheduling.upgrade"], main)
     for constraint in pod["scheduling.placement.constraints"].each():
         words = [constraint[key].text() for key in ("fieldName", "operator", "value")]
         _constrain(stack, main, constraint, words)
@@ -151,12 +165,12 @@ def _pod(stack: Stack, pod: Field, main: Section) -> None:
         if index:
             service = stack.service(name, f"{main.name}-{name.required()}")
             service.follow(main)
-        service.copy(pod, _EVERY_CONTAINER).copy(container, _CONTAINER)
+        service.copy(pod, _SHARED_CONTAINER_FIELDS).copy(container, _CONTAINER_FIELDS)
         container["image.kind"].to("a Docker container")
         if container["exec.overrideEntrypoint"].to("entrypoint").flag():
             service.put("entrypoint", service.body.pop("command", []))
-        _shell(container["exec.command.shell"], service)
-        _resources(container["resources"], service)
+        _translate_shell(container["exec.command.shell"], service)
+        _translate_resources(container["resources"], service)
         stack.ask_grants(service)
         for source in (pod, container):
             tasks.environment(stack, source["environment"], service, pod["secrets"])
@@ -165,13 +179,13 @@ def _pod(stack: Stack, pod: Field, main: Section) -> None:
         tasks.pod_check(stack, container["healthCheck"], service, ports)
 
 
-def _shell(command: Field, service: Section) -> None:
+def _translate_shell(command: Field, service: Section) -> None:
     if command.to("entrypoint and command").text():
         service.body.update(entrypoint=["/bin/sh", "-c"], command=[command.text()])
 
 
-def _resources(source: Field, service: Section) -> None:
-    """Mesos reserves both CPU and memory, and limits only memory."""
+def _translate_resources(source: Field, service: Section) -> None:
+    """Translate CPU, memory and GPUs. Mesos reserves CPU and memory, but limits only memory."""
     if cpus := source["cpus"].to("deploy.resources.reservations.cpus").number():
         service.put("deploy.resources.reservations.cpus", cores(cpus))
     if megabytes := source["mem"].to("a reservation and a limit of memory").number():
@@ -181,18 +195,18 @@ def _resources(source: Field, service: Section) -> None:
         service.put("gpus", [{"count": gpus}])
 
 
-def _upgrade(strategy: Field, service: Section) -> None:
+def _translate_upgrade(strategy: Field, service: Section) -> None:
     replicas = service.at("deploy").get("replicas", 1)
     healthy = strategy["minimumHealthCapacity"]
     if healthy.number() > 1:
         raise healthy.error("must be between 0 and 1")
     if healthy:
         service.setting(healthy, settings.MIN_RUNNING, f"{round(healthy.number() * 100)}%")
-    extra = int(strategy["maximumOverCapacity"].to("deploy.update_config").number(1) * replicas)
-    spare = replicas - math.ceil(healthy.number(1) * replicas)
+    surge = int(strategy["maximumOverCapacity"].to("deploy.update_config").number(1) * replicas)
+    max_unavailable = replicas - math.ceil(healthy.number(1) * replicas)
     service.at("deploy.update_config").update(
-        order="stop-first" if spare and not extra else "start-first",
-        parallelism=extra or spare or 1,
+        order="stop-first" if max_unavailable and not surge else "start-first",
+        parallelism=surge or max_unavailable or 1,
     )
 
 
@@ -200,7 +214,7 @@ def _constrain(stack: Stack, service: Section, source: Field, words: list[str]) 
     if len(words) not in (2, 3):
         raise source.error("must have a field, an operator and at most one value")
     label = words[0].removeprefix("@")
-    if words[0] not in _KEYS:
+    if words[0] not in _CONSTRAINT_KEYS:
         stack.steps.append(f"swarmd node update --label-add {shlex.quote(label)}=VALUE NODE")
-    key = _KEYS.get(words[0], f"node.labels.{label}")
+    key = _CONSTRAINT_KEYS.get(words[0], f"node.labels.{label}")
     service.constrain(source, " ".join([key, *words[1:]]).strip())

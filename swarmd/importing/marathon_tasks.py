@@ -11,24 +11,26 @@ from swarmd.model.settings import STICKY
 
 #: Where Mesos mounts the task's directory; relative paths start there.
 _SANDBOX = "/mnt/mesos/sandbox"
-#: Replaces the ports that Mesos would choose.  Each task has its own address, so they can repeat.
+#: The first of the ports that replace those which Mesos would choose at random. Each task has its
+#: own address, so all services can use the same numbers.
 _FIRST_PORT = 31000
-#: Flags of `docker run` → keys of a Compose service.
-_SCALARS = {
+#: These three tables map flags of `docker run` to keys of a Compose service. The keys of the first
+#: hold a single value, those of the second a list, and those of the third a mapping.
+_SCALAR_FLAGS = {
     "hostname": "hostname",
     "user": "user",
     "workdir": "working_dir",
     "stop-signal": "stop_signal",
     "log-driver": "logging.driver",
 }
-_LISTS = {
+_LIST_FLAGS = {
     "cap-add": "cap_add",
     "cap-drop": "cap_drop",
     "dns": "dns",
     "dns-search": "dns_search",
     "add-host": "extra_hosts",
 }
-_PAIRS = {"label": "labels", "env": "environment", "log-opt": "logging.options"}
+_MAPPING_FLAGS = {"label": "labels", "env": "environment", "log-opt": "logging.options"}
 
 
 def networks(definition: Field) -> None:
@@ -49,32 +51,34 @@ def app_ports(stack: Stack, app: Field, service: Section) -> list[int]:
         app["id"].to(
             f"the service {service.name}, with the one port that Marathon gives by default"
         )
-    found: list[int] = []
+    ports: list[int] = []
     for index, entry in enumerate(declared.each()):
         is_number = not isinstance(entry.value, dict)
         if mappings:
-            inner, host, outer = (
+            container_port, host_port, service_port = (
                 entry[key].to("ports").count()
                 for key in ("containerPort", "hostPort", "servicePort")
             )
         else:
-            inner = outer = (entry if is_number else entry["port"]).to("ports").count()
-            host = inner if app["requirePorts"].to("ports").flag() else 0
-        found.append(inner or host or _FIRST_PORT + index)
+            container_port = service_port = (
+                (entry if is_number else entry["port"]).to("ports").count()
+            )
+            host_port = container_port if app["requirePorts"].to("ports").flag() else 0
+        ports.append(container_port or host_port or _FIRST_PORT + index)
         names = [f"PORT{index}", *(["PORT"] if index == 0 else [])]
-        names += [f"PORT_{inner}"] if inner else []
+        names += [f"PORT_{container_port}"] if container_port else []
         if not is_number and (name := entry["name"].to("a PORT_ variable").text()):
             names.append(f"PORT_{name.upper()}")
-        service.at("environment").update(dict.fromkeys(names, str(found[-1])))
+        service.at("environment").update(dict.fromkeys(names, str(ports[-1])))
         protocols = "tcp" if is_number else entry["protocol"].to("ports").text("tcp")
         if not is_number:
-            _virtual_ips(stack, service, entry, found[-1], protocols.split(","))
-        is_private = mappings and not (outer or entry["hostPort"])
+            _translate_virtual_ips(stack, service, entry, ports[-1], protocols.split(","))
+        is_private = mappings and not (service_port or entry["hostPort"])
         if not is_private:
-            _publish(service, found[-1], host, outer, protocols)
-    if found:
-        service.at("environment")["PORTS"] = ",".join(map(str, found))
-    return found
+            _publish(service, ports[-1], host_port, service_port, protocols)
+    if ports:
+        service.at("environment")["PORTS"] = ",".join(map(str, ports))
+    return ports
 
 
 def _has_own_address(app: Field) -> bool:
@@ -84,7 +88,7 @@ def _has_own_address(app: Field) -> bool:
     return "container" in modes or is_user or bool(app["ipAddress"])
 
 
-def _virtual_ips(
+def _translate_virtual_ips(
     stack: Stack, service: Section, port: Field, target: int, protocols: Sequence[str]
 ) -> None:
     """Translate a port's labels such as `VIP_0: /db:5432`, by which DC/OS apps find each other."""
@@ -105,35 +109,39 @@ def _virtual_ips(
             )
 
 
-def _publish(service: Section, target: int, host: int, outer: int, protocols: str) -> None:
+def _publish(
+    service: Section, target: int, host_port: int, service_port: int, protocols: str
+) -> None:
     for protocol in protocols.split(","):
-        if host:
-            _host_port(service, target, host, protocol)
-        if not host or outer not in (0, host):
-            service.publish(target, outer, protocol)
+        if host_port:
+            _publish_host_port(service, target, host_port, protocol)
+        if not host_port or service_port not in (0, host_port):
+            service.publish(target, service_port, protocol)
 
 
-def _host_port(service: Section, target: int, published: int, protocol: str) -> None:
+def _publish_host_port(service: Section, target: int, published: int, protocol: str) -> None:
     service.publish(target, published, protocol, "host")
     service.put("deploy.update_config.order", "stop-first")
 
 
 def endpoints(stack: Stack, container: Field, service: Section, main: Section) -> dict[str, int]:
     """Publish the endpoints of a pod's container; returns its ports by name."""
-    found = {}
+    ports_by_name = {}
     for endpoint in container["endpoints"].each():
         name = endpoint["name"].to("an ENDPOINT_ variable").required()
-        host = endpoint["hostPort"].to("ports")
-        free = _FIRST_PORT + len(main.body.get("ports", ()))
-        found[name] = endpoint["containerPort"].to("ports").count() or host.count() or free
-        service.at("environment")[f"ENDPOINT_{name.upper()}"] = str(found[name])
+        host_port = endpoint["hostPort"].to("ports")
+        free_port = _FIRST_PORT + len(main.body.get("ports", ()))
+        ports_by_name[name] = (
+            endpoint["containerPort"].to("ports").count() or host_port.count() or free_port
+        )
+        service.at("environment")[f"ENDPOINT_{name.upper()}"] = str(ports_by_name[name])
         listed = endpoint["protocol"].to("ports").texts() or ["tcp"]
         protocols = ["udp" if protocol == "udp" else "tcp" for protocol in listed]
-        _virtual_ips(stack, main, endpoint, found[name], protocols)
-        if host:
+        _translate_virtual_ips(stack, main, endpoint, ports_by_name[name], protocols)
+        if host_port:
             for protocol in protocols:
-                _host_port(main, found[name], host.count(), protocol)
-    return found
+                _publish_host_port(main, ports_by_name[name], host_port.count(), protocol)
+    return ports_by_name
 
 
 def environment(stack: Stack, variables: Field, service: Section, secrets: Field) -> None:
@@ -153,11 +161,11 @@ def parameters(flags: Field, service: Section) -> None:
     for flag in flags.each():
         key = flag["key"].text()
         value = flag["value"].text()
-        if path := _SCALARS.get(key):
+        if path := _SCALAR_FLAGS.get(key):
             service.put(path, value)
-        elif path := _LISTS.get(key):
+        elif path := _LIST_FLAGS.get(key):
             service.add(path, value)
-        elif path := _PAIRS.get(key):
+        elif path := _MAPPING_FLAGS.get(key):
             name, _, value = value.partition("=")
             service.at(path)[name] = literal(value) if key == "env" else value
         else:
@@ -189,9 +197,9 @@ def app_volumes(stack: Stack, app: Field, service: Section) -> None:
                 entry["driver"] = driver.kept("the volume's driver").text()
             service.mount("volume", key, target, read_only=is_read_only)
         elif volume["secret"]:
-            _secret(stack, service, volume["secret"], target)
+            _mount_secret(stack, service, volume["secret"], target)
         elif host.text().startswith("/"):
-            _bind(service, host.text(), target, is_read_only=is_read_only)
+            _add_bind_mount(service, host.text(), target, is_read_only=is_read_only)
         else:
             volume.left_out("it refers to the Mesos sandbox: put the files into the image")
 
@@ -212,9 +220,9 @@ def pod_volumes(
             service.put("working_dir", _SANDBOX)
         volume["name"].to("volumes")
         if host := volume["host"].to("a bind mount"):
-            _bind(service, host.text(), target, is_read_only=is_read_only)
+            _add_bind_mount(service, host.text(), target, is_read_only=is_read_only)
         elif volume["secret"]:
-            _secret(stack, service, volume["secret"], target)
+            _mount_secret(stack, service, volume["secret"], target)
         elif volume["persistent"].to("an empty volume for each slot, without a size limit"):
             source = stack.volume(main.name, name)
             service.mount("volume", source, target, read_only=is_read_only, per="slot")
@@ -227,11 +235,11 @@ def pod_volumes(
             service.mount("volume", source, target, read_only=is_read_only)
 
 
-def _bind(service: Section, source: str, target: str, *, is_read_only: bool) -> None:
+def _add_bind_mount(service: Section, source: str, target: str, *, is_read_only: bool) -> None:
     service.mount("bind", source, target, read_only=is_read_only, bind={"create_host_path": True})
 
 
-def _secret(stack: Stack, service: Section, source: Field, target: str) -> None:
+def _mount_secret(stack: Stack, service: Section, source: Field, target: str) -> None:
     name = slug(f"{service.name}-{source.to('an external secret').text()}")
     stack.external("secrets", name)
     service.add("secrets", {"source": name, "target": target})
@@ -245,27 +253,33 @@ def app_check(stack: Stack, check: Field, service: Section, ports: Sequence[int]
     )
     scheme = protocol.text("HTTP").removeprefix("MESOS_").lower()
     if scheme == "command":
-        _check(check, service, ["CMD-SHELL", command.required()])
+        _set_health_check(check, service, ["CMD-SHELL", command.required()])
     else:
         number = port.count() or next(iter(ports[index.count() :]), 0)
-        _network_check(stack, check, service, Target(scheme, number, path.text()))
+        _translate_network_check(stack, check, service, Target(scheme, number, path.text()))
 
 
 def pod_check(stack: Stack, check: Field, service: Section, ports: Mapping[str, int]) -> None:
     """Translate the health check of a pod's container."""
     if command := check["exec.command"].to("healthcheck.test"):
         shell = command["shell"].text()
-        _check(check, service, ["CMD-SHELL", shell] if shell else ["CMD", *command["argv"].texts()])
+        _set_health_check(
+            check, service, ["CMD-SHELL", shell] if shell else ["CMD", *command["argv"].texts()]
+        )
     elif action := (check["http"] or check["tcp"]).to("healthcheck.test"):
         scheme = action["scheme"].text("http").lower() if check["http"] else "tcp"
         port = ports.get(action["endpoint"].text(), 0)
-        _network_check(stack, check, service, Target(scheme, port, action["path"].text()))
+        _translate_network_check(stack, check, service, Target(scheme, port, action["path"].text()))
 
 
-def _network_check(stack: Stack, check: Field, service: Section, target: Target) -> None:
-    """As in Marathon, an unhealthy task gets no traffic, and is replaced unless that is off."""
+def _translate_network_check(stack: Stack, check: Field, service: Section, target: Target) -> None:
+    """Translate an HTTP or TCP check to probes, or to a command with `--network-checks`.
+
+    As in Marathon, an unhealthy task gets no traffic. It is also replaced, unless
+    `maxConsecutiveFailures` is 0.
+    """
     if stack.has_network_checks:
-        _check(check, service, network_check(check, target))
+        _set_health_check(check, service, network_check(check, target))
         return
     if READY in service.body.get("labels", ()):
         check.left_out("a task has only one probe of each kind")
@@ -281,7 +295,7 @@ def _network_check(stack: Stack, check: Field, service: Section, target: Target)
         check.to(f"the container labels {READY} and {LIVE}")
 
 
-def _check(check: Field, service: Section, test: list[str] | None) -> None:
+def _set_health_check(check: Field, service: Section, test: list[str] | None) -> None:
     retries = check["maxConsecutiveFailures"].kept("healthcheck.retries").count(3)
     if not retries:
         check.left_out("it must never end the task, and a failed health check does")

@@ -16,15 +16,15 @@ from swarmd.model.validation.validate import check_service, normalised
 from swarmd.wire.container import check_templates
 from swarmd.wire.service import decode_spec
 
-_LINKS = {Outcome.KEPT: "as", Outcome.TRANSLATED: "to", Outcome.LEFT_OUT: "because"}
+_CONNECTING_WORDS = {Outcome.KEPT: "as", Outcome.TRANSLATED: "to", Outcome.LEFT_OUT: "because"}
 
 
 def stack_file(stack: Stack) -> str:
-    """The text of the stack file.  Raises InvalidArgumentError if it could not be deployed."""
+    """Return the text of the stack file. Raises InvalidArgumentError if it is not deployable."""
     if not stack.services:
         problem = "the input has no workload that can be imported: add the files that define one"
         raise InvalidArgumentError(
-            "\n".join([problem, *map(_one_line, (*stack.steps, *_report(stack)))])
+            "\n".join([problem, *map(_one_line, (*stack.steps, *_list_report_lines(stack)))])
         )
     head = ["Written by `swarmd import`. The report at the end lists each field of the input."]
     if stack.steps:
@@ -35,10 +35,10 @@ def stack_file(stack: Stack) -> str:
     }
     for service in services.values():
         if "environment" in service:
-            service["environment"] = _never_empty(service["environment"])
-    body = to_yaml(_escaped({"services": services, **stack.top.body}))
-    _check(stack, body)
-    return _comment(head) + body + _comment(list(_report(stack)))
+            service["environment"] = _fill_empty_values(service["environment"])
+    body = to_yaml(_escape_dollars({"services": services, **stack.top.body}))
+    _check_deployable(stack, body)
+    return _format_comment(head) + body + _format_comment(list(_list_report_lines(stack)))
 
 
 def summary(stack: Stack) -> str:
@@ -49,41 +49,41 @@ def summary(stack: Stack) -> str:
     return ", ".join(f"{counts[outcome]} {outcome}" for outcome in Outcome)
 
 
-def _report(stack: Stack) -> Iterator[str]:
+def _list_report_lines(stack: Stack) -> Iterator[str]:
     for source, reasons in stack.objects:
         yield from ("", source.origin)
         for outcome, path, text in source.lines(reasons):
-            yield f"  {outcome:10}  {path or 'all fields'}  {_LINKS[outcome]} {text}"
+            yield f"  {outcome:10}  {path or 'all fields'}  {_CONNECTING_WORDS[outcome]} {text}"
 
 
-def _comment(lines: list[str]) -> str:
+def _format_comment(lines: list[str]) -> str:
     return "".join(f"# {_one_line(line)}".rstrip() + "\n" for line in lines)
 
 
 def _one_line(text: str) -> str:
-    """Keys come from the input, and a line break in one would end the comment."""
+    """Replace unprintable characters, because a line break in the input would end the comment."""
     return "".join(char if char.isprintable() else "?" for char in text)
 
 
-def _never_empty(variables: Any) -> object:
-    """A mapping or list of variables, with a template for each empty value."""
+def _fill_empty_values(variables: Any) -> object:
+    """Replace each empty value in a mapping or list of variables with the template `EMPTY`."""
     if isinstance(variables, dict):
         return {name: value or EMPTY for name, value in variables.items()}
     return [variable if variable.partition("=")[2] else variable + EMPTY for variable in variables]
 
 
-def _escaped(value: object) -> object:
-    """The value with each `$` doubled, so that deploying does not interpolate it."""
+def _escape_dollars(value: object) -> object:
+    """Double each `$` in the value, so that a deployment does not interpolate it."""
     if isinstance(value, ShellVariable):
         return f"{EMPTY}${{{value.name}}}"
     if isinstance(value, dict):
-        return {key: _escaped(item) for key, item in value.items()}
+        return {key: _escape_dollars(item) for key, item in value.items()}
     if isinstance(value, list):
-        return [_escaped(item) for item in value]
+        return [_escape_dollars(item) for item in value]
     return value.replace("$", "$$") if isinstance(value, str) else value
 
 
-def _check(stack: Stack, text: str) -> None:
+def _check_deployable(stack: Stack, text: str) -> None:
     """Run the checks of `stack deploy`, and those of a manager that need no cluster."""
 
     def read(path: str, _kind: str = "") -> bytes:

@@ -12,22 +12,22 @@ from swarmd.model.validation.validate import MIN_MEMORY
 #: Kubernetes never restarts a pod that is slow to get ready.  This is its default progress deadline.
 _READINESS_START_S = 600
 #: The kernel refuses a smaller quota, so Kubernetes raises a limit to this too.
-_LEAST_CPU_LIMIT = 0.01
+_MIN_CPU_LIMIT = 0.01
 
 
-def _cpus(source: Field) -> str:
+def _read_cpus(source: Field) -> str:
     return cores(quantity(source))
 
 
-def _cpu_limit(source: Field) -> str:
-    return cores(quantity(source) and max(quantity(source), _LEAST_CPU_LIMIT))
+def _read_cpu_limit(source: Field) -> str:
+    return cores(quantity(source) and max(quantity(source), _MIN_CPU_LIMIT))
 
 
-def _memory_request(source: Field) -> str:
+def _read_memory_request(source: Field) -> str:
     return size(MIN_MEMORY) if 0 < quantity(source) < MIN_MEMORY else memory(source)
 
 
-def _dns_options(source: Field) -> list[str]:
+def _read_dns_options(source: Field) -> list[str]:
     options = []
     for variable in source.each():
         name = variable["name"].required()
@@ -39,24 +39,24 @@ def _dns_options(source: Field) -> list[str]:
     return options
 
 
-_NETWORK: Table = {
+_NETWORK_FIELDS: Table = {
     "hostname": ("hostname", Field.text),
     "dnsConfig.nameservers": ("dns", Field.texts),
     "dnsConfig.searches": ("dns_search", Field.texts),
-    "dnsConfig.options": ("dns_opt", _dns_options),
+    "dnsConfig.options": ("dns_opt", _read_dns_options),
 }
-_EVERY_CONTAINER: Table = {
+_SHARED_CONTAINER_FIELDS: Table = {
     "metadata.labels": ("labels", Field.pairs),
     "spec.securityContext.supplementalGroups": ("group_add", Field.texts),
 }
-_CONTAINER: Table = {
+_CONTAINER_FIELDS: Table = {
     "workingDir": ("working_dir", Field.text),
     "tty": ("tty", Field.flag),
     "stdin": ("stdin_open", Field.flag),
-    "resources.limits.cpu": ("deploy.resources.limits.cpus", _cpu_limit),
+    "resources.limits.cpu": ("deploy.resources.limits.cpus", _read_cpu_limit),
     "resources.limits.memory": ("deploy.resources.limits.memory", memory),
-    "resources.requests.cpu": ("deploy.resources.reservations.cpus", _cpus),
-    "resources.requests.memory": ("deploy.resources.reservations.memory", _memory_request),
+    "resources.requests.cpu": ("deploy.resources.reservations.cpus", _read_cpus),
+    "resources.requests.memory": ("deploy.resources.reservations.memory", _read_memory_request),
     "securityContext.privileged": ("privileged", Field.flag),
     "securityContext.readOnlyRootFilesystem": ("read_only", Field.flag),
     "securityContext.capabilities.add": ("cap_add", Field.texts),
@@ -72,14 +72,14 @@ def translate_pod(pod: Pod) -> None:
         raise spec["containers"].error("is missing: add a container")
     first, *others = spec["containers"].each()
     spec["restartPolicy"].to("deploy.restart_policy")
-    _network(pod)
+    _translate_network(pod)
     first["name"].to(f"the service {main.name}")
-    _container(pod, first, main)
+    _translate_container(pod, first, main)
     previous: dict[str, object] = {}
     for container in spec["initContainers"].each():
         if container["restartPolicy"].to("a sidecar, which starts after the first container"):
             others.append(container)
-        elif job := _init_job(pod, container):
+        elif job := _add_init_job(pod, container):
             job.body.update(previous)
             previous = {"depends_on": {job.name: {"condition": "service_completed_successfully"}}}
     main.body.update(previous)
@@ -90,17 +90,18 @@ def translate_pod(pod: Pod) -> None:
                 f"Move the container {inert(container['name'].text())} into the image of {main.name}."
             )
         else:
-            pod.sidecars.append(_extra_service(pod, container))
+            pod.sidecars.append(_add_extra_service(pod, container))
             pod.sidecars[-1].follow(main)
             policy = main.at("deploy").get("restart_policy")
-            if policy and not container["restartPolicy"]:  # that of a native sidecar is `Always`
+            # A native sidecar always restarts, so it does not inherit the pod's policy.
+            if policy and not container["restartPolicy"]:
                 pod.sidecars[-1].put("deploy.restart_policy", dict(policy))
 
 
-def _network(pod: Pod) -> None:
+def _translate_network(pod: Pod) -> None:
     spec = pod.spec
     main = pod.main
-    main.copy(spec, _NETWORK)
+    main.copy(spec, _NETWORK_FIELDS)
     if spec["hostNetwork"].to("networks").flag():
         pod.stack.use_host_network(main)
         if pod.mode == "replicated":  # two tasks on a node would listen on the same ports
@@ -112,17 +113,17 @@ def _network(pod: Pod) -> None:
         main.at("sysctls")[sysctl["name"].required()] = sysctl["value"].text()
 
 
-def _extra_service(pod: Pod, container: Field) -> Section:
+def _add_extra_service(pod: Pod, container: Field) -> Section:
     name = container["name"]
     service = pod.stack.service(name, f"{pod.main.name}-{name.required()}")
     for label in (TOLERATE, PRIORITY):
         if value := pod.main.at("deploy").get("labels", {}).get(label):
             service.at("deploy.labels")[label] = value
-    _container(pod, container, service)
+    _translate_container(pod, container, service)
     return service
 
 
-def _init_job(pod: Pod, container: Field) -> Section | None:
+def _add_init_job(pod: Pod, container: Field) -> Section | None:
     is_local = container["securityContext.privileged"].flag() or pod.mode != "replicated"
     if is_local or not mounts_only_files(pod, container):
         container.left_out("it has to run before each task: move its work into the entrypoint")
@@ -131,8 +132,8 @@ def _init_job(pod: Pod, container: Field) -> Section | None:
             f"Move the init container {inert(name)} into the entrypoint of {pod.main.name}."
         )
         return None
-    job = _extra_service(pod, container)
-    job.copy(pod.spec, _NETWORK)
+    job = _add_extra_service(pod, container)
+    job.copy(pod.spec, _NETWORK_FIELDS)
     if hosts := pod.main.body.get("extra_hosts"):
         job.put("extra_hosts", hosts)
     job.put("deploy.mode", "replicated-job")
@@ -142,9 +143,9 @@ def _init_job(pod: Pod, container: Field) -> Section | None:
     return job
 
 
-def _container(pod: Pod, container: Field, service: Section) -> None:
+def _translate_container(pod: Pod, container: Field, service: Section) -> None:
     service.put("image", image(container["image"].kept("image")))
-    service.copy(pod.template, _EVERY_CONTAINER).copy(container, _CONTAINER)
+    service.copy(pod.template, _SHARED_CONTAINER_FIELDS).copy(container, _CONTAINER_FIELDS)
     grace = pod.spec["terminationGracePeriodSeconds"].to("stop_grace_period")
     service.put("stop_grace_period", grace.seconds(30))
     # In Kubernetes a request defaults to the limit.
@@ -173,16 +174,16 @@ def _container(pod: Pod, container: Field, service: Section) -> None:
             pod.main.publish(target_port.count(), published.count(), protocol, "host", host_ip)
             pod.main.put("deploy.update_config.order", "stop-first")
     translate_mounts(pod, container, service)
-    _health_check(pod, container, service, variables)
+    _translate_health_check(pod, container, service, variables)
     if not pod.stack.has_network_checks:
-        _probes(pod, container, service)
+        _translate_probes(pod, container, service)
 
 
-def _probes(pod: Pod, container: Field, service: Section) -> None:
+def _translate_probes(pod: Pod, container: Field, service: Section) -> None:
     for key, label in (("readinessProbe", READY), ("livenessProbe", LIVE)):
         probe = container[key]
         where = f"the container label {label}"
-        if not (target := _target(pod, probe, where)):
+        if not (target := _read_probe_target(pod, probe, where)):
             continue
         if label == READY and pod.mode == "replicated-job":
             probe.left_out("nothing waits for a job's task to be ready")
@@ -193,12 +194,12 @@ def _probes(pod: Pod, container: Field, service: Section) -> None:
             "retries": probe["failureThreshold"].count() or 3,
         }
         if label == LIVE:
-            options["start_period"] = f"{max(1, _start_s(container, probe, where))}s"
+            options["start_period"] = f"{max(1, _read_start_period_s(container, probe, where))}s"
         service.probe(probe, label, target, **options)
 
 
-def _start_s(container: Field, probe: Field, where: str) -> int:
-    """The seconds in which failures do not count yet."""
+def _read_start_period_s(container: Field, probe: Field, where: str) -> int:
+    """Return the seconds after a start during which failed probes do not count."""
     start = probe["initialDelaySeconds"].to(where).count()
     if startup := container["startupProbe"]:
         delay, period, tries = (
@@ -209,18 +210,21 @@ def _start_s(container: Field, probe: Field, where: str) -> int:
     return start
 
 
-def _health_check(
+def _translate_health_check(
     pod: Pod, container: Field, service: Section, variables: ContainerVariables
 ) -> None:
-    """A failed health check restarts the task, so the liveness probe is the closer match."""
+    """Translate one probe to the health check.
+
+    A failed health check restarts the task, so the liveness probe is the closer match.
+    """
     for key in ("livenessProbe", "readinessProbe"):
         probe = container[key]
-        if probe and (test := _test(pod, probe, variables)):
+        if probe and (test := _build_health_test(pod, probe, variables)):
             break
     else:
         service.put("healthcheck.disable", value=True)  # Kubernetes ignores the image's own
         return
-    start = _start_s(container, probe, "healthcheck.start_period")
+    start = _read_start_period_s(container, probe, "healthcheck.start_period")
     if key == "readinessProbe":
         start = max(start, _READINESS_START_S)
     service.at("healthcheck").update(
@@ -232,7 +236,7 @@ def _health_check(
     )
 
 
-def _test(pod: Pod, probe: Field, variables: ContainerVariables) -> list[str] | None:
+def _build_health_test(pod: Pod, probe: Field, variables: ContainerVariables) -> list[str] | None:
     target = "healthcheck.test; a task that fails it is replaced"
     if command := probe["exec.command"]:
         words = [variables.expand(word, command) for word in command.texts()]
@@ -240,12 +244,12 @@ def _test(pod: Pod, probe: Field, variables: ContainerVariables) -> list[str] | 
         return ["CMD", *words]
     if not (probe["httpGet"] or probe["tcpSocket"]):
         probe.left_out("only exec, HTTP and TCP probes can be translated")
-    asked = _target(pod, probe, target) if pod.stack.has_network_checks else None
+    asked = _read_probe_target(pod, probe, target) if pod.stack.has_network_checks else None
     return network_check(probe, asked) if asked else None
 
 
-def _target(pod: Pod, probe: Field, where: str) -> Target | None:
-    """What an HTTP or TCP probe asks for; None for any other."""
+def _read_probe_target(pod: Pod, probe: Field, where: str) -> Target | None:
+    """Return the target of an HTTP or TCP probe, or None for any other probe."""
     action = probe["httpGet"] or probe["tcpSocket"]
     if not action:
         return None

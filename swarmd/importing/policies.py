@@ -8,12 +8,15 @@ from swarmd.importing.manifests import Pod, Pods, identity, pod_count
 from swarmd.importing.stack import Stack, inert
 from swarmd.model import settings
 
-_HIGHEST = 999_999_999
-_BUILT_IN = {"system-node-critical": _HIGHEST, "system-cluster-critical": _HIGHEST - 1}
-_PROXY = "Replace the {} {}: give its backends the label swarmd.route."
-#: Kinds without which the stack behaves differently → the step.
+_MAX_PRIORITY = 999_999_999
+_BUILT_IN_PRIORITIES = {
+    "system-node-critical": _MAX_PRIORITY,
+    "system-cluster-critical": _MAX_PRIORITY - 1,
+}
+_PROXY_STEP = "Replace the {} {}: give its backends the label swarmd.route."
+#: The step for each kind of object without which the stack behaves differently.
 _STEPS = {
-    **dict.fromkeys(("Ingress", "HTTPRoute", "GRPCRoute", "IngressRoute", "Route"), _PROXY),
+    **dict.fromkeys(("Ingress", "HTTPRoute", "GRPCRoute", "IngressRoute", "Route"), _PROXY_STEP),
     "NetworkPolicy": "Replace the {} {} with separate networks: all services reach each other.",
     "PersistentVolume": "Copy the data of the {} {} to where it is needed: no volume leads to it.",
     "HorizontalPodAutoscaler": "Set replicas or autoscaling by hand: the {} {} is left out.",
@@ -21,7 +24,10 @@ _STEPS = {
 
 
 def translate_priority(pod: Pod, objects: Sequence[Field]) -> None:
-    """Set the pod's priority.  `objects` are those of all namespaces, as a class has none."""
+    """Set the pod's priority.
+
+    `objects` come from all namespaces, because a PriorityClass belongs to none.
+    """
     name = pod.spec["priorityClassName"]
     source = pod.spec["priority"]
     for manifest in objects:
@@ -31,8 +37,8 @@ def translate_priority(pod: Pod, objects: Sequence[Field]) -> None:
         ):
             manifest["globalDefault"].to("the priority of pods without a class")
             source = manifest["value"]
-    if name.text() in _BUILT_IN:
-        value = _BUILT_IN[name.text()]
+    if name.text() in _BUILT_IN_PRIORITIES:
+        value = _BUILT_IN_PRIORITIES[name.text()]
     elif isinstance(source.value, int) and source.value < 0:
         for field in (name, source, pod.spec["priority"]):
             field.left_out("0 is the lowest priority: raise that of the other services")
@@ -41,7 +47,7 @@ def translate_priority(pod: Pod, objects: Sequence[Field]) -> None:
         pod.ask_for("PriorityClass", name.text(), name)
         return
     else:
-        value = min(source.count(), _HIGHEST - len(_BUILT_IN))
+        value = min(source.count(), _MAX_PRIORITY - len(_BUILT_IN_PRIORITIES))
     for field in (name, source, pod.spec["priority"]):
         field.to(f"the label {settings.PRIORITY}" if value else "the default priority")
     if value:
@@ -58,10 +64,14 @@ def translate_budget(budget: Field, pods: Pods) -> None:
     main = chosen[0].main
     spec["selector"].to(f"the service {main.name}")
     replicas = main.at("deploy").get("replicas", 1)
-    if least := spec["minAvailable"]:
-        main.setting(least, settings.MIN_RUNNING, least.text())
-    elif most := spec["maxUnavailable"]:
-        main.setting(most, settings.MIN_RUNNING, max(0, int(replicas - pod_count(most, replicas))))
+    if min_available := spec["minAvailable"]:
+        main.setting(min_available, settings.MIN_RUNNING, min_available.text())
+    elif max_unavailable := spec["maxUnavailable"]:
+        main.setting(
+            max_unavailable,
+            settings.MIN_RUNNING,
+            max(0, int(replicas - pod_count(max_unavailable, replicas))),
+        )
     if main.at("deploy").get("update_config", {}).get("parallelism") == 0:
         main.at("deploy.labels").pop(settings.MIN_RUNNING, None)
         budget.left_out("it would also apply to updates, which the strategy Recreate forbids")

@@ -19,10 +19,10 @@ from swarmd.importing.fields import Field, Scalar
 from swarmd.importing.stack import Stack, inert
 
 _SUPPORTED = "import reads Kubernetes manifests and Marathon's app, group and pod files"
-#: An import does more with a value than the load of a stack does.
+#: An expanded alias costs an import this many times as much work as it costs to load a stack.
 _ALIAS_WEIGHT = 4
-#: A top-level key → what the file is, and what to do.
-_OTHERS = {
+#: A top-level key that reveals another format, with a description of that format and advice.
+_OTHER_FORMATS = {
     "services": "a Compose file: deploy it directly with `swarmd stack deploy -c`",
     "Spec": "output of `docker inspect`: use `swarmd import --swarm` on a manager",
     "appVersion": "a Helm chart: run `helm template DIR | swarmd import -`",
@@ -61,7 +61,7 @@ class _JoinedError(yaml.MarkedYAMLError):
     """A document has two objects."""
 
 
-def _scalar(loader: _Loader, node: yaml.ScalarNode) -> Scalar:
+def _construct_scalar(loader: _Loader, node: yaml.ScalarNode) -> Scalar:
     value = yaml.SafeLoader.yaml_constructors[node.tag](loader, node)
     return Scalar(integer_or_text(value, node.value) if type(value) is int else value, node.value)
 
@@ -70,7 +70,7 @@ _Loader.add_implicit_resolver("tag:yaml.org,2002:int", re.compile("^0o[0-7]+$"),
 for _tag in ("timestamp", "value", "merge"):
     _Loader.add_constructor(f"tag:yaml.org,2002:{_tag}", lambda _, node: node.value)
 for _tag in ("int", "float", "bool"):
-    _Loader.add_constructor(f"tag:yaml.org,2002:{_tag}", _scalar)
+    _Loader.add_constructor(f"tag:yaml.org,2002:{_tag}", _construct_scalar)
 
 
 def import_files(stack: Stack, files: Sequence[tuple[str, str]]) -> None:
@@ -79,13 +79,13 @@ def import_files(stack: Stack, files: Sequence[tuple[str, str]]) -> None:
     definitions = []
     budget = Budget()
     for name, text in files:
-        pasted = _repaired(text.removeprefix("\ufeff"))
+        pasted = _repair_pasted(text.removeprefix("\ufeff"))
         stack.steps += [
-            f"Look at {inert(name)}:{line}: {inert(said.replace(';', ',').partition(', to quote')[0])}."
-            for line, (_, said) in pasted.notes.items()
+            f"Look at {inert(name)}:{line}: {inert(note.replace(';', ',').partition(', to quote')[0])}."
+            for line, (_, note) in pasted.notes.items()
         ]
         try:
-            found = list(_objects(_parse(name, pasted, budget), name))
+            found = list(_unwrap_objects(_parse(name, pasted, budget), name))
         except RecursionError:
             raise InvalidArgumentError(f"{name} is nested too deeply: {_SUPPORTED}") from None
         for manifest in found:
@@ -98,15 +98,18 @@ def import_files(stack: Stack, files: Sequence[tuple[str, str]]) -> None:
             elif manifest["id"] or manifest["apps"] or manifest["groups"]:
                 definitions.append(manifest)
             else:
-                known = (what for key, what in _OTHERS.items() if manifest[key])
+                known = (what for key, what in _OTHER_FORMATS.items() if manifest[key])
                 what = next(known, f"of an unknown format: {_SUPPORTED}")
                 raise InvalidArgumentError(f"{name} is {what}")
     kubernetes.translate(stack, manifests)
     marathon.translate(stack, definitions)
 
 
-def _repaired(text: str) -> Mended:
-    """The text as it was before it was pasted.  Valid JSON may have tabs anywhere."""
+def _repair_pasted(text: str) -> Mended:
+    """Undo the damage that copying and pasting did to the text.
+
+    Valid JSON is left alone, because it may have tabs anywhere.
+    """
     with contextlib.suppress(ValueError, RecursionError):
         json.loads(text)
         return Mended(text)
@@ -119,7 +122,7 @@ def _parse(name: str, pasted: Mended, budget: Budget) -> object:
         return json.loads(text, parse_float=lambda spelling: Scalar(float(spelling), spelling))
     except ValueError as error:
         if name.endswith(".json"):
-            cause = _odd_character(text, getattr(error, "pos", len(text)))
+            cause = _describe_odd_character(text, getattr(error, "pos", len(text)))
             raise InvalidArgumentError(f"{name} is not valid JSON: {error}{cause}") from error
     try:
         _check_aliases(name, text, budget)
@@ -142,7 +145,7 @@ def _parse(name: str, pasted: Mended, budget: Budget) -> object:
         raise InvalidArgumentError(f"{place}: invalid YAML ({problem}): {advice}") from error
 
 
-def _odd_character(text: str, at: int) -> str:
+def _describe_odd_character(text: str, at: int) -> str:
     """Name the character at which JSON breaks, if it looks like a space or a quote."""
     found = text[at : at + 1]
     if found.isascii() or unicodedata.category(found) not in ("Zs", "Cf", "Pi", "Pf", "Ps"):
@@ -151,7 +154,7 @@ def _odd_character(text: str, at: int) -> str:
 
 
 def _check_aliases(name: str, text: str, budget: Budget) -> None:
-    """Refuse a file whose aliases form a cycle, or add more than is left for all files."""
+    """Refuse a file whose aliases form a cycle, or exceed the budget that all files share."""
     pending = list(yaml.compose_all(text, _Loader)) if "&" in text and "*" in text else []
     seen: dict[yaml.Node, None] = {}
     while pending:
@@ -169,20 +172,20 @@ def _check_aliases(name: str, text: str, budget: Budget) -> None:
         pending += itertools.chain.from_iterable(node.value) if is_mapping else node.value
 
 
-def _objects(value: object, name: str) -> Iterator[Field]:
-    """The objects in a file, without the lists and envelopes that APIs put around them."""
+def _unwrap_objects(value: object, name: str) -> Iterator[Field]:
+    """Yield the objects in a file, without the lists and envelopes that APIs put around them."""
     if isinstance(value, list):
         for item in value:
-            yield from _objects(item, name)
+            yield from _unwrap_objects(item, name)
     elif not isinstance(value, dict):
         if value is not None:
             raise InvalidArgumentError(f"{name} is of an unknown format: {_SUPPORTED}")
     elif str(value.get("kind")).endswith("List") and "items" in value:
         # The API, unlike kubectl, names the kind only on the list.
         kind = value["kind"].removesuffix("List") or None
-        for item in _objects(value["items"], name):
+        for item in _unwrap_objects(value["items"], name):
             yield Field({"kind": kind} | item.value, name)
     elif value.keys() == {"app"}:
-        yield from _objects(value["app"], name)
+        yield from _unwrap_objects(value["app"], name)
     else:
         yield Field(value, name)

@@ -22,7 +22,8 @@ _STACK_NAME = f'{{{{index .Service.Labels "{NAMESPACE_LABEL}"}}}}'
 #: Leaves room for the stack's name within the 63 characters of a service's name.
 _SERVICE_NAME_LENGTH = 48
 _HASH_LENGTH = 6
-#: The input must not choose which of the user's variables a container gets.
+#: The prefix of the variables that are taken from the deploying shell. It keeps the input from
+#: choosing which of the user's variables a container gets.
 _SHELL_PREFIX = "IMPORTED_"
 #: A template that expands to nothing.  `stack deploy` fills an empty variable from its shell.
 EMPTY = '{{""}}'
@@ -40,7 +41,7 @@ class Target:
     """What an HTTP or TCP check asks for."""
 
     scheme: str
-    #: 0 = not declared
+    #: The port is 0 if the container does not declare it.
     port: int
     path: str = ""
     headers: tuple[str, ...] = ()
@@ -57,7 +58,7 @@ class Section:
     def __init__(self, name: str = "") -> None:
         self.name = name
         self.body: dict[str, Any] = {}
-        #: (port that clients connect to, protocol) → the container's port
+        #: Maps the port and protocol that clients connect to onto the container's port.
         self._targets: dict[tuple[int, str], int] = {}
 
     def at(self, path: str) -> dict[str, Any]:
@@ -83,7 +84,10 @@ class Section:
         for key, (path, read) in table.items():
             if (found := source[key]) and (value := read(found)) not in ([], {}):
                 self.put(path, value)
-                (found.kept if value == found.value else found.to)(path)
+                if value == found.value:
+                    found.kept(path)
+                else:
+                    found.to(path)
         return self
 
     def setting(self, source: Field, label: str, value: object) -> None:
@@ -136,7 +140,7 @@ class Section:
         self.add("ports", {key: value for key, value in port.items() if value} | {"mode": mode})
 
     def map_port(self, port: int, target: int, protocol: str) -> bool:
-        """Lead a port of the virtual IP to `target`; false if that is impossible."""
+        """Map a port of the virtual IP to `target`. Return False if that is impossible."""
         if protocol not in ("tcp", "udp"):
             return port == target
         if self._targets.setdefault((port, protocol), target) != target:
@@ -179,27 +183,27 @@ class Stack:
     folder: str
     #: whether HTTP and TCP checks become commands, which need tools in the image
     has_network_checks: bool = False
-    #: false if the stack file is printed
+    #: Whether files can be written beside the stack file. They cannot if it is printed.
     has_folder: bool = field(default=True, kw_only=True)
     services: dict[str, Section] = field(default_factory=dict)
-    #: networks, volumes, secrets and configs
+    #: The top-level sections: networks, volumes, secrets and configs.
     top: Section = field(default_factory=Section)
     files: dict[str, bytes] = field(default_factory=dict, repr=False)
-    #: each imported object, with its system's reasons for unmarked fields
+    #: Each imported object, with the reasons that its system gives for leaving out fields.
     objects: list[tuple[Field, Mapping[str, str]]] = field(default_factory=list)
     #: what the user has to do before deploying
     steps: list[str] = field(default_factory=list)
     #: the directory of the stack file, as the user's shell sees it
     directory: str = "."
-    #: namespace and claim → the services that expect the same data in it
+    #: For each namespace and claim, the services that expect to share its data.
     volume_users: dict[tuple[str, str], set[str]] = field(default_factory=dict)
-    #: a volume of the old system → the paths in it that are mounted
+    #: For each volume of the old system, the paths inside it that are mounted.
     volume_parts: dict[tuple[str, ...], set[str]] = field(default_factory=dict)
-    #: a PersistentVolume that names no claim → the namespace whose claim got it
+    #: For each PersistentVolume that names no claim, the namespace whose claim got it.
     claimed: dict[str, str] = field(default_factory=dict)
-    #: key of a volume → which data of the old system it stands for
+    #: For each volume key, the data of the old system that the volume stands for.
     _volumes: dict[str, tuple[str, ...]] = field(default_factory=dict)
-    #: variable of the deploying shell → where its value was in the old system
+    #: For each variable of the deploying shell, where its value was in the old system.
     _asked: dict[str, str] = field(default_factory=dict)
 
     def service(self, source: Field, name: str, *, is_derived: bool = True) -> Section:
@@ -239,12 +243,12 @@ class Stack:
 
     def ask_variable(self, service: Section, name: str, source: Field, origin: str) -> None:
         """Take a variable from the deploying shell.  `origin` says where its value was."""
-        asked = _shell_name(_SHELL_PREFIX + name)
-        while self._asked.setdefault(asked, origin) != origin:
-            asked = _shell_name(f"{asked}_{service.name}".upper())
-        service.at("environment")[name] = ShellVariable(asked)
+        shell_name = _shell_name(_SHELL_PREFIX + name)
+        while self._asked.setdefault(shell_name, origin) != origin:
+            shell_name = _shell_name(f"{shell_name}_{service.name}".upper())
+        service.at("environment")[name] = ShellVariable(shell_name)
         source.to("environment; the value comes from the shell that deploys")
-        self.steps.append(f"export {asked}=VALUE  # {inert(origin)}")
+        self.steps.append(f"export {shell_name}=VALUE  # {inert(origin)}")
 
     def ask_grants(self, service: Section) -> None:
         """Add a step for each kind of host access that the service needs."""
@@ -277,7 +281,10 @@ class Stack:
 
 
 def network_check(source: Field, target: Target) -> list[str] | None:
-    """The command for an HTTP or TCP check, with `--network-checks`; None if it is left out."""
+    """Return the command that runs an HTTP or TCP check, for `--network-checks`.
+
+    The result is None if the check is left out.
+    """
     if not target.port:
         source.left_out("its port is not declared")
         return None
@@ -290,7 +297,7 @@ def network_check(source: Field, target: Target) -> list[str] | None:
 
 
 def inert(text: str) -> str:
-    """A text of the input, for a sentence among the steps.  Users paste those into a shell."""
+    """Replace the characters that a shell would interpret, because users paste steps into one."""
     return re.sub(r"[^\w.,:/@+= -]", "?", text)
 
 
@@ -300,14 +307,14 @@ def _shell_name(name: str) -> str:
 
 
 def image(source: Field) -> str:
-    """An image reference.  Raises InvalidArgumentError, for example for a placeholder."""
+    """Read an image reference. Raises InvalidArgumentError, for example for a placeholder."""
     if not is_image(source.required()):
         raise source.error("is not a valid image: write [REGISTRY/]NAME[:TAG] in lower case")
     return source.text()
 
 
 def slug(name: str) -> str:
-    """A name that is valid for services and volumes."""
+    """Convert a name to one that is valid for services and volumes."""
     return re.sub(r"[^A-Za-z0-9_-]+", "-", name).strip("-_")
 
 
@@ -323,7 +330,7 @@ def literal(text: str) -> str:
 
 
 def size(count: int) -> str:
-    """Bytes in the largest exact unit."""
+    """Format a number of bytes in the largest unit that divides it exactly."""
     for unit, shift in (("G", 30), ("M", 20), ("K", 10)):
         if count and not count % (1 << shift):
             return f"{count >> shift}{unit}"
@@ -331,5 +338,5 @@ def size(count: int) -> str:
 
 
 def cores(count: float) -> str:
-    """A number of CPUs without an exponent."""
+    """Format a number of CPUs without an exponent."""
     return f"{count:.9f}".rstrip("0").rstrip(".")

@@ -11,16 +11,17 @@ from swarmd.importing.manifests import Pod, data_of, identity, namespace, quanti
 from swarmd.importing.stack import Section, Stack, hashed, inert
 from swarmd.model import settings
 
-#: The prefix of a reference's key → the kind that it refers to, and the section of the stack.
+#: Maps the key of a reference to the kind of object it names, and to the section of the stack.
 _PAYLOADS = {"configMap": ("ConfigMap", "configs"), "secret": ("Secret", "secrets")}
 #: Leaves room for the stack's name within the 64 characters of a secret's name.
 _NAME_LENGTH = 44
 _PROPAGATIONS = {"HostToContainer": "rslave", "Bidirectional": "rshared"}
-#: A new volume gets the permissions that its directory has in the image.
+#: Images normally let everybody write to these directories, and a new volume gets the permissions
+#: that its directory has in the image.
 _WORLD_WRITABLE = ("/tmp", "/var/tmp")  # noqa: S108 - in containers
 
 
-def _volume(pod: Pod, mount: Field) -> Field:
+def _find_volume(pod: Pod, mount: Field) -> Field:
     name = mount["name"].required()
     for volume in (*pod.owner["spec.volumeClaimTemplates"].each(), *pod.spec["volumes"].each()):
         if (volume["name"] or volume["metadata.name"]).text() == name:
@@ -34,13 +35,13 @@ def _has_files(volume: Field) -> bool:
 
 def mounts_only_files(pod: Pod, container: Field) -> bool:
     """Whether the container mounts nothing but ConfigMaps and Secrets."""
-    return all(_has_files(_volume(pod, mount)) for mount in container["volumeMounts"].each())
+    return all(_has_files(_find_volume(pod, mount)) for mount in container["volumeMounts"].each())
 
 
 def translate_mounts(pod: Pod, container: Field, service: Section) -> None:
     """Add the container's volumes, configs and secrets to its service."""
     for mount in container["volumeMounts"].each():
-        volume = _volume(pod, mount)
+        volume = _find_volume(pod, mount)
         target = posixpath.join("/", mount["mountPath"].required())
         if target.endswith(TOKEN_PATH):
             for part in (mount, volume):
@@ -49,7 +50,7 @@ def translate_mounts(pod: Pod, container: Field, service: Section) -> None:
         _report_mount(pod, service, mount, target)
         (volume["name"] or volume["metadata.name"]).to("mounts")
         if not _has_files(volume):
-            _directory(pod, service, mount, volume, target)
+            _mount_directory(pod, service, mount, volume, target)
         elif _is_config_directory(pod, mount, volume):
             # Kubernetes mounts the whole directory, which hides the image's files in it.
             # Not for Secrets: their directories are often 0700, which old runc would give to root.
@@ -58,7 +59,7 @@ def translate_mounts(pod: Pod, container: Field, service: Section) -> None:
         for source in volume["projected.sources"].each() or [volume]:
             for prefix in _PAYLOADS:
                 if source[prefix]:
-                    _files(pod, service, mount, source[prefix], prefix, target)
+                    _mount_files(pod, service, mount, source[prefix], prefix, target)
 
 
 def _is_config_directory(pod: Pod, mount: Field, volume: Field) -> bool:
@@ -75,9 +76,9 @@ def _report_mount(pod: Pod, service: Section, mount: Field, target: str) -> None
         )
 
 
-def _directory(pod: Pod, service: Section, mount: Field, volume: Field, target: str) -> None:
+def _mount_directory(pod: Pod, service: Section, mount: Field, volume: Field, target: str) -> None:
     stack = pod.stack
-    part = posixpath.normpath(f"/{mount['subPath'].text()}").lstrip("/")
+    subpath = posixpath.normpath(f"/{mount['subPath'].text()}").lstrip("/")
     name = (pod.main.name, mount["name"].text())
     kind = "volume"
     source = ""
@@ -86,21 +87,21 @@ def _directory(pod: Pod, service: Section, mount: Field, volume: Field, target: 
     storage = (claim and storage_of(pod, claim)) or volume
     if path := (storage["hostPath.path"] or storage["local.path"]).to("a bind mount").text():
         kind = "bind"
-        source = posixpath.normpath(posixpath.join(path, part))
+        source = posixpath.normpath(posixpath.join(path, subpath))
         options["bind"] = _bind_options(mount, storage)
     elif storage["nfs"]:
-        words, space = ((claim.text(),), pod.namespace) if claim else (name, "")
-        source = stack.volume(*words, part, namespace=space)
-        stack.top.at("volumes")[source]["driver_opts"] = _nfs_options(storage, part)
+        words, volume_namespace = ((claim.text(),), pod.namespace) if claim else (name, "")
+        source = stack.volume(*words, subpath, namespace=volume_namespace)
+        stack.top.at("volumes")[source]["driver_opts"] = _nfs_options(storage, subpath)
     elif volume["metadata"]:
-        source = stack.volume(*name, part)
+        source = stack.volume(*name, subpath)
         options["per"] = "slot"
-        _note_part(stack, name, part)
+        _record_subpath(stack, name, subpath)
         pod.main.at("deploy.labels")[settings.STICKY] = "yes"  # also for a sidecar's volume
         volume["spec"].left_out("a local volume has no size, class or access mode")
     elif claim:
-        source = stack.volume(claim.text(), part, namespace=pod.namespace)
-        _note_part(stack, ("claim", pod.namespace, claim.text()), part)
+        source = stack.volume(claim.text(), subpath, namespace=pod.namespace)
+        _record_subpath(stack, ("claim", pod.namespace, claim.text()), subpath)
         _keep_with_claim(pod, claim)
         _ask_slot_volume(pod, claim.text(), source)
         ask_data(pod, claim.text(), source)
@@ -110,19 +111,19 @@ def _directory(pod: Pod, service: Section, mount: Field, volume: Field, target: 
         stack.steps.append(f"Give {service.name} a volume at {inert(target)}.")
         return
     elif _is_shared(pod, mount):
-        source = stack.pod_volume(*name, part)
-        _note_part(stack, name, part)
+        source = stack.pod_volume(*name, subpath)
+        _record_subpath(stack, name, subpath)
         volume["emptyDir"].to("a volume on disk for each slot; it outlives the tasks")
     else:
-        kind, options = _scratch(pod, service, volume["emptyDir"], target)
-    claimed = volume["persistentVolumeClaim.readOnly"].to("read_only").flag()
-    is_read_only = (mount["readOnly"].flag() or claimed) and bool(source)
+        kind, options = _translate_empty_dir(pod, service, volume["emptyDir"], target)
+    is_claim_read_only = volume["persistentVolumeClaim.readOnly"].to("read_only").flag()
+    is_read_only = (mount["readOnly"].flag() or is_claim_read_only) and bool(source)
     service.mount(kind, source, target, read_only=is_read_only, **options)
     if kind == "volume" and source and not (is_read_only or storage["nfs"]):
         _ask_owner(pod, service, source + ("" if volume["persistentVolumeClaim"] else "-SLOT"))
 
 
-def _nfs_options(storage: Field, part: str) -> dict[str, str]:
+def _nfs_options(storage: Field, subpath: str) -> dict[str, str]:
     nfs = storage["nfs"].to("a volume with NFS options")
     options = [
         f"addr={nfs['server'].required()}",
@@ -131,21 +132,21 @@ def _nfs_options(storage: Field, part: str) -> dict[str, str]:
     return {
         "type": "nfs",
         "o": ",".join(options) + (",ro" if nfs["readOnly"].flag() else ""),
-        "device": ":" + posixpath.join(nfs["path"].required(), part),
+        "device": ":" + posixpath.join(nfs["path"].required(), subpath),
     }
 
 
-def _note_part(stack: Stack, volume: tuple[str, ...], part: str) -> None:
-    """Each subPath becomes a volume.  Add a step if one was inside another."""
-    parts = stack.volume_parts.setdefault(volume, set())
-    for other in sorted(parts - {part}):
-        outer, inner = sorted((part, other))
+def _record_subpath(stack: Stack, volume: tuple[str, ...], subpath: str) -> None:
+    """Record a subPath, which becomes a volume of its own. Add a step if it overlaps another."""
+    subpaths = stack.volume_parts.setdefault(volume, set())
+    for other in sorted(subpaths - {subpath}):
+        outer, inner = sorted((subpath, other))
         if not outer or inner.startswith(f"{outer}/"):
             stack.steps.append(
                 f"The subPath {inert(inner)} of {inert(volume[-1])} became a volume of its own. "
                 "If mounts must share it, give them one volume and use `volume.subpath`."
             )
-    parts.add(part)
+    subpaths.add(subpath)
 
 
 def _bind_options(mount: Field, volume: Field) -> dict[str, object]:
@@ -158,7 +159,7 @@ def _bind_options(mount: Field, volume: Field) -> dict[str, object]:
     return options
 
 
-def _scratch(
+def _translate_empty_dir(
     pod: Pod, service: Section, empty: Field, target: str
 ) -> tuple[str, dict[str, object]]:
     """The type and options of the mount for an emptyDir that one container uses."""
@@ -166,7 +167,7 @@ def _scratch(
         limit = empty.to("a tmpfs mount")["sizeLimit"]
         return "tmpfs", {"tmpfs": limit and {"size": int(quantity(limit))}}
     empty.to("an anonymous volume without a size limit")
-    if _owner(service) and posixpath.normpath(target) not in _WORLD_WRITABLE:
+    if _get_non_root_user(service) and posixpath.normpath(target) not in _WORLD_WRITABLE:
         pod.stack.steps.append(
             f"Unless the image of {service.name} has a writable {inert(target)}, "
             "change that mount to `type: tmpfs` and `tmpfs: {mode: 01777}`."
@@ -174,15 +175,19 @@ def _scratch(
     return "volume", {}
 
 
-def _owner(service: Section) -> str:
-    """The container's user id, if it is known and not root's."""
+def _get_non_root_user(service: Section) -> str:
+    """Return the container's user id, or an empty string if it is unknown or root's."""
     user: str = service.body.get("user", "").partition(":")[0]
     return "" if user == "0" else user
 
 
 def _ask_owner(pod: Pod, service: Section, volume: str) -> None:
-    """Kubernetes makes a new volume writable.  The engine gives it the owner in the image."""
-    user = _owner(service)
+    """Add a step that makes a new volume writable for the container's user.
+
+    Kubernetes does that by itself, but the engine gives the volume the owner that its directory has
+    in the image.
+    """
+    user = _get_non_root_user(service)
     group = pod.spec["securityContext.fsGroup"].count()
     if user or (group and "user" not in service.body):
         # The engine would reset the owner of a volume that is still empty.
@@ -234,7 +239,7 @@ def _ask_slot_volume(pod: Pod, claim: str, source: str) -> None:
                 )
 
 
-def _files(
+def _mount_files(
     pod: Pod, service: Section, mount: Field, source: Field, prefix: str, target: str
 ) -> None:
     """Mount each key of a ConfigMap or Secret as a config or secret of its own."""
@@ -250,38 +255,44 @@ def _files(
                 pod.ask_for(kind, owner, part)
         return
     data = data_of(found)
-    default = (source["defaultMode"] or _volume(pod, mount)["projected.defaultMode"]).to(section)
+    default = (source["defaultMode"] or _find_volume(pod, mount)["projected.defaultMode"]).to(
+        section
+    )
     files = [
         (item["key"].required(), item["path"].required(), item["mode"] or default)
         for item in source["items"].to(section).each()
     ] or [(key, key, default) for key in data]
     for key, path, mode in files:
-        below = posixpath.relpath(f"/{path}", f"/{mount['subPath'].text()}")
-        if below.split("/")[0] == ".." or (is_optional and key not in data):
+        relative_path = posixpath.relpath(f"/{path}", f"/{mount['subPath'].text()}")
+        if relative_path.split("/")[0] == ".." or (is_optional and key not in data):
             continue
         if key not in data:
             raise source["items"].error(f"names the key {key}: add it to the {kind} {owner}")
         entry, content = data[key]
-        place = posixpath.normpath(posixpath.join(target, below))
+        file_target = posixpath.normpath(posixpath.join(target, relative_path))
         if not content:
             entry.to(f"a mount of /dev/null, because {section} cannot be empty")
-            service.mount("bind", "/dev/null", place, read_only=True)
+            service.mount("bind", "/dev/null", file_target, read_only=True)
             continue
         name = _payload_name(namespace(found), owner, key)
         pod.stack.payload(section, name, content)
         entry.to(f"the {section[:-1]} {name}")
-        service.add(section, {"source": name, "target": place, **_permissions(pod, mode)})
+        service.add(section, {"source": name, "target": file_target, **_permissions(pod, mode)})
 
 
 def _permissions(pod: Pod, mode: Field) -> dict[str, str]:
-    """Kubernetes lets the pod's `fsGroup` read each file, whatever its mode."""
+    """Return a file's mode and group. Kubernetes lets the pod's `fsGroup` read every file."""
     if mode and (group := pod.spec["securityContext.fsGroup"]):
         return {"mode": f"0{mode.count() | 0o440:o}", "gid": group.text()}
     return {"mode": f"0{mode.count():o}"} if mode else {}
 
 
 def _payload_name(space: str, owner: str, key: str) -> str:
-    """A unique name: Kubernetes names have no `_`, and a changed name gets a hash."""
+    """Return a unique name for one key of a ConfigMap or Secret.
+
+    Kubernetes names have no `_`, so joining with it is unambiguous. A name that has to be changed,
+    or is not in the default namespace, gets a hash.
+    """
     name = f"{owner}_{key}"
     is_valid = re.fullmatch("[a-z0-9][a-z0-9_.-]*[a-z0-9]", name) and len(name) <= _NAME_LENGTH
     if is_valid and space == "default":

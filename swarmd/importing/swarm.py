@@ -36,36 +36,36 @@ _REASONS = reasons_by_key(
 )
 
 
-def _duration(source: Field) -> str:
+def _read_duration(source: Field) -> str:
     return duration_text(source.count())
 
 
-def _same(source: Field) -> object:
+def _read_value(source: Field) -> object:
     return source.pairs() if isinstance(source.value, dict) else source.value
 
 
-def _labels(source: Field) -> dict[str, str]:
+def _read_labels(source: Field) -> dict[str, str]:
     source.to("labels; a deployment sets those of its stack")
     return {k: v for k, v in source.pairs().items() if not k.startswith("com.docker.stack.")}
 
 
-def _network_options(source: Field) -> dict[str, str]:
+def _read_network_options(source: Field) -> dict[str, str]:
     source.to("driver_opts; the new swarm chooses the VXLAN id")
     return {key: value for key, value in source.pairs().items() if "vxlanid_list" not in key}
 
 
-def _environment(source: Field) -> list[str]:
+def _read_environment(source: Field) -> list[str]:
     for entry in source.each():
         if "=" not in entry.text():
             entry.left_out("it has no value, and would take one from the shell that deploys")
     return [text for text in source.texts() if "=" in text]
 
 
-def _hosts(source: Field) -> list[str]:
+def _read_hosts(source: Field) -> list[str]:
     return [f"{name}:{line.split()[0]}" for line in source.texts() for name in line.split()[1:]]
 
 
-def _ulimits(source: Field) -> dict[str, object]:
+def _read_ulimits(source: Field) -> dict[str, object]:
     return {
         limit["Name"].required(): {"soft": limit["Soft"].value, "hard": limit["Hard"].value}
         for limit in source.each()
@@ -73,85 +73,85 @@ def _ulimits(source: Field) -> dict[str, object]:
 
 
 def _unchanged(**paths: str) -> Table:
-    return {key: (path, _same) for key, path in paths.items()}
+    return {key: (path, _read_value) for key, path in paths.items()}
 
 
-def _below(source: str, target: str, table: Table) -> Table:
+def _nest_table(source: str, target: str, table: Table) -> Table:
     return {f"{source}.{key}": (f"{target}.{path}", read) for key, (path, read) in table.items()}
 
 
 _UPDATE: Table = {
     **_unchanged(Parallelism="parallelism", FailureAction="failure_action", Order="order"),
-    "MaxFailureRatio": ("max_failure_ratio", _same),
-    "Delay": ("delay", _duration),
-    "Monitor": ("monitor", _duration),
+    "MaxFailureRatio": ("max_failure_ratio", _read_value),
+    "Delay": ("delay", _read_duration),
+    "Monitor": ("monitor", _read_duration),
 }
 _RESOURCES: Table = {
     "NanoCPUs": ("cpus", lambda source: cores(source.count() / 1e9)),
     "MemoryBytes": ("memory", lambda source: size(source.count())),
-    "Pids": ("pids", _same),
+    "Pids": ("pids", _read_value),
 }
 _SERVICE: Table = {
-    "Labels": ("deploy.labels", _labels),
-    "Mode.Replicated.Replicas": ("deploy.replicas", _same),
-    "Mode.ReplicatedJob.TotalCompletions": ("deploy.replicas", _same),
-    "EndpointSpec.Mode": ("deploy.endpoint_mode", _same),
-    **_below("UpdateConfig", "deploy.update_config", _UPDATE),
-    **_below("RollbackConfig", "deploy.rollback_config", _UPDATE),
+    "Labels": ("deploy.labels", _read_labels),
+    "Mode.Replicated.Replicas": ("deploy.replicas", _read_value),
+    "Mode.ReplicatedJob.TotalCompletions": ("deploy.replicas", _read_value),
+    "EndpointSpec.Mode": ("deploy.endpoint_mode", _read_value),
+    **_nest_table("UpdateConfig", "deploy.update_config", _UPDATE),
+    **_nest_table("RollbackConfig", "deploy.rollback_config", _UPDATE),
 }
 _TASK: Table = {
-    **_below("Resources.Limits", "deploy.resources.limits", _RESOURCES),
-    **_below("Resources.Reservations", "deploy.resources.reservations", _RESOURCES),
-    **_below("LogDriver", "logging", _unchanged(Name="driver", Options="options")),
-    "RestartPolicy.Condition": ("deploy.restart_policy.condition", _same),
-    "RestartPolicy.MaxAttempts": ("deploy.restart_policy.max_attempts", _same),
-    "RestartPolicy.Delay": ("deploy.restart_policy.delay", _duration),
-    "RestartPolicy.Window": ("deploy.restart_policy.window", _duration),
-    "Placement.MaxReplicas": ("deploy.placement.max_replicas_per_node", _same),
+    **_nest_table("Resources.Limits", "deploy.resources.limits", _RESOURCES),
+    **_nest_table("Resources.Reservations", "deploy.resources.reservations", _RESOURCES),
+    **_nest_table("LogDriver", "logging", _unchanged(Name="driver", Options="options")),
+    "RestartPolicy.Condition": ("deploy.restart_policy.condition", _read_value),
+    "RestartPolicy.MaxAttempts": ("deploy.restart_policy.max_attempts", _read_value),
+    "RestartPolicy.Delay": ("deploy.restart_policy.delay", _read_duration),
+    "RestartPolicy.Window": ("deploy.restart_policy.window", _read_duration),
+    "Placement.MaxReplicas": ("deploy.placement.max_replicas_per_node", _read_value),
 }
 _CONTAINER: Table = {
     **_unchanged(Image="image", Command="entrypoint", Args="command"),
-    "Env": ("environment", _environment),
+    "Env": ("environment", _read_environment),
     **_unchanged(Hostname="hostname", Dir="working_dir", User="user", Groups="group_add"),
     **_unchanged(Init="init", StopSignal="stop_signal", TTY="tty", OpenStdin="stdin_open"),
     **_unchanged(ReadOnly="read_only", Isolation="isolation", Sysctls="sysctls"),
     **_unchanged(CapabilityAdd="cap_add", CapabilityDrop="cap_drop", OomScoreAdj="oom_score_adj"),
-    **_below("Healthcheck", "healthcheck", _unchanged(Test="test", Retries="retries")),
-    "Healthcheck.Interval": ("healthcheck.interval", _duration),
-    "Healthcheck.Timeout": ("healthcheck.timeout", _duration),
-    "Healthcheck.StartPeriod": ("healthcheck.start_period", _duration),
-    "Healthcheck.StartInterval": ("healthcheck.start_interval", _duration),
-    "DNSConfig.Nameservers": ("dns", _same),
-    "DNSConfig.Search": ("dns_search", _same),
-    "DNSConfig.Options": ("dns_opt", _same),
-    "StopGracePeriod": ("stop_grace_period", _duration),
-    "Labels": ("labels", _labels),
-    "Hosts": ("extra_hosts", _hosts),
-    "Ulimits": ("ulimits", _ulimits),
+    **_nest_table("Healthcheck", "healthcheck", _unchanged(Test="test", Retries="retries")),
+    "Healthcheck.Interval": ("healthcheck.interval", _read_duration),
+    "Healthcheck.Timeout": ("healthcheck.timeout", _read_duration),
+    "Healthcheck.StartPeriod": ("healthcheck.start_period", _read_duration),
+    "Healthcheck.StartInterval": ("healthcheck.start_interval", _read_duration),
+    "DNSConfig.Nameservers": ("dns", _read_value),
+    "DNSConfig.Search": ("dns_search", _read_value),
+    "DNSConfig.Options": ("dns_opt", _read_value),
+    "StopGracePeriod": ("stop_grace_period", _read_duration),
+    "Labels": ("labels", _read_labels),
+    "Hosts": ("extra_hosts", _read_hosts),
+    "Ulimits": ("ulimits", _read_ulimits),
 }
 _MOUNT: Table = {
     **_unchanged(Type="type", Source="source", Target="target", ReadOnly="read_only"),
-    **_below("VolumeOptions", "volume", _unchanged(NoCopy="nocopy", Subpath="subpath")),
-    **_below("TmpfsOptions", "tmpfs", _unchanged(SizeBytes="size", Mode="mode")),
-    "BindOptions.Propagation": ("bind.propagation", _same),
-    "BindOptions.CreateMountpoint": ("bind.create_host_path", _same),
+    **_nest_table("VolumeOptions", "volume", _unchanged(NoCopy="nocopy", Subpath="subpath")),
+    **_nest_table("TmpfsOptions", "tmpfs", _unchanged(SizeBytes="size", Mode="mode")),
+    "BindOptions.Propagation": ("bind.propagation", _read_value),
+    "BindOptions.CreateMountpoint": ("bind.create_host_path", _read_value),
 }
 _VOLUME: Table = {
-    "Source": ("name", _same),
-    "VolumeOptions.Labels": ("labels", _labels),
-    "VolumeOptions.DriverConfig.Name": ("driver", _same),
-    "VolumeOptions.DriverConfig.Options": ("driver_opts", _same),
+    "Source": ("name", _read_value),
+    "VolumeOptions.Labels": ("labels", _read_labels),
+    "VolumeOptions.DriverConfig.Name": ("driver", _read_value),
+    "VolumeOptions.DriverConfig.Options": ("driver_opts", _read_value),
 }
 _NETWORK: Table = {
     **_unchanged(Name="name", Driver="driver", Internal="internal", Attachable="attachable"),
-    "EnableIPv6": ("enable_ipv6", _same),
-    "Options": ("driver_opts", _network_options),
-    "Labels": ("labels", _labels),
+    "EnableIPv6": ("enable_ipv6", _read_value),
+    "Options": ("driver_opts", _read_network_options),
+    "Labels": ("labels", _read_labels),
 }
 _CONFIG: Table = {
-    "Name": ("name", _same),
-    "Labels": ("labels", _labels),
-    "Templating.Name": ("template_driver", _same),
+    "Name": ("name", _read_value),
+    "Labels": ("labels", _read_labels),
+    "Templating.Name": ("template_driver", _read_value),
 }
 _PORT = _unchanged(
     TargetPort="target", PublishedPort="published", Protocol="protocol", PublishMode="mode"
@@ -182,7 +182,7 @@ def import_swarm(stack: Stack, lists: Lists, only: str) -> None:
         stack.steps.append(advise_on_name(slug(only)))
     if not services:
         raise InvalidArgumentError("the swarm has no services, so there is nothing to import")
-    swarm = _Swarm(stack, lists, only)
+    swarm = _SwarmImporter(stack, lists, only)
     for service in sorted(services, key=lambda service: service["Spec"]["Name"]):
         swarm.add_service(service)
     swarm.add_rest()
@@ -206,8 +206,8 @@ def _stack_of(spec: Mapping[str, Any]) -> str:
     return str((spec.get("Labels") or {}).get(NAMESPACE_LABEL, ""))
 
 
-def _assigned(port: Mapping[str, Any], service: Mapping[str, Any]) -> dict[str, int]:
-    """The published port that the old swarm chose, because clients already use it."""
+def _find_assigned_port(port: Mapping[str, Any], service: Mapping[str, Any]) -> dict[str, int]:
+    """Return the published port that the old swarm chose, because clients already use it."""
     for actual in (service.get("Endpoint") or {}).get("Ports") or ():
         if port and actual and port.items() <= actual.items() and actual.get("PublishedPort"):
             return {"published": actual["PublishedPort"]}
@@ -219,7 +219,7 @@ def _template_flag(spec: Field) -> list[str]:
     return ["--template-driver", driver] if driver else []
 
 
-def _create_network(source: Field) -> str:
+def _build_network_command(source: Field) -> str:
     """The command that creates a network with the same options."""
     driver = source["Driver"].to(_STEP).text()
     words = ["-d", driver, *(() if driver == "overlay" else ("--scope", "swarm"))]
@@ -228,46 +228,46 @@ def _create_network(source: Field) -> str:
     if template := source["ConfigFrom.Network"].to(_STEP).text():
         words += ["--config-from", template]
     else:
-        words += [f"--opt={k}={v}" for k, v in _network_options(source["Options"]).items()]
-    words += [f"--label={key}={value}" for key, value in _labels(source["Labels"]).items()]
+        words += [f"--opt={k}={v}" for k, v in _read_network_options(source["Options"]).items()]
+    words += [f"--label={key}={value}" for key, value in _read_labels(source["Labels"]).items()]
     for key in ("Options", "Labels", "Name"):
         source[key].to(_STEP)
     source["IPAM"].left_out("the new swarm chooses a free subnet: add `--subnet` to fix one")
     return f"swarmd network create {shlex.join([*words, source['Name'].text()])}"
 
 
-class _Swarm:
-    """One import of a swarm."""
+class _SwarmImporter:
+    """Adds the objects of one swarm to a stack."""
 
     def __init__(self, stack: Stack, lists: Lists, only: str) -> None:
         self._stack = stack
         self._lists = lists
-        self._only = only
+        self._stack_name = only
         self._hostnames = {
             node["ID"]: (node.get("Description") or {}).get("Hostname") or node["ID"]
             for node in lists["nodes"]
         }
         self._containers = index_containers(lists.get("containers"))
         #: the services of which the engine shows no container
-        self._hidden: list[str] = []
+        self._hidden_services: list[str] = []
 
-    def _report(self, kind: str, spec: Mapping[str, Any]) -> Field:
+    def _add_to_report(self, kind: str, spec: Mapping[str, Any]) -> Field:
         found = Field(spec, f"{kind} {spec['Name']}")
         self._stack.objects.append((found, _REASONS))
         return found
 
     def _is_own(self, spec: Mapping[str, Any]) -> bool:
-        return self._only in ("", _stack_of(spec))
+        return self._stack_name in ("", _stack_of(spec))
 
     def add_service(self, record: Mapping[str, Any]) -> None:
         """Translate a service, and declare what it uses."""
-        spec = self._report("service", record["Spec"])
+        spec = self._add_to_report("service", record["Spec"])
         task = spec["TaskTemplate"]
         container = spec["TaskTemplate.ContainerSpec"]
         if not container:
             spec.left_out("swarmd does not run plugins")
             return
-        name = spec["Name"].text().removeprefix(f"{self._only}_")
+        name = spec["Name"].text().removeprefix(f"{self._stack_name}_")
         service = self._stack.service(spec["Name"], name, is_derived=False)
         service.copy(spec, _SERVICE).copy(task, _TASK).copy(container, _CONTAINER)
         for key, mode in _MODES.items():
@@ -279,7 +279,7 @@ class _Swarm:
             self._stack.steps.append(f"Remove the job {service.name} unless it should run again.")
         labels = service.at("deploy").get("labels", {})
         for port in spec["EndpointSpec.Ports"].each():
-            body = Section().copy(port, _PORT).body | _assigned(port.value, record)
+            body = Section().copy(port, _PORT).body | _find_assigned_port(port.value, record)
             bindings = from_label([port.value], labels) if PUBLISH_ON in labels else [{}]
             for bound in bindings:
                 service.add(
@@ -288,13 +288,13 @@ class _Swarm:
         labels.pop(PUBLISH_ON, None)
         for attachment in (task["Networks"] or spec["Networks"]).each():
             self._attach(service, attachment)
-        self._placement(service, task)
-        self._files(service, container)
+        self._translate_placement(service, task)
+        self._mount_payloads(service, container)
         tasks = [found for found in self._lists["tasks"] if found.get("ServiceID") == record["ID"]]
         data = ServiceData(spec, tasks, self._hostnames, self._containers)
-        self._mounts(service, container, data)
+        self._translate_mounts(service, container, data)
 
-    def _placement(self, service: Section, task: Field) -> None:
+    def _translate_placement(self, service: Section, task: Field) -> None:
         for entry in task["Placement.Constraints"].each():
             match = re.fullmatch(r"\s*node\.id\s*([=!]=)\s*(\w+)\s*", entry.text())
             if match and match[2] in self._hostnames:  # nodes get new ids
@@ -332,12 +332,12 @@ class _Swarm:
         declared[name] = {"external": True}
         if name in PREDEFINED_NETWORKS:
             return
-        source = self._report("network", network)
+        source = self._add_to_report("network", network)
         if self._is_own(network) and source["Driver"].text() == "overlay":
             declared[name] = Section().copy(source, _NETWORK).body
             source["IPAM"].left_out("the new swarm chooses a free subnet: add `ipam` to fix one")
         elif not self._is_deployed_elsewhere(source):
-            self._stack.steps.append(_create_network(source))
+            self._stack.steps.append(_build_network_command(source))
 
     def _is_deployed_elsewhere(self, spec: Field) -> bool:
         """Whether another stack creates the object.  If so, a step puts that stack first."""
@@ -349,7 +349,7 @@ class _Swarm:
         self._stack.steps.append(f"Import and deploy the stack {inert(owner)} first.")
         return True
 
-    def _files(self, service: Section, container: Field) -> None:
+    def _mount_payloads(self, service: Section, container: Field) -> None:
         for noun, section in (("Secret", "secrets"), ("Config", "configs")):
             for reference in container[f"{noun}s"].each():
                 if reference["File"]:
@@ -360,19 +360,23 @@ class _Swarm:
                     )
                     self._stack.top.at(section)[name] = {"external": True}
 
-    def _mounts(self, service: Section, container: Field, data: ServiceData) -> None:
+    def _translate_mounts(self, service: Section, container: Field, data: ServiceData) -> None:
         anonymous = dict(data.anonymous_volumes)
         for mount in container["Mounts"].each():
             name = anonymous.pop(posixpath.normpath(mount["Target"].text()), "")
-            self._mount(service, mount, data, name)
-        for path, name in sorted(anonymous.items()):  # those of the image
-            self._mount(service, Field({"Type": "volume", "Target": path}, "a task"), data, name)
+            self._translate_mount(service, mount, data, name)
+        for path, name in sorted(anonymous.items()):  # These are the image's own VOLUMEs.
+            self._translate_mount(
+                service, Field({"Type": "volume", "Target": path}, "a task"), data, name
+            )
         self._stack.steps += data.advise_on_anonymous_volumes(service.name)
         if data.is_hidden:
-            self._hidden.append(service.name)
+            self._hidden_services.append(service.name)
 
-    def _mount(self, service: Section, mount: Field, data: ServiceData, anonymous: str) -> None:
-        """`anonymous` is the engine's name of the volume, if the mount gives it none."""
+    def _translate_mount(
+        self, service: Section, mount: Field, data: ServiceData, anonymous: str
+    ) -> None:
+        """Add one mount. `anonymous` is the engine's name for its volume, if it has no source."""
         body = {"type": "bind"} | Section().copy(mount, _MOUNT).body
         if body["type"] == "volume" and (anonymous or body.get("source")):
             volume = Section().copy(mount, _VOLUME).body
@@ -385,11 +389,11 @@ class _Swarm:
             body["source"] = key
             is_local = volume.get("driver", "local") == "local" and "driver_opts" not in volume
             if is_local and "global" not in service.at("deploy").get("mode", ""):
-                self._pin(service, mount["Target" if anonymous else "Source"], data)
+                self._pin_to_host(service, mount["Target" if anonymous else "Source"], data)
         service.add("volumes", body)
 
-    def _pin(self, service: Section, source: Field, data: ServiceData) -> None:
-        """Keep a service on the host of its volume: the new scheduler does not know it."""
+    def _pin_to_host(self, service: Section, source: Field, data: ServiceData) -> None:
+        """Keep a service on the host of its volume, which the new scheduler does not know."""
         if host := data.choose_host():
             service.add("deploy.placement.constraints", f"node.hostname == {host}")
             source.to(f"the same volume, and a constraint to {host}, where its last task was")
@@ -398,23 +402,23 @@ class _Swarm:
     def add_rest(self) -> None:
         """Declare configs and secrets, and report unused networks and the labels of nodes."""
         stack = self._stack
-        if self._hidden:
-            stack.steps.append(advise_on_hidden(self._hidden))
+        if self._hidden_services:
+            stack.steps.append(advise_on_hidden(self._hidden_services))
         for section in ("configs", "secrets"):
             for spec in (payload["Spec"] for payload in self._lists[section]):
                 if self._is_own(spec) or spec["Name"] in stack.top.body.get(section, ()):
-                    self._payload(section, self._report(section[:-1], spec))
+                    self._declare_payload(section, self._add_to_report(section[:-1], spec))
         for network in self._lists["networks"]:
             is_used = network["Name"] in stack.top.body.get("networks", ())
             if network.get("Scope") == "swarm" and self._is_own(network) and not is_used:
-                self._report("network", network).left_out(
+                self._add_to_report("network", network).left_out(
                     "the new swarm has its own"
                     if network.get("Ingress")
                     else "no imported service uses it"
                 )
-        self._nodes()
+        self._add_node_labels()
 
-    def _nodes(self) -> None:
+    def _add_node_labels(self) -> None:
         """Write the commands that give the hosts their labels in the new swarm."""
         nodes = [Field(node, "the engine's response", "nodes") for node in self._lists["nodes"]]
         # A host that joined twice has left a record that is down.
@@ -442,7 +446,7 @@ class _Swarm:
         path = posixpath.normpath(posixpath.join(stack.directory, file))
         stack.steps.append(f"sh {shlex.quote(path)}  # again whenever a host has joined")
 
-    def _payload(self, section: str, spec: Field) -> None:
+    def _declare_payload(self, section: str, spec: Field) -> None:
         name = spec["Name"].text()
         if section == "secrets":
             spec["Name"].to("an external secret; Docker's API does not reveal its data")

@@ -9,7 +9,7 @@ from swarmd.importing.fields import Field
 from swarmd.importing.manifests import Pod, data_of, namespace, quantity
 from swarmd.importing.stack import EMPTY, Section, inert, literal
 
-#: The prefix of a reference's key → the kind that it refers to.
+#: Maps the prefix of a reference's key to the kind of object that it names.
 _KINDS = {"configMap": "ConfigMap", "secret": "Secret"}
 _REFERENCE = re.compile(r"(\$\$|\$\([\w.-]+\))")
 #: Other names could be a comment in an env_file, or make it read the deploying shell's variables.
@@ -23,7 +23,7 @@ class _Part(NamedTuple):
 
     text: str
     is_secret: bool = False
-    #: the node expands it when it creates the container
+    #: Whether the text is a template, which the node expands when it creates the container.
     is_template: bool = False
 
 
@@ -34,13 +34,13 @@ class ContainerVariables:
         self._pod = pod
         self._container = container
         self._service = service
-        #: None for a value that is not in the input
+        #: The parts of each variable's value, or None if the value is not in the input.
         self._values: dict[str, list[_Part] | None] = {}
         for source in container["envFrom"].each():
-            self._add_all(source)
+            self._add_env_from(source)
         for variable in container["env"].each():
             self._add(variable)
-        private = ""
+        env_file = ""
         for name, parts in self._values.items():
             if parts and any(part.is_secret for part in parts):
                 if not _ENV_FILE_NAME.fullmatch(name):
@@ -48,18 +48,22 @@ class ContainerVariables:
                         f"has a secret in the variable {name!r}: "
                         "remove whitespace, # and = from that name"
                     )
-                private += f"{name}={_one_line(_template(parts)) or EMPTY}\n"
+                env_file += f"{name}={_escape_line_breaks(_build_template(parts)) or EMPTY}\n"
             elif parts:
-                service.at("environment")[name] = _template(parts)
-        if private:
-            data = private.encode(errors="replace")
+                service.at("environment")[name] = _build_template(parts)
+        if env_file:
+            data = env_file.encode(errors="replace")
             service.put("env_file", [pod.stack.file(f"{service.name}.env", data)])
 
     def expand(self, text: str, source: Field) -> str:
         """Replace `$(NAME)` in an argument, which can hold neither secrets nor templates."""
-        return "".join(part.text for part in self._parts(text, source, is_argument=True))
+        return "".join(
+            part.text for part in self._expand_references(text, source, is_argument=True)
+        )
 
-    def _parts(self, text: str, source: Field, *, is_argument: bool = False) -> list[_Part]:
+    def _expand_references(
+        self, text: str, source: Field, *, is_argument: bool = False
+    ) -> list[_Part]:
         """The text with `$$` and `$(NAME)` replaced as Kubernetes does."""
         found = []
         for index, piece in enumerate(_REFERENCE.split(text)):
@@ -79,7 +83,7 @@ class ContainerVariables:
             raise source.error("is too long with its variables expanded: put it into a file")
         return found
 
-    def _take(self, kind: str, name: str, entry: Field, data: bytes) -> None:
+    def _set_from_data(self, kind: str, name: str, entry: Field, data: bytes) -> None:
         is_secret = kind == "Secret"
         text = data.decode(errors="replace")
         if text.encode() != data or "\0" in text:
@@ -97,14 +101,14 @@ class ContainerVariables:
             else "environment"
         )
 
-    def _add_all(self, source: Field) -> None:
+    def _add_env_from(self, source: Field) -> None:
         for prefix, kind in _KINDS.items():
             if not (name := source[f"{prefix}Ref.name"].text()):
                 continue
             is_optional = source[f"{prefix}Ref.optional"].flag()
             if found := self._pod.find(kind, name):
                 for key, entry in data_of(found).items():
-                    self._take(kind, source["prefix"].text() + key, *entry)
+                    self._set_from_data(kind, source["prefix"].text() + key, *entry)
                 source.to("environment")
             elif is_optional:
                 source.left_out(f"the optional {kind} {name} is not in the input")
@@ -117,14 +121,16 @@ class ContainerVariables:
         if not source:
             variable["name"].kept("environment")
             value = variable["value"].kept("environment")
-            self._values[name] = self._parts(value.text(), value)
+            self._values[name] = self._expand_references(value.text(), value)
             return
         variable.to("environment")
         for prefix, kind in _KINDS.items():
             if reference := source[f"{prefix}KeyRef"]:
                 self._add_key(name, variable, kind, reference)
                 return
-        part = self._pod_field(source["fieldRef"]) or self._resource(source["resourceFieldRef"])
+        part = self._read_pod_field(source["fieldRef"]) or self._read_resource(
+            source["resourceFieldRef"]
+        )
         self._values[name] = [part] if part else None
         if not part:
             variable.left_out(f"no template gives this value: set {name} in the entrypoint")
@@ -141,7 +147,7 @@ class ContainerVariables:
         is_optional = reference["optional"].flag()
         origin = f"the key {key} of the {kind} {owner}"
         if found and (entry := data_of(found).get(key)):
-            self._take(kind, name, *entry)
+            self._set_from_data(kind, name, *entry)
         elif is_optional:
             variable.left_out(f"it is optional, and {origin} is not in the input")
         else:
@@ -149,7 +155,7 @@ class ContainerVariables:
             origin += f" in {namespace(self._pod.owner)}"
             self._pod.stack.ask_variable(self._service, name, variable, origin)
 
-    def _pod_field(self, reference: Field) -> _Part | None:
+    def _read_pod_field(self, reference: Field) -> _Part | None:
         pod = self._pod
         path = reference["fieldPath"].text()
         reference["apiVersion"].to("environment")
@@ -165,7 +171,7 @@ class ContainerVariables:
         }
         return _Part(templates[path], is_template=True) if path in templates else None
 
-    def _resource(self, reference: Field) -> _Part | None:
+    def _read_resource(self, reference: Field) -> _Part | None:
         own = self._container["name"].text()
         if not reference or reference["containerName"].text(own) != own:
             return None
@@ -174,18 +180,18 @@ class ContainerVariables:
         return _Part(str(math.ceil(round(units, 6)))) if amount else None
 
 
-def _template(parts: list[_Part]) -> str:
-    """The value as a template, in which all other text stays as it is."""
-    done = text = ""
+def _build_template(parts: list[_Part]) -> str:
+    """Join the parts into a template, escaping those that are plain text."""
+    template = text = ""
     for part in parts:
         if part.is_template:
-            done = done + re.sub(r"\{\Z", '{{"{"}}', literal(text)) + part.text
+            template = template + re.sub(r"\{\Z", '{{"{"}}', literal(text)) + part.text
             text = ""
         else:
             text += part.text
-    return done + literal(text)
+    return template + literal(text)
 
 
-def _one_line(value: str) -> str:
-    """An env_file has no escapes, so templates stand for line breaks."""
+def _escape_line_breaks(value: str) -> str:
+    """Replace line breaks with templates, because an env_file has no escapes."""
     return re.sub(r"\{?[\r\n]+", lambda match: "{{" + json.dumps(match[0]) + "}}", value)
