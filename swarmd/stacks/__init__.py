@@ -1,29 +1,44 @@
-"""Revisions and saved plans of stacks.  All modules are pure.
+"""Revisions, deployments and saved plans of stacks. All modules are pure.
 
-content    what a stack consists of, now and at a revision
-recording  adds revisions to the writes that change a stack
-expiring   what those writes mean for stacks that expire
-progress   how far each service of a deployment is
-crashes    when a slot is in a crash loop, for deployments and for the list of problems
-convergence  when a command on a single service stops waiting
-stopped    tells a server that has stopped from a one-shot
-outcome    what came of a revision
-branches   the git branches that stacks follow, and what suspends that
-sources    where a stack comes from: files, a branch or an app
-files      which revision has the files that it runs now
-manual_settings  which settings a deployment keeps although its files lack them
-docker_socket  whether a mount of Docker's socket shows the swarm
-protection  finds a stack's protection
-kept_protection  what a client's spec keeps of it
-former_images  warns of a deployment that takes data back to an image which it has left
-commits    what came of a followed commit
-compare    the differences between two revisions
-basis      what a saved plan depends on, and what has changed since
-premises   the same for the plan of a project, which its client keeps
-uploads    the mounted files of `swarmd up` that nothing needs
-guard      what takes a deployment of `swarmd up` back, and which services object
-partial_rollback  which services then stay, while the others are taken back
-saves      which writes wait for the data to be saved, or for an undo
-surplus    the containers that a deployment has yet to stop
-health_wait  when an unhealthy update has kept its service down for too long
+The invariant is that the store alone says what a stack was, and how far its deployment is. A
+client's write carries its revision in the same log entry, and every verdict is computed from a view
+of the store and the time. So a new leader judges a deployment as the old one would have.
+
+The history of a stack:
+
+    content           lists the objects of a stack, now and at a revision
+    recording         adds revisions to the writes that change a stack
+    compare           finds the differences between two revisions
+    outcome           decides whether a revision succeeded
+    files             finds the revision whose files the stack runs now
+    sources           tells whether a stack comes from files, a branch or an app
+    uploads           finds the mounted files of `swarmd up` that nothing needs
+
+The progress of a deployment:
+
+    progress          judges how far each service is
+    convergence       decides when a command on a single service stops waiting
+    crashes           detects crash loops, for deployments and for the list of problems
+    stopped           tells a server that has stopped from a one-shot command
+    surplus           counts the containers that have yet to stop
+    health_wait       decides when an unhealthy update has kept its service down for too long
+
+Rollbacks and data:
+
+    guard             decides which failures roll `swarmd up` back, and which services object
+    partial_rollback  decides which services stay while the others are rolled back
+    former_images     warns when data goes back to an image that it has left
+    saves             decides which writes wait until data is saved or restored
+    protection        finds a stack's protection
+    kept_protection   decides how much protection a client's new spec keeps
+
+Other rules for a client's write:
+
+    basis             records what a saved plan depends on, and finds what has changed since
+    premises          does the same for the plan of a project, which its client keeps
+    manual_settings   finds the settings that a deployment keeps although its files lack them
+    docker_socket     decides whether a mount of Docker's socket shows the swarm
+    expiring          updates the records of stacks that expire
+    branches          finds the git branches that stacks follow, and suspends following
+    commits           decides whether a followed commit was deployed
 """

@@ -15,44 +15,54 @@ from swarmd.model.spec import ServiceSpec
 from swarmd.stacks.content import Key, live, members
 from swarmd.store.view import View
 
-#: Field name → text.
+#: The state of an object or node, as the text of each field by its name.
 _State = Mapping[str, str]
 
 
 class Basis(msgspec.Struct, frozen=True, kw_only=True):
     """The state that a plan was made for."""
 
-    #: the fields are empty for an object that did not exist
+    #: The state of each object. It is empty for an object that did not exist.
     objects: tuple[tuple[Key, _State], ...]
-    #: by node id
+    #: The state of each node, by its id.
     nodes: Mapping[str, _State]
 
 
 def basis_of(before: View, after: View, stack: str, hostnames: Collection[str]) -> Basis:
     """The basis of a plan that turns `before` into `after` and starts tasks on these hosts."""
-    keys = sorted({*members(before, stack), *_used(after, stack)})
-    chosen = [n.id for n in before.nodes().values() if (n.hostname or n.id) in hostnames]
+    keys = sorted({*members(before, stack), *_list_used_keys(after, stack)})
+    node_ids = [
+        node.id for node in before.nodes().values() if (node.hostname or node.id) in hostnames
+    ]
     return Basis(
-        objects=tuple((key, _object(before, key)) for key in keys),
-        nodes={identity: _node(before, identity, keys) for identity in chosen},
+        objects=tuple((key, _describe_object(before, key)) for key in keys),
+        nodes={node_id: _describe_node(before, node_id, keys) for node_id in node_ids},
     )
 
 
 def changed_since(view: View, stack: str, basis: Basis) -> list[str]:
-    """One sentence for each object that differs from the basis.  No values: they may be secret."""
+    """Describe each object or node that differs from the basis, in one sentence each.
+
+    The sentences name fields but no values, because values may be secret.
+    """
     objects: dict[Key, _State] = {key: {} for key in members(view, stack)}
     objects.update(basis.objects)
-    found = [
-        *(_change(" ".join(key), was, _object(view, key)) for key, was in objects.items()),
+    sentences = [
         *(
-            _change(f"node {was['hostname']}", was, _node(view, i, objects))
-            for i, was in basis.nodes.items()
+            _describe_change(" ".join(key), old_state, _describe_object(view, key))
+            for key, old_state in objects.items()
+        ),
+        *(
+            _describe_change(
+                f"node {old_state['hostname']}", old_state, _describe_node(view, node_id, objects)
+            )
+            for node_id, old_state in basis.nodes.items()
         ),
     ]
-    return [text for text in found if text]
+    return [text for text in sentences if text]
 
 
-def _change(what: str, old: _State, new: _State) -> str:
+def _describe_change(what: str, old: _State, new: _State) -> str:
     if old == new:
         return ""
     if not (old and new):
@@ -63,7 +73,7 @@ def _change(what: str, old: _State, new: _State) -> str:
     return f"{what} has changed ({', '.join(keys)})"
 
 
-def _used(view: View, stack: str) -> Iterator[Key]:
+def _list_used_keys(view: View, stack: str) -> Iterator[Key]:
     for key, member in members(view, stack).items():
         yield key
         if isinstance(member.spec, ServiceSpec):
@@ -73,17 +83,17 @@ def _used(view: View, stack: str) -> Iterator[Key]:
             yield from (("network", network.spec.name) for network in networks if network)
 
 
-def _object(view: View, key: Key) -> _State:
+def _describe_object(view: View, key: Key) -> _State:
     member = live(view, key)
     if member is None:
         return {}
     state = {"id": member.id, "stack": member.stack}
     if isinstance(member.spec, ServiceSpec):
-        return state | _flat(fields.of_spec(view, member.spec))
+        return state | _flatten(fields.of_spec(view, member.spec))
     return state | {f"labels.{name}": value for name, value in member.spec.labels.items()}
 
 
-def _node(view: View, identity: str, keys: Collection[Key]) -> _State:
+def _describe_node(view: View, identity: str, keys: Collection[Key]) -> _State:
     node = view.node(identity)
     if node is None:
         return {}
@@ -92,7 +102,7 @@ def _node(view: View, identity: str, keys: Collection[Key]) -> _State:
         resources = node.description.resources
         state["resources"] = f"{resources.nano_cpus} {resources.memory_bytes}"
         state |= {f"engine.labels.{k}": v for k, v in node.description.engine.labels.items()}
-    for name, text in _flat(fields.of_node(node)).items():
+    for name, text in _flatten(fields.of_node(node)).items():
         # The leader adds a label for each sticky slot; those of other stacks do not matter.
         service = home_service(name.removeprefix("labels."))
         if not service or ("service", service) in keys:
@@ -100,7 +110,7 @@ def _node(view: View, identity: str, keys: Collection[Key]) -> _State:
     return state
 
 
-def _flat(found: fields.Fields) -> dict[str, str]:
+def _flatten(found: fields.Fields) -> dict[str, str]:
     flat: dict[str, str] = {}
     for (name, item), text in sorted(found.items()):
         flat[name] = f"{flat.get(name, '')}{item}{text}\n"

@@ -40,9 +40,9 @@ def suspend_all(cluster: Cluster, reason: str) -> Cluster:
 def add_suspensions(
     view: View, changes: Sequence[Change], author: Author, caller: Caller | None, source: str = ""
 ) -> Sequence[Change]:
-    """Let a client's rollback, replacement or removal of a stack suspend following, in the same write.
+    """Suspend following in the same write in which a client rolls back, replaces or removes a stack.
 
-    Raises ConflictError for a late write of a suspended follower.
+    Raises ConflictError for a late write of a follower that is already suspended.
     """
     if (cluster := view.cluster) is None:
         return changes
@@ -61,7 +61,7 @@ def add_suspensions(
 def _find_action(
     view: View, changes: Sequence[Change], author: Author, source: str, stack: str
 ) -> str:
-    """Describe what a write does that the next commit must not undo; empty if nothing."""
+    """Describe an action of this write that the next commit must not undo, or return ""."""
     if author.action.startswith(ROLLBACK) and stack in dict(touched_stacks(view, changes)):
         return "rolled back the stack"
     if source in (Source.FILES, Source.APP) and stack in dict(touched_stacks(view, changes)):

@@ -1,6 +1,7 @@
-"""Decides what has come of a followed branch's commit.
+"""Decides whether the commit of a followed branch was deployed.
 
-The records alone tell, so a new leader neither repeats a failed commit nor drops a half-sent one.
+The decision rests only on stored records, so a new leader neither repeats a failed commit nor drops
+one that was partly sent.
 """
 
 from msgspec.structs import replace
@@ -15,7 +16,7 @@ from swarmd.stacks.progress import State, judged
 from swarmd.stacks.sources import list_deployments
 from swarmd.store.view import View
 
-#: Each interrupted deployment may restart tasks.
+#: How often an interrupted deployment is tried. There is a limit because each may restart tasks.
 _MAX_ATTEMPTS = 3
 
 
@@ -29,7 +30,7 @@ def note_head(view: View, branch: FollowedBranch, head: str) -> FollowedBranch:
 
 
 def _find_fingerprint(view: View, branch: FollowedBranch) -> str:
-    """That of the last commit, if nothing but changes by hand has come after it."""
+    """Return the last commit's fingerprint if it is still the last deployment, or else ""."""
     commit = branch.commit
     deployments = list_deployments(view, branch.stack)
     if commit is None or commit.state is not CommitState.DEPLOYED:
@@ -53,7 +54,7 @@ def note_sent(
 
 
 def is_due(view: View, branch: FollowedBranch) -> bool:
-    """Whether a commit is to be sent now.  It waits while a deployment is sent or taken back."""
+    """Whether a commit should be sent now. It waits while a deployment is sent or rolled back."""
     current = open_deployment(view, branch.stack)
     if current and current.atomic and current.atomic.state is not AtomicState.WATCHED:
         return False
@@ -71,12 +72,13 @@ def judge_commit(view: View, branch: FollowedBranch, now: Timestamp) -> Followed
     ]
     last = attempts[-1] if attempts else None
     if last:
-        is_pending = commit.state is CommitState.PENDING  # its fingerprint is no longer true
+        # An interrupted attempt has changed the stack, so a pending commit loses its fingerprint.
+        is_pending = commit.state is CommitState.PENDING
         commit = replace(
             commit, revision=last.number, fingerprint="" if is_pending else commit.fingerprint
         )
     if last and commit.state is CommitState.PENDING:
-        if last.files:  # a client reports them after its last change
+        if last.files:  # A client reports the files after its last change, so all was sent.
             commit = replace(commit, state=CommitState.SENT)
         elif len(attempts) >= _MAX_ATTEMPTS:
             commit = _fail(commit, f"its deployment was interrupted {len(attempts)} times")

@@ -15,7 +15,7 @@ from swarmd.store.view import View
 
 
 def compared(view: View, stack: str, first: int, second: int) -> Iterator[Difference]:
-    """What changes from revision `first` to `second`.  Revision 0 is the empty stack."""
+    """Yield the changes from revision `first` to `second`. Revision 0 is the empty stack."""
     before = content_at(view, stack, first)
     after = content_at(view, stack, second)
     names = _with_former_objects(view, stack)
@@ -28,7 +28,12 @@ def compared(view: View, stack: str, first: int, second: int) -> Iterator[Differ
         if old and new and not changes and _is_replaced(old, new):
             changes = (FieldChange(field="content", before="(removed)", after="(created again)"),)
         if changes or not (old and new):
-            action = "remove" if new is None else "update" if old else "create"
+            if new is None:
+                action = "remove"
+            elif old:
+                action = "update"
+            else:
+                action = "create"
             yield Difference(kind=key[0], name=key[1], action=action, fields=changes)
 
 
@@ -40,7 +45,7 @@ def _is_replaced(old: StackObject, new: StackObject) -> bool:
 
 
 def _with_former_objects(view: View, stack: str) -> View:
-    """A fork in which the ids in the stack's former specs can be looked up."""
+    """Return a fork of the view in which the ids in the stack's former specs can be looked up."""
     fork = Tables.of(view)
     # Oldest last: data that a rollback restored is shown with its first revision number.
     for version in reversed(list(view.stack_objects(stack).values())):

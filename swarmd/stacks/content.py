@@ -23,10 +23,11 @@ from swarmd.store.view import View
 #: The kinds of objects that can belong to a stack.
 KINDS = (Kind.NETWORK, Kind.SECRET, Kind.CONFIG, Kind.SERVICE)
 
-#: The actions of a revision that only removes objects, and of one that the leader took back.
+#: The action of a revision that only removes objects.
 REMOVE = "remove"
+#: The action of a revision in which the leader rolls a deployment back.
 AUTOMATIC_ROLLBACK = "automatic rollback"
-#: How the action of a rollback by hand begins.
+#: The prefix of the action of a manual rollback.
 ROLLBACK = "rollback"
 
 #: The kind and name of an object.
@@ -42,7 +43,7 @@ class Live(NamedTuple):
 
     @property
     def stack(self) -> str:
-        """The stack that it belongs to; empty if none."""
+        """The name of the object's stack, or an empty string if it belongs to none."""
         return self.spec.labels.get(NAMESPACE_LABEL, "")
 
     @property
@@ -90,7 +91,10 @@ def revisions(view: View, stack: str) -> list[StackRevision]:
 
 
 def open_deployment(view: View, stack: str) -> StackRevision | None:
-    """The atomic deployment that the leader watches: the last one, unless a service was removed since."""
+    """Return the atomic deployment that the leader still watches, or None.
+
+    That is the stack's last deployment, unless it is decided or a service was removed since.
+    """
     last = next(
         (revision for revision in reversed(revisions(view, stack)) if revision.deployment), None
     )
@@ -99,11 +103,10 @@ def open_deployment(view: View, stack: str) -> StackRevision | None:
     later = (
         version for version in view.stack_objects(stack).values() if version.number > last.number
     )
-    return (
-        None
-        if any(version.kind == Kind.SERVICE and not version.object_id for version in later)
-        else last
+    is_service_removed = any(
+        version.kind == Kind.SERVICE and not version.object_id for version in later
     )
+    return None if is_service_removed else last
 
 
 def find_revision(view: View, stack: str, number: int) -> StackRevision:

@@ -1,7 +1,8 @@
-"""When a command on a single service stops waiting, by the verdict of `progress`.
+"""Decides when a command on a single service stops waiting, based on `progress`.
 
-It differs from a deployment where scripts for Docker expect that.  A first version counts as soon as
-its tasks run, an update is followed to its end, and tasks may wait for a node without a limit.
+The rules differ from those of a deployment where scripts written for Docker expect that. A first
+version succeeds as soon as its tasks run, an update is followed to its end, and tasks may wait for
+a node without a limit.
 """
 
 import msgspec
@@ -20,15 +21,15 @@ from swarmd.store.view import View
 class Convergence(msgspec.Struct, frozen=True, kw_only=True, rename=docker_name):
     """The answer to a client that waits for one service."""
 
-    #: never RECOVERING
+    #: The state of the service, which is never RECOVERING.
     state: State
-    #: what it does now, or why it has failed
+    #: What the service does now, or why it has failed.
     text: str
-    #: the state is that of the version to which a rollback has returned
+    #: Whether a rollback has finished. `state` then describes the version that it restored.
     is_rolled_back: bool
-    #: of the current spec
+    #: The version of the current spec.
     version: int = 0
-    #: a client has asked for other tasks than those of the version that the caller waits for
+    #: Whether a client has since replaced the awaited version with one that needs other tasks.
     is_superseded: bool = False
 
 
@@ -56,7 +57,11 @@ def judge_convergence(view: View, service: Service, now: Timestamp, since: int =
 
 
 def _is_superseded(view: View, service: Service, since: int) -> bool:
-    """A rollback leads to a lower version.  One that is no longer stored has left no task."""
+    """Whether a later version needs other tasks than the version `since`.
+
+    A rollback does not count, because it leads to a lower version. A version that is no longer
+    stored has no tasks left, so it counts as superseded.
+    """
     if not 0 < since < service.spec_version:
         return False
     seen = view.stored_spec(service.id, Version(since))

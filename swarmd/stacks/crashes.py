@@ -1,4 +1,8 @@
-"""Crash loops.  A deployment waits for, or warns of, each one that the list of problems has."""
+"""Detects crash loops.
+
+Deployments and the list of problems share these rules, so a deployment waits for, or warns of,
+every crash loop in that list.
+"""
 
 import itertools
 from collections import defaultdict
@@ -15,29 +19,35 @@ from swarmd.ports import Timestamp
 from swarmd.store.view import View
 
 _MINUTE = 60 * SECOND
-#: So many tasks of a slot in a row that each ended within that time are a crash loop.
-_LOOP = 3
+#: A slot is in a crash loop after this many consecutive tasks have crashed.
+_CRASHES_IN_LOOP = 3
+#: A task that ends by itself within this time counts as a crash.
 _MAX_LIFETIME = 10 * _MINUTE
-#: So are attempts for this long.  With a short history of tasks, nothing else tells of them.
+#: Restarts that go on for this long are a crash loop too. If the task history is short, they are
+#: the only evidence.
 _MAX_RETRY_TIME = 30 * SECOND
 
 
 class Crashes(msgspec.Struct, frozen=True, kw_only=True):
-    """What came before a server's restarted task."""
+    """The history of a long-running service's slot whose newest task is a restart."""
 
     task: Task
-    #: its predecessor, however long that ran; None if the history lacks it
+    #: The previous task, however long it ran, or None if the history lacks it.
     last: Task | None
-    #: the predecessors in a row that ended early, the newest first
+    #: The consecutive earlier tasks that ended early, the newest first.
     series: Sequence[Task]
-    #: a host or engine has interrupted the series, which may have removed the cause
+    #: Whether a host or engine interrupted the series, which may have removed the cause.
     is_resumed: bool
-    #: the version had not worked before this task, so the series may have awaited a dependency
+    #: Whether the version had never worked before this task. The earlier tasks may then only have
+    #: been waiting for a dependency.
     is_first_start: bool
 
     @property
     def recovery_time(self) -> int:
-        """How long the task must run for a deployment.  The first to crash may have served well."""
+        """How many nanoseconds the task must run before a deployment counts it as recovered.
+
+        The oldest failure is ignored, because that task may have served well for a long time.
+        """
         return max(UPDATE_MONITOR, 2 * _longest_lifetime(self._list_failures()[:-1]))
 
     def is_loop(self, now: Timestamp) -> bool:
@@ -47,17 +57,20 @@ class Crashes(msgspec.Struct, frozen=True, kw_only=True):
         return self.may_recur(now) and not self.is_resumed
 
     def is_acute(self, now: Timestamp) -> bool:
-        """Whether it is a loop of failures that the task has yet to outlive."""
+        """Whether the slot is in a loop of failures, and the task has not yet run for long enough."""
         is_over = self.is_resumed or self._has_run(self.recovery_time, now)
-        return self._are_many(self._list_failures()) and not is_over
+        return self._amounts_to_loop(self._list_failures()) and not is_over
 
     def may_recur(self, now: Timestamp) -> bool:
         """Whether there was a loop, and it is too early for an all-clear."""
         quiet_time = max(_MINUTE, 2 * _longest_lifetime(self.series))
-        return self._are_many(self.series) and not self._has_run(quiet_time, now)
+        return self._amounts_to_loop(self.series) and not self._has_run(quiet_time, now)
 
     def find_recent(self, now: Timestamp) -> Task | None:
-        """A crash of the last minute, which may begin a loop.  A start after retries is none."""
+        """Return a crash of the last minute, which may be the start of a loop, or None.
+
+        A false start does not count once the next task has started successfully.
+        """
         last = self.last
         if not (last and last.has_failed and last.running_at) or now - last.observed_at > _MINUTE:
             return None
@@ -65,12 +78,15 @@ class Crashes(msgspec.Struct, frozen=True, kw_only=True):
         return None if has_started else last
 
     def _list_failures(self) -> list[Task]:
-        """Queue workers often exit with 0 after some work, in order to be restarted."""
+        """Return the failures in the series.
+
+        Queue workers often exit with 0 on purpose, to be restarted.
+        """
         return [task for task in self.series if task.has_failed or _is_false_start(task)]
 
-    def _are_many(self, ended: Sequence[Task]) -> bool:
+    def _amounts_to_loop(self, ended: Sequence[Task]) -> bool:
         since = self.task.tried_since or self.task.created_at
-        return len(ended) >= _LOOP or self.task.created_at - since >= _MAX_RETRY_TIME
+        return len(ended) >= _CRASHES_IN_LOOP or self.task.created_at - since >= _MAX_RETRY_TIME
 
     def _has_run(self, nanoseconds: int, now: Timestamp) -> bool:
         return self.task.is_running and now - self.task.running_at >= nanoseconds
@@ -85,7 +101,7 @@ def group_by_slot(tasks: Iterable[Task]) -> dict[SlotKey, list[Task]]:
 
 
 def find_crashes(view: View, service: Service, slot: Sequence[Task]) -> Crashes | None:
-    """The crashes in a slot of `group_by_slot`; None unless its newest task is a restart."""
+    """Return the crashes in a slot of `group_by_slot`, or None unless its newest task is a restart."""
     task, *before = slot
     if not (task.is_wanted and (before or task.restarts)) or is_pause(task, slot):
         return None
@@ -110,18 +126,21 @@ def find_crashes(view: View, service: Service, slot: Sequence[Task]) -> Crashes 
 
 
 def has_ended_by_itself(task: Task) -> bool:
-    """Whether it has failed or exited, and neither the swarm nor its host has stopped it."""
+    """Whether the task failed or exited without being stopped by the swarm or its host."""
     return task.has_failed or task.state is TaskState.COMPLETE
 
 
 def is_pause(task: Task, slot: Sequence[Task]) -> bool:
-    """A long restart delay after a success is how people run periodic work without a schedule."""
+    """Whether the task only waits out a long restart delay after a success.
+
+    People use such a delay to run periodic work without a schedule.
+    """
     is_long = task.not_before - task.created_at >= _MINUTE
     return is_long and len(slot) > 1 and slot[1].state is TaskState.COMPLETE
 
 
 def _is_crash(task: Task) -> bool:
-    """Also with the exit code 0: an entrypoint may swallow that of its server."""
+    """Whether the task ended early. Exit code 0 counts too: an entrypoint may hide a failure."""
     return has_ended_by_itself(task) and task.ended_within(_MAX_LIFETIME)
 
 
@@ -130,7 +149,7 @@ def _is_false_start(task: Task) -> bool:
 
 
 def _was_cut_short(task: Task) -> bool:
-    """Its host or engine stopped before it could show whether it works."""
+    """Whether the task's host or engine stopped before the task could show that it works."""
     return task.status.is_interrupted and task.ended_within(_MAX_LIFETIME)
 
 

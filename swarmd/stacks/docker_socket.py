@@ -30,7 +30,7 @@ from swarmd.model.user import Rights, UserRole
 from swarmd.store.entry import level_of
 from swarmd.store.view import View
 
-#: What a limited caller needs for a task that has swarmd's socket.
+#: The grant that a limited caller needs to give a task swarmd's socket.
 GRANT = f"bind={SWARMD_PATH}"
 _MAX_NAMED_NODES = 5
 
@@ -38,7 +38,7 @@ _MAX_NAMED_NODES = 5
 def with_docker_socket(
     view: View, old: ServiceSpec | None, new: ServiceSpec, rights: Rights
 ) -> ServiceSpec:
-    """A client's spec with the decision on its mount.  `old` is the spec that it replaces."""
+    """Return the new spec with the choice of socket for its mount. `old` is the spec it replaces."""
     choice = _choose(view, old, new, rights) if mounts_docker_socket(new) else ""
     return new if choice == new.docker_socket else replace(new, docker_socket=choice)
 
@@ -57,7 +57,10 @@ def _choose(view: View, old: ServiceSpec | None, new: ServiceSpec, rights: Right
 
 
 def _choose_default(view: View, spec: ServiceSpec) -> str:
-    """A one-off task of `swarmd run` gets no more than the service that it is made from."""
+    """Choose the socket for a new mount that has no label.
+
+    A one-off task of `swarmd run` gets no more access than the service that it is made from.
+    """
     if not is_one_off(spec.labels):
         return SWARM
     name = f"{spec.labels.get(NAMESPACE_LABEL)}_{spec.labels.get(ONE_OFF_OF_LABEL)}"
@@ -71,14 +74,14 @@ def may_mount_swarmd(rights: Rights) -> bool:
 
 
 def _may_bind(rights: Rights, socket_path: str) -> bool:
-    """A socket that is mounted read-only takes every request, so such a grant counts too."""
+    """Whether a grant covers the socket. A read-only mount of a socket accepts every request too."""
     binds = (grant.removeprefix("bind=") for grant in rights.grants if grant.startswith("bind="))
     paths = (path.removesuffix(":ro") for path in binds if ".." not in path)
     return socket_path in map(normalize_path, paths)
 
 
 def list_limited_deployers(view: View, spec: ServiceSpec) -> list[str]:
-    """Those who may deploy the spec's stack with the engine's socket, but not with swarmd's."""
+    """Return the users and tokens that may deploy the stack with the engine's socket only."""
     if view.cluster is None:
         return []
     stack = spec.labels.get(NAMESPACE_LABEL, "")
@@ -95,7 +98,10 @@ def list_limited_deployers(view: View, spec: ServiceSpec) -> list[str]:
 
 
 def describe_unable_nodes(nodes: Iterable[Node]) -> str:
-    """Why some of the nodes cannot give a task swarmd's socket, and the remedy; empty if all can."""
+    """Explain why some nodes cannot give a task swarmd's socket, and how to fix that.
+
+    The result is empty if all nodes can.
+    """
     unable = [node for node in nodes if node.description and not node.description.holds_socket]
     old = [node for node in unable if node.feature_level < DOCKER_SOCKET_LEVEL]
     unheld = [node for node in unable if node.feature_level >= DOCKER_SOCKET_LEVEL]
@@ -127,8 +133,8 @@ def list_socket_warnings(
         nodes = (node for node in view.nodes().values() if matches(new.constraints, node))
         if reason := describe_unable_nodes(nodes):
             yield f"Docker's socket will not show {new.name} the swarm on every node, because {reason}"
-        is_news = old is None or old.docker_socket != SWARM
-        if is_news and (names := ", ".join(list_limited_deployers(view, new))):
+        is_newly_granted = old is None or old.docker_socket != SWARM
+        if is_newly_granted and (names := ", ".join(list_limited_deployers(view, new))):
             yield (
                 f"{new.name} gets swarmd's socket, so {names} can no longer deploy its stack "
                 f"without the grant {GRANT}. To keep the engine's: {build_command(new.name, ENGINE)}"

@@ -21,7 +21,10 @@ _MAX_SHARED = 100
 
 
 def is_suspended(view: View, expiry: Expiry) -> bool:
-    """Whether a restore may have lost a renewal, or that the stack was made permanent."""
+    """Whether the swarm was restored from a backup since the expiry was set.
+
+    The restore may have lost a renewal, or the fact that the stack was made permanent.
+    """
     return view.cluster is None or view.cluster.begun_at != expiry.epoch
 
 
@@ -45,7 +48,10 @@ def check_not_expired(expiry: Expiry) -> None:
 
 
 def track_expiries(view: View, changes: Sequence[Change], author: Author) -> Sequence[Change]:
-    """Return the changes, and those of expiries that follow from them.  Raises ConflictError."""
+    """Return the changes together with the updates of expiries that they cause.
+
+    Raises ConflictError.
+    """
     if not (view.expiries() or author.is_expiring):
         return changes
     growing = set(_list_growing_stacks(view, changes))
@@ -64,7 +70,10 @@ def track_expiries(view: View, changes: Sequence[Change], author: Author) -> Seq
 
 
 def _list_growing_stacks(view: View, changes: Sequence[Change]) -> Iterator[str]:
-    """Yield the stack of each new object.  Raises ConflictError if a label would let one expire."""
+    """Yield the stack of each object that the changes create.
+
+    Raises ConflictError if an existing object would join an expiring stack through its label.
+    """
     for stack, key in touched_stacks(view, changes):
         if (old := live(view, key)) is None:
             yield stack
@@ -78,7 +87,10 @@ def _list_growing_stacks(view: View, changes: Sequence[Change]) -> Iterator[str]
 
 
 def note_mounts(expiry: Expiry, specs: Iterable[ServiceSpec]) -> Expiry:
-    """Return the record with what these specs, of any stack, show about the stack's data."""
+    """Return the expiry, updated with what the mounts in these specs reveal about its data.
+
+    The specs may belong to any stack.
+    """
     prefix = f"{expiry.id}_"
     shared = set(expiry.shared)
     has_outside_data = expiry.has_outside_data
@@ -96,7 +108,10 @@ def note_mounts(expiry: Expiry, specs: Iterable[ServiceSpec]) -> Expiry:
 
 
 def _list_mounts(spec: ServiceSpec) -> Iterator[tuple[str, str, bool]]:
-    """Yield each source with `*` for its templates, the stack that declares it, and if it is written."""
+    """Yield each mount's source, the stack that declares it, and whether it is writable.
+
+    A source with a template is cut off there, and ends in `*`.
+    """
     for mount in (spec.task_template.container_spec or ContainerSpec()).mounts:
         if mount.source:
             fixed, template, _ = mount.source.replace("{{.Service.Name}}", spec.name).partition(

@@ -15,7 +15,7 @@ _WHOLE_ROLLBACK = re.compile(rf"{ROLLBACK} to (\d+)$")
 
 
 def find_files(view: View, stack: str) -> tuple[StackFile, ...]:
-    """The files of the last deployment that was not taken back; none if that is no longer kept."""
+    """Return the files of the last deployment that was not rolled back, if it is still kept."""
     target = None
     for revision in reversed(revisions(view, stack)):
         if target is not None and revision.number > target:
@@ -28,7 +28,10 @@ def find_files(view: View, stack: str) -> tuple[StackFile, ...]:
 
 
 def refresh_files(view: View, stack: str, files: Sequence[StackFile]) -> list[Change]:
-    """A deployment that changes nothing makes no revision, so the newest gets a project's files."""
+    """Return the change that stores a project's files in the newest revision.
+
+    This is needed when a deployment changes nothing, because it then makes no revision of its own.
+    """
     files = limit_files(view, files)
     kept = revisions(view, stack)
     if not (kept and files and files[0].inputs) or files == find_files(view, stack):

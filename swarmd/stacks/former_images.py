@@ -1,7 +1,7 @@
-"""Warns of an update or a deployment that takes data back to an image which it has left.  Pure.
+"""Warns when an update or a deployment returns data to an image that it has left. Pure.
 
-That is a rollback by another name, so it gets a rollback's warning.  A second attempt at a release
-that was taken back gets none: its image came later than the one that runs.
+That amounts to a rollback, so it gets a rollback's warning. A second attempt at a release that was
+rolled back gets no warning, because its image came later than the one that runs.
 """
 
 from collections.abc import Iterator, Sequence
@@ -29,17 +29,17 @@ from swarmd.store.volume_records import make_home_label
 
 
 class ImageReturn(NamedTuple):
-    """What to tell of a return to a former image."""
+    """The warning about a return to a former image."""
 
     warning: str
-    #: the service mounts the data itself, so an unattended deployment waits for a person
+    #: Whether the service mounts the data itself. An unattended deployment then waits for a person.
     is_risk: bool
 
 
 def judge_image_return(
     view: View, service: Service | None, spec: ServiceSpec
 ) -> ImageReturn | None:
-    """The warning for giving the service this spec, or for creating it; None if there is none."""
+    """Return the warning for updating or creating the service with this spec, or None."""
     if is_one_off(spec.labels) or (service and _has_image(view.current(service), spec.image)):
         return None
     history = list(_list_history(view, service, spec))
@@ -95,7 +95,10 @@ def _has_image(stored: StoredSpec, image: str, digest: str = "") -> bool:
 
 
 def _warn_of_left_data(view: View, last: StoredSpec, target: StoredSpec) -> str:
-    """The warning about the data of a removed service.  `down --volumes` takes its home too."""
+    """Return the warning about data that a removed service has left behind.
+
+    There is none if a sticky service has no home any more, as after `down --volumes`.
+    """
     label = make_home_label(last.spec, 1)
     if is_sticky(last.spec.labels) and not (homes_of(view, label) or label in view.losses()):
         return ""

@@ -1,4 +1,4 @@
-"""What takes a guarded deployment back, and which of its services object to that.  Pure.
+"""Decides which failures roll a guarded deployment back, and which services object. Pure.
 
 `swarmd up` makes its deployments atomic without being asked.  So the rollback must neither overrule
 the file's own failure action, nor start an old image on data that a new one may have migrated.
@@ -26,10 +26,10 @@ from swarmd.store.view import View
 def select_triggers(
     view: View, stack: str, target: int, failures: Sequence[Progress]
 ) -> list[Progress]:
-    """The failures that take the stack back to revision `target`.
+    """Return the failures that roll the stack back to revision `target`.
 
-    A service without a failed task may only be waiting for one that has.  A service that has never
-    worked gains nothing from its former spec.
+    If some services have a failed task, the others are ignored, because they may only be waiting
+    for those. A service that has never worked is ignored too: its former spec would not help.
     """
     former = {member.object_id for member in content_at(view, stack, target).values()}
 
@@ -46,7 +46,7 @@ def select_triggers(
 
 
 def find_risks(view: View, after: View, stack: str, *, is_guarded: bool = True) -> dict[str, str]:
-    """The services whose data forbids that they become what they are in `after`, and why."""
+    """Return the services whose data forbids a rollback to the state in `after`, with the reasons."""
     remaining = map(after.current, after.services_in(stack))
     restored = [stored for stored in remaining if not is_one_off(stored.spec.labels)]
     return {

@@ -22,7 +22,7 @@ _SLOWDOWN_FACTOR = 2
 
 
 def find_unhealthy_update(view: View, service: Service, now: Timestamp) -> Failure | None:
-    """The failure of a new task whose check still fails after the wait, while no task serves."""
+    """Return a failure if a new task is still unhealthy after the wait, and no task serves."""
     wait: int | None = value(view.spec(service).labels, HEALTH_WAIT)
     if not (wait and _can_roll_back(view, service)):
         return None

@@ -1,8 +1,10 @@
-"""Decides what a client's spec keeps of its stack's protection.  Pure.
+"""Decides how much of its stack's protection a client's spec keeps. Pure.
 
 `docker stack deploy` sends each service alone, in any order, and with only the labels of its file.
-So a spec that lacks the label `PROTECTED` gets its home and its settings back.  One that has the label
-comes from a client that knows them, such as `swarmd up` or `service update`, and stays as it is.
+A spec that lacks the label `PROTECTED` therefore gets its home and its settings back. A spec that
+has the label comes from a client that knows about protection, such as `swarmd up` or `service
+update`, and stays as it is.
+
 The same holds for the volumes and homes that the take-over of a Docker swarm has added.
 """
 
@@ -47,7 +49,7 @@ from swarmd.store.volume_records import (
     make_home_label,
 )
 
-#: A service that has none of these has nothing that its update could drop.
+#: An update can drop something only from a service that has one of these labels.
 KEPT_LABELS = (PROTECTED, ADOPTED_LABEL, KEPT_HOME)
 
 
@@ -59,58 +61,65 @@ class Kept(NamedTuple):
 
 
 def find_protected_stack(view: View, stored: ServiceSpec | None, sent: ServiceSpec) -> str:
-    """The stack whose protection or volumes a spec may have dropped; empty if there is none."""
+    """Return the stack whose protection or volumes the sent spec may have dropped, or ""."""
     if level_of(view.cluster) < STACK_PROTECTION_LEVEL:
         return ""
     if sent.mode.kind not in (ModeKind.REPLICATED, ModeKind.GLOBAL) or is_one_off(sent.labels):
         return ""
     if stored:
         return stored.labels.get(NAMESPACE_LABEL, "")
-    if is_compose(sent):  # `up` has asked before its take-over or its plan gave the data a home
+    # `up` has already asked the user, before its take-over or its plan gave the data a home.
+    if is_compose(sent):
         return ""
-    # A service outside the stacks has become a stack of its own name by its protection.
+    # Protecting a service that belongs to no stack turns it into a stack of the same name.
     is_own_stack = sent.name in view.stacks() and sent.name in find_protection(view, sent.name)
     return sent.labels.get(NAMESPACE_LABEL) or (sent.name if is_own_stack else "")
 
 
 def keep_protection(view: View, stack: str, stored: ServiceSpec | None, sent: ServiceSpec) -> Kept:
-    """Complete the spec of a new or an updated service, for the stack of `find_protected_stack`."""
+    """Complete the spec of a new or updated service. `stack` comes from `find_protected_stack`."""
     protection = find_protection(view, stack)
     if not protection or sent.mode.kind is ModeKind.GLOBAL:
         return _keep_volumes(stored, sent)
     spec = add_labels(sent, {NAMESPACE_LABEL: stack})
     if PROTECTED in sent.labels:
         return Kept(spec, [] if spec == sent else [describe_kept_protection(spec)])
-    last = [other for other in list_last_specs(view, stack) if PROTECTED in other.labels]
+    last_specs = [other for other in list_last_specs(view, stack) if PROTECTED in other.labels]
     if stored is None:
-        last = _drop_outdated_exception(last, sent)
-    own = next((other for other in last if other.name == sent.name), None)
-    protection = {other.name: other.labels for other in last}
+        last_specs = _drop_outdated_exception(last_specs, sent)
+    previous = next((other for other in last_specs if other.name == sent.name), None)
+    protection = {other.name: other.labels for other in last_specs}
     warnings: Sequence[str] = ()
-    if own is None or is_protected(own.labels):
-        spec = _keep_home(view, own, keep_named_volumes(own, spec) if own else spec, last)
-        if own and KEPT_HOME in own.labels and is_sticky(spec.labels):
-            spec = add_labels(spec, {KEPT_HOME: own.labels[KEPT_HOME]})
+    if previous is None or is_protected(previous.labels):
+        spec = _keep_home(
+            view, previous, keep_named_volumes(previous, spec) if previous else spec, last_specs
+        )
+        if previous and KEPT_HOME in previous.labels and is_sticky(spec.labels):
+            spec = add_labels(spec, {KEPT_HOME: previous.labels[KEPT_HOME]})
     else:
         spec, warnings = _keep_volumes(stored, spec)
     spec = _add_settings(view, spec, protection)
-    return Kept(spec, [*warnings, *_describe(view, own, sent, spec)])
+    return Kept(spec, [*warnings, *_describe_protection(view, previous, sent, spec)])
 
 
-def _drop_outdated_exception(last: Sequence[ServiceSpec], sent: ServiceSpec) -> list[ServiceSpec]:
-    """A removed service that was left out counts as new if its volume has been protected since.
+def _drop_outdated_exception(
+    last_specs: Sequence[ServiceSpec], sent: ServiceSpec
+) -> list[ServiceSpec]:
+    """Forget that a removed service was unprotected, if its volume has been protected since.
 
-    `last` has the newer specs first.
+    The service then counts as new. `last_specs` has the newer specs first.
     """
     names = list_local_volumes(sent)
-    newer = takewhile(lambda other: other.name != sent.name, last)
+    newer = takewhile(lambda other: other.name != sent.name, last_specs)
     if any(is_protected(other.labels) and names & list_local_volumes(other) for other in newer):
-        return [other for other in last if other.name != sent.name or is_protected(other.labels)]
-    return list(last)
+        return [
+            other for other in last_specs if other.name != sent.name or is_protected(other.labels)
+        ]
+    return list(last_specs)
 
 
 def _keep_volumes(stored: ServiceSpec | None, sent: ServiceSpec) -> Kept:
-    """Keep the volumes that swarmd has named, and the home that a take-over has given."""
+    """Keep the volumes that swarmd has named, and the home that a take-over has assigned."""
     if stored is None or is_compose(stored) or is_compose(sent):
         return Kept(sent)
     if ADOPTED_LABEL in sent.labels or KEPT_HOME in sent.labels:
@@ -142,35 +151,46 @@ def _describe_kept_order(sent: ServiceSpec, spec: ServiceSpec) -> Iterator[str]:
 
 
 def _keep_home(
-    view: View, own: ServiceSpec | None, spec: ServiceSpec, last: Sequence[ServiceSpec]
+    view: View, previous: ServiceSpec | None, spec: ServiceSpec, last_specs: Sequence[ServiceSpec]
 ) -> ServiceSpec:
-    """The spec with the home of its data, unless its own labels say where it runs."""
+    """Return the spec with the home of its data, unless its own labels say where it runs."""
     if spec.labels.get(STICKY) == "no" or spec.labels.get(SHARED_HOME) or move_after(spec.labels):
         return spec
-    if keeper := _find_keeper(view, spec, last):
+    if keeper := _find_home_spec(view, spec, last_specs):
         is_shared = keeper.labels.get(SHARED_HOME) and not _has_slot_volumes(spec)
         return put_at_home(spec, _choose_owner(view, spec, keeper) if is_shared else "")
     # Only the nodes know what an external volume is, or where a volume without a home has its data.
-    known = _list_homeless_volumes(view, last) | (list_local_volumes(own) if own else set())
+    known = _list_homeless_volumes(view, last_specs) | (
+        list_local_volumes(previous) if previous else set()
+    )
     is_new = any(mount.stack and mount.source not in known for mount in list_kept_mounts(spec))
     if not is_new or explain_obstacle(spec):
         return spec
     return put_at_home(spec, spec.name if can_share_home(spec) else "")
 
 
-def _list_homeless_volumes(view: View, last: Sequence[ServiceSpec]) -> set[str]:
-    """The volumes that services without a home have mounted, such as one that is being renamed."""
+def _list_homeless_volumes(view: View, last_specs: Sequence[ServiceSpec]) -> set[str]:
+    """Return the volumes that services without a home have mounted, such as a renamed service."""
     names = {name for record in view.slot_volumes().values() for name in record.names}
-    return names.union(*(list_local_volumes(spec) for spec in last if not is_sticky(spec.labels)))
+    return names.union(
+        *(list_local_volumes(spec) for spec in last_specs if not is_sticky(spec.labels))
+    )
 
 
 def _has_slot_volumes(spec: ServiceSpec) -> bool:
     return any(".Task.Slot" in name for name in list_local_volumes(spec))
 
 
-def _find_keeper(view: View, spec: ServiceSpec, last: Sequence[ServiceSpec]) -> ServiceSpec | None:
-    """The spec whose home has this one's data: its own former one, or one with the same volume."""
-    sticky = [other for other in last if is_sticky(other.labels) and is_protected(other.labels)]
+def _find_home_spec(
+    view: View, spec: ServiceSpec, last_specs: Sequence[ServiceSpec]
+) -> ServiceSpec | None:
+    """Return the spec whose home holds the data of `spec`, or None.
+
+    That is the service's own former spec, or else another spec with the same volume.
+    """
+    sticky = [
+        other for other in last_specs if is_sticky(other.labels) and is_protected(other.labels)
+    ]
     for own in (other for other in sticky if other.name == spec.name):
         has_sharers = any(service.name != spec.name for service in view.sharers(spec.name))
         if has_sharers or list_kept_mounts(spec) or list_local_data(own) & list_local_data(spec):
@@ -180,9 +200,13 @@ def _find_keeper(view: View, spec: ServiceSpec, last: Sequence[ServiceSpec]) -> 
     return next((other for other in sharing if other.labels.get(SHARED_HOME)), None)
 
 
-def _choose_owner(view: View, spec: ServiceSpec, keeper: ServiceSpec) -> str:
-    """The owner of the keeper's home, or else one that is deployed at the node of its data."""
-    former = keeper.labels[SHARED_HOME]
+def _choose_owner(view: View, spec: ServiceSpec, home_spec: ServiceSpec) -> str:
+    """Choose the service that owns the shared home of `spec`.
+
+    That is normally the owner which `home_spec` names. If that one is gone, it is another owner
+    whose home is the node with the data, or else the service itself.
+    """
+    former = home_spec.labels[SHARED_HOME]
     if _is_out_of_reach(view, former):
         return former
     others = [view.spec(service) for service in view.sharers(former) if service.name != spec.name]
@@ -193,9 +217,9 @@ def _choose_owner(view: View, spec: ServiceSpec, keeper: ServiceSpec) -> str:
     is_deployed = view.service_named(spec.name) is not None
     if is_deployed and is_owner(view, former):
         return former
-    nodes = _locate_data(view, keeper)
+    nodes = _locate_data(view, home_spec)
     # After `stack rm`, the owner may be the next to return.
-    is_awaited = keeper.name == spec.name and not is_deployed and not view.service_named(former)
+    is_awaited = home_spec.name == spec.name and not is_deployed and not view.service_named(former)
     if (is_awaited or is_owner(view, former)) and nodes <= _list_homes(view, former):
         return former
     for service in view.services_in(spec.labels[NAMESPACE_LABEL]):
@@ -206,7 +230,10 @@ def _choose_owner(view: View, spec: ServiceSpec, keeper: ServiceSpec) -> str:
 
 
 def _is_out_of_reach(view: View, owner: str) -> bool:
-    """Whether a home may need its restore.  Its mirror and its loss are known by the owner's name."""
+    """Whether the owner's home is down or lost, so that it may have to be restored.
+
+    The owner must not change then, because its mirror and its loss are recorded under its name.
+    """
     label = home_label(owner, 1)
     if homes := homes_of(view, label):
         return all(node.status.state is NodeState.DOWN for node in homes)
@@ -218,46 +245,53 @@ def _list_homes(view: View, owner: str) -> set[NodeID]:
     return {node.id for node in homes_of(view, home_label(owner, 1))}
 
 
-def _locate_data(view: View, keeper: ServiceSpec) -> set[NodeID]:
-    """The home of a removed service may have moved on without its volumes."""
-    homes = homes_of(view, make_home_label(keeper, 1))
-    volumes = list_own_volumes(view, keeper, 1, next(iter(homes), None))
+def _locate_data(view: View, home_spec: ServiceSpec) -> set[NodeID]:
+    """Return the nodes that hold the service's volumes, or else its homes.
+
+    The two can differ, because the home of a removed service may have moved without its volumes.
+    """
+    homes = homes_of(view, make_home_label(home_spec, 1))
+    volumes = list_own_volumes(view, home_spec, 1, next(iter(homes), None))
     current = (find_current_node(view, volume.record) for volume in volumes if volume.record)
     return {node.id for node in current if node} or {node.id for node in homes}
 
 
 def find_inherited_home(view: View, spec: ServiceSpec) -> NodeID | None:
-    """The node with the data of a protected service that is about to own a home which it did not."""
+    """Return the node with a protected service's data, if the service is about to own that home."""
     is_new_owner = spec.labels.get(SHARED_HOME) == spec.name and not is_owner(view, spec.name)
     if not (is_new_owner and is_protected(spec.labels)) or is_compose(spec):
         return None
-    keeper = _find_keeper(view, spec, list_last_specs(view, spec.labels.get(NAMESPACE_LABEL, "")))
-    if keeper is None or keeper.labels.get(SHARED_HOME, spec.name) == spec.name:
+    home_spec = _find_home_spec(
+        view, spec, list_last_specs(view, spec.labels.get(NAMESPACE_LABEL, ""))
+    )
+    if home_spec is None or home_spec.labels.get(SHARED_HOME, spec.name) == spec.name:
         return None
-    nodes = _locate_data(view, keeper)
+    nodes = _locate_data(view, home_spec)
     return nodes.pop() if len(nodes) == 1 else None
 
 
 def _add_settings(view: View, spec: ServiceSpec, protection: Protection) -> ServiceSpec:
     members = [*map(view.spec, view.sharers(spec.name)), spec]
-    labels = add_protection({m.name: msgspec.to_builtins(m) for m in members}, protection)
+    labels = add_protection(
+        {member.name: msgspec.to_builtins(member) for member in members}, protection
+    )
     return msgspec.structs.replace(spec, labels=labels[spec.name])
 
 
-def _describe(
-    view: View, own: ServiceSpec | None, sent: ServiceSpec, spec: ServiceSpec
+def _describe_protection(
+    view: View, previous: ServiceSpec | None, sent: ServiceSpec, spec: ServiceSpec
 ) -> Iterator[str]:
     name = spec.name
     stack = spec.labels[NAMESPACE_LABEL]
     if not is_protected(spec.labels):
         return
     if not is_sticky(spec.labels):
-        is_new = own is None or list_local_volumes(own) != list_local_volumes(spec)
+        is_new = previous is None or list_local_volumes(previous) != list_local_volumes(spec)
         if is_new and list_kept_mounts(spec) and spec.labels.get(STICKY) != "no":
             remedy = explain_obstacle(spec) or f"run `swarmd protect {stack}` when it has started"
             yield f"the protection of {stack} does not cover the volumes of {name}: {remedy}"
         return
-    if own:
+    if previous:
         yield describe_kept_protection(spec)
     else:
         yield f"{name} is protected like its stack. To end that, run `swarmd protect --off {stack}`"

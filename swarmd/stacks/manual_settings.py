@@ -1,7 +1,8 @@
-"""The one rule for settings made by hand: files that never had such a setting do not remove it.
+"""Decides which settings that were made by hand survive a deployment.
 
-It covers what protects a service or its data, and the following of a tag.  `Service.file_settings`
-remembers which of those a deployment's files have had.
+The rule is that files which never had such a setting do not remove it. It covers the settings that
+protect a service or its data, and the following of a tag. `Service.file_settings` records which of
+those the files of a deployment have had.
 """
 
 from collections.abc import Mapping
@@ -17,16 +18,20 @@ from swarmd.stacks.content import changed_in, revisions
 from swarmd.store.entry import level_of
 from swarmd.store.view import View
 
-#: How the labels of a route's guards begin.
-_GUARDS = (routes.ALLOW, routes.AUTH, routes.FORWARD_AUTH, routes.RATE)
+#: The prefixes of the labels that restrict access to a route.
+_GUARD_PREFIXES = (routes.ALLOW, routes.AUTH, routes.FORWARD_AUTH, routes.RATE)
 
 
 def _list_covered(labels: Mapping[str, str]) -> set[str]:
-    return {label for label in labels if label.startswith((*settings.OPERATOR_SETTINGS, *_GUARDS))}
+    return {
+        label
+        for label in labels
+        if label.startswith((*settings.OPERATOR_SETTINGS, *_GUARD_PREFIXES))
+    }
 
 
 def find_deployed_spec(view: View, spec: ServiceSpec) -> ServiceSpec | None:
-    """The service as a deployment last wrote it; None if the history has no such revision."""
+    """Return the service's spec as a deployment last wrote it, or None if the history lacks it."""
     for revision in reversed(revisions(view, spec.labels.get(NAMESPACE_LABEL, ""))):
         if (revision.deployment or revision.files) and "rollback" not in revision.action:
             for version in changed_in(view, revision):
@@ -43,7 +48,10 @@ def _list_file_settings(view: View, service: Service) -> set[str]:
 
 
 def list_manual_settings(view: View, service: Service) -> list[str]:
-    """The service's labels that a deployment keeps; none while a manager could not remember them."""
+    """Return the service's labels that a deployment keeps.
+
+    There are none while a manager is too old to store `Service.file_settings`.
+    """
     labels = _list_covered(strip_protection(view.spec(service).labels))
     if not labels or level_of(view.cluster) < PROJECTS_LEVEL:
         return []
@@ -51,20 +59,23 @@ def list_manual_settings(view: View, service: Service) -> list[str]:
 
 
 def find_kept_settings(view: View, service: Service, sent: ServiceSpec) -> dict[str, str]:
-    """The labels to add to the spec of a deployment's files.  Guards go with the last route."""
+    """Return the labels to add to the spec that a deployment sent.
+
+    The guards of routes are kept only if that spec still has a route.
+    """
     stored = view.spec(service).labels
     has_routes = bool(routes.routes_of(sent))
     return {
         label: stored[label]
         for label in list_manual_settings(view, service)
-        if label not in sent.labels and (has_routes or not label.startswith(_GUARDS))
+        if label not in sent.labels and (has_routes or not label.startswith(_GUARD_PREFIXES))
     }
 
 
 def track_file_settings(
     view: View, service: Service, new: ServiceSpec, file_labels: Mapping[str, str] | None
 ) -> tuple[str, ...] | None:
-    """`Service.file_settings` after an update; `file_labels` is None for one that has no files."""
+    """Return `Service.file_settings` after an update. `file_labels` is None if no file was used."""
     if file_labels is not None and level_of(view.cluster) >= PROJECTS_LEVEL:
         return tuple(sorted(_list_file_settings(view, service) | _list_covered(file_labels)))
     if not service.file_settings:

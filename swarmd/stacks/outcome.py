@@ -1,4 +1,4 @@
-"""What came of a stack's newest revision, read from the services that it changed."""
+"""Decides the outcome of a stack's newest revision, from the services that it changed."""
 
 from collections.abc import Collection, Container
 
@@ -21,12 +21,15 @@ from swarmd.stacks.content import (
 )
 from swarmd.store.view import View
 
-#: Services named in one outcome.
-_NAMED = 3
+#: The most services that one outcome names.
+_MAX_NAMED_SERVICES = 3
 
 
 def outcome(view: View, revision: StackRevision) -> str:
-    """The stored outcome, else "converged", "removed", or the services that have not converged."""
+    """Return the revision's stored outcome, or else compute one.
+
+    A computed outcome is "converged", "removed", or a list of the services that have not converged.
+    """
     if revision.outcome:
         return revision.outcome
     changed = changed_in(view, revision)
@@ -38,10 +41,11 @@ def outcome(view: View, revision: StackRevision) -> str:
         service = view.service(member.object_id)
         if service is not None and member.service is not None:
             is_undone = service.spec_version < member.service.version
-            if problem := "rolled back" if is_undone else _problem(view, service):
+            problem = "rolled back" if is_undone else _describe_problem(view, service)
+            if problem:
                 problems.append(f"{service.name}: {problem}")
-    if len(problems) > _NAMED:
-        problems[_NAMED:] = [f"{len(problems) - _NAMED} more"]
+    if len(problems) > _MAX_NAMED_SERVICES:
+        problems[_MAX_NAMED_SERVICES:] = [f"{len(problems) - _MAX_NAMED_SERVICES} more"]
     return "; ".join(problems) or CONVERGED
 
 
@@ -83,16 +87,17 @@ def list_superseded(view: View, stack: str, number: int) -> list[str]:
 
 
 def find_working_revision(view: View, stack: str, last: int, names: Collection[str]) -> int:
-    """The newest revision up to `last` in which these services have worked; else `last`.
+    """Return the newest revision up to `last` in which these services have worked, or else `last`.
 
-    So the way back from a failed fix does not lead to the release that it was to fix.
+    Rolling back a failed fix therefore does not lead to the broken release that it was meant to
+    fix.
     """
     for revision in reversed(revisions(view, stack)):
         if revision.number > last or is_empty_at(view, stack, revision.number):
             continue
         members = content_at(view, stack, revision.number).values()
         copies = (member.service for member in members if member.service and member.name in names)
-        # The revision's copy may be older than the proof.
+        # The version may have proved to work after the revision copied it.
         versions = (view.stored_spec(copy.service_id, copy.version) or copy for copy in copies)
         if not any(stored.is_untried for stored in versions):
             return revision.number
@@ -109,7 +114,7 @@ class AllExcept(msgspec.Struct, frozen=True):
 
 
 def find_bystanders(view: View, stack: str, number: int) -> Container[ServiceID]:
-    """The services, of any stack, that got no other tasks from revisions after `number`."""
+    """Return the services of all stacks whose tasks no revision after `number` has changed."""
     former = {
         member.object_id: member.service for member in content_at(view, stack, number).values()
     }
@@ -126,7 +131,7 @@ def _has_same_tasks(old: ServiceSpec, new: ServiceSpec) -> bool:
     return is_same and old.docker_socket == new.docker_socket
 
 
-def _problem(view: View, service: Service) -> str:
+def _describe_problem(view: View, service: Service) -> str:
     if service.is_stopped and view.current(service).is_untried:
         return "stopped"
     status = service.update_status

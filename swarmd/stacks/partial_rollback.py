@@ -1,7 +1,7 @@
-"""Decides which services stay with one that a guarded deployment cannot take back.  Pure.
+"""Decides which services keep their new version when another one cannot be rolled back. Pure.
 
-One that could damage data in its former version stays in any case.  One that may only be needed in
-its new version stays unless that version is what fails.
+A service stays in any case if its former version could damage data. A service whose new version may
+merely be needed stays too, unless that version is the one that fails.
 """
 
 from collections.abc import Collection
@@ -23,7 +23,7 @@ from swarmd.store.view import View
 
 
 class PartialRollback:
-    """Compares a stack with what a whole rollback would make of it, in `after`.
+    """Compares a stack with `after`, the state that a complete rollback would produce.
 
     Attributes:
         changed: the names of the services that this rollback would change, create or remove.
@@ -39,12 +39,12 @@ class PartialRollback:
         self._jobs = {name for name in self.changed if self._has_run_new_job(view, name)}
 
     def select_kept(self, at_risk: Collection[str]) -> set[str]:
-        """The names of `at_risk`, and of the services that stay with them."""
-        kept = self._add_bound({*at_risk, *self._jobs})
+        """Return the names in `at_risk`, and those of the services that must stay with them."""
+        kept = self._add_bound_services({*at_risk, *self._jobs})
         failed = {name for name, found in self._progress.items() if found.has_failed} - kept
         while True:
             needed = (name for name in sorted(self.changed - kept) if self._is_needed(name, kept))
-            larger = (self._add_bound({name}) | kept for name in needed)
+            larger = (self._add_bound_services({name}) | kept for name in needed)
             if not (found := next(filter(failed.isdisjoint, larger), None)):
                 return kept
             kept = found
@@ -62,7 +62,7 @@ class PartialRollback:
             if not (old and is_same_image(started, old))
         )
 
-    def _add_bound(self, names: set[str]) -> set[str]:
+    def _add_bound_services(self, names: set[str]) -> set[str]:
         found = list(names)
         for kept in found:
             if kept in self._new:
@@ -71,7 +71,7 @@ class PartialRollback:
         return set(found)
 
     def _is_bound(self, name: str, kept: str) -> bool:
-        """Whether taking `name` back is unsafe while `kept` stays."""
+        """Whether it is unsafe to roll `name` back while `kept` keeps its new version."""
         old = self._old.get(name)
         staying = self._new[kept]
         awaited = set(awaited_names(staying.spec))
@@ -82,14 +82,15 @@ class PartialRollback:
         if not (self._changes_image(name) and self._changes_image(kept)):
             return False
         return (
-            kept in self._jobs  # nothing tells who uses the schema that it may have changed
+            kept in self._jobs  # The job may have changed a schema, and its users are unknown.
             or shares_format(staying, old)
             or not self._list_programs(name).isdisjoint(self._list_programs(kept))
-            or not awaited.isdisjoint(awaited_names(old.spec))  # such as their database
+            # Both depend on the same service, such as a database.
+            or not awaited.isdisjoint(awaited_names(old.spec))
         )
 
     def _is_needed(self, name: str, kept: Collection[str]) -> bool:
-        """Whether its change may belong to that of a kept service, as a new password would."""
+        """Whether the service's change may go with that of a kept one, as a new password would."""
         if name not in self._new or name not in self._old:
             return name in self._new
         spec = self._new[name].spec
@@ -109,7 +110,10 @@ class PartialRollback:
         return not (old and new and is_same_image(old, new))
 
     def _list_programs(self, name: str) -> set[str]:
-        """All builds of a project count as one, because they may have the same sources."""
+        """Return the repositories of the service's old and new images.
+
+        All builds of a project count as one program, because they may have the same sources.
+        """
         images = (specs[name].spec.image for specs in (self._old, self._new) if name in specs)
         return {BUILT if image.startswith(BUILT) else repository_of(image) for image in images}
 
@@ -120,7 +124,7 @@ def _find_specs(view: View, stack: str) -> dict[str, StoredSpec]:
 
 
 def _disagree_on_data(first: StoredSpec, second: StoredSpec) -> bool:
-    """Whether they want one folder in different versions, or one volume at different homes."""
+    """Whether the specs want different versions of one folder, or different homes for one volume."""
     ours = _find_folder_versions(first)
     theirs = _find_folder_versions(second)
     if any(ours[name] != theirs[name] for name in ours.keys() & theirs.keys()):

@@ -1,6 +1,6 @@
-"""What the plan of a project rests on, from before its builds and uploads until it is committed.
+"""Records the state that a project's plan assumes, from before its builds until it is committed.
 
-A plan's own preparation adds volumes, so a new volume is no change.
+Preparing a plan adds volumes, so a new volume does not count as a change.
 """
 
 from collections.abc import Iterator, Mapping
@@ -15,7 +15,7 @@ _VOLUME = "volume "
 
 
 def list_premises(view: View, stack: str) -> dict[str, str]:
-    """The stack's source, the version of each service, and the nodes of each volume."""
+    """Return the stack's source, the version of each service, and the nodes of each volume."""
     premises: dict[str, str] = {_SOURCE: find_source(view, stack)}
     for service in view.services_in(stack):
         if not is_one_off(view.spec(service).labels):

@@ -1,10 +1,12 @@
-"""How far each service of a deployment is, and whether it can still succeed.
+"""Judges how far each service of a deployment is, and whether it can still succeed.
 
-Some failures are certain: a paused or rolled back update, a slot that its restart policy has given
-up.  Others could be retried for ever, such as a crash loop or a task without a node.  They count as
-failures after `PATIENCE`, or after the service's progress deadline.  That time starts anew with each
-deployment, which may have corrected the cause in another service.  A service is not done while
-it is in an acute crash loop (`crashes`), even if all its tasks run, unless the judge excuses that.
+Some failures are certain, such as an update that was paused or rolled back, or a slot that its
+restart policy has given up. Others could be retried for ever, such as a crash loop or a task
+without a node. Those count as failures after `PATIENCE`, or after the service's progress deadline.
+That time starts again with each deployment, which may have corrected the cause in another service.
+
+A service is not done while it is in an acute crash loop (see `crashes`), even if all its tasks run.
+The exception is a service that the caller lists in `Judge.excused`.
 """
 
 from collections.abc import Container, Sequence
@@ -44,9 +46,9 @@ from swarmd.store.saves import is_saving
 from swarmd.store.view import View
 
 PATIENCE = 60 * SECOND
-#: Kinds of running images that one line names.
-_IMAGES = 2
-#: True after each write until the leader reacts, so it is only told once it has lasted.
+#: The most running images that one line names.
+_MAX_NAMED_IMAGES = 2
+#: This is true after every write until the leader reacts, so it is reported only if it lasts.
 _NO_TASK = "a replica has no task of this version"
 
 
@@ -55,9 +57,9 @@ class State(StrEnum):
 
     WORKING = "working"
     DONE = "done"
-    #: for a user, who is to resume its update, to promote its canary, or to start it
+    #: The service waits for a user to resume its update, to promote its canary, or to start it.
     WAITING = "waiting"
-    #: it has failed, and its rollback is under way
+    #: The service has failed, and its rollback is under way.
     RECOVERING = "recovering"
     FAILED = "failed"
 
@@ -68,24 +70,26 @@ class Progress(msgspec.Struct, frozen=True, kw_only=True, rename=docker_name):
     id: ServiceID
     name: str
     state: State
-    #: what it does now; after a failure, what runs now
+    #: What the service does now. After a failure, this says what runs now.
     text: str
-    #: of a failure
+    #: Why the service has failed.
     cause: str = ""
-    #: a task whose log may tell more, and its slot
+    #: A task whose log may tell more.
     task_id: str = ""
+    #: The slot of that task, or its host name if the service is global.
     slot: str = ""
-    #: of a working service: all its tasks run at their first try, and are only being watched
+    #: For a working service, whether all tasks run at their first try, and are only being watched.
     has_started: bool = False
-    #: of a service that has not failed: what may be wrong all the same
+    #: For a service that has not failed, what may be wrong nevertheless.
     warning: str = ""
-    #: slots of a server that have stopped, and that its restart policy leaves so
+    #: The number of a server's slots that have stopped, and that its restart policy will not
+    #: restart.
     stopped_slots: int = 0
-    #: a user has stopped it
+    #: Whether a user has stopped the service.
     is_stopped: bool = False
-    #: of a failure: its tasks ran, but failed their requests
+    #: For a failure, whether the tasks ran but failed their requests.
     has_bad_answers: bool = False
-    #: of a working service: how the task `task_id` has ended, and for how long others are tried
+    #: For a working service, how the task `task_id` ended, and for how long it will be retried.
     retry: str = ""
 
     @property
@@ -95,30 +99,33 @@ class Progress(msgspec.Struct, frozen=True, kw_only=True, rename=docker_name):
 
 
 class Judge:
-    """Judges services at one moment, each once."""
+    """Judges services at one moment, and caches the result for each."""
 
     def __init__(
         self, view: View, now: Timestamp, timeout: int = 0, excused: Container[ServiceID] = ()
     ) -> None:
         self.view = view
         self.now = now
-        #: nanoseconds that the client is willing to wait; 0 if it has not said
+        #: How many nanoseconds the client is willing to wait, or 0 if it has not said.
         self.timeout = timeout
-        #: services whose crash loops say nothing about the release, and only get a warning
+        #: The services whose crash loops say nothing about the release, and only cause a warning.
         self.excused = excused
-        self._known: dict[ServiceID, Progress] = {}
+        self._progress_by_service: dict[ServiceID, Progress] = {}
 
     def of(self, service: Service) -> Progress:
         """The progress of a service's current version or run."""
-        if service.id not in self._known:
-            # What a cycle of dependencies finds, which an older version may have stored.
-            self._known[service.id] = _Release(self, service).told(State.WORKING, "")
-            self._known[service.id] = _Release(self, service).progress()
-        return self._known[service.id]
+        if service.id not in self._progress_by_service:
+            # An older version may have stored a cycle of dependencies. This placeholder ends the
+            # recursion in that case.
+            self._progress_by_service[service.id] = _ServiceJudge(self, service).build_progress(
+                State.WORKING, ""
+            )
+            self._progress_by_service[service.id] = _ServiceJudge(self, service).progress()
+        return self._progress_by_service[service.id]
 
 
-class _Release:
-    """One look at one service; lives for one call."""
+class _ServiceJudge:
+    """Judges one service at one moment. An instance is used for a single call."""
 
     def __init__(self, judge: Judge, service: Service) -> None:
         self._judge = judge
@@ -131,35 +138,45 @@ class _Release:
             self._patience = progress_deadline(self._spec.labels) or max(PATIENCE, judge.timeout)
         status = service.update_status
         self._deployed_at = status.started_at if status else service.meta.updated_at
-        self._check = find_pending_check(self._view, service)
-        self._all = list(self._view.tasks_of(service.id).values())
-        self._tasks = current_tasks(self._view, service)
-        self._wanted = [task for task in self._tasks if task.is_wanted]
-        exited = [t for t in self._tasks if t.state is TaskState.COMPLETE]
+        self._pending_check = find_pending_check(self._view, service)
+        self._all_tasks = list(self._view.tasks_of(service.id).values())
+        self._current_tasks = current_tasks(self._view, service)
+        self._wanted_tasks = [task for task in self._current_tasks if task.is_wanted]
+        exited = [other for other in self._current_tasks if other.state is TaskState.COMPLETE]
         if exited and service.job is None:  # a start may have given the slot another task
-            by_age = sorted(self._tasks, key=lambda task: task.created_at)
+            by_age = sorted(self._current_tasks, key=lambda task: task.created_at)
             newest = {key_of(task): task for task in by_age}
             exited = [task for task in exited if newest[key_of(task)] is task]
-        self._completed = exited if exited and self._may_exit() else []
+        self._completed_tasks = exited if exited and self._may_exit() else []
         self._crashes = self._find_crashes()
         counted = () if service.id in judge.excused else self._crashes
-        self._loops = {slot.task.id: slot for slot in counted if slot.is_acute(judge.now)}
+        self._crash_loops = {slot.task.id: slot for slot in counted if slot.is_acute(judge.now)}
 
     def _find_crashes(self) -> list[Crashes]:
-        suspects = {key_of(t) for t in self._tasks if t.tried_since or has_ended_by_itself(t)}
+        suspects = {
+            key_of(other)
+            for other in self._current_tasks
+            if other.tried_since or has_ended_by_itself(other)
+        }
         if not suspects or self._spec.runs_to_completion:
             return []
-        slots = group_by_slot(task for task in self._all if key_of(task) in suspects)
+        slots = group_by_slot(task for task in self._all_tasks if key_of(task) in suspects)
         found = (find_crashes(self._view, self._service, slot) for slot in slots.values())
-        wanted = {task.id for task in self._wanted}
+        wanted = {task.id for task in self._wanted_tasks}
         return [crashes for crashes in found if crashes and crashes.task.id in wanted]
 
     def _may_exit(self) -> bool:
         return not self._spec.restarts_after_success and is_exit_success(self._view, self._service)
 
-    def told(self, state: State, text: str, failure: Failure | None = None) -> Progress:
+    def build_progress(self, state: State, text: str, failure: Failure | None = None) -> Progress:
         task = self._view.task(failure.task_id or "") if failure else None
         node = self._view.node(task.node_id) if task and not task.slot else None
+        if node:
+            slot = node.hostname
+        elif task:
+            slot = str(task.shown_slot)
+        else:
+            slot = ""
         return Progress(
             id=self._service.id,
             name=self._service.name,
@@ -167,7 +184,7 @@ class _Release:
             text=text,
             cause=failure.cause if failure else "",
             task_id=task.id if task else "",
-            slot=node.hostname if node else str(task.shown_slot) if task else "",
+            slot=slot,
             is_stopped=self._service.is_stopped,
             has_bad_answers=bool(failure and failure.has_bad_answers),
             stopped_slots=len(find_stopped_servers(self._view, self._service, self._judge.now)),
@@ -176,8 +193,12 @@ class _Release:
     def progress(self) -> Progress:
         if self._service.is_stopped:
             is_untried = self._view.current(self._service).is_untried
-            return self.told(State.WAITING if is_untried else State.DONE, "stopped")
-        return self.told(State.WORKING, "starting") if self._service.order else self._judge_tasks()
+            return self.build_progress(State.WAITING if is_untried else State.DONE, "stopped")
+        return (
+            self.build_progress(State.WORKING, "starting")
+            if self._service.order
+            else self._judge_tasks()
+        )
 
     def _judge_tasks(self) -> Progress:
         service = self._service
@@ -185,25 +206,27 @@ class _Release:
         if is_scheduled(self._spec.labels) or (
             service.job and is_before_its_first_run(self._view, service)
         ):
-            return self.told(
+            return self.build_progress(
                 State.DONE, "scheduled" if is_scheduled(self._spec.labels) else "not run yet"
             )
         if status and status.awaits:
             state = State.WORKING if status.awaits is Awaited.VERDICT else State.WAITING
-            return self.told(state, self._with_trial(f"{self._running()}; {status.message}"))
+            return self.build_progress(
+                state, self._append_trial(f"{self._describe_running()}; {status.message}")
+            )
         if status and (service.was_rolled_back or status.state.is_paused):
-            return self._after_failure(status.failure or Failure(cause=status.message))
-        if done := self._done():
-            arrived = self.told(State.DONE, self._with_trial(done))
+            return self._judge_after_failure(status.failure or Failure(cause=status.message))
+        if done := self._describe_success():
+            arrived = self.build_progress(State.DONE, self._append_trial(done))
             warning = self._describe_closed_port() or self._describe_crash()
             if status and self._judge.now < status.completed_at + PATIENCE:
                 warning = warning or status.warning
             return msgspec.structs.replace(arrived, warning=warning)
-        if failure := self._failure():
-            return self.told(State.FAILED, self._running(), failure)
+        if failure := self._find_failure():
+            return self.build_progress(State.FAILED, self._describe_running(), failure)
         retry = self._find_retry()
         return msgspec.structs.replace(
-            self.told(State.WORKING, self._activity(), retry),
+            self.build_progress(State.WORKING, self._describe_activity(), retry),
             cause="",
             retry=retry.cause if retry else "",
             has_started=self._has_started(),
@@ -212,41 +235,48 @@ class _Release:
 
     # ---- success
 
-    def _slots(self) -> int:
+    def _count_slots(self) -> int:
         if self._spec.slots is not None:
             return self._spec.slots
-        if self._service.job is not None and self._tasks:
-            return len({key_of(task) for task in self._tasks if not _is_moot(task)})
+        if self._service.job is not None and self._current_tasks:
+            return len({key_of(task) for task in self._current_tasks if not _is_moot(task)})
         return sum(takes_updates(self._spec, node) for node in self._view.nodes().values())
 
-    def _ready(self) -> int:
+    def _count_ready(self) -> int:
         """How many slots run the current version, or have done its work."""
-        running = [] if self._spec.runs_to_completion else [t for t in self._wanted if t.is_ready]
-        return len({key_of(task) for task in (*running, *self._completed)})
+        running = (
+            []
+            if self._spec.runs_to_completion
+            else [task for task in self._wanted_tasks if task.is_ready]
+        )
+        return len({key_of(task) for task in (*running, *self._completed_tasks)})
 
     def _has_started(self) -> bool:
-        is_retried = any(task.tried_since for task in self._wanted)
-        return self._ready() >= self._slots() and not (is_retried or self._loops or self._check)
+        is_retried = any(task.tried_since for task in self._wanted_tasks)
+        return self._count_ready() >= self._count_slots() and not (
+            is_retried or self._crash_loops or self._pending_check
+        )
 
-    def _done(self) -> str:
-        """What to say of a service that has arrived; empty if it has not."""
+    def _describe_success(self) -> str:
+        """Describe the service if its deployment has succeeded, or else return ""."""
         status = self._service.update_status
-        slots = self._slots()
+        slots = self._count_slots()
         is_untried = self._view.current(self._service).is_untried
-        if self._ready() < slots or (status and status.state.is_under_way):
+        if self._count_ready() < slots or (status and status.state.is_under_way):
             return ""
         if not slots:
             return "no task to run" + ("; its first task will be watched" if is_untried else "")
-        if self._completed:
+        if self._completed_tasks:
             began = min(
-                task.tried_since or task.running_at or task.observed_at for task in self._completed
+                task.tried_since or task.running_at or task.observed_at
+                for task in self._completed_tasks
             )
-            took_s = (max(task.observed_at for task in self._completed) - began) / SECOND
+            took_s = (max(task.observed_at for task in self._completed_tasks) - began) / SECOND
             return f"completed in {max(1, round(took_s))} s"
-        return "" if is_untried or self._loops else self._running()
+        return "" if is_untried or self._crash_loops else self._describe_running()
 
     def _describe_closed_port(self) -> str:
-        for task in self._wanted:
+        for task in self._wanted_tasks:
             if task.status.port_state is PortState.CLOSED:
                 return (
                     f"its task {task.status.err}. Check the port, and that the server listens on "
@@ -267,24 +297,26 @@ class _Release:
 
     # ---- failure
 
-    def _after_failure(self, failure: Failure) -> Progress:
+    def _judge_after_failure(self, failure: Failure) -> Progress:
         status = self._service.update_status
         assert status is not None
         if status.state.is_paused:
             word = "rollback" if status.state.is_rollback else "update"
-            return self.told(State.FAILED, _joined(f"{word} paused", self._running()), failure)
+            return self.build_progress(
+                State.FAILED, _join_nonempty(f"{word} paused", self._describe_running()), failure
+            )
         image = short_image(self._spec.image)
-        counts = f"{self._ready()}/{self._slots()}"
+        counts = f"{self._count_ready()}/{self._count_slots()}"
         text = f"back to {image}, {counts} {'completed' if self._spec.runs_to_completion else 'running'}"
-        is_back = self._ready() >= self._slots()
-        if is_back or self._failure():
-            return self.told(
+        is_back = self._count_ready() >= self._count_slots()
+        if is_back or self._find_failure():
+            return self.build_progress(
                 State.FAILED, f"{'rolled' if is_back else 'could not roll'} {text}", failure
             )
-        # Without the counts: a log would repeat the cause for each of them.
-        return self.told(State.RECOVERING, f"rolling back to {image}", failure)
+        # The counts are left out, or a log would repeat the cause whenever they change.
+        return self.build_progress(State.RECOVERING, f"rolling back to {image}", failure)
 
-    def _failure(self) -> Failure | None:
+    def _find_failure(self) -> Failure | None:
         if failure := find_bad_answers(
             self._view, self._service, self._view.current(self._service)
         ):
@@ -293,21 +325,27 @@ class _Release:
             attempts = len(task.restarts) + 1
             times = f", {attempts} times" if attempts > 1 and not task.is_overdue else ""
             return Failure(cause=f"its task {ending(task)}{times}", task_id=task.id)
-        for task in self._wanted:
+        for task in self._wanted_tasks:
             if task.status.has_lost_port:
                 return Failure(cause=f"its task {ending(task)}", task_id=task.id)
             if self._is_out_of_time(task):
-                last = self._last_end(task)
+                last = self._find_last_ended(task)
                 cause = f"its task {ending(last) if last else 'ended'}, again and again"
                 return Failure(cause=cause, task_id=(last or task).id)
             if task.tried_since and not task.is_running and (last := self._find_late_start(task)):
                 return Failure(cause=f"its task {ending(last)}", task_id=last.id)
-        return find_unhealthy_update(self._view, self._service, self._judge.now) or self._blocked()
+        return (
+            find_unhealthy_update(self._view, self._service, self._judge.now)
+            or self._find_blockage()
+        )
 
     def _find_retry(self) -> Failure | None:
-        """What will be the failure unless it stops in time.  A rejected task has no log to show."""
-        task = next(filter(self._is_retrying, self._wanted), None)
-        last = self._last_end(task) if task else None
+        """Return the failure that will be reported if the retries do not succeed in time.
+
+        A rejected task is ignored, because it has no log to show.
+        """
+        task = next(filter(self._is_retrying, self._wanted_tasks), None)
+        last = self._find_last_ended(task) if task else None
         if last is None or last.state is TaskState.REJECTED:
             return None
         plan = f"Retrying for up to {self._patience // SECOND} s, in case it needs another service"
@@ -316,77 +354,92 @@ class _Release:
     def _find_late_start(self, task: Task) -> Task | None:
         """The slot's previous task, if that has used up its start deadline."""
         deadline = value(self._spec.labels, START_DEADLINE)
-        last = self._last_end(task) if deadline else None
+        last = self._find_last_ended(task) if deadline else None
         if last is None or last.observed_at < self._deployed_at:
             return None
         return last if last.status.err == UNHEALTHY and not last.running_at else None
 
     def _is_retrying(self, task: Task) -> bool:
-        """Short of a loop, a server's series of attempts ends with the first that lasts."""
+        """Whether the task is another attempt after a failure.
+
+        Unless a server is in a crash loop, its attempts end with the first task that lasts.
+        """
         is_over = self._has_lasted(task) and not self._spec.runs_to_completion
-        return task.id in self._loops or bool(task.tried_since and not is_over)
+        return task.id in self._crash_loops or bool(task.tried_since and not is_over)
 
     def _is_out_of_time(self, task: Task) -> bool:
         if not self._is_retrying(task):
             return False
-        # Tasks that crash late do not record their first attempt, but that has proven the version.
+        # A task that crashed late has no `tried_since`. Its slot's first attempt ran long enough to
+        # prove the version, so that time is used instead.
         began = task.tried_since or self._view.current(self._service).proven_at or 0
         return task.created_at - max(began, self._deployed_at) >= self._patience
 
     def _has_lasted(self, task: Task) -> bool:
         return task.is_running and task.running_at + UPDATE_MONITOR <= self._judge.now
 
-    def _last_end(self, task: Task) -> Task | None:
-        ended = (t for t in self._tasks if key_of(t) == key_of(task) and has_ended_by_itself(t))
+    def _find_last_ended(self, task: Task) -> Task | None:
+        ended = (
+            other
+            for other in self._current_tasks
+            if key_of(other) == key_of(task) and has_ended_by_itself(other)
+        )
         return max(ended, key=lambda task: task.created_at, default=None)
 
-    def _blocked(self) -> Failure | None:
-        """A dependency has failed, or nothing has moved for a long time."""
+    def _find_blockage(self) -> Failure | None:
+        """Return a failure if a dependency has failed, or if nothing has moved for a long time."""
         view = self._view
-        obstacle = self._obstacle()
+        obstacle = self._describe_obstacle()
         if not obstacle or is_saving(view, self._spec):
             return None
         others = list(filter(None, map(view.service_named, awaited_names(self._spec))))
         for wait in waits(view, view.current(self._service), self._judge.now):
             if wait.failure or (wait.service and self._judge.of(wait.service).has_failed):
                 return Failure(cause=f"{wait.name} {wait.failure or 'failed'}")
-        is_moving = any(_is_in_transit(view, task) for task in self._all)
+        is_moving = any(_is_in_transit(view, task) for task in self._all_tasks)
         if is_moving or any(
             self._judge.of(other).state in (State.WORKING, State.WAITING)
             for other in others
             if not other.is_stopped
         ):
             return None
-        tasks = [*self._all, *(t for other in others for t in view.tasks_of(other.id).values())]
+        tasks = [
+            *self._all_tasks,
+            *(other_task for other in others for other_task in view.tasks_of(other.id).values()),
+        ]
         times = (
             view.contact.since,
             self._service.meta.updated_at,
-            *(t.meta.updated_at for t in tasks),
+            *(other_task.meta.updated_at for other_task in tasks),
         )
         return Failure(cause=obstacle) if max(times) + self._patience <= self._judge.now else None
 
-    def _obstacle(self) -> str:
-        """Why a slot has no task that can start; empty if nothing is in the way."""
+    def _describe_obstacle(self) -> str:
+        """Explain why a slot has no task that can start, or return "" if nothing is in the way."""
         status = self._service.update_status
         pending = [
-            task for task in self._wanted if task.state in UNPLACED_STATES or _awaits_writer(task)
+            task
+            for task in self._wanted_tasks
+            if task.state in UNPLACED_STATES or _awaits_writer(task)
         ]
         if error := next((task.status.err for task in pending if task.status.err), ""):
             return error
-        if any(task.slot and task.status.err == UNREACHABLE for task in self._wanted):
+        if any(task.slot and task.status.err == UNREACHABLE for task in self._wanted_tasks):
             return "a task's node is down, and its restart policy replaces no task"
         if status and status.is_held:
             return waiting_for(
                 waits(self._view, self._view.current(self._service), status.started_at)
             )
-        filled = {key_of(task) for task in (*self._wanted, *self._completed)}
-        is_left = len(filled) < self._slots() and not (status and status.state.is_under_way)
+        filled = {key_of(task) for task in (*self._wanted_tasks, *self._completed_tasks)}
+        is_left = len(filled) < self._count_slots() and not (status and status.state.is_under_way)
         if not is_left or self._service.job:
             return ""
         return "its restart policy replaces no task" if self._has_given_up_slot() else _NO_TASK
 
     def _has_given_up_slot(self) -> bool:
-        unfinished = {task.id for task in self._tasks} - {task.id for task in self._completed}
+        unfinished = {task.id for task in self._current_tasks} - {
+            task.id for task in self._completed_tasks
+        }
         return any(
             is_given_up(self._view, self._service, slot, self._judge.now)
             for slot in roster(self._view, self._service).slots.values()
@@ -395,23 +448,25 @@ class _Release:
 
     # ---- words
 
-    def _with_trial(self, text: str) -> str:
+    def _append_trial(self, text: str) -> str:
         status = self._service.update_status
         return f"{text}; {status.trial.text}" if status and status.trial else text
 
-    def _activity(self) -> str:
+    def _describe_activity(self) -> str:
         status = self._service.update_status
-        ready = self._ready()
-        slots = self._slots()
+        ready = self._count_ready()
+        slots = self._count_slots()
         if status and status.is_pulling:
             return f"{self._describe_fetch()} {short_image(self._spec.image)}"
-        is_moving = any(_is_in_transit(self._view, t) for t in self._all if not t.is_wanted)
+        is_moving = any(
+            _is_in_transit(self._view, other) for other in self._all_tasks if not other.is_wanted
+        )
         # A task that is stopping may free what is in the way, such as a port of its host.
-        if not is_moving and (obstacle := self._obstacle()) not in ("", _NO_TASK):
+        if not is_moving and (obstacle := self._describe_obstacle()) not in ("", _NO_TASK):
             return obstacle if not ready else f"{ready}/{slots} running; {obstacle}"
         if self._spec.runs_to_completion:
             text = f"running, {ready}/{slots} completed" if slots > 1 else "running"
-        elif self._check is CheckState.DOUBTED:
+        elif self._pending_check is CheckState.DOUBTED:
             text = f"checking failed requests, {ready}/{slots} updated"
         elif ready >= slots:
             text = f"verifying, {ready}/{slots} running"
@@ -419,11 +474,15 @@ class _Release:
             text = f"updating, {ready}/{slots} updated" if self._has_begun() else PREPARING
         else:
             text = f"starting, {ready}/{slots} running"
-        retried = next((self._last_end(task) for task in self._wanted if task.tried_since), None)
-        starting = (task for task in self._wanted if task.state is TaskState.STARTING)
+        retried = next(
+            (self._find_last_ended(task) for task in self._wanted_tasks if task.tried_since), None
+        )
+        starting = (task for task in self._wanted_tasks if task.state is TaskState.STARTING)
         if slow := next((task for task in starting if START_DEADLINE in task.status.err), None):
             return f"{text}; a task is {slow.status.err}"
-        if loop := max(self._loops.values(), key=lambda slot: slot.recovery_time, default=None):
+        if loop := max(
+            self._crash_loops.values(), key=lambda slot: slot.recovery_time, default=None
+        ):
             end = ending(loop.last) if loop.last else "ended"
             seconds = loop.recovery_time // SECOND
             return f"{text}; a task {end}, and the next must run for {seconds} s"
@@ -433,29 +492,31 @@ class _Release:
         """Whether the update has made a task that no dependency holds back."""
         status = self._service.update_status
         view = self._view
-        if self._completed or any(task.node_id for task in self._wanted):
+        if self._completed_tasks or any(task.node_id for task in self._wanted_tasks):
             return True
         is_waiting = status and waits(view, view.current(self._service), status.started_at)
-        return bool(self._wanted) and not is_waiting
+        return bool(self._wanted_tasks) and not is_waiting
 
     def _describe_fetch(self) -> str:
-        """What nodes do to have the image before an update."""
+        """Return the verb for how nodes get the image before an update."""
         if self._spec.image.startswith(BUILT):
             return "copying"
         is_pulled = value(self._spec.labels, PULL_POLICY) != PullPolicy.NEVER
         return "pulling" if is_pulled else "looking for"
 
-    def _running(self) -> str:
-        """Such as "3/3 running shop:4"; empty for work that ends."""
+    def _describe_running(self) -> str:
+        """Return a text such as "3/3 running shop:4", or "" for work that runs to completion."""
         if self._spec.runs_to_completion:
             return ""
-        running = [task for task in self._all if task.is_wanted and task.is_running]
+        running = [task for task in self._all_tasks if task.is_wanted and task.is_running]
         images = sorted({short_image(self._view.spec_of(task).image) for task in running})
-        named = f"{len(images)} versions" if len(images) > _IMAGES else " and ".join(images)
-        return f"{len(set(map(key_of, running)))}/{self._slots()} running {named}".rstrip()
+        named = (
+            f"{len(images)} versions" if len(images) > _MAX_NAMED_IMAGES else " and ".join(images)
+        )
+        return f"{len(set(map(key_of, running)))}/{self._count_slots()} running {named}".rstrip()
 
 
-def _joined(*parts: str) -> str:
+def _join_nonempty(*parts: str) -> str:
     return ", ".join(filter(None, parts))
 
 
@@ -465,7 +526,7 @@ def _is_moot(task: Task) -> bool:
 
 
 def _is_in_transit(view: View, task: Task) -> bool:
-    """Whether the task is on its way to run or to end, so that something will change."""
+    """Whether the task is starting or ending, so that its state will change by itself."""
     is_serving = task.is_running and task.is_wanted and not view.spec_of(task).runs_to_completion
     return may_run(view, task) and not is_serving and not _awaits_writer(task)
 

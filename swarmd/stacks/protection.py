@@ -11,14 +11,14 @@ from swarmd.store.volume_records import can_stamp, list_kept_mounts, list_own_vo
 
 
 def find_protection(view: View, stack: str) -> Protection:
-    """That of the stack's services, or else the one that they had before their removal."""
+    """Return the protection of the stack's services, or the one they had before their removal."""
     specs = list(filter(_can_be_marked, map(view.spec, view.services_in(stack))))
     specs = specs or _list_removed_specs(view, stack)
     return {spec.name: spec.labels for spec in specs if spec.labels.get(PROTECTED)}
 
 
 def list_last_specs(view: View, stack: str) -> list[ServiceSpec]:
-    """The spec of each service of the stack, and then the last of each removed one."""
+    """Return the current spec of each service of the stack, then the last spec of each removed one."""
     specs = map(view.spec, view.services_in(stack))
     found = {spec.name: spec for spec in specs if not is_one_off(spec.labels)}
     versions = view.stack_objects(stack).values()
@@ -29,7 +29,7 @@ def list_last_specs(view: View, stack: str) -> list[ServiceSpec]:
 
 
 def _can_be_marked(spec: ServiceSpec) -> bool:
-    """A global service or a job does not tell whether its stack is protected."""
+    """Whether the spec can show that its stack is protected. A global service or a job cannot."""
     return spec.mode.kind is ModeKind.REPLICATED and not is_one_off(spec.labels)
 
 
@@ -48,11 +48,20 @@ def _list_removed_specs(view: View, stack: str) -> list[ServiceSpec]:
 
 
 def _has_data(view: View, specs: list[ServiceSpec]) -> bool:
-    """The label of a home outlasts the removal of its volumes, which only their records show."""
+    """Whether the services' data still exists, or is recorded as lost.
+
+    The label of a home outlasts the removal of its volumes, so their records decide where nodes
+    keep such records.
+    """
     if any(home_label(spec.name, 1) in view.losses() for spec in specs):
         return True
     homes = [node for spec in specs for node in homes_of(view, home_label(spec.name, 1))]
     if not (any(map(list_kept_mounts, specs)) and all(can_stamp(view, node) for node in homes)):
         return bool(homes)
-    volumes = (v for node in homes for s in specs for v in list_own_volumes(view, s, 1, node))
+    volumes = (
+        volume
+        for node in homes
+        for spec in specs
+        for volume in list_own_volumes(view, spec, 1, node)
+    )
     return any(volume.record and volume.record.node_id for volume in volumes)

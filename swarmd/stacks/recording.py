@@ -1,11 +1,12 @@
 """Adds stack revisions to the writes of clients, in the same log entry.
 
-Writes with one deployment id form one revision.  Writes without an id, such as the docker CLI's,
-form one while they are less than ten seconds apart, unless one has a message of its own.
+Writes with the same deployment id form one revision. Writes without an id, such as those of the
+docker CLI, form one revision while they are less than ten seconds apart, unless one of them has a
+message of its own.
 
 The leader also changes specs: it rolls back a failed update, and moves services to new secrets and
-configs.  Its passes know nothing of stacks.  `catch_up` records their changes before the next
-revision starts, and readers apply it to a fork.
+configs. Its passes know nothing of stacks. `catch_up` records their changes before the next
+revision starts, and readers apply its changes to a fork.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -57,13 +58,14 @@ from swarmd.store.view import View
 
 #: Changes without a deployment id that are closer than this belong to one revision.
 WINDOW = 10 * SECOND
-#: Revisions kept for each stack.
+#: The number of revisions that are kept for each stack.
 KEPT = 20
-#: Principals named in one revision.
-_PRINCIPALS = 5
-#: Warnings kept with one revision, and the length of each.
-_WARNINGS = 20
-_WARNING_CHARS = 500
+#: The most principals that one revision names.
+_MAX_PRINCIPALS = 5
+#: The most warnings that one revision keeps.
+_MAX_WARNINGS = 20
+#: The greatest length of each of those warnings.
+_MAX_WARNING_CHARS = 500
 
 
 class Author(NamedTuple):
@@ -75,13 +77,13 @@ class Author(NamedTuple):
     files: tuple[StackFile, ...] = ()
     retired_networks: tuple[str, ...] = ()
     message: str = ""
-    #: of an atomic deployment: SENDING, or WATCHED if this write is all of it
+    #: Set for an atomic deployment: SENDING, or WATCHED if this write is the whole deployment.
     atomic: AtomicState | None = None
-    #: nanoseconds after which an atomic deployment has failed; 0 for no limit
+    #: The nanoseconds after which an atomic deployment has failed, or 0 for no limit.
     timeout: int = 0
-    #: see `Atomic.is_guarded`
+    #: See `Atomic.is_guarded`.
     is_guarded: bool = False
-    #: the client means the stack to have a TTL
+    #: Whether the client expects the stack to have a TTL.
     is_expiring: bool = False
 
 
@@ -95,7 +97,7 @@ class Remarks(NamedTuple):
 def recorded(
     view: View, changes: Sequence[Change], now: Timestamp, author: Author
 ) -> Sequence[Change]:
-    """`changes` with the revisions of the stacks that they change."""
+    """Return `changes`, together with the revisions of the stacks that they change."""
     touched = touched_stacks(view, changes)
     if not touched or level_of(view.cluster) < STACKS_LEVEL:
         return changes
@@ -108,23 +110,33 @@ def recorded(
         new = live(after, key)
         if new != old and not all(found.is_one_off for found in (old, new) if found):
             stacks.setdefault(stack, {})[key] = new.id if new and new.stack == stack else ""
-        if author.atomic and _goes_on(view, stack, author):
-            stacks.setdefault(stack, {})  # the leader sees that its client is still there
+        if author.atomic and _continues_deployment(view, stack, author):
+            stacks.setdefault(stack, {})  # This shows the leader that the client is still there.
     for stack, ids in stacks.items():
-        first, revision = _revision(view, stack, now, author, is_removal=not any(ids.values()))
+        preparations, revision = _choose_revision(
+            view, stack, now, author, is_removal=not any(ids.values())
+        )
         for change in changes:  # a deployment's report completes its revision
             if isinstance(change, PutStackRevision) and change.record.id == revision.id:
                 revision = change.record
         # The store copies each object as it is at that point of the entry.
-        changes = [*first, *changes, PutStackRevision(record=revision), *_versions(revision, ids)]
+        changes = [
+            *preparations,
+            *changes,
+            PutStackRevision(record=revision),
+            *_put_versions(revision, ids),
+        ]
     for stack in dict.fromkeys(stack for stack, _ in touched):
         if find_data(view, stack) != NO_DATA or is_saved(after, stack):
             changes = [*changes, *track_data(view, changes, now, stack, author.action)]
     return changes
 
 
-def _goes_on(view: View, stack: str, author: Author) -> bool:
-    """Whether an atomic deployment has the newest revision.  Raises ConflictError if it has failed."""
+def _continues_deployment(view: View, stack: str, author: Author) -> bool:
+    """Whether the newest revision belongs to the author's atomic deployment.
+
+    Raises ConflictError if that deployment has failed.
+    """
     kept = revisions(view, stack)
     for earlier in kept:
         if earlier.deployment == author.deployment and earlier.atomic and earlier.atomic.failed_at:
@@ -134,11 +146,13 @@ def _goes_on(view: View, stack: str, author: Author) -> bool:
 
 def touched_stacks(view: View, changes: Sequence[Change]) -> list[tuple[str, Key]]:
     """The objects of stacks that the changes write, each with the name of its stack."""
-    return [(stack, key) for change in changes for stack, key in _touched(view, change) if stack]
+    return [
+        (stack, key) for change in changes for stack, key in _list_touched(view, change) if stack
+    ]
 
 
-def _touched(view: View, change: Change) -> Iterator[tuple[str, Key]]:
-    """The object that a change concerns, with its stack before and after."""
+def _list_touched(view: View, change: Change) -> Iterator[tuple[str, Key]]:
+    """Yield the object that a change concerns, with its stack before and after the change."""
     match change:
         case PutSpec(record=stored):
             yield stored.spec.labels.get(NAMESPACE_LABEL, ""), ("service", stored.spec.name)
@@ -155,16 +169,23 @@ def _touched(view: View, change: Change) -> Iterator[tuple[str, Key]]:
             yield old.stack, (kind.value, old.spec.name)
 
 
-def _revision(
+def _choose_revision(
     view: View, stack: str, now: Timestamp, author: Author, *, is_removal: bool
 ) -> tuple[list[Change], StackRevision]:
-    """The changes that precede a write, and the revision that the write belongs to."""
-    action = REMOVE if is_removal else "deploy" if author.deployment else "change"
+    """Return the changes that must precede a write, and the revision that the write belongs to."""
+    if is_removal:
+        action = REMOVE
+    elif author.deployment:
+        action = "deploy"
+    else:
+        action = "change"
     for last in revisions(view, stack)[-1:]:
         is_recent = now - last.changed_at < WINDOW and not (last.message or author.message)
         is_open = bool(last.deployment) or is_recent
         if is_open and last.principals and last.deployment == author.deployment:
-            principals = tuple(dict.fromkeys((*last.principals, author.principal)))[:_PRINCIPALS]
+            principals = tuple(dict.fromkeys((*last.principals, author.principal)))[
+                :_MAX_PRINCIPALS
+            ]
             # With --prune, a deployment starts with removals.
             action = action if last.action == REMOVE else last.action
             return [], replace(last, changed_at=now, principals=principals, action=action)
@@ -174,24 +195,29 @@ def _revision(
 def _start_revision(
     view: View, stack: str, now: Timestamp, author: Author
 ) -> tuple[list[Change], StackRevision]:
-    """The changes that close the newest revision and drop old ones, and the next revision."""
+    """Return the changes that close the newest revision and drop old ones, and the next revision."""
     changes = catch_up(view, stack)
     if changes:
         view = forked(view, changes, now)
     kept = revisions(view, stack)
     atomic = None
     if author.atomic:
-        # One that replaces an unfinished atomic deployment takes that back too.
         before = open_deployment(view, stack)
-        to = before.atomic.to if before and before.atomic else kept[-1].number if kept else 0
+        if before and before.atomic:
+            # This deployment replaces an unfinished atomic one, so a rollback must undo both.
+            rollback_target = before.atomic.to
+        elif kept:
+            rollback_target = kept[-1].number
+        else:
+            rollback_target = 0
         atomic = Atomic(
             state=author.atomic,
-            to=to,
+            to=rollback_target,
             deadline=author.timeout and now + author.timeout,
             is_guarded=author.is_guarded,
         )
     if kept:
-        changes += [_closed(view, kept[-1]), *_pruned(view, kept)]
+        changes += [_close_revision(view, kept[-1]), *_prune_revisions(view, kept)]
     return changes, StackRevision(
         stack=stack,
         number=kept[-1].number + 1 if kept else 1,
@@ -208,7 +234,7 @@ def _start_revision(
 
 
 def add_remarks(view: View, changes: Sequence[Change], remarks: Remarks) -> Sequence[Change]:
-    """The changes of `recorded`, with the remarks on the revision that they start for a client."""
+    """Add the remarks to each new revision of a client in the result of `recorded`."""
     if level_of(view.cluster) < PROJECTS_LEVEL:
         return changes
 
@@ -224,41 +250,41 @@ def add_remarks(view: View, changes: Sequence[Change], remarks: Remarks) -> Sequ
 
 
 def limit_files(view: View, files: Iterable[StackFile]) -> tuple[StackFile, ...]:
-    """What a revision keeps of a client's files."""
+    """Return a client's files without the fields that an older manager cannot store."""
     has_inputs = level_of(view.cluster) >= PROJECTS_LEVEL
     return tuple(file if has_inputs else replace(file, inputs=None) for file in files)
 
 
 def limit_warnings(view: View, warnings: Iterable[str]) -> tuple[str, ...]:
-    """What a revision keeps of a client's warnings."""
+    """Return a client's warnings without duplicates, and cut to the size that a revision keeps."""
     if level_of(view.cluster) < PROJECTS_LEVEL:
         return ()
     texts = list(
-        dict.fromkeys(one_line(" ".join(text.split()))[:_WARNING_CHARS] for text in warnings)
+        dict.fromkeys(one_line(" ".join(text.split()))[:_MAX_WARNING_CHARS] for text in warnings)
     )
-    if (more := len(texts) - _WARNINGS) > 0:
-        return (*texts[:_WARNINGS], f"and {more} more")
+    if (more := len(texts) - _MAX_WARNINGS) > 0:
+        return (*texts[:_MAX_WARNINGS], f"and {more} more")
     return tuple(texts)
 
 
-def _closed(view: View, revision: StackRevision) -> Change:
+def _close_revision(view: View, revision: StackRevision) -> Change:
     return PutStackRevision(record=replace(revision, outcome=outcome(view, revision)))
 
 
-def _versions(revision: StackRevision, ids: Mapping[Key, str]) -> list[Change]:
-    return [_version(revision.stack, revision.number, key, ids[key]) for key in ids]
+def _put_versions(revision: StackRevision, ids: Mapping[Key, str]) -> list[Change]:
+    return [_put_version(revision.stack, revision.number, key, ids[key]) for key in ids]
 
 
-def _version(stack: str, number: int, key: Key, object_id: str) -> Change:
+def _put_version(stack: str, number: int, key: Key, object_id: str) -> Change:
     version = StackObject(stack=stack, number=number, kind=key[0], name=key[1], object_id=object_id)
     return PutStackObject(record=version)
 
 
 def catch_up(view: View, stack: str) -> list[Change]:
-    """The changes after which the newest revision equals the stack as it is now."""
+    """Return the changes that bring the newest revision up to date with the stack."""
     kept = revisions(view, stack)
     if not kept:
-        return _adopted(view, stack)
+        return _adopt_existing_stack(view, stack)
     last = kept[-1]
     changed_at = kept[-1].changed_at
     changes: list[Change] = []
@@ -271,43 +297,47 @@ def catch_up(view: View, stack: str) -> list[Change]:
             continue
         spec = view.spec(service)
         if spec == former.spec:  # a node has reported the image's digest, for example
-            changes.append(_version(stack, member.number, key, service.id))
-        elif service.spec_version > former.version and _bare(spec) == _bare(former.spec):
-            changes.append(_version(stack, last.number, key, service.id))
+            changes.append(_put_version(stack, member.number, key, service.id))
+        elif service.spec_version > former.version and _strip_replicas_and_ids(
+            spec
+        ) == _strip_replicas_and_ids(former.spec):
+            changes.append(_put_version(stack, last.number, key, service.id))
         else:
             undone[key] = service.id
             changed_at = max(changed_at, service.meta.updated_at)
     if not undone:
         return changes
-    revision = _by_leader(stack, last.number + 1, changed_at, AUTOMATIC_ROLLBACK)
+    revision = _make_leader_revision(stack, last.number + 1, changed_at, AUTOMATIC_ROLLBACK)
     return [
         *changes,
-        _closed(view, last),
+        _close_revision(view, last),
         PutStackRevision(record=revision),
-        *_versions(revision, undone),
+        *_put_versions(revision, undone),
     ]
 
 
-def _bare(spec: ServiceSpec) -> ServiceSpec:
+def _strip_replicas_and_ids(spec: ServiceSpec) -> ServiceSpec:
     """The spec without its replica count and the ids of its secrets and configs."""
     return with_ids(replace(spec, mode=ServiceMode()), dict.fromkeys(payload_ids(spec), ""))
 
 
-def _adopted(view: View, stack: str) -> list[Change]:
-    """The first revision of a stack that was deployed before the cluster kept revisions."""
+def _adopt_existing_stack(view: View, stack: str) -> list[Change]:
+    """Return the first revision of a stack that was deployed before the cluster kept revisions."""
     ids = {key: member.id for key, member in members(view, stack).items()}
     if not ids:
         return []
-    times = [found.meta.updated_at for i in ids.values() if (found := view.service(i))]
-    revision = _by_leader(stack, 1, max(times, default=view.time), "existing stack")
-    return [PutStackRevision(record=revision), *_versions(revision, ids)]
+    times = [
+        found.meta.updated_at for object_id in ids.values() if (found := view.service(object_id))
+    ]
+    revision = _make_leader_revision(stack, 1, max(times, default=view.time), "existing stack")
+    return [PutStackRevision(record=revision), *_put_versions(revision, ids)]
 
 
-def _by_leader(stack: str, number: int, at: Timestamp, action: str) -> StackRevision:
+def _make_leader_revision(stack: str, number: int, at: Timestamp, action: str) -> StackRevision:
     return StackRevision(stack=stack, number=number, created_at=at, changed_at=at, action=action)
 
 
-def _pruned(view: View, kept: Sequence[StackRevision]) -> list[Change]:
+def _prune_revisions(view: View, kept: Sequence[StackRevision]) -> list[Change]:
     """Make room for one more revision, and delete the versions that only dropped ones needed."""
     if len(kept) < KEPT:
         return []
@@ -315,7 +345,9 @@ def _pruned(view: View, kept: Sequence[StackRevision]) -> list[Change]:
     versions = view.stack_objects(oldest.stack).values()
     inherited = content_at(view, oldest.stack, oldest.number)
     old = [
-        v for v in versions if v.number < oldest.number and inherited.get((v.kind, v.name)) is not v
+        stored
+        for stored in versions
+        if stored.number < oldest.number and inherited.get((stored.kind, stored.name)) is not stored
     ]
     superseded = [
         version for version in old if version.config and (version.kind, version.name) in inherited
@@ -323,7 +355,10 @@ def _pruned(view: View, kept: Sequence[StackRevision]) -> list[Change]:
     if superseded:
         # After `service rollback`, a service uses an older config than its stack has.
         used = {
-            i for version in versions if version.service for i in payload_ids(version.service.spec)
+            payload_id
+            for version in versions
+            if version.service
+            for payload_id in payload_ids(version.service.spec)
         }
         spared = {version.object_id: version for version in superseded if version.object_id in used}
         old = [version for version in old if spared.get(version.object_id) is not version]
@@ -334,7 +369,7 @@ def _pruned(view: View, kept: Sequence[StackRevision]) -> list[Change]:
 
 
 def purged(view: View, stack: str) -> list[Change]:
-    """The deletion of all revisions of a stack."""
+    """Return the changes that delete all revisions of a stack."""
     return [
         *(Delete(kind=Kind.STACK_OBJECT, id=identity) for identity in view.stack_objects(stack)),
         *(Delete(kind=Kind.STACK, id=revision.id) for revision in revisions(view, stack)),

@@ -1,7 +1,7 @@
-"""What a write means for a stack's saved data.  Pure.
+"""Decides when a write has to wait for a stack's data to be saved or restored. Pure.
 
-Every write of a stack's services passes here, so no way of changing an image forgets to save.
-`api.writes.saves` carries out what is recorded.
+Every write of a stack's services passes through here, so no way of changing an image can skip the
+save. `api.writes.saves` carries out what is recorded.
 """
 
 from collections.abc import Sequence
@@ -45,7 +45,7 @@ def list_versions(view: View, stack: str, revision: int) -> dict[str, StoredSpec
 
 
 def list_undone_images(view: View, stack: str) -> list[str]:
-    """The digests and ids of the images that the last undo has taken back, and that do not run again."""
+    """Return the digests and ids of the images that the last undo removed and that stayed unused."""
     undo = find_data(view, stack).undo
     if undo is None or undo.state is not UndoState.DONE:
         return []
@@ -53,18 +53,19 @@ def list_undone_images(view: View, stack: str) -> list[str]:
     others = set[str]()
     for member in view.stack_objects(stack).values():
         if member.service and member.number > undo.revision:
-            (undone if member.number <= undo.former else others).update(_name_image(member.service))
+            images = undone if member.number <= undo.former else others
+            images.update(_list_image_names(member.service))
     for stored in list_versions(view, stack, undo.revision).values():
-        others.update(_name_image(stored))
+        others.update(_list_image_names(stored))
     return sorted(undone - others)
 
 
-def _name_image(stored: StoredSpec) -> set[str]:
+def _list_image_names(stored: StoredSpec) -> set[str]:
     return {stored.spec.image, stored.image_digest, *stored.local_images.values()} - {""}
 
 
 def has_other_image(new: StoredSpec, old: StoredSpec | None) -> bool:
-    """Whether `new` may run another image.  A forced update takes a node's rebuilt one."""
+    """Whether `new` may run another image than `old`. A forced update may pick up a rebuilt one."""
     if old is None or (old.service_id, old.version) == (new.service_id, new.version):
         return old is None
     is_forced = old.spec.task_template.force_update != new.spec.task_template.force_update
@@ -74,25 +75,31 @@ def has_other_image(new: StoredSpec, old: StoredSpec | None) -> bool:
 
 def list_members(view: View, stack: str) -> list[Service]:
     """The stack's services, without one-off commands."""
-    return [s for s in view.services_in(stack) if not is_one_off(view.spec(s).labels)]
+    return [
+        service for service in view.services_in(stack) if not is_one_off(view.spec(service).labels)
+    ]
 
 
 def track_data(
     view: View, changes: Sequence[Change], now: Timestamp, stack: str, action: str
 ) -> list[Change]:
-    """What follows a write that has its revisions.  Raises ConflictError during an undo."""
+    """Return the changes to the stack's data record that a write causes.
+
+    `changes` must already include the write's revisions. Raises ConflictError if an undo holds the
+    stack.
+    """
     after = forked(view, changes, now)
     old = find_data(view, stack)
     if stack not in after.stacks():
         return []
     is_rollback = action.startswith((ROLLBACK, AUTOMATIC_ROLLBACK))
     data = old
-    more = []
+    service_changes = []
     undo = old.undo
     if undo and undo.holds_stack:
         if not list_members(after, stack) or (is_rollback and undo.state is UndoState.STUCK):
             data = replace(data, undo=None)
-            more = resume_services(after, stack, undo)
+            service_changes = resume_services(after, stack, undo)
         elif any(view.service(service.id) != service for service in after.services_in(stack)):
             raise ConflictError(describe_hold(stack, undo))
     if begun := _find_undo(view, after, changes, stack, now):
@@ -100,13 +107,13 @@ def track_data(
     pending = data.pending or (None if is_rollback else _begin_save(view, after, stack, data, now))
     pending = pending and _hold_release(after, stack, pending, now)
     if old.pending and (pending is None or old.pending.problem):
-        more += wake_services(after, stack, now)
+        service_changes += wake_services(after, stack, now)
     data = replace(data, pending=pending)
-    return [] if old == data == NO_DATA else [*more, *put_data(after, stack, data)]
+    return [] if old == data == NO_DATA else [*service_changes, *put_data(after, stack, data)]
 
 
 def describe_hold(stack: str, undo: Undo) -> str:
-    """Why an undo keeps its stack from being changed."""
+    """Explain why the stack cannot be changed during an undo."""
     if undo.state is UndoState.RESTORING:
         return f"stack {stack} is being rolled back with its data: wait, and see `swarmd volume ps`"
     return (
@@ -119,9 +126,13 @@ def describe_hold(stack: str, undo: Undo) -> str:
 def _find_undo(
     view: View, after: View, changes: Sequence[Change], stack: str, now: Timestamp
 ) -> Undo | None:
-    """The undo whose restores the write queues."""
+    """Return the undo that the write begins by queueing restores, or None."""
     operations = (change.record for change in changes if isinstance(change, PutOperation))
-    if not (restores := [op for op in operations if op.is_undo and not op.has_ended]):
+    if not (
+        restores := [
+            operation for operation in operations if operation.is_undo and not operation.has_ended
+        ]
+    ):
         return None
     newest = revisions(after, stack)[-1]
     last = find_data(view, stack).undo
@@ -146,9 +157,14 @@ def _find_undo(
 def _begin_save(
     view: View, after: View, stack: str, data: StackData, now: Timestamp
 ) -> Save | None:
-    """The save of the revision before this one, if the write has a new spec and none exists."""
+    """Return a new save of the previous revision, or None if none is needed.
+
+    One is needed if the write has a new spec, and that revision has not been saved yet.
+    """
     members = list_members(after, stack)
-    written = [s for s in members if view.stored_spec(s.id, s.spec_version) is None]
+    written = [
+        member for member in members if view.stored_spec(member.id, member.spec_version) is None
+    ]
     if all(_is_going_back(service, now) for service in written) or not is_saved(after, stack):
         return None
     *earlier, newest = revisions(after, stack)
@@ -158,7 +174,7 @@ def _begin_save(
     if not base or is_continued or newest.changed_at < now:
         return None
     # A followed tag has made its own backup since it began to wait.
-    states = (former.following for s in written if (former := view.service(s.id)))
+    states = (former.following for member in written if (former := view.service(member.id)))
     since = max((state.pending_since for state in states if state), default=0)
     return Save(revision=base, since=since if since > earlier[-1].changed_at else now)
 
@@ -169,9 +185,14 @@ def _is_going_back(service: Service, now: Timestamp) -> bool:
 
 
 def _hold_release(view: View, stack: str, save: Save, now: Timestamp) -> Save | None:
-    """The save with all that waits for it; None if no image is new.  A failed one begins again."""
+    """Return the save with the service versions that wait for it, or None if no image is new.
+
+    A save that has failed begins again.
+    """
     former = list_versions(view, stack, save.revision)
-    pairs = [(view.current(s), former.get(s.name)) for s in list_members(view, stack)]
+    pairs = [
+        (view.current(service), former.get(service.name)) for service in list_members(view, stack)
+    ]
     if not (is_saved(view, stack) and any(has_other_image(new, old) for new, old in pairs)):
         return None
     held = {
@@ -183,7 +204,7 @@ def _hold_release(view: View, stack: str, save: Save, now: Timestamp) -> Save | 
 
 
 def wake_services(view: View, stack: str, now: Timestamp) -> list[Change]:
-    """Have the leader look at what has waited.  The wait counts towards no deadline."""
+    """Make the leader look again at the services that waited. The wait counts towards no deadline."""
     changes: list[Change] = []
     for service in list_members(view, stack):
         status = service.update_status and replace(service.update_status, resumed_at=now)

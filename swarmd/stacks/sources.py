@@ -1,4 +1,4 @@
-"""Where a stack's services come from, and the warnings for an update that goes round that."""
+"""Finds where a stack's services come from, and warns of updates that bypass that source."""
 
 from collections.abc import Iterator
 
@@ -22,11 +22,15 @@ def find_branch(view: View, stack: str) -> FollowedBranch | None:
 def list_deployments(view: View, stack: str) -> list[StackRevision]:
     """The kept revisions that a deployment of files has made, oldest first."""
     kept = revisions(view, stack)
-    return [r for r in kept if (r.files or r.source) and ROLLBACK not in r.action]
+    return [
+        revision
+        for revision in kept
+        if (revision.files or revision.source) and ROLLBACK not in revision.action
+    ]
 
 
 def map_folders(view: View, stack: str) -> dict[str, str]:
-    """Return, by service, the project folder whose deployment has changed it last.
+    """Return, for each service, the project folder whose deployment changed it last.
 
     Removed services are among them, since their data may be left.  A service is missing if that
     deployment had no folder, or is older than the history.
@@ -42,7 +46,7 @@ def map_folders(view: View, stack: str) -> dict[str, str]:
 
 
 def find_source(view: View, stack: str) -> Source:
-    """What deploys the stack.  A branch or an app does so until a user deploys other files."""
+    """Return what deploys the stack. A branch or an app does until a user deploys other files."""
     branch = find_branch(view, stack)
     sources = [revision.source for revision in revisions(view, stack) if revision.source]
     if branch and not branch.suspension:
@@ -57,7 +61,7 @@ def find_source(view: View, stack: str) -> Source:
 
 
 def is_project(view: View, stack: str) -> bool:
-    """Whether the stack's services have Compose's meaning, or had it before their removal."""
+    """Whether the stack's services follow Compose's rules, or did so before their removal."""
     specs = [view.spec(service) for service in view.services_in(stack)]
     for revision in reversed(revisions(view, stack)):
         if specs:
@@ -68,7 +72,7 @@ def is_project(view: View, stack: str) -> bool:
 
 
 def describe_bypass(view: View, old: ServiceSpec, new: ServiceSpec, source: str) -> Iterator[str]:
-    """Warn a client that changes a project's service, and does not know what it comes from."""
+    """Warn a client that changes a project's service without knowing the project's source."""
     if source or not is_compose(old):
         return
     stack = old.labels.get(NAMESPACE_LABEL, "")

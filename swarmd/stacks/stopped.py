@@ -20,7 +20,7 @@ _MAX_ONE_SHOT_TIME = 300 * SECOND
 
 
 def find_stopped_servers(view: View, service: Service, now: Timestamp) -> list[Task]:
-    """The last task of each slot that should be running, and that nothing will start again."""
+    """Return the last task of each slot that should be running, but will not be started again."""
     spec = view.scaled_spec(service)
     if spec.runs_to_completion or spec.slots == 0:
         return []

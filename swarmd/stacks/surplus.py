@@ -16,8 +16,13 @@ def list_stopping_services(view: View, stack: str) -> list[str]:
     for service_id, tasks in view.services_with_tasks().items():
         service = view.service(service_id)
         first = next(iter(tasks.values()), None)
-        spec = view.spec(service) if service else view.spec_of(first) if first else None
-        if spec and spec.labels.get(NAMESPACE_LABEL) == stack:
+        if service:
+            spec = view.spec(service)
+        elif first:
+            spec = view.spec_of(first)
+        else:
+            continue
+        if spec.labels.get(NAMESPACE_LABEL) == stack:
             placed = [task for task in tasks.values() if may_run(view, task)]
             if placed and (service is None or _has_surplus(view, service, placed)):
                 names.add(spec.name)

@@ -13,7 +13,7 @@ from swarmd.store.entry import Kind
 from swarmd.store.find import find_newest
 from swarmd.store.view import View
 
-#: As `compose.project.mounts` names them, after the stack's name.
+#: The name that `compose.project.mounts` gives an upload, after the name of the stack.
 _UPLOAD = re.compile(r"_file\..+\.[0-9a-f]{8}")
 
 
@@ -34,7 +34,7 @@ def find_mounted(content: Content) -> set[Key]:
 
 
 def find_unneeded(view: View, revision: StackRevision) -> Iterator[Key]:
-    """Those that neither a kept spec uses, nor a revision to which this one may be taken back."""
+    """Yield the uploads that no kept spec uses, nor a revision that a rollback may restore."""
     stack = revision.stack
     previous = revision.number - 1
     needed: set[Key] = set()
