@@ -1,17 +1,21 @@
-"""Gets images onto nodes, and off them again.  `dispatcher.images` says which are needed where.
+"""Gets images onto nodes, and off them again. `dispatcher.images` says which are needed where.
 
-fetch     pulls an image, or copies it from another node
-copies    verified copies between any two nodes
-sources   a manager's answers about where images are
-pre_pull  the leader has nodes pull an image before an update
-on_nodes  a client's request to pull an image on a service's nodes
-built     the images that clients have built: loads missing layers, and removes unneeded ones
-arrivals  the archives in which they have lately arrived, to pass on without an export
-_compression  decompresses those archives
-keeping   a manager keeps each image that no registry has on several nodes
-survey    the leader records where those are
-holding   a node holds them, and the images of its mirrors, against prunes
-renewal   the leader renews the swarm's logins with credential programs
-prune     frees a filling disk of images and kept logs, the least useful first
-room      how much of a disk images may take; ends a pull that does not fit
+Two invariants hold. A node never takes a worker's word for an image: it verifies such a copy against
+a digest in the spec before its engine loads it, and trusts only a manager's copy of a tag. And a node
+removes only images that swarmd itself has brought, after it has asked the leader which are needed.
+
+    fetch         pulls an image, or copies it from another node
+    copies        sends and verifies copies between any two nodes
+    sources       answers, on a manager, where images are and which are needed
+    pre_pull      makes nodes pull an image before an update starts
+    on_nodes      handles a client's request to pull an image on a service's nodes
+    built         loads the images that clients have built, and removes unneeded ones
+    arrivals      caches the archives of new built images, to pass them on without an export
+    _compression  decompresses those archives
+    keeping       keeps each image that no registry has on several nodes
+    survey        records, on the leader, which nodes have those images
+    holding       protects them, and the images of mirrors, from `docker image prune`
+    renewal       renews the swarm's registry logins with credential programs
+    prune         frees a filling disk of images and kept logs, the least useful first
+    room          limits how much of a disk images may take, and ends a pull that does not fit
 """

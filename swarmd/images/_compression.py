@@ -14,17 +14,18 @@ else:
     from backports import zstd
 
 _PIECE_BYTES = 256 << 10
-#: A zstd frame chooses how much memory its reader needs.  Levels up to 19 need these 8 MiB.
+#: A zstd frame chooses how much memory its reader needs. This limit is 8 MiB, which is enough for
+#: compression levels up to 19.
 _MAX_WINDOW_LOG = 23
-#: Receivers limit the content, so input that yields none needs its own limit.
+#: Receivers limit only the decompressed size, so input that yields no content needs its own limit.
 _MAX_OVERHEAD_BYTES = 1 << 20
 
-#: The content of the next chunk, in pieces.
+#: A function that takes the next chunk, and yields its decompressed content in pieces.
 _Decoder = Callable[[bytes], Iterator[bytes]]
 
 
 async def decompress(chunks: AsyncIterator[bytes]) -> AsyncGenerator[bytes, None]:
-    """The content of gzip or zstd in small pieces; other data as it is.  Raises WireError."""
+    """Decompress gzip or zstd in small pieces, and pass other data through. Raises WireError."""
     start = b""
     decode = None
     read_bytes = content_bytes = 0
@@ -50,7 +51,9 @@ async def decompress(chunks: AsyncIterator[bytes]) -> AsyncGenerator[bytes, None
 def _choose_decoder(start: bytes) -> _Decoder:
     if start.startswith(ZSTD_MAGIC):
         return _make_zstd_decoder()
-    return _make_gzip_decoder() if start.startswith(GZIP_MAGIC) else lambda data: iter([data])
+    if start.startswith(GZIP_MAGIC):
+        return _make_gzip_decoder()
+    return lambda data: iter([data])
 
 
 def _make_gzip_decoder() -> _Decoder:

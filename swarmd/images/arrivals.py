@@ -1,21 +1,25 @@
-"""The archives in which built images have lately arrived, to pass on as they are.
+"""Caches the archives in which built images recently arrived, to pass them on unchanged.
 
-An engine exports only whole images, and uncompressed.  That takes seconds, even if the receiver
-lacks one small layer.
+An engine exports only whole images, and without compression. That takes seconds, even if the
+receiver lacks only one small layer.
 """
 
 from collections.abc import Iterator
 
-#: Of one small archive, and of all small ones together.
+#: An archive up to this size counts as small. All small archives together are limited to it too.
 MOST_BYTES = 16 << 20
 _CHUNK_BYTES = 256 << 10
 
-#: by the image and the number of its layers that this node had before; oldest first
+#: Archives, oldest first, by their image and the number of its layers that this node already had.
 _Archives = dict[tuple[str, int], bytes | bytearray]
 
 
 class Arrivals:
-    """One node's, in memory.  An archive suits the nodes that have as many of its image's layers."""
+    """One node's cache of archives, in memory.
+
+    An archive omits the layers that this node already had, so it suits only nodes that have the
+    same number of them.
+    """
 
     def __init__(self) -> None:
         self._small: _Archives = {}
@@ -26,7 +30,7 @@ class Arrivals:
     ) -> None:
         """Keep a verified archive, and drop the oldest ones to make room.
 
-        The large ones share `most_bytes`, and displace no small one.
+        Large archives share `most_bytes`, and never displace a small one.
         """
         is_small = len(archive) <= MOST_BYTES
         archives, room = (self._small, MOST_BYTES) if is_small else (self._large, most_bytes)
@@ -35,12 +39,15 @@ class Arrivals:
             del archives[next(iter(archives))]
 
     def chunks(self, image: str, known_count: int) -> Iterator[bytes] | None:
-        """The archive for a node that has so many of the lowest layers, if it is here."""
+        """Return the archive for a node that has the lowest `known_count` layers, or None."""
         key = image, known_count
         if (archive := self._small.get(key) or self._large.get(key)) is None:
             return None
         view = memoryview(archive)
-        return (bytes(view[at : at + _CHUNK_BYTES]) for at in range(0, len(view), _CHUNK_BYTES))
+        return (
+            bytes(view[offset : offset + _CHUNK_BYTES])
+            for offset in range(0, len(view), _CHUNK_BYTES)
+        )
 
     def clear(self) -> None:
         """Free the memory."""

@@ -1,7 +1,7 @@
-"""The built images of one node: it loads their missing layers, and removes unneeded ones.
+"""Loads the missing layers of one node's built images, and removes unneeded images.
 
-The names in the engine are the only list of them.  An image shares layers only with the images of
-its own stack, so no client can claim a layer that it never had.
+The image names in the engine are the only list of them. An image shares layers only with the images
+of its own stack, so a client cannot claim a layer that it never had.
 """
 
 import asyncio
@@ -39,12 +39,15 @@ from swarmd.wire.packed import pack, unpack
 log = logging.getLogger(__name__)
 
 PERIOD_S: Seconds = 300.0
-#: After an image has arrived, the engine first starts its task.
+#: The delay between an image's arrival and the next prune, so that the engine first starts its
+#: task.
 _PRUNE_DELAY_S: Seconds = 3.0
-#: How long an unneeded image stays.  It arrives before its spec, and a saved plan waits an hour.
+#: How long an unneeded image stays. An image arrives before its spec, and a saved plan may wait for
+#: an hour.
 GRACE_S: Seconds = 7200.0
-#: A manager keeps large uploads in this part of its host's free memory, up to the limit.
+#: A manager caches large uploads in its host's free memory divided by this number.
 _UPLOADS_SHARE = 8
+#: That cache never grows beyond this size.
 _MAX_UPLOADS_BYTES = 512 << 20
 
 
@@ -63,27 +66,32 @@ class BuiltImages:
         self._peers = peers
         self._ask = ask_leader
         self._arrivals = arrivals
-        #: by name, which never stands for other content
+        #: The cached layers of each image, by its name. A name always stands for the same content.
         self._layers: dict[str, dict[str, int]] = {}
         self._unneeded_since: dict[str, Seconds] = {}
-        #: the prefix of each image that is being loaded
+        #: The name prefix of each image that is being loaded.
         self._loading: list[str] = []
-        self._turns: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+        self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         self._bell = Bell()
-        #: cached, because the engine takes as long to tell it as to load a small layer
+        #: The engine's image directory. It is cached, because asking takes as long as loading a
+        #: small layer.
         self._image_dir = ""
-        #: set by the pruner: is told of each image that arrives
+        #: Called with each image that arrives. The pruner sets it.
         self.on_arrival: Callable[[str], None] | None = None
-        #: likewise: frees something for a load with this prefix, and returns whether it could
+        #: Frees space for a load with this prefix, and returns whether it could. The pruner sets
+        #: it.
         self.make_room: Callable[[str], Awaitable[bool]] | None = None
 
     def is_loading(self, image: str, besides: str = "") -> bool:
-        """Whether a load may rely on the image's layers, not counting one with that prefix."""
-        prefix = _parts(image).prefix
+        """Whether a running load may rely on the image's layers.
+
+        If `besides` is the image's prefix, one load does not count: that of the caller.
+        """
+        prefix = _parse_name(image).prefix
         return self._loading.count(prefix) > (prefix == besides)
 
     def on_engine(self) -> None:
-        """The engine answers again, and may keep its images elsewhere now."""
+        """Forget the image directory, which may have changed while the engine was away."""
         self._image_dir = ""
 
     async def names(self, prefix: str = BUILT) -> Sequence[str]:
@@ -95,19 +103,19 @@ class BuiltImages:
         return bool(built_parts(image) and await self._engine.inspect_image(image))
 
     async def known(self, prefix: str) -> dict[str, int]:
-        """The layers of one stack's images, as `BuiltVerifier` takes them."""
+        """Return the layers of one stack's images, in the form that `BuiltVerifier` takes."""
         found: dict[str, int] = {}
         for name in await self.names(prefix):
             if not self._layers.get(name):
-                self._layers[name] = await self._layers_of(name)
+                self._layers[name] = await self._inspect_layers(name)
             found |= self._layers[name]
         return found
 
-    async def _layers_of(self, name: str) -> dict[str, int]:
+    async def _inspect_layers(self, name: str) -> dict[str, int]:
         image = await self._engine.inspect_image(name)
         if image is None:
             return {}
-        if image.id == _parts(name).digest:  # the classic store
+        if image.id == _parse_name(name).digest:  # the classic store
             return dict.fromkeys(chains(image.layers), 0)
         sizes = layer_sizes(next(iter(await self._engine.image_manifests(image.id)), b""))
         pairs = zip(chains(image.layers), image.layers, strict=True)
@@ -118,8 +126,8 @@ class BuiltImages:
 
         The uploads of a stack take turns, because each may use half of the free disk space.
         """
-        prefix = _parts(image).prefix
-        async with self._turns.setdefault(prefix, asyncio.Lock()):
+        prefix = _parse_name(image).prefix
+        async with self._locks.setdefault(prefix, asyncio.Lock()):
             self._unneeded_since.pop(image, None)
             if self.on_arrival:
                 self.on_arrival(image)
@@ -128,10 +136,10 @@ class BuiltImages:
 
     async def copy(self, image: str, source: Source) -> None:
         """Get the image from a node that offers it, unless it is here.  Raises SwarmError."""
-        async with self._turns.setdefault(image, asyncio.Lock()):
+        async with self._locks.setdefault(image, asyncio.Lock()):
             if await self._engine.inspect_image(image):
                 return
-            known = await self.known(_parts(image).prefix)
+            known = await self.known(_parse_name(image).prefix)
             wanted = pack(Wanted(image=image, chains=tuple(known), can_decompress=True))
             connection = await self._peers.dial(source.address, methods.RPC, node_id=source.node_id)
             async with (
@@ -142,16 +150,18 @@ class BuiltImages:
                 await self._load(image, known, chunks)
 
     async def export(self, image: str) -> AsyncGenerator[bytes, None]:
-        """The whole image in an archive for `take` or `docker load`.  Raises SwarmError.
+        """Yield the whole image as an archive for `take` or `docker load`. Raises SwarmError.
 
         It is verified, since an engine may leave a layer out without an error.
         """
         if (found := await self._engine.inspect_image(image)) is None:
             raise NotFoundError("image", image)
-        is_classic = found.id == _parts(image).digest  # that store first writes the archive to disk
+        is_classic = (
+            found.id == _parse_name(image).digest
+        )  # that store first writes the archive to disk
         if is_classic and (lacking := found.size_bytes - await self._measure_room()) > 0:
             raise PreconditionError(f"to export it, free {size_text(lacking)} on the leader's disk")
-        verifier = BuiltVerifier(image, _parts(image).digest, {}, sys.maxsize)
+        verifier = BuiltVerifier(image, _parse_name(image).digest, {}, sys.maxsize)
         async with contextlib.aclosing(self._engine.save_image(found.id)) as chunks:
             async for chunk in chunks:
                 yield verifier.feed(chunk)
@@ -165,7 +175,7 @@ class BuiltImages:
         *,
         is_upload: bool = False,
     ) -> None:
-        parts = _parts(image)
+        parts = _parse_name(image)
         archive = bytearray()
         size = 0
         most_bytes = MOST_BYTES
@@ -190,7 +200,7 @@ class BuiltImages:
             async with (
                 contextlib.aclosing(decompress(recorded())) as content,
                 contextlib.aclosing(
-                    self._fit(content, verifier, parts.prefix, known, limit)
+                    self._make_room_while_reading(content, verifier, parts.prefix, known, limit)
                 ) as fitted,
             ):
                 await load_verified(self._engine, verifier, fitted)
@@ -208,7 +218,7 @@ class BuiltImages:
             self._arrivals.add(image, verifier.known_count, archive, most_bytes)
         log.info("loaded a built image", extra={"image": image, "bytes": verifier.bytes_fed})
 
-    async def _fit(
+    async def _make_room_while_reading(
         self,
         chunks: AsyncIterator[bytes],
         verifier: BuiltVerifier,
@@ -216,7 +226,7 @@ class BuiltImages:
         known: dict[str, int],
         limit: int,
     ) -> AsyncGenerator[bytes, None]:
-        """Pass an archive on, and have old images removed whenever it outgrows its limit."""
+        """Pass an archive through, and remove old images whenever it outgrows its limit."""
         async for chunk in chunks:
             while verifier.bytes_fed + len(chunk) > limit:
                 before = await self._measure_room()
@@ -233,7 +243,7 @@ class BuiltImages:
             yield chunk
 
     async def _measure_memory(self) -> int:
-        """The bytes that large uploads may take.  The other nodes are about to ask for them."""
+        """Return how many bytes of large uploads to cache for the nodes that will ask for them."""
         try:
             free = (await self._engine.info()).memory_bytes - self._ports.meters.host().memory_bytes
         except OSError as error:
@@ -246,7 +256,7 @@ class BuiltImages:
         return count_room(await self.measure_disk())
 
     async def measure_disk(self) -> DiskSpace:
-        """The disk that images fill.  Raises EngineError or OSError."""
+        """Measure the disk on which the engine stores images. Raises EngineError or OSError."""
         self._image_dir = self._image_dir or (await self._engine.info()).image_dir
         return await self._ports.meters.disk(self._image_dir)
 
@@ -280,7 +290,7 @@ class BuiltImages:
         return bool(names)
 
 
-def _parts(image: str) -> Built:
+def _parse_name(image: str) -> Built:
     if (parts := built_parts(image)) is None:
         raise InvalidArgumentError(f"{image:.200} is not the name of a built image")
     return parts

@@ -32,12 +32,13 @@ log = logging.getLogger(__name__)
 
 #: A receiver must connect within this time after a manager has asked for it.
 OFFER_S: Seconds = 60.0
-#: Offers of one image that a receiver can collect.
-_MOST_UNUSED = 16
-#: A sender gets this long to export the image, and one more second for each `_LEAST_RATE` bytes.
+#: The most unused offers of one image that a receiver can collect.
+_MAX_UNUSED_OFFERS = 16
+#: A sender gets this long to export the image.
 EXPORT_S: Seconds = 300.0
-_LEAST_RATE = 256 << 10
-#: Among the agent's files, which are deleted when the node leaves.
+#: It gets one more second for each such number of bytes that it sends.
+_MIN_BYTES_PER_S = 256 << 10
+#: This is one of the agent's files, which are deleted when the node leaves the swarm.
 _FILE = "agent/image-copies"
 
 
@@ -52,13 +53,14 @@ class Wanted(msgspec.Struct, frozen=True, kw_only=True):
     """A node's request for the layers of a built image that it lacks."""
 
     image: str
-    #: see `engine.built.chains`; a set would be sent in another order by each process
+    #: The layers that it has; see `engine.built.chains`. This is not a set, which each process
+    #: would send in another order.
     chains: tuple[str, ...]
-    #: whether it reads gzip and zstd, which a node before 0.5 does not
+    #: Whether it can read gzip and zstd, which a node before 0.5 cannot.
     can_decompress: bool = False
 
 
-class _Held(msgspec.Struct, frozen=True, kw_only=True):
+class _LocalImage(msgspec.Struct, frozen=True, kw_only=True):
     """An image in this node's engine."""
 
     image_id: str
@@ -66,11 +68,11 @@ class _Held(msgspec.Struct, frozen=True, kw_only=True):
     manifests: tuple[bytes, ...]
 
 
-class _Unused(msgspec.Struct, frozen=True):
+class _UnusedOffer(msgspec.Struct, frozen=True):
     """An offer whose copy has not started."""
 
     offer: Offer
-    held: _Held
+    held: _LocalImage
     expires_at: Seconds
 
 
@@ -81,39 +83,40 @@ class Copies:
         self._ports = ports
         self._engine = ports.engine
         self._disk = ports.disk
-        #: oldest first.  Two services with one image may each have an offer for the same node.
-        self._offers: list[_Unused] = []
-        self._writing = asyncio.Lock()
+        #: The unused offers, oldest first. Two services with the same image may each have an offer
+        #: for the same node.
+        self._offers: list[_UnusedOffer] = []
+        self._write_lock = asyncio.Lock()
         self.arrivals = Arrivals()
 
     async def offer(self, offer: Offer) -> bool:
-        """Let the node copy the image.  False if it is not here, or could not be verified."""
-        held = await self._verifiable(offer.image)
+        """Allow a node to copy an image. Return False if it is not here, or is not verifiable."""
+        held = await self._find_verifiable(offer.image)
         if held is None:
             return False
         self._expire()
-        self._offers.append(_Unused(offer, held, self._ports.clock.monotonic() + OFFER_S))
+        self._offers.append(_UnusedOffer(offer, held, self._ports.clock.monotonic() + OFFER_S))
         same = [entry for entry in self._offers if entry.offer == offer]
-        if len(same) > _MOST_UNUSED:
+        if len(same) > _MAX_UNUSED_OFFERS:
             self._offers.remove(same[0])
         return True
 
-    async def _verifiable(self, reference: str) -> _Held | None:
+    async def _find_verifiable(self, reference: str) -> _LocalImage | None:
         image = await self._engine.inspect_image(reference)
         if built_parts(reference):
-            return _Held(image_id=reference, manifests=()) if image else None
+            return _LocalImage(image_id=reference, manifests=()) if image else None
         digest = pinned_digest(reference)
-        held = await self._copy_of(digest)
+        held = await self._find_copy(digest)
         if image:
             manifests = await self._engine.image_manifests(digest)
-            held = _Held(image_id=image.id, manifests=tuple(manifests))
+            held = _LocalImage(image_id=image.id, manifests=tuple(manifests))
         return held if held and (held.manifests or held.image_id == digest) else None
 
     def _expire(self) -> None:
         now = self._ports.clock.monotonic()
         self._offers = [entry for entry in self._offers if entry.expires_at > now]
 
-    def _use(self, offer: Offer) -> _Held:
+    def _consume_offer(self, offer: Offer) -> _LocalImage:
         self._expire()
         for index, entry in enumerate(self._offers):
             if entry.offer == offer:
@@ -121,21 +124,21 @@ class Copies:
         raise NotPermittedError("no manager has allowed this copy")
 
     async def answer_offer(self, _peer: Peer, payload: bytes) -> bytes:
-        """An `Offer` → the result of `offer`."""
+        """Answer an `Offer` with the result of `offer`."""
         return pack(await self.offer(unpack(payload, Offer)))
 
     async def send(self, peer: Peer, payload: bytes) -> AsyncGenerator[bytes, None]:
-        """An image reference → its manifests, then the archive in chunks."""
-        held = self._use(Offer(image=unpack(payload, str), node_id=peer.node_id))
+        """Answer an image reference with its manifests, and then its archive in chunks."""
+        held = self._consume_offer(Offer(image=unpack(payload, str), node_id=peer.node_id))
         yield pack(held.manifests)
         async with contextlib.aclosing(self._engine.save_image(held.image_id)) as chunks:
             async for chunk in chunks:
                 yield chunk
 
     async def send_layers(self, peer: Peer, payload: bytes) -> AsyncGenerator[bytes, None]:
-        """`Wanted` → the archive in chunks, without the layers that the receiver has."""
+        """Answer `Wanted` with the archive in chunks, without the layers that the receiver has."""
         wanted = unpack(payload, Wanted)
-        held = self._use(Offer(image=wanted.image, node_id=peer.node_id))
+        held = self._consume_offer(Offer(image=wanted.image, node_id=peer.node_id))
         if (image := await self._engine.inspect_image(held.image_id)) is None:
             raise NotFoundError("image", wanted.image)
         known = frozenset(wanted.chains)
@@ -168,8 +171,8 @@ class Copies:
         return image_id
 
     async def find(self, image: str) -> str:
-        """The id of this node's copy of a pinned image; empty if it has none."""
-        held = await self._copy_of(pinned_digest(image))
+        """Return the id of this node's copy of a pinned image, or "" if it has none."""
+        held = await self._find_copy(pinned_digest(image))
         if held is None:
             return ""
         # Earlier versions recorded whatever a manager sent.
@@ -177,9 +180,10 @@ class Copies:
         return "" if is_wrong else held.image_id
 
     async def platform_problem(self, image: str, image_id: str) -> str:
-        """Why a manager's copy cannot stand for a pinned image; empty if it can.
+        """Explain why a manager's copy cannot stand for a pinned image, or return "" if it can.
 
-        An index has the same digest on all architectures.  An image id chooses one.
+        An image index has the same digest on all architectures, but an image id belongs to only
+        one.
         """
         found = await self._engine.inspect_image(image_id) if "@" in image else None
         if found is None or not found.architecture:
@@ -190,14 +194,14 @@ class Copies:
 
     async def record(self, image: str, image_id: str, manifests: Sequence[bytes] = ()) -> None:
         """Add a copy of a pinned image to the list, and drop those that were removed."""
-        async with self._writing:
+        async with self._write_lock:
             present = await self._engine.list_images()
             kept = {
                 key: record
-                for key, record in (await self._read()).items()
+                for key, record in (await self._read_list()).items()
                 if record.image_id in present
             }
-            kept[pinned_digest(image)] = _Held(image_id=image_id, manifests=tuple(manifests))
+            kept[pinned_digest(image)] = _LocalImage(image_id=image_id, manifests=tuple(manifests))
             try:
                 await self._disk.run(lambda: self._disk.write(_FILE, pack(kept)))
             except OSError as error:
@@ -205,14 +209,14 @@ class Copies:
                     "could not write the list of image copies", extra={"reason": str(error)}
                 )
 
-    async def _copy_of(self, digest: str) -> _Held | None:
-        held = (await self._read()).get(digest)
+    async def _find_copy(self, digest: str) -> _LocalImage | None:
+        held = (await self._read_list()).get(digest)
         return held if held and await self._engine.inspect_image(held.image_id) else None
 
-    async def _read(self) -> dict[str, _Held]:
+    async def _read_list(self) -> dict[str, _LocalImage]:
         try:
             data = await self._disk.run(lambda: self._disk.read(_FILE))
-            return unpack(data, dict[str, _Held]) if data else {}
+            return unpack(data, dict[str, _LocalImage]) if data else {}
         except (WireError, OSError) as error:
             log.warning("could not read the list of image copies", extra={"reason": str(error)})
             return {}
@@ -224,7 +228,7 @@ async def _iterate(chunks: Iterable[bytes]) -> AsyncGenerator[bytes, None]:
 
 
 async def load_verified(engine: Engine, verifier: Rewriter, chunks: AsyncIterator[bytes]) -> str:
-    """Load what the verifier makes of an archive, as `Engine.load_image`.  Raises SwarmError."""
+    """Pass an archive through the verifier to `Engine.load_image`. Raises SwarmError."""
     failures: list[SwarmError] = []
 
     async def rewritten() -> AsyncIterator[bytes]:
@@ -245,7 +249,7 @@ async def load_verified(engine: Engine, verifier: Rewriter, chunks: AsyncIterato
 
 
 async def in_time(items: AsyncIterator[bytes]) -> AsyncGenerator[bytes, None]:
-    """The items.  Raises UnavailableError if the sender is too slow."""
+    """Pass the items through, and raise UnavailableError if the sender is too slow."""
     deadline = asyncio.get_running_loop().time() + EXPORT_S
     while True:
         try:
@@ -255,5 +259,5 @@ async def in_time(items: AsyncIterator[bytes]) -> AsyncGenerator[bytes, None]:
             raise UnavailableError("the node sends the image too slowly") from None
         if item is None:
             return
-        deadline += len(item) / _LEAST_RATE
+        deadline += len(item) / _MIN_BYTES_PER_S
         yield item

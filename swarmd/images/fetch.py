@@ -49,10 +49,11 @@ from swarmd.wire.packed import pack, unpack
 log = logging.getLogger(__name__)
 
 #: Time for a follower to learn of a task that the leader has just assigned.
-_LAG_S: Seconds = 1.0
-#: Time limits: for a node to say whether it has an image, and for a manager to ask all nodes.
-_OFFER_S: Seconds = 5.0
-_SEARCH_S: Seconds = 60.0
+_FOLLOWER_LAG_S: Seconds = 1.0
+#: How long a node may take to say whether it has an image.
+_OFFER_TIMEOUT_S: Seconds = 5.0
+#: How long a manager may take to ask all nodes.
+_SEARCH_TIMEOUT_S: Seconds = 60.0
 _PULL_TIMEOUT_S: Seconds = 1800.0
 _PROBLEM_CHARS = 200
 _UNPINNED = (
@@ -63,12 +64,18 @@ _NO_SOURCE = "no node sent a verifiable copy: pull the image on one, or load it 
 _ID_NOT_FOUND = (
     "it is known only by its id, and no node sent it: start a node that has it, or load it on any"
 )
-_NEVER = "the pull policy is never: load the image on the node, or deploy with another policy"
+_POLICY_IS_NEVER = (
+    "the pull policy is never: load the image on the node, or deploy with another policy"
+)
 _NOT_KEPT = "no node sent this built image: start a node that has it, or deploy with --build"
 
 
 def _describe_failure(what: str, error: SwarmError) -> str:
-    """A manager that is away fails each call alike, so its error says enough, and is shown once."""
+    """Describe a failed call to a manager.
+
+    An unreachable manager fails every call alike. Its error is returned without `what`, so that it
+    is shown only once.
+    """
     reason = str(error)[:_PROBLEM_CHARS]
     return reason if error.code is ErrorCode.UNREACHABLE else f"{what}: {reason}"
 
@@ -91,7 +98,7 @@ class Images:
         self._peers = peers
         self.copies = Copies(ports)
         self._ask_leader = ask_leader
-        self._turns: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+        self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         needed = partial(ask_leader, methods.NEEDED_IMAGES)
         self.built = BuiltImages(ports, peers, needed, self.copies.arrivals)
         self._pruner = Pruner(ports.engine, ports.disk, ports.meters, needed)
@@ -103,11 +110,12 @@ class Images:
             self.built, identity, peers, self.offer_on, (self._hold_on, self.pull_on)
         )
         self.held = HeldImages(ports.engine, self._locate, partial(needed, pack([])))
-        #: by service id and tag: the version for which a manager has sent it, and the copy's id
+        #: For each service id and tag, the spec version for which a manager sent a copy, and the id
+        #: of that copy.
         self._copied_tags: dict[tuple[str, str], tuple[SpecKey, str]] = {}
-        #: on a manager: whether the swarm's backups have a built image.  Raises SwarmError
+        #: Set on a manager. Tells whether the backups have a built image. Raises SwarmError.
         self.is_backed_up: Callable[[str], Awaitable[bool]] | None = None
-        #: the calls of other nodes
+        #: The handlers for the calls of other nodes.
         self.handlers: dict[str, Handler] = {
             methods.PRE_PULL: self.answer,
             methods.ENSURE_IMAGE: self._answer_ensure,
@@ -141,7 +149,7 @@ class Images:
         return await self._fetch(pull, answered)
 
     async def _locate(self, pull: Pull) -> str:
-        """The reference under which the engine has the image for a task; empty if it lacks it."""
+        """Return the reference under which the engine has a task's image, or "" if it lacks it."""
         if await self._engine.inspect_image(pull.image):
             return pull.image
         if pull.shared_image:
@@ -156,24 +164,24 @@ class Images:
         if pull.image.startswith(BUILT):
             problems: list[str] = []
             # A stack's images take turns, so that a layer which they share travels once.
-            async with self._turns.setdefault(pull.image.rpartition("/")[0], asyncio.Lock()):
-                image_id = await self._from_any_node(pull, problems)
-            if not (image_id or await self._from_backups(pull, problems)):
+            async with self._locks.setdefault(pull.image.rpartition("/")[0], asyncio.Lock()):
+                image_id = await self._copy_from_any_node(pull, problems)
+            if not (image_id or await self._restore_from_backups(pull, problems)):
                 raise EngineError(404, "; ".join([_NOT_KEPT, *dict.fromkeys(problems)]))
             return Pulled()
         # A digest that a worker reported could name the copy of another service's image.
         if pull.is_shared and pull.is_pinned and (image_id := await self.copies.find(pull.image)):
             return Pulled(image_id=image_id)
-        if is_mutable(pull.image):  # the task runs it if the pull fails
+        if is_mutable(pull.image):  # The task runs the present image if the pull fails.
             await self._pruner.keep(pull.image)
         before = await self._engine.list_images()
-        get = partial(self._pull_or_copy, pull, answered)
+        get_image = partial(self._pull_or_copy, pull, answered)
         try:
-            pulled = await self._guard.run(get)
+            pulled = await self._guard.run(get_image)
         except NoRoomError:
             if is_mutable(pull.image) or not await self._engine.inspect_image(pull.image):
                 raise
-            pulled = await get()  # it takes no more room
+            pulled = await get_image()  # it takes no more room
         image = await self._engine.inspect_image(pulled.image_id or pull.image)
         if image and image.id not in before:
             await self._pruner.record(image, pull, is_expected=True)
@@ -196,11 +204,11 @@ class Images:
 
     async def _pull_if_allowed(self, pull: Pull, answered: Callable[[], None]) -> str:
         if pull.policy is PullPolicy.NEVER:
-            raise EngineError(404, _NEVER)
+            raise EngineError(404, _POLICY_IS_NEVER)
         return await self._pull(pull.image, pull.registry_auth, answered)
 
     async def _pull(self, image: str, auth: str, answered: Callable[[], None]) -> str:
-        """If the registry refuses the swarm's login, try the service's own."""
+        """Pull an image. If the registry refuses the swarm's login, try the service's own."""
         try:
             return await self._engine.pull_image(image, auth, answered)
         except EngineError as error:
@@ -211,9 +219,10 @@ class Images:
         return await self._engine.pull_image(image, own, answered)
 
     async def _name_by_digest(self, pull: Pull, digest: str) -> None:
-        """The containerd image store records only the name that was pulled, and a tag may move.
+        """Pull the image again by its digest, so that the engine still finds it after the tag moves.
 
-        In that store, an image's id is its digest.
+        The containerd image store records only the name that was pulled. That store can be
+        recognised by an image's id being its digest.
         """
         image = f"{pull.image}@{digest}"
         try:
@@ -226,23 +235,23 @@ class Images:
 
     async def _copy(self, pull: Pull, refusal: EngineError) -> str:
         problems: list[str] = []
-        image_id = await self._from_managers(pull, problems)
+        image_id = await self._copy_from_managers(pull, problems)
         if pull.is_pinned and image_id:
             await self.copies.record(pull.image, image_id)
         elif pull.is_pinned:
-            image_id = await self._from_any_node(pull, problems)
+            image_id = await self._copy_from_any_node(pull, problems)
         elif image_id:
             self._copied_tags[pull.version[0], pull.image] = pull.version, image_id
         if image_id:
             return image_id
         raise EngineError(refusal.status, "; ".join([refusal.message, *dict.fromkeys(problems)]))
 
-    async def _from_managers(self, pull: Pull, problems: list[str]) -> str:
+    async def _copy_from_managers(self, pull: Pull, problems: list[str]) -> str:
         for manager in self._identity().managers:
             try:
                 with contextlib.suppress(NotPermittedError):
                     return await self._copy_from(manager.address, pull)
-                await asyncio.sleep(_LAG_S)
+                await asyncio.sleep(_FOLLOWER_LAG_S)
                 return await self._copy_from(manager.address, pull)
             except NotFoundError:
                 continue
@@ -250,7 +259,7 @@ class Images:
                 problems.append(_describe_failure(f"not copied from {manager.address}", error))
         return ""
 
-    async def _from_any_node(self, pull: Pull, problems: list[str]) -> str:
+    async def _copy_from_any_node(self, pull: Pull, problems: list[str]) -> str:
         tried: frozenset[str] = frozenset()
         while source := await self._search(Search(version=pull.version, tried=tried), problems):
             tried |= {source.node_id}
@@ -268,7 +277,7 @@ class Images:
                 return image_id
         return ""
 
-    async def _from_backups(self, pull: Pull, problems: list[str]) -> bool:
+    async def _restore_from_backups(self, pull: Pull, problems: list[str]) -> bool:
         """Have a manager load a built image from the swarm's backups, and copy it from there."""
         request = pack(Pull(image=pull.image, version=pull.version))
         for manager in self._identity().managers:
@@ -284,7 +293,7 @@ class Images:
             else:
                 return unpack(answer, bool) and bool(
                     await self._engine.inspect_image(pull.image)
-                    or await self._from_any_node(pull, problems)
+                    or await self._copy_from_any_node(pull, problems)
                 )
         return False
 
@@ -292,7 +301,7 @@ class Images:
         for manager in self._identity().managers:
             try:
                 answer = await self._managers.call(
-                    manager.address, methods.FIND_IMAGE, pack(search), timeout_s=_SEARCH_S
+                    manager.address, methods.FIND_IMAGE, pack(search), timeout_s=_SEARCH_TIMEOUT_S
                 )
             except SwarmError as error:
                 what = f"{manager.address} did not search other nodes"
@@ -330,14 +339,16 @@ class Images:
         return image_id
 
     async def offer_on(self, node: Node, offer: Offer) -> Source | None:
-        """See `sources.OfferOn`."""
+        """Ask a node to offer an image. See `sources.OfferOn`."""
         own = self._identity()
         try:
             if node.id == own.node_id:
                 has_it = await self.copies.offer(offer)
             else:
                 link = await self._peers.to_node(node, own.advertise_address)
-                answer = await link.call(methods.OFFER_IMAGE, pack(offer), timeout_s=_OFFER_S)
+                answer = await link.call(
+                    methods.OFFER_IMAGE, pack(offer), timeout_s=_OFFER_TIMEOUT_S
+                )
                 has_it = unpack(answer, bool)
         except SwarmError as error:
             extra = {"node": node.id, "reason": str(error)[:_PROBLEM_CHARS]}
@@ -347,12 +358,12 @@ class Images:
         return Source(node_id=node.id, hostname=node.hostname, address=address) if has_it else None
 
     async def list_pre_pulling(self, key: SpecKey) -> list[str]:
-        """See `sources.Planned`.  Only a manager may ask."""
+        """Ask the leader which nodes pre-pull a spec. Only a manager may. See `sources.Planned`."""
         answer = await self._ask_leader(methods.PRE_PULL_NODES, pack(Search(version=key)))
         return unpack(answer, list[str])
 
     async def pull_on(self, node: Node, pull: Pull) -> str:
-        """See `pre_pull.PullOn`."""
+        """Make a node pull an image. See `sources.PullOn`."""
         own = self._identity()
         if node.id == own.node_id:
             return await self.pre_pull(pull)
@@ -360,11 +371,12 @@ class Images:
         return unpack(await link.call(methods.PRE_PULL, pack(pull), timeout_s=None), str)
 
     async def _hold_on(self, node: Node, pulls: Sequence[Pull]) -> list[bool]:
-        """See `survey.HoldOn`."""
+        """Make a node hold those of the images that it has. See `survey.HoldOn`."""
         own = self._identity()
         if node.id == own.node_id:
             return await self.held.hold_for_leader(pulls)
-        if node.feature_level < HELD_IMAGES_LEVEL:  # it only says what it has
+        # An older node can only say which images it has.
+        if node.feature_level < HELD_IMAGES_LEVEL:
             questions = (msgspec.structs.replace(pull, policy=PullPolicy.NEVER) for pull in pulls)
             return [bool((await self._ask_to_ensure(node, pull)).image_id) for pull in questions]
         link = await self._peers.to_node(node, own.advertise_address)
@@ -388,7 +400,7 @@ class Images:
         """Have a node pull an image as its policy says, and return what it has then."""
         try:
             async with asyncio.timeout(
-                _OFFER_S if pull.policy is PullPolicy.NEVER else _PULL_TIMEOUT_S
+                _OFFER_TIMEOUT_S if pull.policy is PullPolicy.NEVER else _PULL_TIMEOUT_S
             ):
                 found = await self._ask_to_ensure(node, pull)
         except (SwarmError, TimeoutError) as error:
@@ -424,5 +436,5 @@ class Images:
         )
 
     def make_auth(self, login: Login | None, own: str) -> str:
-        """The credentials of a pull: the swarm's login, and behind it the caller's own."""
+        """Return the credentials for a pull: the swarm's login, with the caller's own as a fallback."""
         return header(self._crypto, login, own)

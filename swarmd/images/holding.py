@@ -1,4 +1,7 @@
-"""Keeps the images that this node has for a fail-over from prunes, and lets go of the others."""
+"""Protects the images that this node needs for a fail-over from prunes, and releases the others.
+
+A prune spares an image that a container uses, so each held image gets a container, its holder.
+"""
 
 import asyncio
 import logging
@@ -12,11 +15,12 @@ from swarmd.wire.packed import pack, unpack
 
 log = logging.getLogger(__name__)
 
-#: The engine may drop the event of a holder's removal.
+#: How often the holders are checked, because the engine may drop the event of a removal.
 _CHECK_INTERVAL_S: Seconds = 30.0
-#: A new leader does not know which nodes its predecessor has asked, so its orders expire.
+#: How long the leader's request to hold images lasts. It has to expire, because a new leader does
+#: not know which nodes its predecessor has asked.
 LEASE_S: Seconds = 300.0
-#: The owners beside mirrors.  No mirror has such an id.
+#: Held images belong to a mirror, or to one of these two owners. No mirror has such an id.
 _LEADER = "the leader"
 _FORMER_PROCESS = "a former process"
 
@@ -37,7 +41,7 @@ class HeldImages:
         self._engine = engine
         self._locate = locate
         self._reach_leader = reach_leader
-        #: by owner
+        #: The references of the held images, by their owner.
         self._references: dict[str, frozenset[str]] = {}
         self._expires_at: dict[str, Seconds] = {}
         self._has_adopted = False
@@ -58,27 +62,27 @@ class HeldImages:
         return list(map(bool, references))
 
     def release(self, owner: str) -> None:
-        """Let go of the owner's images."""
+        """Release the owner's images."""
         if self._references.pop(owner, None):
             self._bell.ring()
 
     def describe_failure(self, owner: str) -> str:
-        """Why a prune could take one of the owner's images; empty if each has its holder."""
+        """Explain why a prune could remove one of the owner's images, or return "" if none can."""
         if self._unheld.isdisjoint(self._references.get(owner, ())):
             return ""
         return f"an image could not be protected from prunes ({self._last_error})"
 
     async def hold_for_leader(self, pulls: Sequence[Pull]) -> list[bool]:
-        """As `hold`, until the lease ends."""
+        """Hold images as `hold` does, but only until the leader's lease ends."""
         self._expires_at[_LEADER] = asyncio.get_running_loop().time() + LEASE_S
         return await self.hold(_LEADER, pulls)
 
     async def answer(self, _peer: Peer, payload: bytes) -> bytes:
-        """A list of `Pull` → the result of `hold_for_leader`."""
+        """Answer a list of `Pull` with the result of `hold_for_leader`."""
         return pack(await self.hold_for_leader(unpack(payload, list[Pull])))
 
     def on_containers_changed(self) -> None:
-        """Look at once, because `docker system prune` takes the images right after the holders."""
+        """Check the holders at once: `docker system prune` removes images right after containers."""
         if self._may_have_holders:
             self._bell.ring()
 
@@ -117,7 +121,7 @@ class HeldImages:
         self._unheld = frozenset()
 
     async def _adopt(self) -> None:
-        """After a start, hold what was held, until the owners have had time to ask again."""
+        """After a restart, keep the existing holders until their owners have had time to ask again."""
         if self._has_adopted:
             return
         if references := await self._engine.list_held_images():
@@ -126,7 +130,7 @@ class HeldImages:
         self._has_adopted = True
 
     async def _expire(self) -> None:
-        """Nothing expires without a leader, who alone could have renewed it."""
+        """Release expired leases, but only while there is a leader that could have renewed them."""
         for owner in list(self._expires_at):
             if self._is_expired(owner) and await self._has_leader() and self._is_expired(owner):
                 self.release(owner)

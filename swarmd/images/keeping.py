@@ -1,6 +1,7 @@
-"""Keeps the images that no registry has on several nodes: in a loop of the leader, or for a client.
+"""Keeps each image that no registry has on several nodes, which are called its keepers.
 
-A manager asks the nodes what they have, and has them copy what they lack.
+A manager asks the nodes which images they have, and makes them copy those that they lack. It does
+that in a loop while it leads, and when a client asks.
 """
 
 import asyncio
@@ -34,19 +35,23 @@ from swarmd.wire.packed import pack, unpack
 log = logging.getLogger(__name__)
 
 PERIOD_S: Seconds = 30.0
-#: Time limits: for one node to list its images, for all nodes, and for one copy.
-_LIST_S: Seconds = 10.0
-_ALL_LISTS_S: Seconds = 60.0
-_COPY_S: Seconds = 3600.0
-#: The first copies of an image wait so long for tasks, with whose own copies they would compete.
+#: How long one node may take to list its images.
+_LIST_TIMEOUT_S: Seconds = 10.0
+#: How long all nodes together may take for that.
+_ALL_LISTS_TIMEOUT_S: Seconds = 60.0
+#: How long one copy may take.
+_COPY_TIMEOUT_S: Seconds = 3600.0
+#: How long the first copies of an image wait for tasks that are still fetching it, so that the two
+#: do not compete.
 _MAX_DELAY_S: Seconds = 300.0
 _PROBLEM_CHARS = 200
 
-#: Takes the nodes that have an image, and a receiver.  Returns why that still lacks it, or "".
+#: A function that takes the nodes with an image, and a receiver. It returns why the receiver still
+#: lacks the image, or "".
 _Copy = Callable[[Sequence[Node], Node], Awaitable[str]]
 
 
-class _Keep(msgspec.Struct, frozen=True, kw_only=True):
+class _KeepRequest(msgspec.Struct, frozen=True, kw_only=True):
     """A manager's request to copy an image."""
 
     image: str
@@ -56,14 +61,14 @@ class _Keep(msgspec.Struct, frozen=True, kw_only=True):
 class Kept(msgspec.Struct, frozen=True, kw_only=True, rename="pascal"):
     """Where an image is."""
 
-    #: host names
+    #: The host names of the nodes that have it.
     nodes: list[str]
     #: why it has fewer copies than it should
     problems: list[str]
 
 
 class Keeping:
-    """A manager's calls about kept images, and each node's answers.
+    """Makes a manager's calls about kept images, and answers those calls on each node.
 
     Without `calls`, it keeps only built images, and no node holds them.
     """
@@ -92,7 +97,7 @@ class Keeping:
     async def _keep_shared_images(self, store: Store, hold_on: HoldOn, pull_on: PullOn) -> None:
         """Copy what a survey has missed.  The surveys go on meanwhile, since a copy may be slow."""
         survey = ImageSurvey(store, hold_on)
-        told: dict[SpecKey, list[str]] = {}
+        logged_problems: dict[SpecKey, list[str]] = {}
         async with asyncio.TaskGroup() as group:
             group.create_task(survey.run())
             while True:
@@ -109,39 +114,39 @@ class Keeping:
                             if answers.get(node.id) or may_keep(stored, node)
                         ]
                         problems[key] = (await self._spread(nodes, answers, copy)).problems
-                        if problems[key] and problems[key] != told.get(key):
+                        if problems[key] and problems[key] != logged_problems.get(key):
                             extra = {"image": stored.spec.image, "reason": "; ".join(problems[key])}
                             log.warning("an image has too few copies", extra=extra)
-                told = problems
+                logged_problems = problems
                 if any(problems.values()):
                     await asyncio.sleep(PERIOD_S)
 
     async def _keep_builds(self, store: Store) -> None:
-        told: dict[str, list[str]] = {}
+        logged_problems: dict[str, list[str]] = {}
         delay_s = 0.0
         while True:
             await asyncio.sleep(PERIOD_S)
             view = store.view()
             images = list_spared_builds(view)
-            new = set(images).difference(told)
+            new = set(images).difference(logged_problems)
             if new and delay_s < _MAX_DELAY_S and is_fetching(view, new):
-                images = [image for image in images if image in told]
+                images = [image for image in images if image in logged_problems]
                 delay_s = delay_s + PERIOD_S
             else:
                 delay_s = 0.0
             found = await self.spread(view, images)
             for image, kept in found.items():
-                if kept.problems and kept.problems != told.get(image):
+                if kept.problems and kept.problems != logged_problems.get(image):
                     extra = {"image": image, "reason": "; ".join(kept.problems)}
                     log.warning("a built image has too few copies", extra=extra)
-            told = {image: kept.problems for image, kept in found.items()}
+            logged_problems = {image: kept.problems for image, kept in found.items()}
 
     async def spread(self, view: View, images: Sequence[str]) -> dict[str, Kept]:
         """Bring each image to the nodes that keep it."""
         if not images:
             return {}
         nodes = keepers(view)
-        held = await self._held(view, images)
+        held = await self._find_images_by_node(view, images)
         found = {}
         for image in images:
             answers = {NodeID(node_id): image in names for node_id, names in held.items()}
@@ -150,7 +155,7 @@ class Keeping:
 
     async def holders(self, view: View, image: str) -> list[str]:
         """The host names of nodes that have the image."""
-        held = await self._held(view, [image])
+        held = await self._find_images_by_node(view, [image])
         return sorted(node.hostname for node in keepers(view) if image in held.get(node.id, ()))
 
     async def copy_here(self, view: View, image: str) -> None:
@@ -161,53 +166,57 @@ class Keeping:
         problem = "no node that answers has it"
         if own is None:
             raise PreconditionError("this node was removed from the swarm")
-        held = await self._held(view, [image])
+        held = await self._find_images_by_node(view, [image])
         for sender in (node for node in keepers(view) if image in held.get(node.id, ())):
             if not (problem := await self._copy(image, sender, own)):
                 return
         raise PreconditionError(problem)
 
-    async def _held(self, view: View, images: Sequence[str]) -> dict[str, frozenset[str]]:
-        """The other nodes are asked only if one of the keepers lacks an image."""
+    async def _find_images_by_node(
+        self, view: View, images: Sequence[str]
+    ) -> dict[str, frozenset[str]]:
+        """Return the built images of each node. Ask beyond the keepers only if one lacks an image."""
         nodes = keepers(view)
         only = images[0] if len(images) == 1 else ""
-        held = await self._lists(view, nodes[:COPIES], only)
+        held = await self._list_on_nodes(view, nodes[:COPIES], only)
         if not all(held.get(node.id, frozenset()).issuperset(images) for node in nodes[:COPIES]):
-            held |= await self._lists(view, nodes[COPIES:], only)
+            held |= await self._list_on_nodes(view, nodes[COPIES:], only)
         return held
 
     async def _spread(
         self, nodes: Sequence[Node], answers: Mapping[NodeID, bool], copy: _Copy
     ) -> Kept:
         """Bring one image to its keepers.  `answers` says whether each node has it."""
-        having = [node for node in nodes if answers.get(node.id)]
-        if not having:
+        nodes_with_image = [node for node in nodes if answers.get(node.id)]
+        if not nodes_with_image:
             return Kept(nodes=[], problems=["no node that answers has it"])
         # The manager that took the upload has its archive, and need not export the image.
-        having.sort(key=lambda node: node.id != self._identity().node_id)
+        nodes_with_image.sort(key=lambda node: node.id != self._identity().node_id)
         problems: list[str] = []
         nodes = [node for node in nodes if not node.is_witness]
 
         async def bring(node: Node) -> None:
             problem = "it does not answer"
             if node.id in answers:
-                problem = await copy(having[:COPIES], node)
+                problem = await copy(nodes_with_image[:COPIES], node)
             if problem:
                 problems.append(f"{node.hostname}: {problem}"[:_PROBLEM_CHARS])
             else:
-                having.append(node)
+                nodes_with_image.append(node)
 
         async with asyncio.TaskGroup() as group:
             for node in nodes[:COPIES]:
-                if node not in having:
+                if node not in nodes_with_image:
                     group.create_task(bring(node))
-        for node in nodes[COPIES : 2 * COPIES]:  # in place of those that failed
-            if len(having) < COPIES and node not in having:
+        for node in nodes[COPIES : 2 * COPIES]:  # These nodes stand in for keepers that failed.
+            if len(nodes_with_image) < COPIES and node not in nodes_with_image:
                 await bring(node)
-        names = sorted(node.hostname for node in having)
-        return Kept(nodes=names, problems=sorted(problems) if len(having) < COPIES else [])
+        names = sorted(node.hostname for node in nodes_with_image)
+        return Kept(
+            nodes=names, problems=sorted(problems) if len(nodes_with_image) < COPIES else []
+        )
 
-    async def _lists(
+    async def _list_on_nodes(
         self, view: View, nodes: Collection[Node], only: str
     ) -> dict[str, frozenset[str]]:
         """The built images of each of the nodes that answers, by its id."""
@@ -225,7 +234,7 @@ class Keeping:
                 answer = await link.call(methods.LIST_BUILT, only.encode(), timeout_s=None)
                 found[node.id] = unpack(answer, frozenset[str])
 
-        await for_ready_nodes(view, ask, each_s=_LIST_S, all_s=_ALL_LISTS_S)
+        await for_ready_nodes(view, ask, each_s=_LIST_TIMEOUT_S, all_s=_ALL_LISTS_TIMEOUT_S)
         return found
 
     async def _copy_build(self, image: str, senders: Sequence[Node], receiver: Node) -> str:
@@ -236,7 +245,7 @@ class Keeping:
         return problem
 
     async def _copy(self, image: str, sender: Node, receiver: Node) -> str:
-        """Why the receiver still lacks the image, or ""."""
+        """Copy a built image between two nodes. Return why the receiver still lacks it, or ""."""
         own = self._identity()
         source = await self._offer_on(sender, Offer(image=image, node_id=receiver.id))
         if source is None:
@@ -246,14 +255,17 @@ class Keeping:
                 await self._built.copy(image, source)
             else:
                 link = await self._peers.to_node(receiver, own.advertise_address)
-                request = pack(_Keep(image=image, source=source))
-                await link.call(methods.KEEP_BUILT, request, timeout_s=_COPY_S)
+                request = pack(_KeepRequest(image=image, source=source))
+                await link.call(methods.KEEP_BUILT, request, timeout_s=_COPY_TIMEOUT_S)
         except SwarmError as error:
             return f"not copied from {sender.hostname}: {error}"
         return ""
 
     async def answer_list(self, _peer: Peer, _payload: bytes) -> bytes:
-        """A name, or nothing for all → this node's built images.  Before 0.4, it is always all."""
+        """Answer with this node's built images: all, or only the one that the payload names.
+
+        A node before 0.4 always answers with all of them.
+        """
         # The argument keeps its released name.
         return pack(await self._list_here(_payload.decode(errors="replace")))
 
@@ -264,7 +276,7 @@ class Keeping:
 
     async def answer_keep(self, _peer: Peer, payload: bytes) -> bytes:
         """Copy an image for a manager's `spread`."""
-        keep = unpack(payload, _Keep)
+        keep = unpack(payload, _KeepRequest)
         await self._built.copy(keep.image, keep.source)
         return b""
 
@@ -272,10 +284,10 @@ class Keeping:
 async def _copy_shared_image(
     pull_on: PullOn, stored: StoredSpec, _senders: Sequence[Node], receiver: Node
 ) -> str:
-    """The receiver finds its source as it would for a task."""
+    """Make the receiver fetch a shared image. It finds a source as it would for a task."""
     pull = make_copy_request(make_pre_pull(stored, stored.spec.image, ""))
     try:
-        async with asyncio.timeout(_COPY_S):
+        async with asyncio.timeout(_COPY_TIMEOUT_S):
             return await pull_on(receiver, pull)
     except (SwarmError, TimeoutError) as error:
         return str(error) or "the copy took too long"

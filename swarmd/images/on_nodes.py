@@ -12,7 +12,7 @@ from swarmd.ports.engine import EngineImage
 from swarmd.store.view import View
 
 _MAX_NODES = 32
-#: Of a service without tasks, whose nodes are a guess.
+#: The most nodes that pull for a service without tasks, whose future nodes can only be guessed.
 _MAX_GUESSED_PULLS = 3
 _DIGEST = re.compile(r"sha256:[0-9a-f]{64}")
 
@@ -21,10 +21,10 @@ class PullRequest(Record, frozen=True, kw_only=True):
     """The body of the request."""
 
     image: str = ""
-    #: its full name; it need not exist
+    #: The full name of the service, which need not exist yet.
     service: str = ""
     constraints: tuple[str, ...] = ()
-    #: with NEVER, the nodes only say what they have
+    #: With NEVER, the nodes only report which image they have.
     policy: PullPolicy = PullPolicy.ALWAYS
 
 
@@ -32,7 +32,7 @@ class NodeImage(Record, frozen=True, kw_only=True):
     """What one node has under the image's name."""
 
     hostname: str = ""
-    #: empty if it has none
+    #: The id is empty if the node has no such image.
     image_id: str = ""
     digests: tuple[str, ...] = ()
     #: why its pull has failed, or why it gave no answer
@@ -43,8 +43,12 @@ class NodeImage(Record, frozen=True, kw_only=True):
 
 
 def select_nodes(view: View, service: Service | None, request: PullRequest) -> list[Node]:
-    """The eligible nodes that have the service's tasks; without those, any eligible ones."""
-    eligible = [n for n in view.nodes().values() if n.is_ready and matches(request.constraints, n)]
+    """Return the eligible nodes that run the service's tasks, or else some other eligible nodes."""
+    eligible = [
+        candidate
+        for candidate in view.nodes().values()
+        if candidate.is_ready and matches(request.constraints, candidate)
+    ]
     eligible.sort(key=lambda node: (node.member is None, node.hostname))
     tasks = view.tasks_of(service.id).values() if service else ()
     used = {task.node_id for task in tasks if task.is_active}

@@ -27,10 +27,10 @@ from swarmd.store.view import View
 
 log = logging.getLogger(__name__)
 
-#: Nodes that pull one service's image at the same time.
-_AT_ONCE = 16
+#: The most nodes that pull one service's image at the same time.
+_MAX_CONCURRENT_PULLS = 16
 _ERROR_CHARS = 400
-_AGAIN_S = 1.0
+_RETRY_INTERVAL_S = 1.0
 
 
 async def planned_nodes(view: View, service: Service, now: Timestamp) -> set[NodeID]:
@@ -70,8 +70,14 @@ class PrePulls:
 
     def _on_change(self, touched: Sequence[Touched] | None) -> None:
         view = self._store.glance()
-        changed = (view.service(t.service_id) for t in touched or () if t.kind is Kind.SERVICE)
-        if touched is None or any(self._running or (s and is_pre_pulling(s)) for s in changed):
+        changed = (
+            view.service(change.service_id)
+            for change in touched or ()
+            if change.kind is Kind.SERVICE
+        )
+        if touched is None or any(
+            self._running or (service and is_pre_pulling(service)) for service in changed
+        ):
             self._bell.ring()
 
     def _reconcile(self, group: asyncio.TaskGroup) -> None:
@@ -112,7 +118,7 @@ class PrePulls:
             return pre_pull_ended(newest, service, min(errors, default=""))
 
         async with asyncio.TaskGroup() as group:
-            for _ in range(_AT_ONCE):
+            for _ in range(_MAX_CONCURRENT_PULLS):
                 group.create_task(work())
         await self._record(Write(request_id=RequestID(""), principal="pre-pull", decide=decide))
 
@@ -124,6 +130,6 @@ class PrePulls:
             except UnavailableError as error:
                 extra = {"reason": str(error)}
                 log.info("could not store the end of a pre-pull, trying again", extra=extra)
-                await asyncio.sleep(_AGAIN_S)
+                await asyncio.sleep(_RETRY_INTERVAL_S)
             else:
                 return

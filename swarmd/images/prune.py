@@ -1,8 +1,10 @@
-"""Frees the engine's disk of what swarmd has brought: images as `ImageNeeds` decides, then kept logs.
+"""Frees the engine's disk: first of images, as `ImageNeeds` decides, and then of kept logs.
 
-Only built images and those in this node's own list are candidates.  If the list is lost, they stay.
-The list also has the names by which the node keeps local images for rollbacks.  Those go as soon as
-no spec needs their image.
+Only images that swarmd has brought are candidates: built images, and those in this node's list of
+pulled images. If that list is lost, its images stay.
+
+The list also has the extra names under which the node keeps local images for rollbacks. Such a name
+is removed as soon as no spec needs its image.
 """
 
 import asyncio
@@ -31,30 +33,31 @@ from swarmd.wire.packed import pack, unpack
 log = logging.getLogger(__name__)
 
 PERIOD_S: Seconds = 60.0
-#: After a build has arrived, the engine first starts its task.
+#: The delay between a build's arrival and the next prune, so that the engine first starts its task.
 _ARRIVAL_DELAY_S: Seconds = 3.0
-#: A node with room asks the leader only once in so many periods.
+#: A node with enough room asks the leader only once in this many periods.
 _REVIEW_PERIODS = 10
-#: What waits for room waits no longer for the leader.
+#: How long a caller that needs room waits for the leader's answer.
 _MAX_WAIT_S: Seconds = 30.0
-#: Among the agent's files, which are deleted when the node leaves.
+#: This is one of the agent's files, which are deleted when the node leaves the swarm.
 _FILE = "agent/images"
 
 
-class _Entry(msgspec.Struct, frozen=True, kw_only=True):
+class _PulledImage(msgspec.Struct, frozen=True, kw_only=True):
     """An image that a pull added to the engine."""
 
     reference: str
-    #: its tags after the pull; any other was added by somebody else
+    #: Its tags after the pull. Any other tag was added by somebody else.
     tags: tuple[str, ...]
-    #: percent of the disk; 0 for a name from `Engine.keep_image`
+    #: The disk usage in percent above which it may be removed. It is 0 for a name from
+    #: `Engine.keep_image`.
     prune_at: int
-    #: only stacks with a TTL have used it
+    #: Whether only stacks with a TTL have used it.
     is_disposable: bool = False
 
     @property
     def threshold(self) -> int:
-        """The percent of the disk above which it goes, once no spec needs it."""
+        """The disk usage in percent above which the image is removed, once no spec needs it."""
         return 0 if self.is_disposable else self.prune_at
 
 
@@ -72,17 +75,18 @@ class Pruner:
         self._disk = disk
         self._meters = meters
         self._ask = ask_leader
-        #: by image id or kept name, oldest first
-        self._pulled: dict[str, _Entry] = {}
+        #: The list of pulled images, oldest first, by image id or kept name.
+        self._pulled: dict[str, _PulledImage] = {}
         self._built: BuiltImages | None = None
         self._logs: Keeper | None = None
         self._may_have_built = True
-        #: by image id or built name: until when an image that has just arrived waits for its spec
+        #: Until when each new image is spared while it waits for its spec, by image id or built
+        #: name.
         self._expected: dict[str, Seconds] = {}
-        #: in the leader's last answer
+        #: The lowest threshold in the leader's last answer.
         self._lowest_threshold = DEFAULT_PRUNE_AT
         self._bell = Bell()
-        self._turn = asyncio.Lock()
+        self._removal_lock = asyncio.Lock()
 
     def manage(self, built: BuiltImages) -> None:
         """Prune these images too, and make room for those that arrive."""
@@ -91,12 +95,15 @@ class Pruner:
         built.make_room = self._make_room
 
     def manage_logs(self, logs: Keeper) -> None:
-        """Have these logs give way when no image is left to remove."""
+        """Let the pruner drop these logs when no image is left to remove."""
         self._logs = logs
         logs.free_images = self._prune_briefly
 
     def _on_arrival(self, name: str) -> None:
-        """Ask the leader soon: within a period, specs may name a build and replace it again."""
+        """Spare a new built image, and ask the leader about it soon.
+
+        Waiting for a whole period could miss a spec that names the build and is then replaced.
+        """
         self._expect(name)
         asyncio.get_running_loop().call_later(_ARRIVAL_DELAY_S, self._bell.ring)
 
@@ -109,14 +116,16 @@ class Pruner:
         if is_expected:
             self._expect(image.id)
         prune_at = pull.prune_at or DEFAULT_PRUNE_AT
-        self._pulled[image.id] = _Entry(reference=pull.image, tags=image.tags, prune_at=prune_at)
+        self._pulled[image.id] = _PulledImage(
+            reference=pull.image, tags=image.tags, prune_at=prune_at
+        )
         await self._save()
         self._bell.ring()
 
     async def keep(self, reference: str) -> None:
         """Keep the image that has this tag now, as long as a spec needs it."""
         if (name := await self._engine.keep_image(reference)) and name not in self._pulled:
-            self._pulled[name] = _Entry(reference=name, tags=(), prune_at=0)
+            self._pulled[name] = _PulledImage(reference=name, tags=(), prune_at=0)
             await self._save()
             self._bell.ring()
 
@@ -124,7 +133,7 @@ class Pruner:
         """Prune after each new image and once a period, until cancelled."""
         try:
             if data := await self._disk.run(lambda: self._disk.read(_FILE)):
-                self._pulled = unpack(data, dict[str, _Entry]) | self._pulled
+                self._pulled = unpack(data, dict[str, _PulledImage]) | self._pulled
         except WireError as error:
             log.warning("ignoring the damaged list of pulled images", extra={"reason": str(error)})
         for count in itertools.count():
@@ -147,7 +156,9 @@ class Pruner:
         while True:
             space = await self._meters.disk(root)
             percent = 100 * space.used_bytes / (space.total_bytes or 1)
-            lowest = min([self._lowest_threshold, *(e.threshold for e in self._pulled.values())])
+            lowest = min(
+                [self._lowest_threshold, *(entry.threshold for entry in self._pulled.values())]
+            )
             if percent <= lowest or not await self._remove_one(percent):
                 return
 
@@ -157,7 +168,7 @@ class Pruner:
                 await self.prune()
 
     async def free_for_pull(self) -> bool:
-        """Remove the least useful thing.  False if there is none, or the leader does not answer."""
+        """Remove the least useful image or log. Return False if none can go, or the leader is away."""
         with contextlib.suppress(SwarmError, OSError):
             async with asyncio.timeout(_MAX_WAIT_S):
                 return await self._remove_one(NEVER_PRUNE) or await self._drop_logs(is_pull=True)
@@ -167,18 +178,25 @@ class Pruner:
         return await self._remove_one(NEVER_PRUNE, prefix) or await self._drop_logs()
 
     async def _drop_logs(self, *, is_pull: bool = False) -> bool:
-        """Logs cannot be fetched again, so they go only for an image that would be refused."""
+        """Drop the oldest logs, but only for an image that would otherwise be refused.
+
+        Unlike images, logs cannot be fetched again.
+        """
         if not (self._logs and self._built):
             return False
         space = await self._built.measure_disk()
         return (is_exhausted(space) or not is_pull) and await self._logs.drop_oldest(space)
 
     async def list_unrecorded(self) -> list[EngineImage]:
-        """The services' former images from a registry that are not in the list, the largest first.
+        """Return the services' former registry images that are not in the list, the largest first.
 
         Raises SwarmError.
         """
-        listed = [i for i in await self._engine.list_images() if i not in self._pulled]
+        listed = [
+            listed_id
+            for listed_id in await self._engine.list_images()
+            if listed_id not in self._pulled
+        ]
         found = [await self._engine.inspect_image(image_id) for image_id in listed]
         images = {
             image.id: image
@@ -199,8 +217,11 @@ class Pruner:
         return sorted(former, key=lambda image: (-image.size_bytes, image.id))
 
     async def _remove_one(self, percent: float, loading: str = "") -> bool:
-        """The leader is asked before each removal, because a rollback may have begun."""
-        async with self._turn:
+        """Remove the least useful image, and return whether there was one.
+
+        The leader is asked before each removal, because a rollback may have begun.
+        """
+        async with self._removal_lock:
             for key in await self._list_disposable(percent):
                 entry = self._pulled.get(key)
                 if key in self._expected or not await self._is_free(key, entry, loading):
@@ -230,7 +251,7 @@ class Pruner:
                 await self._engine.remove_container(found.id, keeps_volumes=True)
         return await self._engine.remove_image(key)
 
-    async def _is_free(self, key: str, entry: _Entry | None, loading: str) -> bool:
+    async def _is_free(self, key: str, entry: _PulledImage | None, loading: str) -> bool:
         """Whether no load relies on the image, and nobody has given it another tag."""
         if entry is None:
             return bool(
@@ -240,7 +261,7 @@ class Pruner:
         return image is None or not entry.prune_at or set(image.tags) <= set(entry.tags)
 
     async def _list_disposable(self, percent: float) -> list[str]:
-        """Ask the leader."""
+        """Ask the leader which images may be removed at this disk usage, the least useful first."""
         now = asyncio.get_running_loop().time()
         self._expected = {key: until for key, until in self._expected.items() if until > now}
         held = {key: (entry.reference, entry.prune_at) for key, entry in self._pulled.items()}
@@ -254,14 +275,18 @@ class Pruner:
         lasting = await self._find_spared(set(needs.spared).difference(needs.expiring), held)
         expiring = await self._find_spared(needs.expiring, held) if needs.expiring else set()
         await self._mark_disposable(expiring, lasting)
-        held |= {key: (e.reference, e.threshold) for key, e in self._pulled.items() if key in held}
+        held |= {
+            key: (pulled.reference, pulled.threshold)
+            for key, pulled in self._pulled.items()
+            if key in held
+        }
         for key in lasting | expiring:
             self._expected.pop(key, None)
             held.pop(key, None)
         return needs.list_disposable(held, percent)
 
     async def _fetch_needs(self, held: Mapping[str, tuple[str, int]]) -> ImageNeeds:
-        """A leader before 0.5 spares all that it needs."""
+        """Ask the leader which of these images are needed. A leader before 0.5 does not rank them."""
         asked = sorted({RANKED, *(short_name(reference) for reference, _ in held.values())})
         answer = await self._ask(pack(asked))
         if isinstance(unpack(answer, object), list):
@@ -269,7 +294,7 @@ class Pruner:
         return unpack(answer, ImageNeeds)
 
     async def _mark_disposable(self, expiring: Container[str], lasting: Container[str]) -> None:
-        """An image is disposable if it came for a stack with a TTL, until another stack uses it."""
+        """Mark the images that came for a stack with a TTL, and unmark those that others now use."""
         changed = {}
         for key, entry in self._pulled.items():
             is_new = key in self._expected and key in expiring

@@ -1,7 +1,7 @@
-"""The leader's loop that renews the logins of credential programs.
+"""The leader's loop that renews registry logins by running their credential programs.
 
-It stores each token, so that the next leader has it at once, and a program that fails for a while
-stops no pull.
+It stores each token, so that the next leader has it at once, and so that pulls keep working while a
+program fails for a time.
 """
 
 import asyncio
@@ -27,9 +27,10 @@ from swarmd.store.view import View
 
 log = logging.getLogger(__name__)
 
-#: A program does not say when its token ends.  Google's hands out one with minutes left.
+#: A program does not say when its token expires, and Google's may return one with only minutes
+#: left.
 PERIOD_S: Seconds = 180.0
-_PROGRAM_S: Seconds = 60.0
+_PROGRAM_TIMEOUT_S: Seconds = 60.0
 
 
 class Renewal:
@@ -59,14 +60,18 @@ class Renewal:
                 await asyncio.sleep(PERIOD_S)
 
     async def _renew(self, old: Login) -> None:
-        new = await self._asked(old)
+        new = await self._run_program(old)
 
         def decide(view: View, now: Timestamp) -> Sequence[Change]:
             if view.logins().get(old.id) != old:  # somebody has logged out, or in again
                 return ()
-            how = f"is not renewed: {new.problem}" if new.problem else "is renewed again"
-            is_news = bool(new.problem) != bool(old.problem)
-            reason = Reason(Cause.LOGIN, f"the login for {old.scope} {how}") if is_news else None
+            status_text = f"is not renewed: {new.problem}" if new.problem else "is renewed again"
+            has_changed = bool(new.problem) != bool(old.problem)
+            reason = (
+                Reason(Cause.LOGIN, f"the login for {old.scope} {status_text}")
+                if has_changed
+                else None
+            )
             if new.id == old.id:
                 return [PutLogin(record=new, reason=reason)]
             put = PutLogin(record=replace(new, updated_at=now), reason=reason)
@@ -77,11 +82,11 @@ class Renewal:
                 Write(request_id=RequestID(""), principal="logins", decide=decide)
             )
 
-    async def _asked(self, old: Login) -> Login:
-        """The login with the program's token, or with why there is none."""
+    async def _run_program(self, old: Login) -> Login:
+        """Return the login with the program's new token, or with the reason why there is none."""
         ports = self._ports
         try:
-            async with asyncio.timeout(_PROGRAM_S):
+            async with asyncio.timeout(_PROGRAM_TIMEOUT_S):
                 asking = ports.registries.ask_program(old.program, server_of(old.scope))
                 account = await convert_bugs(asking, ProgramError, ProgramError, TimeoutError)
         except (ProgramError, TimeoutError) as error:

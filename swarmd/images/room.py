@@ -1,7 +1,7 @@
-"""How much of a disk images may take, and the watch over a pull.
+"""Limits how much of a disk images may take, and watches the disk during a pull.
 
-Nobody knows beforehand what a pull will write: a manifest has only compressed sizes, also of layers
-that the engine has.  So the disk is measured while the pull runs.
+The size of a pull is not known beforehand: a manifest has only compressed sizes, and includes
+layers that the engine already has. So the disk is measured while the pull runs.
 """
 
 import asyncio
@@ -16,12 +16,13 @@ from swarmd.ports import DiskSpace, Seconds
 
 _T = TypeVar("_T")
 
-#: Old images go before a new one takes this much of a disk's last space, or a tenth of a small disk.
+#: Old images are removed to keep this much of a disk free. For a small disk, it is a tenth.
 _RESERVE_BYTES = 2 << 30
-#: A pull may use the reserve, since a fail-over may depend on it, but not this last part of it.
+#: A pull may use the reserve, because a fail-over may depend on it. It must leave free the reserve
+#: divided by this number.
 _FLOOR_SHARE = 8
 _WATCH_INTERVAL_S: Seconds = 0.25
-#: After nothing could be freed, the leader is asked again only after so many intervals.
+#: If too little could be freed, the leader is asked again only after this many intervals.
 _RETRY_INTERVALS = 40
 _NO_SPACE = "no space left on device"
 
@@ -39,17 +40,17 @@ def _count_reserve(space: DiskSpace) -> int:
 
 
 def count_room(space: DiskSpace) -> int:
-    """The bytes that images may still take; negative within the reserve."""
+    """Return the bytes that images may still take. The result is negative within the reserve."""
     return space.total_bytes - space.used_bytes - _count_reserve(space)
 
 
 def is_exhausted(space: DiskSpace) -> bool:
-    """Whether a pull must leave the rest to the node's data."""
+    """Whether the disk is so full that a pull must leave the rest for the node's data."""
     return space.total_bytes - space.used_bytes < _count_reserve(space) // _FLOOR_SHARE
 
 
 class PullGuard:
-    """Frees room for pulls.  `free` removes one thing, and returns whether there was any."""
+    """Frees room for pulls. `free` removes one image or log, and returns whether it found one."""
 
     def __init__(
         self, measure: Callable[[], Awaitable[DiskSpace]], free: Callable[[], Awaitable[bool]]
@@ -58,7 +59,7 @@ class PullGuard:
         self._free = free
 
     async def run(self, pull: Callable[[], Coroutine[None, None, _T]]) -> _T:
-        """Return what `pull` does.  Raises EngineError, also if the image does not fit."""
+        """Run `pull`, and return its result. Raises EngineError, also if the image does not fit."""
         try:
             before = await self._make_room()
         except OSError:  # such as the folder of an engine in another mount namespace

@@ -1,8 +1,8 @@
 """A manager's answers about images: its own copies, other sources, and which are still needed.
 
-A manager's archive is saved by image id, so it contains no tags.  Nodes trust it.  Other nodes are
-sources only for an image that the spec pins, or by `StoredSpec.shared_image`: `StoredSpec.digest` may
-come from a worker.
+Nodes trust a manager's archive. It is saved by image id, so it contains no tags. Other nodes are
+sources only for an image that the spec pins, or that `StoredSpec.shared_image` names.
+`StoredSpec.digest` is not enough, because a worker may have reported it.
 """
 
 import asyncio
@@ -38,12 +38,14 @@ from swarmd.ports.engine import EngineImage
 from swarmd.store.view import View
 from swarmd.wire.packed import pack, unpack
 
-#: Nodes that are asked for an image at the same time.
-_AT_ONCE = 16
-#: No image has this name, so a leader before 0.5 ignores it.
+#: The most nodes that are asked for an image at the same time.
+_MAX_CONCURRENT_OFFERS = 16
+#: A node adds this name to its request to get a ranked answer. No image has it, so a leader before
+#: 0.5 ignores it.
 RANKED = "?ranked"
 
-#: Returns why the node lacks the image, or "".  Raises SwarmError if the node does not answer.
+#: Makes a node pull an image, and returns why it still lacks it, or "". Raises SwarmError if the
+#: node does not answer.
 PullOn = Callable[[Node, Pull], Awaitable[str]]
 #: Returns what the node has under the image's name, after a pull if the policy asks for one.
 EnsureOn = Callable[[Node, Pull], Awaitable[NodeImage]]
@@ -69,12 +71,15 @@ class Source(msgspec.Struct, frozen=True, kw_only=True):
 OfferOn = Callable[[Node, Offer], Coroutine[None, None, Source | None]]
 #: Returns the id of this node's copy of a pinned image, or "".
 FindCopy = Callable[[str], Awaitable[str]]
-#: The ids of the nodes in the pre-pull of a spec.  Raises SwarmError.
+#: Returns the ids of the nodes in the pre-pull of a spec. Raises SwarmError.
 Planned = Callable[[SpecKey], Awaitable[Collection[str]]]
 
 
 def answer_needed(view: View, payload: bytes) -> bytes:
-    """Short names of images → the references that specs use; with `RANKED`, their `ImageNeeds`."""
+    """Answer the short names of images with the references to them that specs use.
+
+    If `RANKED` is among the names, the answer is their `ImageNeeds` instead.
+    """
     names = unpack(payload, frozenset[str])
     return pack(rank_images(view, names) if RANKED in names else needed(view, names))
 
@@ -88,7 +93,7 @@ async def send_image(
     *,
     find_copy: FindCopy | None = None,
 ) -> AsyncGenerator[bytes, None]:
-    """A `Pull` → the id of its spec's image, then the archive in chunks."""
+    """Answer a `Pull` with the id of its spec's image, and then the archive in chunks."""
     pull = unpack(payload, Pull)
     stored = await permitted_spec(view, planned, peer.node_id, pull.version)
     wanted = list(references(stored))
@@ -111,7 +116,11 @@ async def send_image(
 
 
 async def _check_architecture(engine: Engine, image: EngineImage, node: Node | None) -> None:
-    """Raises PreconditionError.  A node that is like this manager may emulate as this one does."""
+    """Raise PreconditionError if the image is for another architecture than the node's.
+
+    A node with this manager's architecture is accepted, because it may emulate as this manager
+    does.
+    """
     machine = node.description.platform.architecture if node and node.description else ""
     if is_foreign(image.architecture, machine) and (await engine.info()).architecture != machine:
         raise PreconditionError(f"its image is for {image.architecture}, not {machine}")
@@ -120,7 +129,7 @@ async def _check_architecture(engine: Engine, image: EngineImage, node: Node | N
 async def find_source(
     view: View, planned: Planned, offer_on: OfferOn, random: Random, node_id: str, search: Search
 ) -> Source | None:
-    """A random node that offers the image.  Nodes with tasks of the service are asked first."""
+    """Return a random node that offers the image. Nodes with tasks of the service are asked first."""
     stored = await permitted_spec(view, planned, node_id, search.version)
     image = stored.shared_image or stored.spec.image
     if not (pinned_digest(image) or built_parts(image)):
@@ -128,12 +137,12 @@ async def find_source(
     offer = Offer(image=image, node_id=node_id)
     skipped = {node_id, *search.tried}
     likely = {task.node_id for task in view.tasks_of(stored.service_id).values()}
-    up = (node for node in view.nodes().values() if node.status.state is NodeState.READY)
-    nodes = random.shuffled([node for node in up if node.id not in skipped])
+    ready_nodes = (node for node in view.nodes().values() if node.status.state is NodeState.READY)
+    nodes = random.shuffled([node for node in ready_nodes if node.id not in skipped])
     nodes.sort(key=lambda node: node.id not in likely)
-    for start in range(0, len(nodes), _AT_ONCE):
+    for start in range(0, len(nodes), _MAX_CONCURRENT_OFFERS):
         async with asyncio.TaskGroup() as group:
-            batch = nodes[start : start + _AT_ONCE]
+            batch = nodes[start : start + _MAX_CONCURRENT_OFFERS]
             asked = [group.create_task(offer_on(node, offer)) for node in batch]
         if source := next(filter(None, (task.result() for task in asked)), None):
             return source
@@ -141,7 +150,7 @@ async def find_source(
 
 
 async def permitted_spec(view: View, planned: Planned, node_id: str, key: SpecKey) -> StoredSpec:
-    """The spec whose image a node asks for.  Raises NotPermittedError unless it is to have it."""
+    """Return the spec whose image a node asks for. Raises NotPermittedError if it may not have it."""
     service = view.service(key[0])
     stored = view.stored_spec(*key)
     if service and stored and (is_copied(stored) or shares_image(view.spec(service).labels)):
@@ -162,7 +171,11 @@ async def permitted_spec(view: View, planned: Planned, node_id: str, key: SpecKe
 
 
 def _is_keeper(view: View, stored: StoredSpec, node_id: str) -> bool:
-    """While copies lack, as many nodes again stand in for keepers that fail."""
+    """Whether the node keeps the spec's shared image.
+
+    While there are too few copies, twice as many nodes count, so that they can stand in for keepers
+    that fail.
+    """
     service = view.services()[stored.service_id]
     if not stored.shared_image or view.spec(service).labels.get(SHARE_IMAGE) == "no":
         return False

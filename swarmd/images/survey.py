@@ -28,24 +28,26 @@ from swarmd.store.view import View
 
 log = logging.getLogger(__name__)
 
-#: The nodes are asked at the first interval while something changes or lacks, else at the second.
+#: The interval between surveys while something changes, or a copy is missing.
 _SHORT_INTERVAL_S: Seconds = 10.0
+#: The interval at all other times.
 _LONG_INTERVAL_S: Seconds = 30.0
-#: A new image is recorded once it is on two nodes, or after this time, in which its copies are made.
+#: A new image is recorded once it is on two nodes, or after this time, which allows for its copies.
 _FIRST_COPIES_S: Seconds = 40.0
-#: Time limits: for one node to answer, and for all.
-_EACH_S: Seconds = 20.0
-_ALL_S: Seconds = 60.0
+#: How long one node may take to answer.
+_NODE_TIMEOUT_S: Seconds = 20.0
+#: How long all nodes together may take.
+_SURVEY_TIMEOUT_S: Seconds = 60.0
 _MAX_RECORDED_NODES = 32
 
-#: Has a node hold those of the images that it has, and returns which these are.  Raises SwarmError.
+#: Makes a node hold those of the images that it has, and returns which it has. Raises SwarmError.
 HoldOn = Callable[[Node, Sequence[Pull]], Awaitable[Sequence[bool]]]
-#: For each version, whether each node that has answered has its image.
+#: For each spec version and each node that answered, whether the node has the image.
 Sightings = Mapping[SpecKey, Mapping[NodeID, bool]]
 
 
 class ImageSurvey:
-    """Runs during one leadership term."""
+    """Asks nodes which images they have, during one leadership term."""
 
     def __init__(self, store: Store, hold_on: HoldOn) -> None:
         self._store = store
@@ -75,13 +77,13 @@ class ImageSurvey:
                 due_at = 0.0 if awaits_copy and len(nodes) > 1 else started_at + _LONG_INTERVAL_S
 
     async def wait(self) -> Sightings:
-        """Return the result of the newest round, once there is one that was not returned before."""
+        """Wait for a survey whose result has not been returned yet, and return that result."""
         await self._bell.wait()
         return self._sightings
 
     async def _survey(self) -> bool:
         """Do one round.  Returns whether an image waits for its first record or its second node."""
-        await self._record({})  # which images may be copied
+        await self._record({})  # First record which images may be copied.
         view = self._store.view()
         specs = list_local_specs(view)
         answers = await self._ask_nodes(view, _list_held_specs(view))
@@ -118,10 +120,13 @@ class ImageSurvey:
                 if not any(answers):
                     self._holding.discard(node.id)
 
-            await for_ready_nodes(view, ask_node, each_s=_EACH_S, all_s=_ALL_S, among=node_ids)
+            await for_ready_nodes(
+                view, ask_node, each_s=_NODE_TIMEOUT_S, all_s=_SURVEY_TIMEOUT_S, among=node_ids
+            )
 
         nodes = keepers(view)
-        self._holding &= {node.id for node in nodes}  # the others let go by themselves
+        # The leases of the others expire by themselves.
+        self._holding &= {node.id for node in nodes}
         first = {node.id for node in nodes[:COPIES]}
         await ask(first, specs)
         lacking = [
@@ -129,7 +134,9 @@ class ImageSurvey:
             for stored in specs
             if len(_list_useful(view, stored, sightings[_get_key(stored)])) < COPIES
         ]
-        others = {n.id for n in nodes if any(is_useful_on(stored, n) for stored in lacking)}
+        others = {
+            other.id for other in nodes if any(is_useful_on(stored, other) for stored in lacking)
+        }
         await ask((others | self._holding) - first, lacking)
         return sightings
 
@@ -149,7 +156,11 @@ class ImageSurvey:
 
 
 def _list_held_specs(view: View) -> list[StoredSpec]:
-    """The image of an undo is held where it is, and neither copied nor recorded."""
+    """Return the specs whose images nodes should hold.
+
+    They include the images of an undo, which are held where they are, but neither copied nor
+    recorded.
+    """
     specs = (*list_local_specs(view), *list_saved_specs(view))
     return list({_get_key(stored): stored for stored in specs}.values())
 
@@ -166,7 +177,7 @@ def _list_useful(view: View, stored: StoredSpec, answers: Mapping[NodeID, bool])
 def _list_nodes(
     view: View, stored: StoredSpec, answers: Mapping[NodeID, bool]
 ) -> tuple[NodeID, ...]:
-    """The nodes to record.  While the others are too few, one that has not answered stays."""
+    """Return the nodes to record. A node that did not answer stays while the others are too few."""
     nodes = _list_useful(view, stored, answers)
     if len(nodes) < COPIES:
         silent = (node_id for node_id in stored.image_nodes or () if node_id not in answers)
