@@ -1,7 +1,7 @@
-"""A manager saves, prunes and reads the artifacts in the repository of the swarm's state.
+"""Saves, prunes and reads the artifacts in the repository of the swarm's state.
 
-Only managers have that repository's password.  So they pass an artifact on, and only to a node
-that has a task with it.
+Only managers have that repository's password. So they pass an artifact on to other nodes, and only
+to a node that has a task which needs it.
 """
 
 import asyncio
@@ -43,19 +43,23 @@ from swarmd.wire.packed import pack, unpack
 
 log = logging.getLogger(__name__)
 
-#: Tasks that keep failing for a missing artifact cause one listing of the repository in this time.
+#: How long a listing of the repository is cached. Otherwise tasks that keep failing for a missing
+#: artifact would each cause another listing.
 LISTING_TTL_S: Seconds = 30.0
 #: How long a node may be silent while it sends or receives a folder.
 SILENCE_TIMEOUT_S: Seconds = 300.0
 #: How long the backup of the state waits for one folder.
 _FOLDER_TIMEOUT_S: Seconds = 3600.0
 #: Time for a follower to learn of a task that the leader has just assigned.
-_LAG_S: Seconds = 1.0
+_FOLLOWER_LAG_S: Seconds = 1.0
 _REASON_CHARS = 200
 
 
 class Artifacts:
-    """One node's part.  `managers` connects only to managers; `records` is None on a worker."""
+    """Handles artifacts on one node.
+
+    `managers` connects only to managers. `records` returns None on a worker.
+    """
 
     def __init__(
         self,
@@ -76,13 +80,13 @@ class Artifacts:
         self._records = records
         self._folders = FolderArchives(ports)
         images.is_backed_up = self._has_image
-        #: the repository that was listed last, until when that holds, and what it has
+        #: The cached listing: its repository, the time at which it expires, and its snapshots.
         self._listing: tuple[Repository, Seconds, dict[Artifact, Snapshot]] | None = None
         self._listing_lock = asyncio.Lock()
-        #: Each restic takes about 100 MiB.
+        #: Limits concurrent reads, because each restic process takes about 100 MiB.
         self._readers = asyncio.Semaphore(2)
-        #: by node id, so that no node's folders take all readers
-        self._turns: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+        #: One lock for each node id, so that one node's folders cannot take all readers.
+        self._node_locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         self._restore_lock = asyncio.Lock()
         self.handlers: dict[str, Handler] = {methods.SEND_FOLDER: self._send_folder}
         self.manager_handlers: dict[str, Handler] = {
@@ -91,7 +95,7 @@ class Artifacts:
         }
 
     def _view(self) -> View:
-        """The live records, which change at any `await`."""
+        """Return the live records, which can change at any `await`."""
         if (view := self._records()) is None:
             raise UnavailableError("this node is no manager")
         return view
@@ -107,7 +111,7 @@ class Artifacts:
         make_progress: Callable[[], Progress],
         marks: Sequence[str] = (),
     ) -> SavedArtifacts:
-        """See `volumes.repository.ArtifactBackups`."""
+        """Save the artifacts that the repository lacks. See `volumes.repository.ArtifactBackups`."""
         needs = list_needs(self._view())
         saved = await self._list_saved(repository) if needs else {}
         failures: list[tuple[Need, str]] = []
@@ -139,7 +143,7 @@ class Artifacts:
         slow_homes: set[str],
         marks: Sequence[str],
     ) -> None:
-        """A home that takes too long is added to `slow_homes`, and is not waited for again."""
+        """Save one artifact. A home that times out joins `slow_homes`, and is not asked again."""
         artifact = need.artifact
 
         async def write(chunks: AsyncIterator[bytes], omitted: int = 0) -> None:
@@ -175,7 +179,7 @@ class Artifacts:
             raise PreconditionError(f"on {name_of(home)}: {error}") from error
 
     def _send_folder(self, _peer: Peer, payload: bytes) -> AsyncGenerator[bytes, None]:
-        """A volume and a version → the number of omitted files, then the archive in chunks."""
+        """Answer a volume and a version with the number of omitted files, and then the archive."""
         return self._folders.pack(*unpack(payload, tuple[str, str]))
 
     async def prune(
@@ -184,7 +188,7 @@ class Artifacts:
         snapshots: Sequence[Snapshot],
         spared_ids: Collection[str] = (),
     ) -> None:
-        """See `volumes.repository.ArtifactBackups`."""
+        """Delete the artifacts that nothing needs. See `volumes.repository.ArtifactBackups`."""
         unneeded = find_unneeded(snapshots, list_needs(self._view()))
         if ids := [snapshot_id for snapshot_id in unneeded if snapshot_id not in spared_ids]:
             await self._archive.delete(repository, ids)
@@ -220,7 +224,7 @@ class Artifacts:
         return await self._find(Artifact(ArtifactKind.IMAGE, image)) is not None
 
     async def _answer_restore_image(self, peer: Peer, payload: bytes) -> bytes:
-        """A `Pull` → whether its spec's image is in the backups, and so now on this manager."""
+        """Answer a `Pull` by loading its image from the backups. Return whether they have it."""
         key = unpack(payload, Pull).version
         planned = self._images.list_pre_pulling
         image = (await permitted_spec(self._view(), planned, peer.node_id, key)).spec.image
@@ -232,15 +236,18 @@ class Artifacts:
     async def _answer_restore_folder(
         self, peer: Peer, payload: bytes
     ) -> AsyncGenerator[bytes, None]:
-        """A volume and a version → the archive's size, then its chunks; nothing if it is not saved."""
+        """Answer a volume and a version with the archive's size, and then its chunks.
+
+        The answer is empty if that version is not saved.
+        """
         artifact = Artifact.of_folder(*unpack(payload, tuple[str, str]))
         if not is_needed_on(self._view(), peer.node_id, artifact):
-            await asyncio.sleep(_LAG_S)
+            await asyncio.sleep(_FOLLOWER_LAG_S)
         if not is_needed_on(self._view(), peer.node_id, artifact):
             raise NotPermittedError("the node has no task with these files")
         if found := await self._find(artifact):
             yield pack(found[1].size_bytes)
-            turn = self._turns.setdefault(peer.node_id, asyncio.Lock())
+            turn = self._node_locks.setdefault(peer.node_id, asyncio.Lock())
             async with contextlib.aclosing(_relay(self._read(*found), turn)) as chunks:
                 async for chunk in chunks:
                     yield chunk
@@ -273,7 +280,7 @@ class Artifacts:
 async def _open_stream(
     connection: Connection, method: str, request: bytes
 ) -> AsyncIterator[AsyncIterator[bytes]]:
-    """On a connection of its own, so that heartbeats do not wait behind an archive."""
+    """Stream a call over its own connection, so that heartbeats do not wait behind an archive."""
     async with (
         RpcConnection(connection) as link,
         contextlib.aclosing(link.stream(method, request)) as items,
@@ -284,7 +291,7 @@ async def _open_stream(
 async def _relay(
     source: AsyncGenerator[bytes, None], turn: asyncio.Lock
 ) -> AsyncGenerator[bytes, None]:
-    """Read the source with that lock, and release both if the caller stops reading."""
+    """Read the source while holding the lock `turn`. Release both if the caller stops reading."""
     queue = asyncio.Queue[bytes | None]()
 
     async def read() -> None:
@@ -313,13 +320,13 @@ async def _relay(
 
 
 async def _receive_chunk(chunks: AsyncIterator[bytes]) -> bytes:
-    """Empty at the end.  Raises SwarmError, or TimeoutError."""
+    """Return the next chunk, or b"" at the end. Raises SwarmError or TimeoutError."""
     async with asyncio.timeout(SILENCE_TIMEOUT_S):
         return await anext(chunks, b"")
 
 
 def _select_home(need: Need) -> Node:
-    """Raises PreconditionError."""
+    """Return a home of the folder that is available. Raises PreconditionError if none is."""
     if not need.homes:
         raise PreconditionError("its service has no home")
     home = min(need.homes, key=lambda node: bool(absence(node)))
@@ -337,6 +344,6 @@ def _describe_error(failures: Sequence[tuple[Need, str]]) -> str:
         f"the state is saved, but not {need.artifact.title} of {need.services[0]} ({reason}). "
         "Correct that, or deploy it again from its sources; the backup is repeated in half an hour"
     )
-    if others:  # last, since a long text is cut
+    if others:  # This part comes last, because a long text is cut off.
         text += f". The leader's log says what else it lacks, for {', '.join(sorted(others))}"
     return text

@@ -1,7 +1,7 @@
-"""A node sends a version of a folder as a tar archive, or adds such an archive to its store.
+"""Sends a version of a folder as a tar archive, or adds such an archive to a node's store.
 
-The archive has each content under its SHA-256, and the version's own file: what `swarmd up` would
-send to an empty store.
+The archive has the content of each file under its SHA-256, and the file that lists the version.
+That is what `swarmd up` would send to an empty store.
 """
 
 import functools
@@ -22,7 +22,7 @@ from swarmd.ports.trees import Entry, EntryKind, Tree
 from swarmd.volumes.local import LocalVolumes
 from swarmd.wire.packed import pack
 
-#: The volumes are locked while so much is read.
+#: How much is read at a time. The volumes are locked during each batch.
 _BATCH_BYTES = 1 << 20
 
 
@@ -50,12 +50,13 @@ class _Packer:
             + data
             + bytes(-len(data) % TAR_BLOCK_BYTES + 2 * TAR_BLOCK_BYTES)
         )
-        #: of the first pending file: the bytes that are packed, and whether the store has it
+        #: How many bytes of the first pending file are packed.
         self._offset = 0
+        #: Whether that file is read from the store, and not from the volume.
         self._is_stored = True
 
     def pack_batch(self, volume: Tree, store: Tree) -> bytes:
-        """The next part; empty at the end."""
+        """Return the next part of the archive, or b"" at the end."""
         batch = bytearray()
         while self._pending and len(batch) < _BATCH_BYTES:
             batch += b"".join(self._pack_piece(volume, store, *self._pending[0]))
@@ -100,7 +101,8 @@ def _add_version(version_id: str, volume: Tree, store: Tree, incoming: Tree) -> 
     if version is None:
         raise PreconditionError("the backup is damaged: it lacks the list of the files")
     if version.kept and volume.is_new():
-        # It leaves alone what the volume had then, as after a take-over.  This one has nothing.
+        # The version leaves alone the files that the original volume already had, as after a
+        # take-over. This volume is new and has none of them.
         name = VERSION_PREFIX + version_id
         incoming.stage(name, msgspec.structs.replace(version, kept=version.declined).encode()[1])
         incoming.put(name, Entry(EntryKind.FILE, mode=0o600))
@@ -109,7 +111,7 @@ def _add_version(version_id: str, volume: Tree, store: Tree, incoming: Tree) -> 
 
 
 class FolderArchives:
-    """One node's.  Every method raises SwarmError."""
+    """Packs and unpacks the folders of one node. Every method raises SwarmError."""
 
     def __init__(self, ports: Ports) -> None:
         self._engine = ports.engine
@@ -123,7 +125,7 @@ class FolderArchives:
         return paths
 
     async def pack(self, name: str, version_id: str) -> AsyncGenerator[bytes, None]:
-        """The number of omitted files, then the archive of a version in volume `name`."""
+        """Yield the number of omitted files, and then the archive of a version in volume `name`."""
         paths = await self._find_paths(name)
         try:
             packer = await self._files.edit(paths, functools.partial(_Packer, version_id))
@@ -139,7 +141,7 @@ class FolderArchives:
         """Add an archive from `pack` to the store, whole or not at all.  Calls must not overlap."""
         paths = await self._find_paths(name)
         scratch = f"{name}{STORE_SUFFIX}{INCOMING_INFIX}backup"
-        await self._engine.remove_volume(scratch)  # what a crash has left
+        await self._engine.remove_volume(scratch)  # A crash may have left it behind.
         incoming = await self._engine.create_volume(scratch, {})
         try:
             # Each file will be in the store and in the volume.

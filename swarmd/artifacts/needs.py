@@ -1,7 +1,7 @@
-"""Which artifacts a state of the swarm needs, and which snapshots hold them.  Pure.
+"""Finds which artifacts a state of the swarm needs, and which snapshots hold them. Pure.
 
-An artifact's name stands for its content, so one snapshot serves all backups of the state.  Their
-tags name the artifacts that they need, which keeps those from being pruned.
+An artifact's name stands for its content, so one snapshot serves all backups of the state. The tags
+of those backups name the artifacts that they need, which keeps the artifacts from being pruned.
 """
 
 import hashlib
@@ -28,7 +28,7 @@ _VERSION_ID = re.compile("[0-9a-f]{16}")
 
 
 class ArtifactKind(StrEnum):
-    """Also the `host` of its snapshot."""
+    """The kind of an artifact. Its snapshot has this value as its `host`."""
 
     IMAGE = "image"
     FOLDER = "folder"
@@ -38,17 +38,17 @@ class Artifact(NamedTuple):
     """A built image, or one version of a project's folder."""
 
     kind: ArtifactKind
-    #: the image's, or `VOLUME/VERSION`
+    #: The name of the image, or `VOLUME/VERSION` for a folder.
     name: str
 
     @classmethod
     def of_folder(cls, volume: str, version: str) -> "Artifact":
-        """That version of the folder in `volume`."""
+        """Return the artifact for this version of the folder in `volume`."""
         return cls(ArtifactKind.FOLDER, f"{volume}/{version}")
 
     @property
     def title(self) -> str:
-        """`image web:0123456789ab`, or `the files for volume shop_dir.conf`."""
+        """Its name in messages, such as `the files for volume shop_dir.conf`."""
         if self.kind is ArtifactKind.IMAGE:
             return f"image {short_image(self.name)}"
         return f"the files for volume {self.name.partition('/')[0]}"
@@ -60,7 +60,7 @@ class Artifact(NamedTuple):
 
     @property
     def needs_tag(self) -> str:
-        """The tag of a state that needs it.  It is short, since one command line has them all."""
+        """The tag of a backup that needs it. It is short, so that all fit on one command line."""
         return _NEEDS_TAG + hashlib.sha256(self.name.encode()).hexdigest()[:12]
 
 
@@ -68,14 +68,14 @@ class Need(NamedTuple):
     """An artifact that a state names."""
 
     artifact: Artifact
-    #: the services that run it, or would start with it; none if only a rollback needs it
+    #: The services that run it, or would start with it. There are none if only a rollback needs it.
     services: tuple[str, ...]
-    #: of a folder: the nodes whose stores may have it
+    #: For a folder, the nodes whose stores may have it.
     homes: tuple[Node, ...]
 
 
 def list_artifacts(spec: ServiceSpec) -> Iterator[Artifact]:
-    """What a task of the spec needs."""
+    """Yield the artifacts that a task of the spec needs."""
     if built_parts(spec.image):
         yield Artifact(ArtifactKind.IMAGE, spec.image)
     for volume, version in list_folder_versions(spec).items():
@@ -105,7 +105,7 @@ def list_needs(view: View) -> list[Need]:
 
 
 def _list_used_specs(view: View) -> Iterator[ServiceSpec]:
-    """A slot keeps its version while an update is paused."""
+    """Yield the specs that services or active tasks use. In a paused update, tasks keep old ones."""
     for service in view.services().values():
         tasks = view.tasks_of(service.id).values()
         versions = {service.spec_version, *(task.spec_version for task in tasks if task.is_active)}
@@ -113,13 +113,13 @@ def _list_used_specs(view: View) -> Iterator[ServiceSpec]:
 
 
 def is_needed_on(view: View, node_id: str, artifact: Artifact) -> bool:
-    """Whether the node has a task to run with it."""
+    """Whether the node has an active task that needs the artifact."""
     tasks = (task for task in view.tasks_on(node_id).values() if task.is_active)
     return any(artifact in list_artifacts(view.spec_of(task)) for task in tasks)
 
 
 def make_tags(artifact: Artifact, omitted: int) -> list[str]:
-    """The tags of an artifact's snapshot that lacks so many files."""
+    """Return the tags for an artifact's snapshot. `omitted` is the number of files that it lacks."""
     return [artifact.name_tag, *([f"{_OMITS_TAG}{omitted}"] if omitted else [])]
 
 
@@ -142,7 +142,7 @@ def index_artifacts(snapshots: Iterable[Snapshot]) -> dict[Artifact, Snapshot]:
 
 
 def find_unneeded(snapshots: Sequence[Snapshot], needs: Iterable[Need]) -> list[str]:
-    """The ids of the artifacts that neither a saved state nor the present one needs."""
+    """Return the ids of the artifact snapshots that no saved state needs, nor the present one."""
     tags = {tag for snapshot in snapshots for tag in snapshot.tags}
     tags.update(need.artifact.needs_tag for need in needs)
     pairs = ((_read_artifact(snapshot), snapshot) for snapshot in snapshots)
